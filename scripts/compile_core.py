@@ -1,24 +1,30 @@
-"""Make a copy of the program that runs seeds in little more than half of the time: its core is translated to C.
+"""Make a copy of the program that runs seeds in less than half of the time: its core is translated to C.
 
     uv run --with setuptools python -m scripts.compile_core FOLDER
 
 Clones the newest commit into FOLDER, rewrites in a second copy what the translator (mypyc) cannot take, compiles that
 for ten minutes, and puts the libraries beside the sources in FOLDER, which stay as they are. Then some seeds run both
-ways: the trace hashes must be equal. Use it by `cd FOLDER; PYTHONPATH=$PWD python scripts/campaign.py`; planted bugs
-and twins need the interpreted program. Wants git, a C compiler and the headers of Python.
+ways: the trace hashes must be equal. Use it by `cd FOLDER; PYTHONPATH=$PWD python scripts/campaign.py`; planted bugs,
+twins and tests need the interpreted program. Wants git, gcc and the headers of Python.
 Exit status: 0 it is made and gives the same, 1 it gives something else, 2 it could not be made.
 """
 
 from __future__ import annotations
 
 import argparse
+import json
 import os
 import re
 import shutil
 import subprocess
 import sys
+import sysconfig
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
+from importlib.machinery import EXTENSION_SUFFIXES
 from pathlib import Path
+
+from scripts.native_forms import find_classes, write_out
 
 ROOT = Path(__file__).resolve().parents[1]
 TRANSLATED = (
@@ -26,26 +32,35 @@ TRANSLATED = (
     *("replica", "sync", "simulation/checkers", "simulation/clients.py", "simulation/clock.py", "simulation/damage.py"),
     *("simulation/crash_points.py", "simulation/network.py", "simulation/node.py", "simulation/observer.py"),
     *("simulation/recorder.py", "simulation/scheduler.py", "simulation/simulator.py", "simulation/store.py"),
-    *("simulation/tokens.py", "simulation/trace.py"),
+    *("simulation/tokens.py", "simulation/trace.py", "simulation/workload.py", "simulation/reference"),
+    "simulation/byzantine/conspiracy.py",
 )
 """Files and folders below `sequencer`: where the time goes."""
 LEFT_OUT = ("types/verdict.py", "types/parameters.py")
 """Their classes ask for their own fields, which a translated class does not know."""
 OPTIONS = ("--config-file", os.devnull, "--ignore-missing-imports", "--explicit-package-bases", "--namespace-packages")
+UNCHECKED = ("misc", "attr-defined", "arg-type", "assignment", "union-attr")
+"""What mypy says of the rewritten copy, which has lost its comments; the sources themselves are checked strictly."""
+COMPILER = (
+    *("gcc", "-O2", "-w", "-DNDEBUG", "-fwrapv", "-fPIC", "-fvisibility=hidden", "-fno-plt"),
+    f"-I{sysconfig.get_path('include')}",
+)
 SECONDS_MAX = 3_600
 """After this the compiler is taken to hang."""
-COMPARED = ("-m", "tests.simulation.hash_of_seeds", "--seeds", "16", "--byzantine", "1", "--workers", "2")
+TRAINING_SEEDS = "0:20"
+"""What runs between two compilations, so that the second knows which paths are taken."""
+COMPARED_SEEDS = "20:36"
 """What both copies run in the end."""
 
 CACHED = re.compile(r"    @cached_property\n    def (\w+)\(self\) -> (.+):\n")
-CACHED_INSTEAD = r"""    _kept_\1: \2 | None = field(default_factory=type(None), init=False, repr=False, compare=False)
+CACHED_INSTEAD = r"""    _kept_\1: \2 | None = field(default=None, init=False, repr=False, compare=False)
 
     @property
     def \1(self) -> \2:
         kept = self._kept_\1
         if kept is None:
             kept = self._make_\1()
-            self._kept_\1 = kept  # type: ignore
+            self._kept_\1 = kept
         return kept
 
     def _make_\1(self) -> \2:
@@ -54,7 +69,7 @@ CACHED_INSTEAD = r"""    _kept_\1: \2 | None = field(default_factory=type(None),
 SUBCLASSED = r"from mypy_extensions import mypyc_attr\n\n@mypyc_attr(allow_interpreted_subclasses=True)\n\1"
 PICKLED = r"from mypy_extensions import mypyc_attr\n\n@mypyc_attr(native_class=False)\n\1"
 EDITS = (
-    ("types/item.py", r'vars\(signed\)\["item_bytes"\] = item', "signed._kept_item_bytes = item  # type: ignore"),
+    ("types/item.py", r'vars\(signed\)\["item_bytes"\] = item', "signed._kept_item_bytes = item"),
     ("execution/executor.py", r"cls\.__new__\(cls\)", "cls(genesis, runs)"),
     ("execution/machines/*.py", r"(?m)^OPERATIONS = ", "from typing import Any\n\nOPERATIONS: Any = "),
     ("lanes/fork_watch.py", r"self\._signed\b", "self._seen"),  # C has a keyword `__signed`
@@ -83,12 +98,19 @@ def main() -> int:
             rewrite(copy / "sequencer")
             _run(sys.executable, "-c", "from scripts.compile_core import build; build()", cwd=copy)
             put_libraries(copy, folder)
-        hashes = [_run(sys.executable, *COMPARED, cwd=place) for place in (ROOT, folder)]
+        interpreted, translated = (_simulate(COMPARED_SEEDS, place) for place in (ROOT, folder))
     except (OSError, ValueError, subprocess.SubprocessError) as error:
         print(f"cannot run: {error}", file=sys.stderr)
         return 2
-    print(f"interpreted {hashes[0]}translated  {hashes[1]}", end="")
-    return 0 if hashes[0] == hashes[1] else 1
+    for name, result in (("interpreted", interpreted), ("translated", translated)):
+        print(f"{name:<12}{result['trace_hash']}  {result['seeds_per_minute']} seeds per CPU minute")
+    return 0 if interpreted["trace_hash"] == translated["trace_hash"] else 1
+
+
+def _simulate(seeds: str, folder: Path) -> dict[str, object]:
+    """Return what the program in `folder` makes of the seeds; in one process, for workers write no profile."""
+    command = ("-m", "sequencer", "simulate", "--seeds", seeds, "--byzantine", "1", "--workers", "1", "--json")
+    return dict(json.loads(_run(sys.executable, *command, cwd=folder).splitlines()[-1]))
 
 
 def rewrite(folder: Path) -> None:
@@ -105,6 +127,9 @@ def rewrite(folder: Path) -> None:
             raise ValueError(f"sequencer/{pattern} has no {old} any more: EDITS must be brought up to date")
         for path, text in changed.items():
             path.write_text(text, encoding="utf-8")
+    classes = find_classes(path.read_text(encoding="utf-8") for path in folder.rglob("*.py"))
+    for path in find_sources(folder):
+        path.write_text(write_out(path.read_text(encoding="utf-8"), classes), encoding="utf-8")
 
 
 def _inline_codes(text: str) -> str:
@@ -127,13 +152,26 @@ def find_sources(folder: Path) -> list[Path]:
 def build() -> None:
     """Translate and compile the sources in the current folder, in place; called in the rewritten copy."""
     from mypyc.build import mypycify
-    from setuptools import setup  # type: ignore[import-untyped]  # comes with the command above only
 
-    sources = [str(path) for path in find_sources(Path("sequencer"))]
-    extensions = mypycify([*OPTIONS, *sources], opt_level="2", debug_level="0", multi_file=True)
-    for extension in extensions:
-        extension.extra_compile_args = [option for option in extension.extra_compile_args if option != "-Werror"]
-    setup(name="core", packages=[], ext_modules=extensions, script_args=["--quiet", "build_ext", "--inplace"])
+    options = [*OPTIONS, *(f"--disable-error-code={code}" for code in UNCHECKED)]
+    core, *modules = mypycify([*options, *map(str, find_sources(Path("sequencer")))], multi_file=True)
+    for module in modules:  # each only loads its part of the core
+        _link(module.name, *module.sources)
+    includes = [f"-I{folder}" for folder in core.include_dirs]
+    _compile(core.name, core.sources, "-fprofile-generate", *includes)
+    _simulate(TRAINING_SEEDS, ROOT)
+    _compile(core.name, core.sources, "-fprofile-use", *includes)
+
+
+def _compile(module: str, sources: list[str], *flags: str) -> None:
+    """Make one library of many sources, on all cores."""
+    with ThreadPoolExecutor(os.cpu_count()) as pool:
+        list(pool.map(lambda source: _run(*COMPILER, *flags, "-c", source, "-o", f"{source}.o"), sources))
+    _link(module, *flags, *(f"{source}.o" for source in sources))
+
+
+def _link(module: str, *arguments: str) -> None:
+    _run(*COMPILER, "-shared", *arguments, "-o", module.replace(".", "/") + EXTENSION_SUFFIXES[0])
 
 
 def put_libraries(copy: Path, folder: Path) -> None:
