@@ -20,11 +20,11 @@ def compute_bounds(
     waiting_max = WAITING_BYTES_MAX + ITEM_BYTES_MAX + ITEM_OVERHEAD_BYTES + parameters.batch_bytes_max // 2
     pushed_max = parameters.lane_window + parameters.lane_window_slack
     return {
-        "lane_chain": (max(size[0] for size in sizes), max(pushed_max, parameters.lane_advance_max * views_open)),
+        "lane_chain": _find_fullest_chain(held, max(pushed_max, parameters.lane_advance_max * views_open)),
         "lane_early": (max(len(lane.early) for lane in held.lanes), REORDER_MAX),
-        "lane_forks": (max(size[1] for size in sizes), FORK_BATCHES_MAX),
+        "lane_forks": (max(forks for forks, _ in sizes), FORK_BATCHES_MAX),
         "lane_pushed_bytes": (max(lane.pushed_bytes for lane in held.lanes), held.memory_bytes_max),
-        "lane_retained_bytes": (max(size[2] for size in sizes), held.memory_bytes_max),
+        "lane_retained_bytes": (max(retained for _, retained in sizes), held.memory_bytes_max),
         "lane_positions_signed": (held.watch.largest, POSITIONS_MAX),
         "have_heard_per_peer": (max(holdings.most_heard for holdings in held.holdings), HEARD_PER_PEER_MAX),
         "batches_wanted": (fetch.size, WANTED_MAX),
@@ -32,3 +32,12 @@ def compute_bounds(
         "own_lane_waiting_bytes": (own.waiting_bytes if own is not None else 0, waiting_max),
         "own_lane_receivers": (own.receivers if own is not None else 0, len(held.lanes) - 1),
     }
+
+
+def _find_fullest_chain(held: HeldLanes, received_max: int) -> tuple[int, int]:
+    """Return length and bound of the chain that is nearest to its bound.
+
+    Who has lost a block starts below it, and holds again all that it vouched for above it. # L4 R1
+    """
+    chains = [(len(lane.chain), max(received_max, lane.restored_position - lane.floor.position)) for lane in held.lanes]
+    return max(chains, key=lambda chain: chain[0] - chain[1])

@@ -32,6 +32,8 @@ class Lane:
         """Counts changes of chain and floor: what was computed from them holds until the next one."""
         self.top = floor
         """Highest complete tip held, or the floor."""
+        self.restored_position = floor.position
+        """How far the chain reached at the start, with what the store held. # I11"""
         self._added_ms: dict[Position, int] = {}
         self.early: OrderedDict[Digest, Batch] = OrderedDict()
         self._batches: OrderedDict[Digest, Batch] = OrderedDict()
@@ -105,7 +107,9 @@ class Lane:
             self.keep(batch)
         self._chosen = {**self._first, **choices}
         self._logged = set(choices)
-        return self.extend()
+        added = self.extend()
+        self.restored_position = self.top.position
+        return added
 
     def extend(self, now_ms: int = 0) -> list[Batch]:
         """Put held batches that continue the chain on it; return them in order. # L4
@@ -197,10 +201,10 @@ class Lane:
         return done
 
     @property
-    def sizes(self) -> tuple[int, int, int]:
-        """Return how many batches stand on the chain, how many forks lie above the floor, and retained bytes."""
+    def sizes(self) -> tuple[int, int]:
+        """Return how many forks lie above the floor, and retained bytes."""
         above = sum(batch.header.position > self.floor.position for batch in self._batches.values())
-        return len(self.chain), above - len(self.chain), self._retained_bytes
+        return above - len(self.chain), self._retained_bytes
 
     def _note_change(self) -> None:
         position = self.floor.position + len(self.chain)

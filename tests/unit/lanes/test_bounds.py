@@ -10,7 +10,7 @@ from sequencer.lanes.lane import FORK_BATCHES_MAX, REORDER_MAX
 from sequencer.types.messages import HaveEntry
 from sequencer.types.parameters import BATCH_OVERHEAD_BYTES
 from sequencer.types.primitives import Tip
-from tests.unit.core_world import PARAMETERS, name_digest, tip
+from tests.unit.core_world import PARAMETERS, at, name_digest, tip
 from tests.unit.lanes.world import GROUP, Holder, entry
 
 CHAIN = GROUP.chain(1, 90)
@@ -81,3 +81,23 @@ def test_I11_words_of_a_peer_and_forks_stay_within_their_bounds() -> None:
     assert bounds["lane_forks"] == (FORK_BATCHES_MAX, FORK_BATCHES_MAX)
     assert bounds["have_heard_per_peer"][0] == bounds["have_heard_per_peer"][1]
     assert all(seen <= bound for seen, bound in bounds.values()), bounds
+
+
+@pytest.mark.parametrize(("final", "expected"), [(0, (90, 90)), (4, (86, 86)), (30, (60, 80))])
+def test_I11_chain_from_the_store_is_within_a_bound_that_falls_with_finality(
+    final: int, expected: tuple[int, int]
+) -> None:
+    """Who has lost a block starts below batches that it has vouched for, however many they are. # L4 R1"""
+    holder = Holder()
+    holder.lanes.restore(CHAIN, ())
+    if final:
+        holder.finalize(1, tip(CHAIN[final - 1]))
+    assert holder.lanes.get_bounds(0)["lane_chain"] == expected
+
+
+def test_I11_chain_from_the_store_excuses_no_other_lane() -> None:
+    """The control: a shorter chain that nothing accounts for is above its bound."""
+    holder = Holder()
+    holder.lanes.restore(CHAIN, ())
+    holder.lanes.add_vouched(GROUP.chain(2, 81), at(0))
+    assert holder.lanes.get_bounds(0)["lane_chain"] == (81, 80)
