@@ -27,6 +27,7 @@ SEEDS = (
     pytest.param(4, 1, 47498, id="honest-peer-banned-for-an-answer-to-what-was-asked-before-a-restart"),
     pytest.param(4, 1, 22671, id="bound-of-a-lane-forgets-what-blocks-name-beyond-its-window"),
     pytest.param(4, 0, 8405, id="bound-of-a-lane-forgets-what-the-store-holds-above-a-lost-block"),
+    pytest.param(4, 0, 18241, id="bound-of-a-lane-forgets-what-the-store-holds-by-one-batch"),
     pytest.param(10, 3, 34597, id="monitor-does-not-know-that-a-jump-starts-the-times-of-a-view-anew"),
 )
 
