@@ -1,4 +1,4 @@
-"""Make a copy of the program that runs seeds in less than half of the time: its core is translated to C.
+"""Make a copy of the program that runs seeds in about half of the time: its core is translated to C.
 
     uv run --with setuptools python -m scripts.compile_core FOLDER
 
