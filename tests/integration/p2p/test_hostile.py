@@ -27,7 +27,13 @@ from p2p import gossip
 from p2p.connection import Connection, ConnectionLost
 from p2p.network import GossipArrived, PeerUp
 from p2p.packets import PARTS_MAX
-from p2p.protocols import GOSSIP_ORIGIN_BURST_BYTES, get_gossip_topic, get_protocol_id
+from p2p.protocols import (
+    GOSSIP_FORWARDER_BURST_BYTES,
+    GOSSIP_MESSAGE_COST_BYTES,
+    GOSSIP_ORIGIN_BURST_BYTES,
+    get_gossip_topic,
+    get_protocol_id,
+)
 from tests.integration.p2p.cluster import NETWORK_ID, SECONDS_MAX, SEEDS, Node, get_peer, run_cluster, run_raw_host
 
 FOLLOW = get_protocol_id("open", NETWORK_ID)
@@ -109,29 +115,40 @@ async def survive() -> AsyncIterator[Node]:
         assert PeerUp("node1") not in first.log[1:]
 
 
-async def write_raw(node: Node, data: bytes, protocol: str | None) -> None:
-    """Open a stream as a stranger, with or without negotiating, and write `data` to it."""
+@asynccontextmanager
+async def write_and_stay(node: Node, data: bytes, protocol: str | None = MESHSUB) -> AsyncIterator[None]:
+    """Open a stream as a stranger, with or without negotiating, and write `data` to it.
+
+    The stranger stays while the context lasts: what a node has not read of a peer that left, it may never read.
+    """
+    written, left = trio.Event(), trio.Event()
 
     async def serve(connection: Connection) -> bool:
         with suppress(ConnectionLost, BaseLibp2pError):
-            if protocol is None:
-                stream = await connection._conn.new_stream()
-                await stream.write(data)
-            else:
-                await (await connection.open_stream(protocol)).write(data)
-        with trio.move_on_after(0.3):
-            await connection.wait_closed()
+            stream = await connection.open_stream(protocol) if protocol else await connection._conn.new_stream()
+            await stream.write(data)
+        written.set()
+        await left.wait()
         return True
 
-    async with run_raw_host(STRANGER_SEED, FOLLOW) as host:
+    async with run_raw_host(STRANGER_SEED, FOLLOW) as host, trio.open_nursery() as nursery:
+        nursery.start_soon(host.dial, get_peer(0, "open", node.network.get_listen_addresses()["open"]), serve)
         with trio.fail_after(SECONDS_MAX):
-            address = node.network.get_listen_addresses()["open"]
-            assert await host.dial(get_peer(0, "open", address), serve)
+            await written.wait()
+        yield
+        left.set()
 
 
-async def wait_for_count(node: Node, counter: str) -> None:
+async def write_and_leave(node: Node, data: bytes, protocol: str | None = MESHSUB) -> None:
+    """Write what may leave no trace to wait for; leave when the node has nothing more to do."""
+    async with write_and_stay(node, data, protocol):
+        with trio.fail_after(SECONDS_MAX):
+            await wait_all_tasks_blocked(0.02)
+
+
+async def wait_for_count(node: Node, counter: str, count: int = 1) -> None:
     with trio.fail_after(SECONDS_MAX):
-        while not node.count(counter):
+        while node.count(counter) < count:
             await wait_all_tasks_blocked(0.02)
 
 
@@ -144,7 +161,7 @@ async def wait_for_malformed(node: Node) -> None:
 async def test_hostile_gossip_harms_nobody(name: str) -> None:
     """A packet or message that its parser does not like is dropped; the node goes on."""
     async with survive() as node:
-        await write_raw(node, GOSSIP[name], MESHSUB)
+        await write_and_leave(node, GOSSIP[name])
 
 
 async def test_addresses_that_a_stranger_tells_are_not_kept() -> None:
@@ -152,8 +169,8 @@ async def test_addresses_that_a_stranger_tells_are_not_kept() -> None:
     async with survive() as node:
         key = create_new_key_pair(STRANGER_SEED)
         record = create_record(key, "/ip4/127.0.0.1/tcp/9")
-        await write_raw(node, encode_packet(senderRecord=record) + GOSSIP["broken_key"], MESHSUB)
-        await wait_for_malformed(node)
+        async with write_and_stay(node, encode_packet(senderRecord=record) + GOSSIP["broken_key"]):
+            await wait_for_malformed(node)
         store = node.network._hosts["open"].libp2p_host.get_peerstore()
         assert store.get_peer_record(ID.from_pubkey(key.public_key)) is None
 
@@ -177,8 +194,8 @@ async def test_stranger_that_pushes_what_it_is_is_not_heard() -> None:
 async def test_message_with_more_than_its_data_is_not_heard(topics: list[str], seqno: bytes) -> None:
     """No budget counts further topics or a long number, and every node would keep them and hand them on."""
     async with survive() as node:
-        await write_raw(node, create_signed(topics, seqno, b"fat") + create_signed([TOPIC], b"2", b"lean"), MESHSUB)
-        log = await node.wait_for(lambda log: any(isinstance(event, GossipArrived) for event in log))
+        async with write_and_stay(node, create_signed(topics, seqno, b"fat") + create_signed([TOPIC], b"2", b"lean")):
+            log = await node.wait_for(lambda log: any(isinstance(event, GossipArrived) for event in log))
         assert [event.data for event in log if isinstance(event, GossipArrived)] == [b"lean"]
 
 
@@ -189,10 +206,10 @@ async def test_flood_of_items_through_one_peer_leaves_room_for_verdicts(monkeypa
     async with run_cluster(2, is_verdict_message=lambda _: True) as (node, _):
         item = rpc_pb2.Message(topicIDs=[TOPIC], data=b"x", from_id=b"\x00\x24" + bytes(36))
         votes = sign_message([get_gossip_topic("verdicts", NETWORK_ID)], b"1", bytes(60_000))
-        await write_raw(node, encode_packet(publish=[item] * 150), MESHSUB)
-        await wait_for_count(node, "gossip_forwarder_over_budget")
-        await write_raw(node, encode_packet(publish=[votes]), MESHSUB)
-        await node.wait_for(lambda log: any(isinstance(event, GossipArrived) for event in log))
+        async with write_and_stay(node, encode_packet(publish=[item] * 150)):
+            await wait_for_count(node, "gossip_forwarder_over_budget")
+        async with write_and_stay(node, encode_packet(publish=[votes])):
+            await node.wait_for(lambda log: any(isinstance(event, GossipArrived) for event in log))
 
 
 async def test_message_that_was_refused_of_one_origin_is_heard_of_another() -> None:
@@ -200,10 +217,10 @@ async def test_message_that_was_refused_of_one_origin_is_heard_of_another() -> N
     async with survive() as node:
         node.network.ban(str(ID.from_pubkey(create_new_key_pair(bytes([78]) * 32).public_key)), 60.0)
         copies = [create_signed([TOPIC], b"1", b"copied", seed) for seed in (bytes([78]) * 32, bytes([79]) * 32)]
-        await write_raw(node, copies[0], MESHSUB)
-        await wait_for_count(node, "items_refused")
-        await write_raw(node, copies[1], MESHSUB)
-        await node.wait_for(lambda log: any(isinstance(event, GossipArrived) for event in log))
+        async with write_and_stay(node, copies[0]):
+            await wait_for_count(node, "items_refused")
+        async with write_and_stay(node, copies[1]):
+            await node.wait_for(lambda log: any(isinstance(event, GossipArrived) for event in log))
 
 
 async def test_who_subscribes_again_and_again_is_told_recent_messages_once() -> None:
@@ -239,13 +256,15 @@ async def test_who_subscribes_again_and_again_is_told_recent_messages_once() -> 
         assert told.count(b"recent") <= 2
 
 
-async def test_flood_of_gossip_is_dropped_before_its_signatures_are_checked() -> None:
-    """One peer that hands on 5,000 messages at once is heard up to its budget, and the node goes on."""
-    async with survive() as node:
-        message = rpc_pb2.Message(topicIDs=[TOPIC], data=b"x", from_id=b"\x00\x24" + bytes(36))
-        packet = encode_packet(publish=[message] * PARTS_MAX)
-        await write_raw(node, packet * 10, MESHSUB)
-        assert node.count("gossip_forwarder_over_budget") > 500
+async def test_flood_of_gossip_is_dropped_before_its_signatures_are_checked(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Of 5,120 messages with a broken key, just those within the budget of their peer are found to have one."""
+    monkeypatch.setattr(gossip, "GOSSIP_FORWARDER_BYTES_PER_SECOND", 0)  # else a slow machine hears more
+    heard = GOSSIP_FORWARDER_BURST_BYTES // (GOSSIP_MESSAGE_COST_BYTES + 1)
+    message = rpc_pb2.Message(topicIDs=[TOPIC], data=b"x", from_id=bytes(34), key=b"\xff" * 10, signature=b"s")
+    async with survive() as node, write_and_stay(node, encode_packet(publish=[message] * PARTS_MAX) * 10):
+        await wait_for_count(node, "gossip_forwarder_over_budget", 10 * PARTS_MAX - heard)
+        await wait_for_count(node, "gossip_malformed", heard)
+        assert node.count("gossip_malformed") == heard
 
 
 @pytest.mark.parametrize("name", ["iwant", "idontwant", "publish", "subscriptions"])
@@ -257,18 +276,15 @@ async def test_packet_of_too_many_parts_ends_its_connection(name: str) -> None:
         if name == "subscriptions":
             parts = b"\x0a\x00" * (PARTS_MAX + 1)
         packet = parts if name in ("publish", "subscriptions") else b"\x1a" + encode_uvarint(len(parts)) + parts
-        await write_raw(node, encode_varint_prefixed(packet), MESHSUB)
-        await wait_for_count(node, "gossip_connections_renewed")
+        async with write_and_stay(node, encode_varint_prefixed(packet)):
+            await wait_for_count(node, "gossip_connections_renewed")
 
 
 async def test_packet_of_several_messages_is_heard() -> None:
     """Other implementations answer so when many are asked for at once."""
     messages = [sign_message([TOPIC], number.to_bytes(8, "big"), bytes(60_000) + b"%d" % number) for number in range(5)]
-    async with survive() as node:
-        await write_raw(node, encode_packet(publish=messages), MESHSUB)
-        with trio.fail_after(SECONDS_MAX):
-            while node.count("items_received") < len(messages):
-                await wait_all_tasks_blocked(0.02)
+    async with survive() as node, write_and_stay(node, encode_packet(publish=messages)):
+        await wait_for_count(node, "items_received", len(messages))
 
 
 async def test_peer_that_begins_packets_on_many_streams_is_read_on_two() -> None:
@@ -314,8 +330,8 @@ async def test_old_messages_said_again_do_not_use_up_what_their_origin_may_say()
     async with run_cluster(2) as (node, origin):
         assert origin.network.publish(b"first")
         await node.wait_for(lambda log: any(isinstance(event, GossipArrived) for event in log))
-        await write_raw(node, encode_packet(publish=old), MESHSUB)
-        await wait_for_count(node, "items_over_budget")
+        async with write_and_stay(node, encode_packet(publish=old)):
+            await wait_for_count(node, "items_over_budget")
         left_bytes, _ = node.network._topics["items"]._budget._buckets[get_peer(1, "open").peer_id]
         assert left_bytes > GOSSIP_ORIGIN_BURST_BYTES // 2
 
@@ -332,8 +348,8 @@ async def test_peers_that_a_stranger_recommends_are_not_dialed() -> None:
 
         nursery.start_soon(trio.serve_listeners, accept, [listener])
         prune = create_recommendation(f"/ip4/127.0.0.1/tcp/{listener.socket.getsockname()[1]}")
-        await write_raw(node, prune + GOSSIP["broken_key"], MESHSUB)
-        await wait_for_malformed(node)
+        async with write_and_stay(node, prune + GOSSIP["broken_key"]):
+            await wait_for_malformed(node)
         assert victim == []
         nursery.cancel_scope.cancel()
 
@@ -342,14 +358,14 @@ async def test_peers_that_a_stranger_recommends_are_not_dialed() -> None:
 async def test_hostile_negotiation_harms_nobody(data: bytes) -> None:
     """Text that is no UTF-8, endless lengths and other protocols end the stream; the node goes on."""
     async with survive() as node:
-        await write_raw(node, data, None)
+        await write_and_leave(node, data, None)
 
 
 @pytest.mark.parametrize("protocol", ["/ipfs/id/1.0.0", "/ipfs/id/push/1.0.0", "/ipfs/ping/1.0.0"])
 async def test_hostile_bytes_to_the_protocols_of_libp2p_harm_nobody(protocol: str) -> None:
     """What libp2p serves by itself is guarded too."""
     async with survive() as node:
-        await write_raw(node, RANDOM.randbytes(300), protocol)
+        await write_and_leave(node, RANDOM.randbytes(300), protocol)
 
 
 @pytest.mark.parametrize("data", [b"", b"\x13/multistream/1.0.0\n", bytes(64), b"\xff" * 64, RANDOM.randbytes(500)])

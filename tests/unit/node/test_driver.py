@@ -155,7 +155,7 @@ async def wait_until_jumping(condition: object) -> None:
                 await trio.sleep_forever()
 
 
-async def test_source_outside_waits_while_the_inbox_is_full() -> None:
+async def test_source_outside_waits_while_the_inbox_is_full(autojump_clock: trio.testing.MockClock) -> None:
     """A flood slows its source down; nothing is lost and memory stays bounded."""
     driver = make_driver(ScriptedCore(), GatedStore(), Notebook())
     with trio.move_on_after(0.05) as scope:
