@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
-from sequencer.simulation.options import SimulationOptions
+from dataclasses import replace
+
+from sequencer.simulation.faults.fault import Fault
+from sequencer.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
+from sequencer.simulation.scheduler import SECOND
 from tests.simulation.planted.edit import Edit
 from tests.simulation.planted.plant import HALT, PlantedBug
 from tests.simulation.plays import (
@@ -125,6 +129,13 @@ LANES = (
     ),
 )
 
+LOST_BLOCK = (
+    Fault("empty_disk", 0, 2 * SECOND, 3 * SECOND, (2,)),
+    Fault("isolation", 0, 12 * SECOND, 22 * SECOND, (2,)),
+    *(Fault("bit_rot", number, (13 + number) * SECOND, (14 + number) * SECOND, (2,)) for number in range(4)),
+)
+"""A validator without a vote log starts below a block that it has lost, and nobody tells it what is final."""
+
 LIMITS = (
     PlantedBug(
         "bound_removed",
@@ -132,6 +143,16 @@ LIMITS = (
         (Edit("consensus.core:Consensus.on_vote", "< vote.view <= self.view + FUTURE_VIEWS_MAX", "< vote.view"),),
         ("I11",),
         SimulationOptions(byzantine=1, behaviours=("flooding_peer",)),
+    ),
+    PlantedBug(
+        "restored_chain_not_counted",
+        "I11",
+        (Edit("lanes.lane:Lane.restore", "    self.restored_position = self.top.position\n", ""),),
+        ("I11",),
+        SimulationOptions(
+            parameters=replace(SIMULATION_PARAMETERS, lane_window=2, lane_window_slack=1, lane_advance_max=4),
+            plan=LOST_BLOCK,
+        ),
     ),
     PlantedBug(
         "header_asked_without_pause",
