@@ -74,6 +74,13 @@ def create_configuration(
     )
 
 
+async def wait_until(condition: Callable[[], object]) -> None:
+    """Return when the condition holds; it is asked at every turn, for nodes on a slow machine are never all idle."""
+    with trio.fail_after(SECONDS_MAX):
+        while not condition():
+            await trio.lowlevel.checkpoint()
+
+
 class Node:
     """One running network with the log of what it reported."""
 
@@ -128,6 +135,9 @@ class Node:
     async def wait_for_messages(self, count: int) -> list[bytes]:
         log = await self.wait_for(lambda log: sum(isinstance(event, MessageArrived) for event in log) >= count)
         return [event.payload for event in log if isinstance(event, MessageArrived)]
+
+    async def wait_for_count(self, counter: str, count: int = 1) -> None:
+        await wait_until(lambda: self.count(counter) >= count)
 
     def count(self, counter: str) -> int:
         return self.network.get_statistics().counters.get(counter, 0)

@@ -7,7 +7,6 @@ from dataclasses import replace
 
 import pytest
 import trio
-from trio.testing import wait_all_tasks_blocked
 
 from p2p.connection import Connection
 from p2p.errors import ListenError
@@ -30,6 +29,7 @@ from tests.integration.p2p.cluster import (
     get_peer,
     run_node,
     run_raw_host,
+    wait_until,
 )
 
 STRANGER = bytes([99]) * 32
@@ -138,7 +138,7 @@ async def test_nodes_of_two_networks_do_not_connect() -> None:
         addresses = node.network.get_listen_addresses()
         other = replace(create_configuration(0, 2, {1: addresses}), network_id=b"other-net")
         async with run_node(other) as stranger:
-            await wait_for_count(node, "votes_connection_lost", 2)
+            await node.wait_for_count("votes_connection_lost", 2)
             assert node.log == stranger.log == []
 
 
@@ -146,13 +146,11 @@ async def test_inbound_connections_leave_nothing_behind() -> None:
     """Hazard (c): after 12 connections that came and went, libp2p holds no slot, no task and no name of them."""
     async with run_node(create_configuration(1, 2, {})) as node:
         await knock(node, "votes", STRANGER)
-        await wait_for_count(node, "votes_stranger_refused", 1)
+        await node.wait_for_count("votes_stranger_refused", 1)
         before = trio.lowlevel.current_statistics().tasks_living
         for _ in range(12):
             await knock(node, "votes", STRANGER)
-        with trio.fail_after(SECONDS_MAX):
-            while trio.lowlevel.current_statistics().tasks_living > before:
-                await wait_all_tasks_blocked(0.02)
+        await wait_until(lambda: trio.lowlevel.current_statistics().tasks_living <= before)
         swarm = node.network._hosts["votes"]._swarm
         assert swarm._inbound_limiter.borrowed_tokens == 0
         assert swarm.auto_connector._recent_disconnects == {}
@@ -164,7 +162,7 @@ async def test_connections_without_a_handshake_are_evicted_oldest_first() -> Non
         address = node.network.get_listen_addresses()["votes"]
         port = int(address.rsplit("/", 1)[1])
         idle = [await trio.open_tcp_stream("127.0.0.1", port) for _ in range(70)]
-        await wait_for_count(node, "handshake_evicted", 6)
+        await node.wait_for_count("handshake_evicted", 6)
         await knock(node, "votes", STRANGER)
         assert node.count("votes_stranger_refused") == 1
         for stream in idle:
@@ -182,9 +180,3 @@ async def knock(node: Node, channel: ChannelName, seed: bytes) -> None:
     async with run_raw_host(seed, protocol) as host:
         with trio.fail_after(SECONDS_MAX):
             assert await host.dial(get_peer(1, channel, node.network.get_listen_addresses()[channel]), serve)
-
-
-async def wait_for_count(node: Node, counter: str, count: int) -> None:
-    with trio.fail_after(SECONDS_MAX):
-        while node.count(counter) < count:
-            await wait_all_tasks_blocked(0.01)

@@ -9,7 +9,6 @@ from dataclasses import replace
 import pytest
 import trio
 from libp2p.exceptions import BaseLibp2pError
-from trio.testing import wait_all_tasks_blocked
 
 from p2p import session
 from p2p.connection import Connection, ConnectionLost, Stream
@@ -39,9 +38,7 @@ async def test_death_of_a_peer_is_seen_and_its_return_too() -> None:
         await second.stop()
         await first.wait_for_event(PeerDown("node1"))
         assert not first.network.send("node1", "votes", b"lost")
-        with trio.fail_after(SECONDS_MAX):
-            while first.count("dial_failed") < 6:
-                await wait_all_tasks_blocked(0.05)
+        await first.wait_for_count("dial_failed", 6)
         async with run_node(create_configuration(1, 2, {}, addresses)) as returned:
             await first.wait_for_event(PeerUp("node1"))
             await returned.wait_for_event(PeerUp("node0"))
@@ -63,11 +60,9 @@ async def test_peer_that_reaches_us_on_one_host_is_dialed_at_once_on_the_others(
     async with run_node(patient) as node, run_raw_host(SEEDS["open"][1], VOTES) as host:
         own = node.network.get_listen_addresses()["open"]
         with trio.fail_after(SECONDS_MAX):
-            while node.count("dial_failed") < 3:
-                await wait_all_tasks_blocked(0.01)
+            await node.wait_for_count("dial_failed", 3)
             await host.dial(get_peer(0, "open", own), leave)
-            while node.count("dial_failed") < 6:
-                await wait_all_tasks_blocked(0.01)
+            await node.wait_for_count("dial_failed", 6)
 
 
 @pytest.mark.parametrize("channel", ["votes", "data"])
@@ -127,7 +122,7 @@ async def test_peer_that_says_nothing_is_closed() -> None:
     async def keep_silent(connection: Connection, stream: Stream) -> None:
         await connection.wait_closed()
 
-    assert (await meet_raw_peer(keep_silent)).count("votes_silent") == 1
+    assert (await meet_raw_peer(keep_silent, silence_seconds=0.5)).count("votes_silent") == 1
 
 
 async def test_peer_that_beats_is_kept() -> None:
@@ -141,7 +136,7 @@ async def test_peer_that_beats_is_kept() -> None:
                     await connection.wait_closed()
                     pytest.fail("the peer was closed")
 
-    assert (await meet_raw_peer(beat)).count("votes_silent") == 0
+    assert (await meet_raw_peer(beat, silence_seconds=0.5)).count("votes_silent") == 0
 
 
 @pytest.mark.parametrize(
@@ -221,9 +216,14 @@ async def test_peer_that_opens_streams_without_end_is_closed() -> None:
     assert (await meet_raw_peer(open_streams)).count("overloaded") == 1
 
 
-async def meet_raw_peer(act: Callable[[Connection, Stream], Awaitable[None]]) -> Node:
-    """Let node 0, driven by hand, reach the votes host of node 1; return node 1 after `act` ended."""
-    async with run_node(create_configuration(1, 2, {})) as node:
+async def meet_raw_peer(
+    act: Callable[[Connection, Stream], Awaitable[None]], silence_seconds: float = SECONDS_MAX
+) -> Node:
+    """Let node 0, driven by hand, reach the votes host of node 1; return node 1 after `act` ended.
+
+    Unless a test is about silence, silence must not close the peer before what it does.
+    """
+    async with run_node(replace(create_configuration(1, 2, {}), silence_seconds=silence_seconds)) as node:
         address = node.network.get_listen_addresses()["votes"]
 
         async def serve(connection: Connection) -> bool:

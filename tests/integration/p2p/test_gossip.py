@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
+import itertools
+from functools import partial
+
 import pytest
 import trio
-from trio.testing import wait_all_tasks_blocked
 
 from p2p.errors import ConfigurationError
 from p2p.network import GossipArrived, NetworkEvent
 from p2p.protocols import GOSSIP_BYTES_MAX, GOSSIP_PUBLISH_QUEUE_MAX
-from tests.integration.p2p.cluster import SECONDS_MAX, Node, get_peer, run_cluster
+from tests.integration.p2p.cluster import SECONDS_MAX, Node, get_peer, run_cluster, wait_until
 
 
 async def wait_for_mesh(nodes: list[Node]) -> None:
-    with trio.fail_after(SECONDS_MAX):
-        while any(node.network.get_statistics().gossip_peers < len(nodes) - 1 for node in nodes):
-            await wait_all_tasks_blocked(0.02)
+    await wait_until(lambda: all(node.network.get_statistics().gossip_peers >= len(nodes) - 1 for node in nodes))
 
 
 def get_gossip(log: list[NetworkEvent]) -> list[bytes]:
@@ -23,10 +23,8 @@ def get_gossip(log: list[NetworkEvent]) -> list[bytes]:
 
 
 async def publish_all(node: Node, messages: list[bytes]) -> None:
-    with trio.fail_after(SECONDS_MAX):
-        for data in messages:
-            while not node.network.publish(data):
-                await wait_all_tasks_blocked(0.005)
+    for data in messages:
+        await wait_until(partial(node.network.publish, data))
 
 
 async def test_burst_of_200_reaches_every_peer() -> None:
@@ -36,6 +34,8 @@ async def test_burst_of_200_reaches_every_peer() -> None:
         sent = [b"envelope %d" % number for number in range(200)]
         await publish_all(nodes[0], sent)
         for node in nodes[1:]:
+            for count in range(len(sent)):  # a deadline for each: a slow machine is no loss
+                await node.wait_for_count("items_received", count + 1)
             log = await node.wait_for(lambda log: len(get_gossip(log)) >= len(sent))
             assert sorted(get_gossip(log)) == sorted(sent)
             assert {event.peer_id for event in log if isinstance(event, GossipArrived)} == {get_peer(0, "open").peer_id}
@@ -73,14 +73,18 @@ async def test_gossip_goes_on_both_ways_after_every_break(size: int) -> None:
         await wait_for_mesh(nodes)
         for number in range(4):
             nodes[0].network._hosts["open"].close_peer(get_peer(1, "open").peer_id)
-            with trio.fail_after(SECONDS_MAX):
-                for node, other in (nodes, nodes[::-1]):
-                    heard, tries = len(get_gossip(other.log)), 0
-                    while len(get_gossip(other.log)) == heard:
-                        name = other.network._configuration.name.encode()
-                        node.network.publish(b"%d %d %s" % (number, tries, name) + bytes(size))
-                        tries += 1
-                        await wait_all_tasks_blocked(0.05)
+            for way, (node, other) in enumerate((nodes, nodes[::-1])):
+                await publish_until_heard(node, other, b"%d %d" % (number, way) + bytes(size))
+
+
+async def publish_until_heard(node: Node, other: Node, data: bytes) -> None:
+    """Publish `data` under ever new numbers, more slowly than its budget fills, until one of them arrives."""
+    with trio.fail_after(SECONDS_MAX):
+        for number in itertools.count():
+            node.network.publish(data + b"%d" % number)
+            with trio.move_on_after(0.3):
+                await other.wait_for(lambda log: any(heard.startswith(data) for heard in get_gossip(log)))
+                return
 
 
 async def test_banned_origin_is_not_heard() -> None:
@@ -125,9 +129,7 @@ async def test_verdict_that_is_none_goes_no_further_and_bans_its_origin() -> Non
         await wait_for_mesh(nodes)
         for number in range(3):
             nodes[0].network.publish(bytes([number]) * 100, "verdicts")
-        with trio.fail_after(SECONDS_MAX):
-            while any(node.count("banned") < 1 for node in nodes[1:]):
-                await wait_all_tasks_blocked(0.02)
+        await wait_until(lambda: all(node.count("banned") for node in nodes[1:]))
         assert [node.count("verdicts_invalid") for node in nodes] == [0, 3, 3]
         assert [get_gossip(node.log) for node in nodes] == [[], [], []]
 

@@ -34,7 +34,16 @@ from p2p.protocols import (
     get_gossip_topic,
     get_protocol_id,
 )
-from tests.integration.p2p.cluster import NETWORK_ID, SECONDS_MAX, SEEDS, Node, get_peer, run_cluster, run_raw_host
+from tests.integration.p2p.cluster import (
+    NETWORK_ID,
+    SECONDS_MAX,
+    SEEDS,
+    Node,
+    get_peer,
+    run_cluster,
+    run_raw_host,
+    wait_until,
+)
 
 FOLLOW = get_protocol_id("open", NETWORK_ID)
 TOPIC = get_gossip_topic("items", NETWORK_ID)
@@ -140,21 +149,15 @@ async def write_and_stay(node: Node, data: bytes, protocol: str | None = MESHSUB
 
 
 async def write_and_leave(node: Node, data: bytes, protocol: str | None = MESHSUB) -> None:
-    """Write what may leave no trace to wait for; leave when the node has nothing more to do."""
+    """Write what may leave no trace to wait for; leave when the node is idle, or after a second."""
     async with write_and_stay(node, data, protocol):
-        with trio.fail_after(SECONDS_MAX):
-            await wait_all_tasks_blocked(0.02)
-
-
-async def wait_for_count(node: Node, counter: str, count: int = 1) -> None:
-    with trio.fail_after(SECONDS_MAX):
-        while node.count(counter) < count:
+        with trio.move_on_after(1):
             await wait_all_tasks_blocked(0.02)
 
 
 async def wait_for_malformed(node: Node) -> None:
     """Return when a malformed message has come, and so all that was sent before it."""
-    await wait_for_count(node, "gossip_malformed")
+    await node.wait_for_count("gossip_malformed")
 
 
 @pytest.mark.parametrize("name", GOSSIP)
@@ -207,7 +210,7 @@ async def test_flood_of_items_through_one_peer_leaves_room_for_verdicts(monkeypa
         item = rpc_pb2.Message(topicIDs=[TOPIC], data=b"x", from_id=b"\x00\x24" + bytes(36))
         votes = sign_message([get_gossip_topic("verdicts", NETWORK_ID)], b"1", bytes(60_000))
         async with write_and_stay(node, encode_packet(publish=[item] * 150)):
-            await wait_for_count(node, "gossip_forwarder_over_budget")
+            await node.wait_for_count("gossip_forwarder_over_budget")
         async with write_and_stay(node, encode_packet(publish=[votes])):
             await node.wait_for(lambda log: any(isinstance(event, GossipArrived) for event in log))
 
@@ -218,7 +221,7 @@ async def test_message_that_was_refused_of_one_origin_is_heard_of_another() -> N
         node.network.ban(str(ID.from_pubkey(create_new_key_pair(bytes([78]) * 32).public_key)), 60.0)
         copies = [create_signed([TOPIC], b"1", b"copied", seed) for seed in (bytes([78]) * 32, bytes([79]) * 32)]
         async with write_and_stay(node, copies[0]):
-            await wait_for_count(node, "items_refused")
+            await node.wait_for_count("items_refused")
         async with write_and_stay(node, copies[1]):
             await node.wait_for(lambda log: any(isinstance(event, GossipArrived) for event in log))
 
@@ -239,13 +242,11 @@ async def test_who_subscribes_again_and_again_is_told_recent_messages_once() -> 
     async def serve(connection: Connection) -> bool:
         gossip = await connection.open_stream(MESHSUB)
         await gossip.write(on)
-        while b"recent" not in told:
-            await wait_all_tasks_blocked(0.02)
+        await wait_until(lambda: b"recent" in told)
         await gossip.write((off + on) * 50 + GOSSIP["broken_key"])
         await wait_for_malformed(node)
         assert node.network.publish(b"newest")
-        while b"newest" not in told:
-            await wait_all_tasks_blocked(0.02)
+        await wait_until(lambda: b"newest" in told)
         return True
 
     async with survive() as node, run_raw_host(STRANGER_SEED, FOLLOW) as host:
@@ -262,8 +263,8 @@ async def test_flood_of_gossip_is_dropped_before_its_signatures_are_checked(monk
     heard = GOSSIP_FORWARDER_BURST_BYTES // (GOSSIP_MESSAGE_COST_BYTES + 1)
     message = rpc_pb2.Message(topicIDs=[TOPIC], data=b"x", from_id=bytes(34), key=b"\xff" * 10, signature=b"s")
     async with survive() as node, write_and_stay(node, encode_packet(publish=[message] * PARTS_MAX) * 10):
-        await wait_for_count(node, "gossip_forwarder_over_budget", 10 * PARTS_MAX - heard)
-        await wait_for_count(node, "gossip_malformed", heard)
+        await node.wait_for_count("gossip_forwarder_over_budget", 10 * PARTS_MAX - heard)
+        await node.wait_for_count("gossip_malformed", heard)
         assert node.count("gossip_malformed") == heard
 
 
@@ -277,14 +278,15 @@ async def test_packet_of_too_many_parts_ends_its_connection(name: str) -> None:
             parts = b"\x0a\x00" * (PARTS_MAX + 1)
         packet = parts if name in ("publish", "subscriptions") else b"\x1a" + encode_uvarint(len(parts)) + parts
         async with write_and_stay(node, encode_varint_prefixed(packet)):
-            await wait_for_count(node, "gossip_connections_renewed")
+            await node.wait_for_count("gossip_connections_renewed")
+            await wait_until(lambda: len(node.network._hosts["open"].connections) == 1)  # that of its honest peer
 
 
 async def test_packet_of_several_messages_is_heard() -> None:
     """Other implementations answer so when many are asked for at once."""
     messages = [sign_message([TOPIC], number.to_bytes(8, "big"), bytes(60_000) + b"%d" % number) for number in range(5)]
     async with survive() as node, write_and_stay(node, encode_packet(publish=messages)):
-        await wait_for_count(node, "items_received", len(messages))
+        await node.wait_for_count("items_received", len(messages))
 
 
 async def test_peer_that_begins_packets_on_many_streams_is_read_on_two() -> None:
@@ -295,7 +297,7 @@ async def test_peer_that_begins_packets_on_many_streams_is_read_on_two() -> None
             for _ in range(5):
                 with suppress(ConnectionLost):
                     await (await connection.open_stream(MESHSUB)).write(encode_uvarint(1_000) + bytes(999))
-            await wait_for_count(node, "gossip_streams_refused")
+            await node.wait_for_count("gossip_streams_refused")
             return True
 
         async with run_raw_host(STRANGER_SEED, FOLLOW) as host:
@@ -314,14 +316,14 @@ async def test_nothing_is_kept_for_a_subscriber_that_took_no_stream_and_left() -
             await (await connection.open_stream(MESHSUB)).write(encode_packet(subscriptions=[subscription]))
             while not router._pending_messages:
                 node.network.publish(b"%d" % RANDOM.getrandbits(64))
-                await wait_all_tasks_blocked(0.02)
+                with trio.move_on_after(0.02):
+                    await wait_until(lambda: router._pending_messages)
             return True
 
         async with run_raw_host(STRANGER_SEED, FOLLOW) as host:
             with trio.fail_after(SECONDS_MAX):
                 assert await host.dial(get_peer(0, "open", node.network.get_listen_addresses()["open"]), serve)
-                while any(router._pending_messages.values()):
-                    await wait_all_tasks_blocked(0.02)
+                await wait_until(lambda: not any(router._pending_messages.values()))
 
 
 async def test_old_messages_said_again_do_not_use_up_what_their_origin_may_say() -> None:
@@ -331,7 +333,7 @@ async def test_old_messages_said_again_do_not_use_up_what_their_origin_may_say()
         assert origin.network.publish(b"first")
         await node.wait_for(lambda log: any(isinstance(event, GossipArrived) for event in log))
         async with write_and_stay(node, encode_packet(publish=old)):
-            await wait_for_count(node, "items_over_budget")
+            await node.wait_for_count("items_over_budget")
         left_bytes, _ = node.network._topics["items"]._budget._buckets[get_peer(1, "open").peer_id]
         assert left_bytes > GOSSIP_ORIGIN_BURST_BYTES // 2
 
