@@ -19,6 +19,7 @@ from p2p.identity import compute_peer_id
 from p2p.libp2p_network import Libp2pNetwork
 from p2p.network import HostPeer, LocalHost, MessageArrived, NetworkConfiguration, NetworkEvent, PeerUp, RemotePeer
 from p2p.protocols import ChannelName
+from tests.waiting import wait_until
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # the type stubs of trio that libp2p brings lack trio.TaskStatus
@@ -72,13 +73,6 @@ def create_configuration(
         NetworkConfiguration(f"node{number}", NETWORK_ID, hosts["open"], hosts["votes"], hosts["data"], peers),
         **QUICK,  # type: ignore[arg-type]  # all of them are floats
     )
-
-
-async def wait_until(condition: Callable[[], object]) -> None:
-    """Return when the condition holds; it is asked at every turn, for nodes on a slow machine are never all idle."""
-    with trio.fail_after(SECONDS_MAX):
-        while not condition():
-            await trio.lowlevel.checkpoint()
 
 
 class Node:

@@ -29,8 +29,8 @@ from tests.integration.p2p.cluster import (
     get_peer,
     run_node,
     run_raw_host,
-    wait_until,
 )
+from tests.waiting import wait_until
 
 STRANGER = bytes([99]) * 32
 

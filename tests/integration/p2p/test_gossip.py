@@ -11,7 +11,8 @@ import trio
 from p2p.errors import ConfigurationError
 from p2p.network import GossipArrived, NetworkEvent
 from p2p.protocols import GOSSIP_BYTES_MAX, GOSSIP_PUBLISH_QUEUE_MAX
-from tests.integration.p2p.cluster import SECONDS_MAX, Node, get_peer, run_cluster, wait_until
+from tests.integration.p2p.cluster import SECONDS_MAX, Node, get_peer, run_cluster
+from tests.waiting import wait_until
 
 
 async def wait_for_mesh(nodes: list[Node]) -> None:

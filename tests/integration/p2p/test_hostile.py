@@ -42,8 +42,8 @@ from tests.integration.p2p.cluster import (
     get_peer,
     run_cluster,
     run_raw_host,
-    wait_until,
 )
+from tests.waiting import wait_until
 
 FOLLOW = get_protocol_id("open", NETWORK_ID)
 TOPIC = get_gossip_topic("items", NETWORK_ID)

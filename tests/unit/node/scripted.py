@@ -160,10 +160,3 @@ def make_send(number: int) -> Send:
 def make_driver(core: ScriptedCore, store: GatedStore, outside: Notebook) -> Driver:
     rules = ItemRules(bytes(32), frozenset({1}), {}, 6)
     return Driver(core, store, outside, SystemClock(), rules, lambda key, message, signature: True)
-
-
-async def wait_until(condition: Callable[[], object]) -> None:
-    """Return when the condition holds; fails after 10 s."""
-    with trio.fail_after(10):
-        while not condition():
-            await trio.lowlevel.checkpoint()

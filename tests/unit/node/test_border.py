@@ -36,7 +36,8 @@ from sequencer.types.messages import (
 )
 from sequencer.types.verdict import BeatStatement, ExecutorVote
 from sequencer.types.vote import Vote, VoteKind
-from tests.unit.node.scripted import GatedStore, wait_until
+from tests.unit.node.scripted import GatedStore
+from tests.waiting import wait_until
 
 MESSAGE = GetBlocks(bytes(32), 3)
 

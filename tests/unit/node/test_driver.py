@@ -35,7 +35,8 @@ from sequencer.types.events import (
 )
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.records import RecordKind, VoteRecord
-from tests.unit.node.scripted import GatedStore, Notebook, ScriptedCore, make_driver, make_send, wait_until
+from tests.unit.node.scripted import GatedStore, Notebook, ScriptedCore, make_driver, make_send
+from tests.waiting import wait_until
 
 
 def make_persist(view: int) -> PersistVote:

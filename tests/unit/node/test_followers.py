@@ -28,8 +28,9 @@ from sequencer.types.messages import (
 from sequencer.types.parameters import BATCH_PAYLOAD_BYTES_LIMIT
 from sequencer.types.signing import SignatureKind
 from sequencer.types.snapshot_messages import GetSnapshot, GetSnapshotChunk, SnapshotChunk, SnapshotOffer
-from tests.unit.node.scripted import GatedStore, Progress, wait_until
+from tests.unit.node.scripted import GatedStore, Progress
 from tests.unit.store.chain import Chain, make_batch, make_digest, make_home, open_store
+from tests.waiting import wait_until
 
 HOST = LocalHost(bytes(32), "/memory")
 
