@@ -179,10 +179,12 @@ def read_options(arguments: argparse.Namespace, planted: SimulationOptions | Non
     size = arguments.validators
     if size is None:
         size = len(powers) or base.validators
+    faults = base.faults if arguments.faults is None else parse_faults(arguments.faults)
     options = SimulationOptions(
         validators=size,
         powers=powers or (base.powers if arguments.validators is None else ()),
-        faults=base.faults if arguments.faults is None else parse_faults(arguments.faults),
+        faults=faults,
+        plan=base.plan if faults == base.faults else None,
         parameters=base.parameters,
         byzantine=base.byzantine if arguments.byzantine is None else arguments.byzantine,
         behaviours=base.behaviours if arguments.behaviours is None else parse_behaviours(arguments.behaviours),

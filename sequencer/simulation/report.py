@@ -40,7 +40,7 @@ def format_faults(faults: Iterable[Fault]) -> list[str]:
 def format_command(seed: int, options: SimulationOptions, planted: str | None = None) -> str:
     """Return the command that runs a seed again with the faults that are drawn for it.
 
-    A planted bug brings parameters of its own, which no option gives; what else it brings is overruled.
+    A planted bug brings parameters and a plan, which no option gives; what else it brings is overruled.
     """
     faults = "all" if options.faults == ALL_FAULTS else ",".join(options.faults) or "none"
     powers = f" --powers {_join(options.powers)}" if options.powers else ""

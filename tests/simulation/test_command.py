@@ -81,6 +81,15 @@ def test_simulate_command_that_runs_a_seed_again_gives_the_same_options_and_bug(
         assert (arguments.seeds, arguments.planted) == ("7:8", "fee_not_burned")
 
 
+def test_simulate_planted_runs_every_bug_with_the_options_of_its_hunt() -> None:
+    """Else the seed that caught it would show nothing, by its name alone or by the command that a failure prints."""
+    parser = argparse.ArgumentParser()
+    add_arguments(parser)
+    for bug in BUGS:
+        for command in ([], format_command(0, bug.options, bug.name).split()[2:]):
+            assert read_options(parser.parse_args(command), bug.options) == bug.options, bug.name
+
+
 def test_simulate_planted_performs_the_play_of_a_bug_that_no_seed_shows(capsys: pytest.CaptureFixture[str]) -> None:
     """The play is the replay: it names the rule, and the status is 1."""
     status = main(["simulate", "--planted", "old_epoch_wal", "--json"])
