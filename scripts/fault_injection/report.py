@@ -89,7 +89,7 @@ def find_obstacle(tools: Sequence[str], *, needs_root: bool) -> str:
 def describe_commit() -> str:
     """Return the commit that lies in the folder, and whether files differ from it."""
     commit = _ask_git("rev-parse", "--short", "HEAD")
-    changed = _ask_git("status", "--porcelain", "--untracked-files=no", "--", ".", ":!specs/evidence")
+    changed = _ask_git("status", "--porcelain", "--untracked-files=no")
     return f"{commit or 'unknown'}{' with changed files' if changed else ''}"
 
 

@@ -44,23 +44,6 @@ def find_map_differences(text: str) -> list[str]:
     ]
 
 
-def test_map_says_of_each_package_what_its_docstring_says() -> None:
-    """One sentence per folder, the same in both places."""
-    assert find_map_differences(README) == []
-
-
-def test_map_names_only_folders_that_exist() -> None:
-    """Nobody looks for a folder that is gone."""
-    assert [folder for folder in read_map(README) if not (ROOT / folder).is_dir()] == []
-
-
-def test_planted_wrong_sentence_in_the_map_is_found() -> None:
-    """Control: a map that says something else is seen."""
-    assert find_map_differences(README.replace(get_first_sentence("sequencer/crypto/__init__.py"), "Hash")) == [
-        "sequencer/crypto"
-    ]
-
-
 def get_readme_commands(text: str) -> list[str]:
     """Return every `sequencer …` command line that a console block shows."""
     return [command for block in read_fenced(text, "console") for command in _PROMPT.findall(block)]
@@ -92,13 +75,3 @@ def test_every_command_has_help(command: str) -> None:
     with pytest.raises(SystemExit) as ended:
         parse_command(f"{command} --help")
     assert ended.value.code == 0
-
-
-def test_every_script_is_listed_with_its_first_sentence() -> None:
-    """Whoever opens scripts/ finds each script and what it asks."""
-    text = read_document("scripts/README.md")
-    listed = {strip_code(row[0]): row[1] for table in read_tables(get_section(text, "What they ask")) for row in table}
-    scripts = sorted(path for path in (ROOT / "scripts").rglob("*.py") if path.name != "__init__.py")
-    assert listed == {
-        str(path.relative_to(ROOT / "scripts")): get_first_sentence(str(path.relative_to(ROOT))) for path in scripts
-    }

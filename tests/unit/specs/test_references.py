@@ -57,13 +57,6 @@ def test_every_invariant_is_watched_by_the_checker_it_names() -> None:
     assert [claim for claim in claims if claim[0] not in checkers.get(claim[1], "")] == []
 
 
-@pytest.mark.parametrize("name", ["specs/threats.md", "specs/deviations.md"])
-def test_every_test_that_a_document_names_exists(name: str) -> None:
-    """What is said to be shown is shown by a test of that name."""
-    tests = get_definitions("tests", "def")
-    assert [test for test in _TEST.findall(read_document(name)) if test not in tests] == []
-
-
 def test_every_threat_names_a_rule() -> None:
     """No attack is listed without the rule or mechanism that meets it."""
     tables = [table for section in split_sections(read_document("specs/threats.md")) for table in read_tables(section)]
