@@ -64,7 +64,7 @@ def make_split_genesis(rollups: int, accounts: int) -> Genesis:
     state: list[tuple[str, StateValue]] = sorted((make_balance_key(n), BALANCE) for n in range(accounts))
     validators = [SCHEME_TOKENS.make_signer(f"validator {index}").public_key for index in range(4)]
     return Genesis(
-        name="split",
+        name="external",
         time_ms=1_000_000,
         scheme=SCHEME,
         validators=tuple(GenesisValidator(f"v{i}", key, 1, host, host, host) for i, key in enumerate(validators)),

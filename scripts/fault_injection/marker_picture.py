@@ -86,8 +86,8 @@ class Reader:
         self._executors: dict[str, list[str]] = {}
         for node in ready["executors"]:
             self._executors.setdefault(node["rollup"], []).append(str(node["rpc"]))
-        self._native = [rollup["name"] for rollup in ready["rollups"] if rollup["kind"] == "native"]
-        self._split = [rollup["name"] for rollup in ready["rollups"] if rollup["kind"] == "split"]
+        self._native = [rollup["name"] for rollup in ready["rollups"] if rollup["kind"] == "embedded"]
+        self._split = [rollup["name"] for rollup in ready["rollups"] if rollup["kind"] == "external"]
         self._turn = 0
 
     @property

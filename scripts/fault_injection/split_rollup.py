@@ -223,7 +223,7 @@ def refuse_new(scene: Scene) -> None:
 
 def get_split_rows(cluster: Cluster, name: str) -> list[dict[str, object]]:
     """Return what a node's status says of split rollups."""
-    return [row for row in cluster.call(name, "seq_status")["rollups"] if row["kind"] == "split"]
+    return [row for row in cluster.call(name, "seq_status")["rollups"] if row["kind"] == "external"]
 
 
 def come_back(scene: Scene) -> None:

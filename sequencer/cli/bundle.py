@@ -104,7 +104,7 @@ def cancel_bundle(options: argparse.Namespace) -> int:
 
 def make_cancellation(options: argparse.Namespace, payer: str, channel: int, sequence: int) -> dict[str, Any]:
     """Return the draft; on a native rollup if there is one, for then it is decided where it is ordered."""
-    rollups = sorted(ask(options, "seq_rollups", {}), key=lambda rollup: (rollup["kind"] != "native", rollup["id"]))
+    rollups = sorted(ask(options, "seq_rollups", {}), key=lambda rollup: (rollup["kind"] != "embedded", rollup["id"]))
     leg = {"rollup": rollups[0]["name"], "signer": payer, "operations": [], "access": []}
     return {"payer": payer, "channel": channel, "sequence": sequence, "legs": [leg]}
 

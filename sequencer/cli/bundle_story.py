@@ -65,7 +65,7 @@ def _tell_waits(answer: Mapping[str, Any]) -> Iterator[str]:
 
 def _tell_verdicts(answer: Mapping[str, Any]) -> Iterator[str]:
     """Natives speak at once and once per rollup; certificates stand where the log has them."""
-    natives = {leg["rollup"]: leg for leg in answer["legs"] or () if leg["source"] == "native"}
+    natives = {leg["rollup"]: leg for leg in answer["legs"] or () if leg["source"] == "embedded"}
     for rollup, leg in natives.items():
         yield f"{rollup}, run by every validator, said {_tell_verdict(leg)}"
     for one in answer["certificates"]:

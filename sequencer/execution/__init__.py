@@ -34,7 +34,6 @@ For others:
 explanations      what people want to know about aborts
 foresight         what would become of a bundle
 foretelling       the same, stateless checks included
-outlook           what a lane owner holds back
 speculation       how undecided bundles are expected to end
 assets            how much of each asset there is
 outbox, mail      messages that are not delivered, and their proofs

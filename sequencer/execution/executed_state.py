@@ -9,13 +9,11 @@ from collections.abc import Iterable, Sequence
 from itertools import islice
 
 from sequencer.execution import system_state
-from sequencer.execution.conditions import BlockContext
 from sequencer.execution.decisions import WAITS_MAX, Decided
 from sequencer.execution.evaluation import Failure
 from sequencer.execution.explanations import ExplanationTable, Wait
 from sequencer.execution.history import StateListing, StateReading, Version, VersionHistory
 from sequencer.execution.outcome_window import DecidedHeight, OutcomeWindow
-from sequencer.execution.outlook import Basis
 from sequencer.execution.pending import PendingBundle
 from sequencer.execution.rule import Rules
 from sequencer.state.state_tree import StateTree
@@ -66,12 +64,6 @@ class ExecutedState:
     def commitment(self) -> Commitment:
         """Commitment of the newest executed height."""
         return self._newest.commitment
-
-    @property
-    def basis(self) -> Basis:
-        """What an outlook on the next block rests on."""
-        next_block = BlockContext(self.height + 1, self.header.time_ms + 1)
-        return Basis(self._newest.states, self._rules.machines, self._window, next_block)
 
     def get_state_value(self, rollup: RollupId, key: str) -> StateValue | None:
         """Return what a key of a rollup (0: the system) holds; raises `LocalError` for an unknown rollup."""

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from sequencer.types.item import SignedBundle
-from sequencer.types.primitives import Address, Digest, Height
+from sequencer.types.primitives import Address, Digest
 
 ChannelKey: TypeAlias = tuple[Address, int]
 """A payer's public key and one of its channels."""
@@ -28,8 +28,6 @@ class Entry:
 
     signed: SignedBundle
     admitted_ms: int
-    admitted_height: Height
-    """Executed height at which it was admitted: what is held back is so for a few heights from here on."""
     is_gossiped: bool
     """It came by gossip, so it is included by rank and not gossiped again, unless a client sends it too."""
     include_ms: int
@@ -39,10 +37,6 @@ class Entry:
     stage: Stage = Stage.HELD
     is_inadmissible: bool = False
     """Without an own lane: it could not have been taken in when it was judged last."""
-    is_held_back: bool = False
-    """It would have aborted when its turn came."""
-    judged_height: Height | None = None
-    """Executed height at which it was found that it would abort."""
     id: Digest = field(init=False)
     """The bundle's id."""
     channel_key: ChannelKey = field(init=False)

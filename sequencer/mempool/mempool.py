@@ -1,8 +1,7 @@
 """Take transactions in, hand them to the own lane in the payer's order, gossip what stays behind.
 
 Promises: at most 20,000 transactions and 64 MB are held, at most 16 successors per channel;
-whatever is refused is refused with a reason; what would abort now is held back for two executed
-heights after its admission at most; a transaction leaves when its sequence is consumed or its
+whatever is refused is refused with a reason; a transaction leaves when its sequence is consumed or its
 window has passed, or when its predecessor is missing and there is no room for one that lacks none.
 # A5 A6 A18
 """
@@ -19,7 +18,6 @@ from sequencer.mempool.answers import REQUESTS_MAX, Answers
 from sequencer.mempool.departures import DEPARTURES_MAX, Departure, Departures, Fate
 from sequencer.mempool.entry import ChannelKey, Entry, Stage
 from sequencer.mempool.holds import Holds
-from sequencer.mempool.patience import Outlook, Patience
 from sequencer.mempool.ranking import compute_rank
 from sequencer.types.bundle import Bundle
 from sequencer.types.effects import Answer, PublishItems, Submission, SubmissionStatus
@@ -88,12 +86,8 @@ class Mempool:
         accounts: Accounts,
         add_to_lane: AddToLane | None,
         is_gossip_enabled: bool,
-        outlook: Outlook | None = None,
     ) -> None:
-        """Hold transactions for a node; `add_to_lane` is None for a node without a lane of its own.
-
-        Without an `outlook` nothing is held back for a condition that is false.
-        """
+        """Hold transactions for a node; `add_to_lane` is None for a node without a lane of its own."""
         self._parameters = parameters
         self._committee_size = committee_size
         self._own_index = own_index
@@ -114,7 +108,6 @@ class Mempool:
         self._by_time = Agenda()
         self._by_height = Agenda()
         self._answers = Answers()
-        self.patience = Patience(outlook)
         self.departures = Departures()
         self._publish: list[PublishItems] = []
         self.counters = MempoolCounters()
@@ -142,7 +135,6 @@ class Mempool:
             "mempool_sequences_per_channel": (successors, SUCCESSORS_MAX + 1),
             "requests_waiting": (self._answers.size, REQUESTS_MAX),
             "departures": (self.departures.size, DEPARTURES_MAX),
-            **self.patience.get_bounds(),
         }
 
     def take_answers(self) -> list[Answer]:
@@ -236,10 +228,9 @@ class Mempool:
             self._answers.on_batched(entry.id)  # who sent it again after its batch waits for no other
         self._drop(entry)
 
-    def move_to(self, accounts: Accounts, add_to_lane: AddToLane | None, outlook: Outlook | None = None) -> None:
+    def move_to(self, accounts: Accounts, add_to_lane: AddToLane | None) -> None:
         """Go on above another state and another own lane; `on_moved` must follow."""
         self._accounts, self._add_to_lane = accounts, add_to_lane
-        self.patience.move_to(outlook)
 
     def on_moved(self, now: Instant) -> None:
         """The state jumped: what it has consumed leaves, and what waited in the lane before waits again. # R2"""
@@ -255,7 +246,6 @@ class Mempool:
             return
         self.counters.requeued += 1
         entry.stage = Stage.HELD
-        self.patience.forget(entry)
 
     def _is_inadmissible(self, entry: Entry) -> bool:
         expected = self._accounts.get_sequence(*entry.channel_key)
@@ -387,7 +377,7 @@ class Mempool:
             is_urgent = self._own_index is None and not is_gossiped
             gossip_ms = now.mono_ms + (0 if is_urgent else self._parameters.gossip_delay_ms)
         include_ms = now.mono_ms + delay_ms
-        return Entry(signed, now.mono_ms, self._accounts.height, is_gossiped, include_ms, gossip_ms)
+        return Entry(signed, now.mono_ms, is_gossiped, include_ms, gossip_ms)
 
     def _schedule(self, entry: Entry) -> None:
         """Look at the entry again when its rank ripens, when it is gossiped, when its window opens and closes."""
@@ -422,14 +412,10 @@ class Mempool:
         is_open = self._accounts.height + 1 >= entry.signed.bundle.valid_from
         if self._add_to_lane is None or now.mono_ms < entry.include_ms or not is_open:
             return False
-        if now.mono_ms < self._lane_opens_ms:  # thousands may wait, and to judge one costs as much as to execute it
+        if now.mono_ms < self._lane_opens_ms:
             self._crowd[entry.channel_key] = None
             return False
-        if not self.patience.admits(entry, self._accounts.height):
-            self._wake_at(self._by_height, self._accounts.height + 1, entry)
-            return False
         if not self._add_to_lane(entry.id, entry.signed.item_bytes, now):
-            self.patience.forget(entry)
             self._lane_opens_ms = now.mono_ms + LANE_RETRY_MS
             self._crowd[entry.channel_key] = None
             self._crowd.move_to_end(entry.channel_key, last=False)
@@ -479,7 +465,6 @@ class Mempool:
 
     def _drop(self, entry: Entry) -> None:
         del self._entries[entry.id]
-        self.patience.forget(entry)
         self._bytes -= len(entry.signed.item_bytes)
         queue = self._channels[entry.channel_key]
         rivals = queue[entry.sequence]

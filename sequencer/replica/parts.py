@@ -7,7 +7,6 @@ from collections import deque
 from sequencer.consensus.core import Consensus
 from sequencer.consensus.own_votes import OwnVotes
 from sequencer.execution.executor import Executor
-from sequencer.execution.outlook import Outlook
 from sequencer.lanes.lanes import Lanes
 from sequencer.lanes.spam import WINDOW_BLOCKS, ItemMark, SpamWindow, make_spam_window
 from sequencer.mempool.mempool import AddToLane, Mempool
@@ -117,7 +116,7 @@ class Parts:
         else:
             self._take_over(earlier)
             self.relay.move_to(self.executor.mail, add_to_lane)
-            self.mempool.move_to(self.executor, add_to_lane, Outlook(self.executor))
+            self.mempool.move_to(self.executor, add_to_lane)
             self.verdicts.move_to(self.executor, add_certificate)
 
     def _on_replayed(self, block: FinalizedBlock, executed: ExecutedBlock) -> None:
@@ -145,7 +144,6 @@ class Parts:
             self.executor,
             add_to_lane,
             config.is_gossip_enabled,
-            Outlook(self.executor),
         )
         door = RankedInclusion(config.index, genesis.committee.size, add_to_lane, DELIVERY_HEIGHTS_PER_RANK)
         lag_max = genesis.parameters.delivery_lag_max

@@ -39,7 +39,7 @@ class ExecutionRow(NamedTuple):
 class VerdictSource(str, enum.Enum):
     """Where a rollup's verdict comes from."""
 
-    NATIVE = "native"
+    NATIVE = "embedded"
     """Every validator executed it."""
     CERTIFICATE = "certificate"
     """f_r + 1 executors signed it, and the log holds that."""

@@ -67,8 +67,8 @@ class GenesisExecutor:
 class RollupKind(str, enum.Enum):
     """Who executes a rollup: every validator, or an executor set that attests."""
 
-    NATIVE = "native"
-    SPLIT = "split"
+    NATIVE = "embedded"
+    SPLIT = "external"
 
 
 @dataclass(frozen=True, slots=True)

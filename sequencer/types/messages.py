@@ -23,7 +23,7 @@ from sequencer.types.primitives import Digest, Epoch, Height, Position, Validato
 from sequencer.types.snapshot_messages import GetSnapshot, GetSnapshotChunk, SnapshotChunk, SnapshotOffer
 from sequencer.types.vote import Certificate, Proposal, Vote
 
-PROTOCOL_VERSION = 2
+PROTOCOL_VERSION = 3
 MESSAGE_BYTES_MAX = 4 << 20
 """Largest encoded message on the data channel."""
 VOTES_MESSAGE_BYTES_MAX = 1 << 20

@@ -8,7 +8,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from sequencer.execution.evaluation import Failure
-from sequencer.execution.outlook import Outlook
 from sequencer.types.item import CheckedItem, SignedBundle
 from sequencer.types.outcome import Status
 from tests.execution_world import World
@@ -41,13 +40,6 @@ def execute(world: World, item: tuple[bytes, CheckedItem]) -> Told:
     return result.status, result.reason, result.fee, failures
 
 
-def assert_outlook_agrees(world: World, signed: SignedBundle) -> None:
-    """Admission and `check_bundle` judge alike what can be taken in at all."""
-    check = world.executor.check_bundle(signed.bundle)
-    if check.status is not Status.INADMISSIBLE:
-        assert Outlook(world.executor).passes(signed.bundle) == (check.status is Status.COMMIT)
-
-
 @settings(max_examples=12, derandomize=True, deadline=None)
 @given(SEEDS)
 def test_every_bundle_ends_as_foretold(seed: int) -> None:
@@ -55,8 +47,6 @@ def test_every_bundle_ends_as_foretold(seed: int) -> None:
     world = World()
     for item in list_items(seed):
         foretold = foretell(world, item[1])
-        if isinstance(item[1], SignedBundle):
-            assert_outlook_agrees(world, item[1])
         assert foretold in (None, execute(world, item)), f"seed {seed}"
 
 

@@ -70,8 +70,8 @@ def _make_account_lines(accounts: Sequence[Mapping[str, Any]]) -> list[str]:
 
 def _choose_examples(rollups: Sequence[Mapping[str, Any]]) -> list[tuple[str, str]]:
     """Return the examples that the rollups allow, and how to ask about a bundle if some take time to decide."""
-    native = {rollup["name"]: rollup["machine"] for rollup in rollups if rollup["kind"] == "native"}
-    split = [rollup["machine"] for rollup in rollups if rollup["kind"] == "split"]
+    native = {rollup["name"]: rollup["machine"] for rollup in rollups if rollup["kind"] == "embedded"}
+    split = [rollup["machine"] for rollup in rollups if rollup["kind"] == "external"]
     chosen = []
     if native.get("alpha") in MACHINES_WITH_BALANCES and native.get("beta") in MACHINES_WITH_BALANCES:
         chosen.append(("example swap", "an atomic exchange over two rollups, then one that must abort"))

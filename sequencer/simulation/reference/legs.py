@@ -39,7 +39,7 @@ class Rollups:
     def of(cls, genesis: Genesis) -> Rollups:
         """Read the genesis."""
         rollups = genesis.rollups
-        split = frozenset(rollup.id for rollup in rollups if rollup.kind.value == "split")
+        split = frozenset(rollup.id for rollup in rollups if rollup.kind.value == "external")
         return cls({r.id: r.name for r in rollups}, {r.id: r.machine for r in rollups}, split)
 
 

@@ -93,7 +93,7 @@ def test_verdict_of_a_split_rollup_names_the_signers_of_the_certificate_that_cou
     """Both certificates are listed, the counted one stands at the leg."""
     answer: Any = story_to_json(make_split_story(), None, SPLIT_GENESIS)
     alpha, delta = answer["legs"]
-    assert (alpha["verdict"], alpha["source"], alpha["signers"]) == ("yes", "native", None)
+    assert (alpha["verdict"], alpha["source"], alpha["signers"]) == ("yes", "embedded", None)
     assert (delta["verdict"], delta["source"], delta["signers"]) == ("no", "certificate", ["executor-0", "executor-2"])
     assert [(one["height"], one["verdict"]) for one in answer["certificates"]] == [(8, "yes"), (9, "no")]
     assert (answer["ordered_at"], answer["decided_at"]) == ({"height": 7, "index": 2}, {"height": 9})

@@ -415,7 +415,7 @@ async def test_status_says_how_every_rollup_stands(served: Served) -> None:
     assert rows == 3 * [
         {
             "name": "",
-            "kind": "native",
+            "kind": "embedded",
             "is_executed": True,
             "settled_height": status["height"],
             "certified_settled_height": None,

@@ -51,7 +51,7 @@ def make_genesis(split: frozenset[RollupId]) -> Genesis:
         state = tuple(sorted(_make_state(machine)))
         rollups.append(Rollup(rollup, name, machine, kind, state, executors if rollup in split else ()))
     deposits = tuple(sorted((account, DEPOSIT) for account in ACCOUNTS[:-1]))
-    return replace(GENESIS, name="split", rollups=tuple(rollups), deposits=deposits, parameters=PARAMETERS)
+    return replace(GENESIS, name="external", rollups=tuple(rollups), deposits=deposits, parameters=PARAMETERS)
 
 
 def _make_state(machine: str) -> list[tuple[str, StateValue]]:

@@ -10,7 +10,7 @@ from sequencer.cli.status import describe, describe_rollup
 
 ROW: dict[str, Any] = {
     "name": "gamma",
-    "kind": "split",
+    "kind": "external",
     "is_executed": False,
     "settled_height": None,
     "certified_settled_height": 84,
@@ -26,7 +26,7 @@ ROW: dict[str, Any] = {
         ({"is_suspended": True}, "split, not executed here, settled at 84 as certified, suspended"),
         ({"is_executed": True, "settled_height": 90}, "split, settled at 90"),
         ({"is_frozen": True}, "split, frozen: the log says COMMIT where this executor found NO"),
-        ({"kind": "native", "is_executed": True, "settled_height": 90}, "native, settled at 90"),
+        ({"kind": "embedded", "is_executed": True, "settled_height": 90}, "native, settled at 90"),
     ],
 )
 def test_rollup_is_told_in_words(changes: dict[str, Any], text: str) -> None:

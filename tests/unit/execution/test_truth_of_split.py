@@ -6,12 +6,11 @@ import pytest
 
 from sequencer.errors import LocalError
 from sequencer.execution.explanations import Wait
-from sequencer.execution.outlook import Outlook
 from sequencer.types.bundle import AtLeast
 from sequencer.types.outcome import Status
 from tests.execution_world import ALPHA, BALANCE, BOB, make_child, make_leg, transfer
 from tests.split_chain import Chain, say_no, say_yes, touch
-from tests.split_world import DELTA, EPSILON
+from tests.split_world import DELTA
 
 RUNS = frozenset({DELTA})
 POOR = make_leg(DELTA, conditions=(AtLeast("kv/none", 5),))
@@ -111,18 +110,6 @@ def test_state_of_a_rollup_that_is_not_executed_is_never_told() -> None:
     chain = Chain()
     with pytest.raises(LocalError):
         chain.executor.read_state(0, DELTA, "kv/m")
-
-
-def test_outlook_holds_back_what_touches_a_suspended_rollup() -> None:
-    """A13: it would abort where it stands."""
-    chain = Chain()
-    late = chain.bundle(touch(EPSILON, "m"))
-    outlook = Outlook(chain.executor)
-    assert outlook.passes(late)
-    chain.run(late)
-    while not chain.executor.is_suspended(EPSILON):
-        chain.run()
-    assert not outlook.passes(chain.bundle(touch(EPSILON, "n")))
 
 
 def test_check_while_a_block_is_under_way_is_about_the_finished_one() -> None:

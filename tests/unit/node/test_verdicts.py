@@ -91,7 +91,7 @@ def test_envelope_of_votes_is_worth_forwarding() -> None:
 def test_envelope_of_made_up_votes_is_not_forwarded() -> None:
     """A stranger needs no key to write 800 votes; the first node that hears them drops them and marks the origin."""
     executors = (GenesisExecutor("executor", IDENTITY.signer.public_key),)
-    genesis = replace(GENESIS, rollups=(Rollup(3, "split", "transfer", RollupKind.SPLIT, (), executors),))
+    genesis = replace(GENESIS, rollups=(Rollup(3, "external", "transfer", RollupKind.SPLIT, (), executors),))
     judge = make_judge(genesis)
     statement = BeatStatement(3, 7)
     signature = IDENTITY.signer.sign(compute_statement_signing_bytes(genesis.chain_id, statement))

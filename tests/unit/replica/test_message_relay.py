@@ -170,7 +170,7 @@ def _make_lane(lane: list[bytes]) -> AddToLane:
 
 def test_A19_messages_of_split_sources_are_gossiped_and_again_while_undelivered() -> None:
     """Native ones every validator proves itself; who has no lane does not even prove them."""
-    split = make_message("split", SPLIT)
+    split = make_message("external", SPLIT)
     node = Node(World(make_message(), split), index=None)
     node.execute()
     assert node.take_published() == [Delivery(split, 10, PATH).item_bytes]
@@ -183,7 +183,7 @@ def test_A19_messages_of_split_sources_are_gossiped_and_again_while_undelivered(
 
 def test_A19_good_delivery_from_gossip_is_relayed_until_it_has_taken_effect() -> None:
     """A validator that does not execute the source relays it by the same rank, and does not gossip it on."""
-    message = make_message("split", SPLIT)
+    message = make_message("external", SPLIT)
     node = Node(World(), find_index(0, message))
     node.relay.on_gossiped([Delivery(message, 10, PATH), Rejection(Reason.MALFORMED, "item")])
     node.execute(2)
@@ -196,7 +196,7 @@ def test_A19_good_delivery_from_gossip_is_relayed_until_it_has_taken_effect() ->
 
 def test_A19_delivery_without_proof_from_gossip_is_not_relayed() -> None:
     """Control: neither one by a root that nobody remembers, nor one that has arrived."""
-    message, arrived = make_message("split", SPLIT), make_message("arrived", SPLIT)
+    message, arrived = make_message("external", SPLIT), make_message("arrived", SPLIT)
     node = Node(World(), find_index(0, message))
     node.world.delivered.add(arrived.id)
     node.relay.on_gossiped([Delivery(message, 9, PATH), Delivery(arrived, 10, PATH)])
@@ -206,7 +206,7 @@ def test_A19_delivery_without_proof_from_gossip_is_not_relayed() -> None:
 
 def test_A19_other_proof_of_a_gossiped_message_is_no_second_item() -> None:
     """Executors that stand at different heights prove by different roots: one of them is enough while it is good."""
-    message = make_message("split", SPLIT)
+    message = make_message("external", SPLIT)
     node = Node(World(), find_index(0, message))
     node.world.remembered = {10, 11}
     node.relay.on_gossiped([Delivery(message, 10, PATH), Delivery(message, 11, PATH)])
