@@ -38,11 +38,10 @@ from sequencer.simulation.network import DelayProfile, Network
 from sequencer.simulation.node import Machine, SimulatedNode
 from sequencer.simulation.observer import Observers
 from sequencer.simulation.options import SIMULATED_SECONDS, SimulationOptions, draw_parameters
-from sequencer.simulation.recorder import Recorder
 from sequencer.simulation.reference import ReferenceInterpreter
 from sequencer.simulation.scheduler import MILLISECOND, SECOND, Scheduler
 from sequencer.simulation.tokens import TokenScheme, TokenSigner
-from sequencer.simulation.trace import Trace
+from sequencer.simulation.trace import Recorder, Trace
 from sequencer.types.genesis import Genesis, GenesisValidator, HostAddress
 from sequencer.types.item import check_item
 
@@ -112,7 +111,7 @@ class Simulation:
         self.genesis = make_genesis(seed, options, scheme, economy)
         self._check_item = cache(partial(check_item, rules=self.genesis.item_rules, verifier=self._verifier))
         """The stateless checks give the same on every node, so each item is checked once."""
-        self.trace = Trace()
+        self.trace = Trace(self.scheduler)
         self.cast = draw_cast(random.Random(f"{seed}/cast"), options.get_powers(), options.byzantine)
         self.ledger = Ledger(self.scheduler, self.genesis, self.cast.byzantine, self._verifier)
         self.ledger.on_broken = self.scheduler.stop
@@ -142,7 +141,7 @@ class Simulation:
 
     def _attach_checkers(self, economy: Economy) -> None:
         size, ledger = self.options.validators, self.ledger
-        self.recorder = Recorder(self.trace, self.scheduler)
+        self.recorder = Recorder(self.trace)
         self.certificates = CertificateChecker(ledger)
         self.progress = ProgressChecker(ledger)
         self.inclusion = InclusionChecker(ledger, STOP_US)

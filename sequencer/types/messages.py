@@ -420,7 +420,7 @@ _TABLE: tuple[tuple[int, type, Channel, Callable[[object, str], object]], ...] =
     (21, Statement, Channel.VOTES, Statement.from_value),
     (22, GetCertificates, Channel.VOTES, GetCertificates.from_value),
 )
-_NUMBERS = {kind: number for number, kind, _, _ in _TABLE}
+MESSAGE_NUMBERS = {kind: number for number, kind, _, _ in _TABLE}
 _CHANNELS = {kind: channel for _, kind, channel, _ in _TABLE}
 _READERS = {number: (channel, reader) for number, _, channel, reader in _TABLE}
 FIXED_TYPES = frozenset([GetBlocks, GetCertificates, GetBatches, Sync, GetSnapshot, GetSnapshotChunk, CommitmentVote])
@@ -441,7 +441,7 @@ def find_message_type(data: bytes) -> type | None:
 
 def encode_message(message: Message) -> bytes:
     """Return the bytes that travel."""
-    return encode((_NUMBERS[type(message)], cast(_Encodable, message).to_value()))
+    return encode((MESSAGE_NUMBERS[type(message)], cast(_Encodable, message).to_value()))
 
 
 def decode_message(data: bytes, channel: Channel) -> Message:

@@ -79,3 +79,8 @@ def test_collector_that_rests_during_a_seed_works_again_after_it() -> None:
         run_seed(0, SimulationOptions(), plant)
     assert gc.isenabled()
     assert gc.get_freeze_count() == 0
+
+
+@pytest.mark.parametrize(("validators", "byzantine"), [(4, 1), (5, 0), (5, 1), (7, 0), (7, 2), (10, 3)])
+def test_committee_with_tolerated_faults_violates_no_invariant(validators: int, byzantine: int) -> None:
+    assert run_seed(0, SimulationOptions(validators, byzantine=byzantine)).violations == ()

@@ -1,7 +1,7 @@
 """Virtual time runs in order, and ties in the order in which they were scheduled."""
 
 from sequencer.simulation.scheduler import Scheduler
-from sequencer.simulation.trace import Trace
+from sequencer.simulation.trace import Action, Trace
 
 
 def test_scheduler_runs_by_time_then_by_sequence() -> None:
@@ -29,21 +29,43 @@ def test_scheduler_stops_when_told_to_and_after_too_many_events() -> None:
         assert scheduler.now_us < 3  # not the end of the time that was asked for
 
 
-def test_trace_hash_depends_on_every_field_and_on_order() -> None:
-    """Two traces are equal only if every action is."""
-    actions = [(1, 0, "sends vote", 3, b"x"), (2, 0, "sends vote", 3, b"x"), (1, 1, "sends vote", 3, b"x")]
-    hashes = set()
-    for chosen in (actions, actions[::-1], actions[:2], [*actions[:2], (1, 1, "sends vote", 3, b"y")]):
-        trace = Trace()
-        for action in chosen:
-            trace.add(*action)
-        hashes.add(trace.get_hash())
-    assert len(hashes) == 4
-
-
 def test_trace_shows_its_last_actions_only() -> None:
     """A failing run shows the newest actions, oldest first."""
-    trace = Trace(last_actions=2)
+    trace = Trace(Scheduler(), last_actions=2)
     for view in range(5):
-        trace.add(view * 1_000_000, 0, "sends vote", view)
+        trace.add(0, Action.SEND, view)
     assert [line.split()[-1] for line in trace.format_last()] == ["3", "4"]
+
+
+def hash_action(
+    *,
+    time_us: int = 0,
+    node: int = 0,
+    action: Action = Action.SEND,
+    number: int = 0,
+    digest: bytes = b"",
+    code: int = 0,
+    text: str = "",
+) -> str:
+    scheduler = Scheduler()
+    scheduler.now_us = time_us
+    trace = Trace(scheduler)
+    trace.add(node, action, number, digest, code, text=text)
+    return trace.get_hash()
+
+
+def test_I15_trace_hash_changes_with_every_number_and_digest() -> None:
+    hashes = [
+        hash_action(),
+        hash_action(time_us=1),
+        hash_action(node=1),
+        hash_action(action=Action.BAN),
+        hash_action(number=1),
+        hash_action(digest=b"x"),
+        hash_action(code=1),
+    ]
+    assert len(set(hashes)) == len(hashes)
+
+
+def test_I15_trace_hash_ignores_names_and_messages() -> None:
+    assert hash_action(text="invalid vote") == hash_action(text="the vote is invalid")

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from sequencer.crypto.signatures import Signer
 from sequencer.simulation.observer import Observer
-from sequencer.simulation.recorder import Recorder
+from sequencer.simulation.trace import Recorder
 from sequencer.types.genesis import Genesis
 from sequencer.types.messages import Message
 from sequencer.types.primitives import Digest, ValidatorIndex, View

@@ -36,7 +36,9 @@ class ByzantineNode(SimulatedNode):
 
     def corrupt(self, behaviours: tuple[type[Behaviour], ...], seed: str) -> None:
         """Take on behaviours, each with a random stream of its own."""
-        self.behaviours = tuple(make(self, random.Random(f"{seed}/{self.index}/{make.name}")) for make in behaviours)
+        self.behaviours = tuple(
+            make(self, random.Random(f"{seed}/{self.index}/{position}")) for position, make in enumerate(behaviours)
+        )
 
     def boot(self) -> None:
         """Start a replica on what the disk holds; behaviours begin with the first start."""

@@ -9,7 +9,7 @@ from functools import partial
 
 from sequencer.simulation.crash_points import Survival
 from sequencer.simulation.faults.fault import HEAL_US, Fault, Site
-from sequencer.simulation.faults.plan import CATALOGUE
+from sequencer.simulation.faults.plan import ALL_FAULTS, CATALOGUE
 from sequencer.simulation.network import Network
 from sequencer.simulation.node import SimulatedNode
 from sequencer.simulation.scheduler import Scheduler
@@ -37,7 +37,7 @@ class FaultInjector:
         self._scheduler.call_at(HEAL_US, self._heal)
 
     def _make_site(self, fault: Fault) -> Site:
-        rng = random.Random(f"{self._seed}/fault/{fault.kind}/{fault.number}")
+        rng = random.Random(f"{self._seed}/fault/{ALL_FAULTS.index(fault.kind)}/{fault.number}")
         hit: Callable[..., None] = partial(self._hit, fault.kind)
         return Site(self._scheduler, rng, self._network, self._nodes, hit, partial(self._crash, rng), self._faulty.add)
 

@@ -21,6 +21,7 @@ CATALOGUE: dict[str, FaultKind] = {
 }
 """Every kind by name."""
 ALL_FAULTS: tuple[str, ...] = tuple(CATALOGUE)
+"""The names of all kinds. A kind's position seeds its random stream, so a rename does not change any run."""
 
 
 def plan_faults(seed: int, size: int, cast: Cast, drift_ms: int, kinds: Sequence[str]) -> tuple[Fault, ...]:
@@ -28,10 +29,10 @@ def plan_faults(seed: int, size: int, cast: Cast, drift_ms: int, kinds: Sequence
     plan: list[Fault] = []
     correct = tuple(index for index in range(size) if index not in cast.byzantine)
     for name in kinds:
-        rng = random.Random(f"{seed}/faults/{name}")
+        rng = random.Random(f"{seed}/faults/{ALL_FAULTS.index(name)}")
         if rng.random() < SWARM_SHARE:
             plan.extend(_draw_kind(CATALOGUE[name], Ground(rng, size, correct, tuple(sorted(cast.fragile)), drift_ms)))
-    return tuple(sorted(plan, key=lambda fault: (fault.start_us, fault.kind, fault.number)))
+    return tuple(sorted(plan, key=lambda fault: (fault.start_us, ALL_FAULTS.index(fault.kind), fault.number)))
 
 
 def _draw_kind(kind: FaultKind, ground: Ground) -> list[Fault]:

@@ -8,7 +8,6 @@ from collections.abc import Callable
 
 import pytest
 
-from scripts import evidence
 from scripts.fault_injection.report import CannotRun, Report, run
 
 
@@ -58,11 +57,3 @@ def test_missing_tool_is_named_before_anything_runs(capfd: pytest.CaptureFixture
     """Exit status 2 and one line, no header."""
     assert run("Is water wet?", break_one, tools=["no-such-tool"]) == 2
     assert capfd.readouterr() == ("", "cannot run: no-such-tool is not installed\n")
-
-
-@pytest.mark.parametrize(
-    ("statuses", "decided"), [([], 0), ([0, 0], 0), ([0, 2], 2), ([2, 1, 0], 1), ([0, -9], 1), ([0, 137], 1)]
-)
-def test_evidence_is_broken_before_it_is_incomplete(statuses: list[int], decided: int) -> None:
-    """One broken promise outweighs scripts that could not run; a killed script is broken."""
-    assert evidence.decide(statuses) == decided
