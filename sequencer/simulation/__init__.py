@@ -1,6 +1,7 @@
-"""Run many whole replicas in one thread under one seed, hurt them, and check what they promise.
+"""Deterministic simulation of a whole network, with fault injection and invariant checking.
 
-Time is virtual, the network and the disks are in memory, and the only thing that differs
-from a real node is the signature scheme: tokens instead of Ed25519. Equal options and seed
-give equal runs, action by action, on every machine.
+The simulator runs real replicas in one thread. Time is virtual, the network and disks are in memory, and keyed hashes
+replace Ed25519 signatures. A seed and a set of options determine every action of a run.
+
+Start at `simulator.py`, which assembles one run, and `runner.py`, which runs many seeds.
 """

@@ -1,7 +1,8 @@
-"""Decide who of a seed's validators is Byzantine, and whom a fault may damage beyond the crash model.
+"""Choose the faulty validators of a simulated run.
 
-Both together have power at most F, unless more Byzantine validators are asked for than that
-allows; then nobody else is damaged, and safety may break, as it should.
+The protocol tolerates faulty validators with a combined voting power of at most F, just under a third of the total.
+Byzantine validators use that budget first, and validators with unreliable hardware use the rest. A caller may request
+more Byzantine validators than F allows in order to show that the checkers then report a violation.
 """
 
 from __future__ import annotations
@@ -12,29 +13,31 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Cast:
-    """The roles of one seed."""
+    """The indices of the validators that may be faulty in one run."""
 
     byzantine: frozenset[int]
-    """Validators that run a behaviour; no promise is made to them or by them."""
+    """Validators that run Byzantine behaviours. The invariants do not apply to them."""
     fragile: frozenset[int]
-    """Validators whose vote log may rot or lose a sync, and whose wall clock may run beyond the drift."""
+    """Validators whose disk may corrupt or lose synced data, and whose clock may exceed the allowed drift."""
 
 
 def draw_cast(rng: random.Random, powers: tuple[int, ...], byzantine_count: int) -> Cast:
-    """Draw Byzantine validators, of power at most F if the count allows it, and fragile ones for what is left of F."""
-    f = (sum(powers) - 1) // 3
+    """Choose `byzantine_count` Byzantine validators, within F if possible, and fill the rest of F with unreliable
+    ones.
+    """
+    fault_power = (sum(powers) - 1) // 3
     order = rng.sample(range(len(powers)), len(powers))
-    byzantine = _pick(order, powers, f, byzantine_count)
+    byzantine = _pick(order, powers, fault_power, byzantine_count)
     if len(byzantine) < byzantine_count:
         by_power = sorted(order, key=lambda index: powers[index])
         byzantine = frozenset(by_power[:byzantine_count])
-    left = f - sum(powers[index] for index in byzantine)
+    remaining = fault_power - sum(powers[index] for index in byzantine)
     others = [index for index in order if index not in byzantine]
-    return Cast(byzantine, _pick(others, powers, left, len(others)))
+    return Cast(byzantine, _pick(others, powers, remaining, len(others)))
 
 
 def _pick(order: list[int], powers: tuple[int, ...], power_max: int, count_max: int) -> frozenset[int]:
-    """Take validators in `order` as long as neither bound is passed."""
+    """Select validators greedily in `order` without exceeding either limit."""
     chosen: list[int] = []
     for index in order:
         if len(chosen) < count_max and sum(powers[other] for other in chosen) + powers[index] <= power_max:

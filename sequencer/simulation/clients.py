@@ -1,16 +1,17 @@
-"""Play the clients: submit the workload, some of it twice, and ask elsewhere when nothing happens.
+"""Simulated clients that submit a random workload to the validators.
 
-As the SDK does, what is not final after `RETRY_US` goes, byte for byte the same, to another
-validator; sequences make that harmless.
+Like the SDK, the clients resend a transaction that is not final after `RETRY_US`. Some transactions also go to two
+validators at once. Sequence numbers must ensure that each transaction takes effect only once.
 """
 
 from __future__ import annotations
 
 import random
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING
 
+from sequencer.simulation.checkers.ledger import Ledger
 from sequencer.simulation.faults.fault import HEAL_US
+from sequencer.simulation.node import SimulatedNode
 from sequencer.simulation.reference import ReferenceInterpreter
 from sequencer.simulation.scheduler import MILLISECOND, SECOND, Scheduler
 from sequencer.simulation.workload import FOREVER, Workload
@@ -18,32 +19,27 @@ from sequencer.types.bundle import Bundle
 from sequencer.types.item import CheckedItem, SignedBundle
 from sequencer.types.primitives import Digest
 
-if TYPE_CHECKING:
-    from sequencer.simulation.checkers.ledger import Ledger
-    from sequencer.simulation.node import SimulatedNode
-
 START_US = 500 * MILLISECOND
 STOP_US = 42 * SECOND
-"""Nothing new is submitted after this, so that everything can become final."""
+"""Clients create no transactions after this time, so that all of them can become final before the run ends."""
 INTERVAL_US = 2_600 * MILLISECOND
-"""Mean time between submissions, but for `INTERVAL_US_MAX`."""
+"""The mean time between submissions, before the caps below apply."""
 INTERVAL_US_MAX = 5 * SECOND
-"""Longest time between submissions."""
 INTERVAL_US_MAX_HEALED = 2_500 * MILLISECOND
-"""The same after the healing: three heights within 10 s are no promise to an idle network. # I12"""
+"""The cap once all faults have ended. The liveness check (I12) expects a block rate that needs traffic."""
 GROUP_MAX = 13
-"""Items that a client hands in at once, at most."""
+"""The maximum number of items in a first submission."""
 LAST_IDLE_US = HEAL_US - INTERVAL_US_MAX_HEALED
-"""Whoever waits from here on waits beyond the healing."""
+"""The time from which the lower cap applies."""
 RETRY_US = 3 * SECOND
 RETRIED_MAX = 64
-"""Items that are sent again at once, at most."""
+"""The maximum number of items in one retry request."""
 TWICE_SHARE = 0.15
-"""Share of submissions that go to two validators at once."""
+"""The fraction of submissions that are sent twice."""
 
 
 class Clients:
-    """All clients of one run, and what they still wait for."""
+    """All clients of one run and their unconfirmed transactions."""
 
     def __init__(
         self,
@@ -57,7 +53,7 @@ class Clients:
         self.bundles: dict[Digest, Bundle] = {}
         """Every well-formed bundle that was submitted, by id."""
         self._markers: dict[str, set[Digest]] = {}
-        """Marker key → bundles that write it."""
+        """The ids of the bundles that write each marker key."""
         self._scheduler = scheduler
         self._rng = rng
         self.workload = workload
@@ -65,11 +61,11 @@ class Clients:
         self._check = check
         self._reference = reference
         self._nodes: Sequence[SimulatedNode] = ()
-        self._waiting: dict[Digest, tuple[Bundle, bytes]] = {}
+        self._unconfirmed: dict[Digest, tuple[Bundle, bytes]] = {}
         self._request = 0
 
     def start(self, nodes: Sequence[SimulatedNode]) -> None:
-        """Begin to submit to `nodes`."""
+        """Schedule the first submission and the first retry."""
         self._nodes = nodes
         self._scheduler.call_at(START_US, self._submit_next)
         self._scheduler.call_at(START_US + RETRY_US, self._retry)
@@ -81,8 +77,8 @@ class Clients:
         return marker if marker is not None and len(self._markers[marker]) == 1 else None
 
     def check_end(self) -> None:
-        """Demand that whatever could be admitted next was admitted. # I13"""
-        for bundle, _ in self._waiting.values():
+        """Report a violation of I13 if a valid transaction with its payer's next sequence number never became final."""
+        for bundle, _ in self._unconfirmed.values():
             if bundle.sequence == self._get_next_sequence(bundle):
                 payer = bundle.payer.hex()[:8]
                 detail = f"sequence {bundle.sequence} of channel {bundle.channel} of {payer} never became final"
@@ -109,23 +105,23 @@ class Clients:
         if isinstance(checked, SignedBundle):
             self.bundles[checked.id] = checked.bundle
             self._markers.setdefault(_find_marker(checked.bundle), set()).add(checked.id)
-            if self._is_lasting(checked.bundle):
-                self._waiting[checked.id] = (checked.bundle, item)
+            if self._must_be_included(checked.bundle):
+                self._unconfirmed[checked.id] = (checked.bundle, item)
         return item
 
-    def _is_lasting(self, bundle: Bundle) -> bool:
-        """Tell whether nothing but its sequence can keep the bundle from being admitted."""
+    def _must_be_included(self, bundle: Bundle) -> bool:
+        """Return whether the bundle is funded and never expires, so the network must eventually include it."""
         is_open = bundle.valid_from == 0 and bundle.valid_until >= FOREVER
         return is_open and bundle.payer in self._reference.deposits
 
     def _retry(self) -> None:
-        """Forget what was decided, and send the rest, all of it at once, to another validator."""
-        self._waiting = {
+        """Drop the transactions that are final and resend the others to random validators."""
+        self._unconfirmed = {
             bundle_id: (bundle, item)
-            for bundle_id, (bundle, item) in self._waiting.items()
+            for bundle_id, (bundle, item) in self._unconfirmed.items()
             if bundle.sequence >= self._get_next_sequence(bundle)
         }
-        items = tuple(item for _, item in self._waiting.values())
+        items = tuple(item for _, item in self._unconfirmed.values())
         for start in range(0, len(items), RETRIED_MAX):
             self._submit(items[start : start + RETRIED_MAX])
         self._scheduler.call_after(RETRY_US, self._retry)
@@ -136,5 +132,5 @@ class Clients:
 
 
 def _find_marker(bundle: Bundle) -> str:
-    """Return the key that the first operation of every leg of the workload sets."""
+    """Return the marker key, which the first operation of every leg sets."""
     return str(bundle.legs[0].operations[0].arguments[0])

@@ -1,4 +1,4 @@
-"""Name the moments between writing and sending at which a process can die."""
+"""The points at which the simulator can crash a node, and the ways in which a crash loses unsynced writes."""
 
 from __future__ import annotations
 
@@ -8,42 +8,42 @@ from dataclasses import dataclass
 
 
 class Boundary(str, enum.Enum):
-    """A moment on the way of a vote: written, synced, sent to one peer after the other. # D1"""
+    """A step in writing a record, syncing it and sending the messages that depend on it (D1)."""
 
     WRITING = "writing"
-    """Records are about to be written; none is."""
+    """Before any record is written."""
     WRITTEN = "written"
-    """All are written, none is synced."""
+    """After the records are written and before the sync starts."""
     SYNCING = "syncing"
-    """Some time within the sync."""
+    """At a random time during the sync."""
     SYNCED = "synced"
-    """All are durable; nothing that waited for them is sent."""
+    """After the sync and before any message is sent."""
     SENDING = "sending"
-    """Some peers have their copy of a broadcast, the others never get theirs."""
+    """During a broadcast, so that only some peers receive it."""
     SENT = "sent"
-    """Everything that waited for the sync is sent."""
+    """After all messages that waited for the sync are sent."""
 
 
 BOUNDARIES: tuple[Boundary, ...] = tuple(Boundary)
 
 
 class Survival(str, enum.Enum):
-    """What a crash leaves of the records that were written and not synced."""
+    """Which unsynced records survive a crash."""
 
     PREFIX = "prefix"
     """A random prefix."""
     NOTHING = "nothing"
     TORN = "torn"
-    """What a reader finds in a file that ends at a random byte."""
+    """The complete records before a random byte offset."""
 
 
 @dataclass(slots=True)
 class Doom:
-    """A death that waits for its moment."""
+    """A crash that happens when the node reaches a crash point."""
 
     boundary: Boundary
     skip: int
-    """Boundaries of this kind to let pass."""
+    """How many times the node passes the crash point first."""
     kill: Callable[[], None]
     reached: tuple[int, ...] = ()
-    """SENDING: peers that still get their copy."""
+    """For `SENDING`, the peers that still receive the broadcast."""

@@ -1,4 +1,8 @@
-"""Turn simulated records into the bytes that a real node writes, and damage those."""
+"""Encode simulated records in the real on-disk format and corrupt the bytes.
+
+The simulated store holds Python objects. It uses these functions so that the real store's parser decides which records
+survive a torn write or a flipped bit.
+"""
 
 from __future__ import annotations
 
@@ -28,17 +32,16 @@ from sequencer.types.effects import PersistVote
 from sequencer.types.evidence import Evidence, encode_evidence
 
 SECTOR_BYTES = 512
-"""What a disk writes at once."""
+"""The unit in which a disk writes atomically."""
 
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """An execution state and the header that it is the state after."""
+    """The encoded execution state after the block `header`, with that block's commitment."""
 
     header: BlockHeader
     state: bytes
     commitment: Commitment
-    """Of the header's height."""
 
 
 StoreRecord: TypeAlias = Batch | FinalizedBlock | CommitmentCertificate | Snapshot | Evidence
@@ -51,7 +54,7 @@ def frame_vote(effect: PersistVote) -> list[bytes]:
 
 
 def frame_record(record: StoreRecord) -> bytes:
-    """Return the frame that the block store writes; of a snapshot, which has a file of its own, its state."""
+    """Return the block store's frame for a record. A snapshot file is approximated by a single frame."""
     match record:
         case Batch():
             return encode_frame(FrameKind.BATCH, encode(record.to_value()))
@@ -66,7 +69,7 @@ def frame_record(record: StoreRecord) -> bytes:
 
 
 def count_torn(groups: Sequence[Sequence[bytes]], cut: int) -> int:
-    """Cut the bytes of all groups of frames at `cut`; count the leading groups that a reader finds whole."""
+    """Concatenate the groups of frames, truncate them to `cut` bytes and return the number of complete groups."""
     data = b"".join(frame for group in groups for frame in group)
     whole = sum(1 for _ in scan_frames(data[:cut]))
     kept = 0
@@ -79,7 +82,7 @@ def count_torn(groups: Sequence[Sequence[bytes]], cut: int) -> int:
 
 
 def encode_vote_log(writes: Sequence[bytes]) -> bytes:
-    """Return the vote log of a new validator after these writes, each of whole frames."""
+    """Return a new validator's vote log after the given writes, each of which consists of complete frames."""
     data = encode_segment(make_genesis_mark(ZERO_DIGEST), (), (), ())
     for write in writes:
         data += encode_write(len(data)) + write
@@ -87,13 +90,13 @@ def encode_vote_log(writes: Sequence[bytes]) -> bytes:
 
 
 def lose_sector(log: bytes, cut: int, rng: random.Random) -> bytes:
-    """Return the log without the rest of the sector at `cut`; what follows had reached the disk before it."""
-    end = cut + rng.randint(1, SECTOR_BYTES)  # a write begins anywhere in a sector
+    """Zero the log from offset `cut` to the end of that sector, as if the disk had reordered its writes."""
+    end = cut + rng.randint(1, SECTOR_BYTES)  # A write can begin anywhere in a sector.
     return log[:cut] + bytes(len(log[cut:end])) + log[end:]
 
 
 def turn_bit(data: bytes, rng: random.Random) -> bytes:
-    """Return the bytes with one bit turned, anywhere."""
-    turned = bytearray(data)
-    turned[rng.randrange(len(data))] ^= 1 << rng.randrange(8)
-    return bytes(turned)
+    """Return `data` with one random bit flipped."""
+    flipped = bytearray(data)
+    flipped[rng.randrange(len(data))] ^= 1 << rng.randrange(8)
+    return bytes(flipped)

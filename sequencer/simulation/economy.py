@@ -1,4 +1,4 @@
-"""Set up the accounts, rollups and pools that a simulated network starts with."""
+"""The accounts, rollups and liquidity pool in the genesis of a simulated network."""
 
 from __future__ import annotations
 
@@ -11,21 +11,21 @@ from sequencer.types.genesis import Genesis, GenesisExecutor, Rollup, RollupKind
 from sequencer.types.primitives import Address, RollupId, Signature
 
 ACCOUNTS = 8
-"""Accounts that act; the last one has no deposit."""
+"""The number of client accounts. The last one has no fee balance."""
 DEPOSIT = 10**9
 BALANCE = 10**9
-"""Of every asset, on every rollup that knows balances."""
+"""Each account's initial balance of each asset on each rollup that has balances."""
 RESERVE = 10**10
-"""Of every asset, in the pool."""
+"""The pool's initial reserve of each asset."""
 MIX = Mix(bundles=40, broken=10, aborting=8, hot=10)
-"""Few legs are made to abort: a bundle has several, and one is enough."""
+"""The share of aborting legs is low because one such leg aborts its whole bundle."""
 SPLIT: RollupId = 4
-"""The rollup that executors run, if there are any."""
+"""The id of the external rollup, which exists only if executors are requested."""
 ROLLUPS = ((1, "alpha", "transfer"), (2, "beta", "amm"), (3, "gamma", "key_value"))
 
 
 class Economy:
-    """The clients' keys, and what the genesis gives them."""
+    """The clients' keys, their fee balances and the initial state of each rollup."""
 
     def __init__(self, scheme: TokenScheme, accounts: int = ACCOUNTS, executors: int = 0) -> None:
         signers = [scheme.make_signer(f"account{index}") for index in range(accounts)]
@@ -44,11 +44,11 @@ class Economy:
             self.rollups += (Rollup(SPLIT, "delta", "key_value", RollupKind.SPLIT, (), members),)
 
     def make_workload(self, genesis: Genesis, rng: random.Random) -> Workload:
-        """Return the source of items for this economy."""
+        """Return a generator of random transactions between these accounts."""
         return Workload(genesis, self.accounts, self._sign, rng, MIX)
 
     def get_conserved(self) -> list[tuple[RollupId, str, tuple[str, ...], int]]:
-        """Return (rollup, asset, keys, sum): what these keys hold together never changes. # A20"""
+        """Return (rollup, asset, keys, total) tuples. The values of the keys must always sum to the total (A20)."""
         return [
             (rollup.id, asset, keys, total)
             for rollup in self.rollups

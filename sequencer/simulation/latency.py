@@ -1,8 +1,8 @@
-"""Measure how long a batch takes until every validator has it final, when nothing goes wrong.
+"""Measure ordering latency in a simulated network without faults, block pacing or disk delays.
 
-One network without faults, pacing or disk delays. Each validator's client hands in transfers at
-random times; each makes a batch. Latency runs from the moment at which the batch is durable at its
-owner, who pushes it then, until the last validator has a finalized block with it on disk.
+One client per validator submits transfers at random times. A batch's latency runs from the moment its creator has
+stored it until the last validator has stored a finalized block that contains it. Messages take either a fixed delay or
+half the round-trip time between two cloud regions. `sequencer simulate --latency` prints the result.
 """
 
 from __future__ import annotations
@@ -16,8 +16,7 @@ from sequencer.crypto.signatures import SCHEME
 from sequencer.errors import LocalError
 from sequencer.replica.configuration import ReplicaConfig
 from sequencer.simulation.network import DelayProfile, Network
-from sequencer.simulation.node import Machine, SimulatedNode
-from sequencer.simulation.observer import Observer
+from sequencer.simulation.node import Machine, Observer, SimulatedNode
 from sequencer.simulation.regions import get_delay_us
 from sequencer.simulation.scheduler import MILLISECOND, SECOND, Scheduler
 from sequencer.simulation.store import StoreRecord
@@ -36,36 +35,36 @@ from sequencer.types.vote import Proposal
 GENESIS_TIME_MS = 1_700_000_000_000
 FOREVER = 2**40
 WARM_UP_US = 3 * SECOND
-"""Connections open and the first views pass; nothing is measured."""
+"""The initial period, in which connections open and nothing is measured."""
 DRAIN_US = 5 * SECOND
-"""What was created before this at the end has time to become final."""
+"""The final period, in which the last batches become final."""
 DEPOSIT = 10**9
 
 
 @dataclass(frozen=True, slots=True)
 class LatencyOptions:
-    """What to measure."""
+    """The network and duration of a latency measurement."""
 
     validators: int = 4
     delay_ms: int | None = 100
-    """Delay of every message, 1..10,000; None: the table of regions."""
+    """The one-way delay of every message, from 1 to 10,000. None spreads the validators over `REGIONS`."""
     is_optimistic: bool = True
-    """Whether leaders propose tips before they are supported. # P2"""
+    """Whether leaders propose batches before a weak quorum has acknowledged them (P2)."""
     seconds: int = 30
-    """Simulated seconds in which batches are created; ≥ 1."""
+    """The length of the measured period in simulated seconds."""
     seed: int = 0
 
     def verify(self) -> None:
-        """Refuse what cannot run; raises `LocalError` naming the option."""
+        """Raise `LocalError`, naming the option, if an option is out of range."""
         if not 2 <= self.validators <= COMMITTEE_SIZE_MAX:
-            raise LocalError(f"validators: must be 2..{COMMITTEE_SIZE_MAX}, is {self.validators}")
+            raise LocalError(f"validators: must be 2..{COMMITTEE_SIZE_MAX}, got {self.validators}")
         if self.delay_ms is not None and not 1 <= self.delay_ms <= 10_000:
-            raise LocalError(f"delay_ms: must be 1..10000, is {self.delay_ms}")
+            raise LocalError(f"delay_ms: must be 1..10000, got {self.delay_ms}")
         if self.seconds < 1:
-            raise LocalError(f"seconds: must be at least 1, is {self.seconds}")
+            raise LocalError(f"seconds: must be at least 1, got {self.seconds}")
 
     def make_parameters(self) -> Parameters:
-        """Return times without pacing; in the world as many messages as a hundred validators can bear."""
+        """Return parameters without pacing. Across regions, larger committees send less often to limit traffic."""
         if self.delay_ms is None:
             return Parameters(
                 view_timeout_base_ms=400,
@@ -90,20 +89,20 @@ class LatencyOptions:
 
 @dataclass(frozen=True, slots=True)
 class LatencyResult:
-    """What was measured, in microseconds."""
+    """The raw samples of a latency measurement."""
 
     options: LatencyOptions
     latencies_us: tuple[int, ...]
-    """One per batch: from its creation until the last validator has it final."""
+    """For each batch, the time from its creation until the last validator finalized it."""
     finalities_us: tuple[int, ...]
-    """One per block: from its proposal until the last validator has it final."""
+    """For each block, the time from its proposal until the last validator finalized it."""
     unfinished: int
-    """Batches that some validator did not have final at the end."""
+    """The number of batches and proposals that were not final on every validator at the end."""
     bytes_per_second: tuple[float, ...]
-    """What each validator sent, as encoded messages."""
+    """The rate at which each validator sent encoded messages."""
 
     def to_json(self) -> dict[str, object]:
-        """Return the fields of `simulate --latency --json`; delays are multiples of one message's."""
+        """Return the output of `simulate --latency --json`. The `*_delays` fields are in units of one message delay."""
         value: dict[str, object] = {
             "validators": self.options.validators,
             "delay_ms": self.options.delay_ms,
@@ -128,7 +127,7 @@ class LatencyResult:
 
 
 def measure_latency(options: LatencyOptions) -> LatencyResult:
-    """Run the network and measure; raises `LocalError` for options that cannot run or that gave no block."""
+    """Run the measurement. Raise `LocalError` if the options are invalid or no block became final."""
     options.verify()
     run = _Run(options)
     run.live()
@@ -136,18 +135,18 @@ def measure_latency(options: LatencyOptions) -> LatencyResult:
 
 
 class Watch(Observer):
-    """Note when batches and blocks come to be, and when the last validator has them final."""
+    """Record when batches and blocks are created and when the last validator finalizes them."""
 
     def __init__(self, scheduler: Scheduler, size: int) -> None:
         self._scheduler = scheduler
         self._size = size
         self.started_us: dict[Digest, int] = {}
-        """Creation of a batch, proposal of a block."""
+        """The creation time of each batch and block that is not yet final everywhere."""
         self._counts: dict[Digest, int] = {}
         self.batches_us: list[tuple[int, int]] = []
-        """Of each batch creation and latency."""
+        """The (creation time, latency) of each batch."""
         self.blocks_us: list[tuple[int, int]] = []
-        """Of each block proposal and time until it is final."""
+        """The (proposal time, latency) of each block."""
 
     def on_sent(self, node: SimulatedNode, peer: int | None, message: Message) -> None:
         if isinstance(message, Proposal):
@@ -158,11 +157,11 @@ class Watch(Observer):
             if isinstance(record, Batch) and record.header.lane == node.index:
                 self.started_us[record.digest] = self._scheduler.now_us
             elif isinstance(record, FinalizedBlock):
-                self._note(record.header.digest, self.blocks_us)
+                self._record_finalized(record.header.digest, self.blocks_us)
                 for batch in record.batches:
-                    self._note(batch.digest, self.batches_us)
+                    self._record_finalized(batch.digest, self.batches_us)
 
-    def _note(self, digest: Digest, done: list[tuple[int, int]]) -> None:
+    def _record_finalized(self, digest: Digest, done: list[tuple[int, int]]) -> None:
         self._counts[digest] = self._counts.get(digest, 0) + 1
         if self._counts[digest] == self._size and digest in self.started_us:
             started_us = self.started_us.pop(digest)
@@ -177,33 +176,35 @@ class _Run:
         self._rng = random.Random(f"{options.seed}/latency")
         self._scheduler = Scheduler()
         self._end_us = WARM_UP_US + options.seconds * SECOND
-        self._watch = Watch(self._scheduler, options.validators)
+        self._recorder = Watch(self._scheduler, options.validators)
         scheme = TokenScheme()
         self._payers = [scheme.make_signer(f"account{index}") for index in range(options.validators)]
         self._genesis = _make_genesis(options, scheme, self._payers)
         self._sent_bytes = [0] * options.validators
-        self._sized: tuple[Message | None, int] = (None, 0)
+        self._last_encoded: tuple[Message | None, int] = (None, 0)
         self._checked: dict[bytes, CheckedItem] = {}
         self._verifier = scheme.make_verifier()
         network = Network(self._scheduler, f"{options.seed}/network", options.validators, DelayProfile(0, 0, 0))
-        network.intercept = self._carry
+        network.intercept = self._intercept
         self._network = network
         self._nodes = self._make_nodes(scheme)
 
     def _make_nodes(self, scheme: TokenScheme) -> list[SimulatedNode]:
         seed, base_ms = f"{self.options.seed}/nodes", self._genesis.time_ms
-        machine = Machine(self._scheduler, seed, self._network, self._watch, lambda *_: None, base_ms, self._check_item)
+        environment = Machine(
+            self._scheduler, seed, self._network, self._recorder, lambda *_: None, base_ms, self._check_item
+        )
         nodes = []
         for index, validator in enumerate(self._genesis.validators):
             signer = scheme.make_signer(validator.name)
             is_optimistic = self.options.is_optimistic
             config = ReplicaConfig(self._genesis, index, signer, self._verifier, is_optimistic=is_optimistic)
-            nodes.append(SimulatedNode(machine, config, index, 0))
+            nodes.append(SimulatedNode(environment, config, index, 0))
             nodes[-1].sync_us = (0, 0)
         return nodes
 
     def live(self) -> None:
-        """Let all batches be created and become final."""
+        """Run the warm-up, measurement and drain periods."""
         for node in self._nodes:
             node.boot()
         self._network.attach(list(self._nodes))
@@ -212,25 +213,25 @@ class _Run:
         self._scheduler.run_until(self._end_us + DRAIN_US)
 
     def make_result(self) -> LatencyResult:
-        """Return what was created after the warm-up."""
-        batches = [latency for started, latency in self._watch.batches_us if started >= WARM_UP_US]
-        blocks = [latency for started, latency in self._watch.blocks_us if WARM_UP_US <= started < self._end_us]
+        """Return the samples of the measured period."""
+        batches = [latency for started, latency in self._recorder.batches_us if started >= WARM_UP_US]
+        blocks = [latency for started, latency in self._recorder.blocks_us if WARM_UP_US <= started < self._end_us]
         if len(batches) < 2 or not blocks:
             raise LocalError("no block became final: the network is too slow for the time that was simulated")
-        waiting = sum(WARM_UP_US <= started < self._end_us for started in self._watch.started_us.values())
+        waiting = sum(WARM_UP_US <= started < self._end_us for started in self._recorder.started_us.values())
         rates = tuple(sent / self.options.seconds for sent in self._sent_bytes)
         return LatencyResult(self.options, tuple(batches), tuple(blocks), waiting, rates)
 
-    def _carry(self, source: int, target: int, message: Message) -> int:
+    def _intercept(self, source: int, target: int, message: Message) -> int:
         """Count the message's bytes and return its delay."""
         if WARM_UP_US <= self._scheduler.now_us < self._end_us:
-            if self._sized[0] is not message:  # a broadcast is one object on its way to many
-                self._sized = (message, len(encode_message(message)))
-            self._sent_bytes[source] += self._sized[1]
+            if self._last_encoded[0] is not message:  # A broadcast passes the same object once per peer.
+                self._last_encoded = (message, len(encode_message(message)))
+            self._sent_bytes[source] += self._last_encoded[1]
         return get_delay_us(source, target) if self.options.delay_ms is None else self.options.delay_ms * MILLISECOND
 
     def _submit(self, index: int, sequence: int) -> None:
-        """Hand in a client's next transfer; one batch each, if they are not too close."""
+        """Submit a client's transfer and schedule its next one."""
         if self._scheduler.now_us >= self._end_us:
             return
         payer = self._payers[index]

@@ -1,7 +1,7 @@
-"""Reduce the faults of a failing seed until it needs every one of them to break the same rule.
+"""Shrink the fault plan of a failing seed by delta debugging (Zeller and Hildebrandt, 2002).
 
-Delta debugging over the plan: halves, quarters, … single faults are left out, and stay out
-if the first broken rule is still the same. Deterministic; the number of runs is bounded.
+The search removes halves of the plan, then quarters and so on. It keeps a removal if the run still violates the same
+rule first.
 """
 
 from __future__ import annotations
@@ -15,26 +15,25 @@ from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.simulator import SeedResult
 
 RUNS_MAX = 400
-"""Runs after which the list is given as it is."""
+"""The search stops after this many runs."""
 
 Run = Callable[[int, SimulationOptions], SeedResult]
 
 
 @dataclass(frozen=True, slots=True)
 class Minimised:
-    """A failing seed with as few faults as it needs."""
+    """A failing run with a reduced fault plan."""
 
     options: SimulationOptions
-    """With the plan that is left."""
+    """The options, including the reduced plan."""
     result: SeedResult
-    """What that plan gives; the first rule that it breaks is that of the failure."""
     is_minimal: bool
-    """Each fault was left out once and the rule held; False if `RUNS_MAX` came first."""
+    """Whether every remaining fault is necessary. False if the search reached `RUNS_MAX`."""
     runs: int
 
 
 def minimise(failure: SeedResult, options: SimulationOptions, run: Run) -> Minimised:
-    """Return the smallest plan found that still breaks the same rule first, and what it gives."""
+    """Return the smallest plan found for which `run` violates the same rule as `failure`."""
     search = _Search(failure, options, run)
     search.reduce()
     return Minimised(replace(options, plan=search.plan), search.result, search.runs < RUNS_MAX, search.runs)
@@ -61,13 +60,13 @@ class _Search:
                 parts = min(len(self.plan), 2 * parts)
 
     def _drop_one_part(self, parts: int) -> bool:
-        """Leave out one of `parts` equal parts for good, if the seed fails alike without it."""
+        """Split the plan into equal parts and remove the first unnecessary one. Return whether there was one."""
         size, plan = len(self.plan), self.plan
         bounds = [size * part // parts for part in range(parts + 1)]
         return any(self._fails(plan[:low] + plan[high:]) for low, high in pairwise(bounds))
 
     def _fails(self, plan: Sequence[Fault]) -> bool:
-        """Run the plan; keep it if it breaks the rule that the failure broke: another one is another bug."""
+        """Run `plan` and adopt it if it violates the original rule. A different rule would indicate a different bug."""
         if self.runs >= RUNS_MAX:
             return False
         self.runs += 1

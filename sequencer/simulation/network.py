@@ -1,9 +1,8 @@
-"""Carry messages between simulated nodes: ordered channels, and connections that break. # G4
+"""A simulated network with the delivery guarantees of TCP (G4).
 
-A connection joins two nodes and has two channels each way. While it lives nothing on it is
-lost or reordered within a channel. When it breaks, what is under way is lost: for each
-channel a suffix that the sender cannot know. Each side notices on its own time, and both
-dial again until they meet. When a process dies, what it had sent still arrives.
+Every pair of nodes has one connection, with a votes channel and a data channel in each direction. An open channel
+neither loses nor reorders messages. When a connection breaks, the messages in flight are lost, each side detects the
+break after its own delay, and the nodes redial. Messages that a node sent before it crashed still arrive.
 """
 
 from __future__ import annotations
@@ -20,18 +19,18 @@ from sequencer.simulation.scheduler import MILLISECOND, Scheduler
 from sequencer.types.messages import Channel, Message, get_channel
 
 DIAL_DELAY_US = (200 * MILLISECOND, 1_200 * MILLISECOND)
-"""Back-off before a lost connection is dialled again, shortest and longest."""
+"""The range of the backoff before a broken connection is redialled."""
 DIAL_RETRY_US = 250 * MILLISECOND
-"""Time between dials that cannot succeed yet."""
+"""The interval between failed dial attempts."""
 LOST = -1
-"""What `intercept` returns for a message that never arrives, though the connection lives."""
+"""The value that `Network.intercept` returns to drop a message without breaking the connection."""
 NOTICE_DELAY_US_MAX = 1_000 * MILLISECOND
-"""A side notices a broken connection at the latest after this, or with the last message of a process that died."""
+"""The longest time that a node needs to detect a broken connection."""
 REMEMBERED_MAX = 8
-"""Messages that may arrive again after a reconnection."""
+"""The number of messages that a duplication fault can redeliver after a reconnection."""
 
 Hit = Callable[..., None]
-"""`hit(*nodes)`: a fault was felt by these nodes."""
+"""A callback that receives the indices of the nodes that a fault has just affected."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,11 +40,11 @@ class DelayProfile:
     base_us: int
     tail_us: int
     cap_us: int
-    """Largest delay without a fault; at most the protocol's Δ."""
+    """The cap on the tail. It keeps delays within the bound that the protocol assumes for liveness."""
 
 
 class Endpoint(Protocol):
-    """What the network needs of a node."""
+    """The interface through which the network notifies a node."""
 
     is_running: bool
 
@@ -58,18 +57,18 @@ class Endpoint(Protocol):
 
 @dataclass(eq=False, slots=True)
 class Impairment:
-    """What a fault does to the messages that are sent while it is on a link."""
+    """An additional delay that a fault applies to messages on a link."""
 
     rng: random.Random
     hit: Hit
     extra_us_max: int
     """Largest additional delay."""
     channel: Channel | None = None
-    """The only channel that is impaired; None: both."""
+    """The affected channel, or None for both."""
     hold_until_us: int = 0
-    """Nothing arrives before this."""
+    """No message arrives before this virtual time."""
     is_felt_late_only: bool = False
-    """Felt only by messages that a later one of the other channel overtook."""
+    """Count the fault as triggered only when a later message on the other channel arrives first."""
 
 
 @dataclass(eq=False, slots=True)
@@ -79,40 +78,39 @@ class Link:
     source: int
     target: int
     rng: random.Random
-    """Delays of this direction."""
+    """The source of this direction's delays."""
     is_open: bool = False
-    """The sender believes that the connection lives."""
+    """Whether the sender believes that the connection is open."""
     is_carrying: bool = False
-    """It does live: what was sent arrives, also after the sender's death."""
+    """Whether messages actually arrive."""
     is_new: bool = False
-    """It lives, and the sender does not know yet."""
+    """Whether the connection is established but the sender has not been notified yet."""
     incarnation: int = 0
-    """Counts breaks; a message of an older incarnation is lost."""
+    """Incremented when the link opens or breaks. Messages from an earlier incarnation are lost."""
     votes_us: int = 0
     """Arrival of the newest message on the votes channel."""
     data_us: int = 0
     """Arrival of the newest message on the data channel."""
     impairments: list[Impairment] = field(default_factory=list)
     on_loss: Hit | None = None
-    """Told of every message that the newest break lost."""
+    """Called for each message that is lost to the most recent break."""
     sent: int = 0
-    """Messages that set out while the link was impaired."""
+    """The number of messages sent while the link was impaired."""
     newest_arrived: int = 0
-    """Number of the newest of those that arrived."""
+    """The highest serial number among those messages that has arrived."""
     remembered: deque[Message] | None = None
-    """What arrived last, while a fault wants it to arrive again."""
+    """The most recently delivered messages, while a duplication fault is active."""
     _on_repeat: Hit | None = None
 
     def remember(self, on_repeat: Hit) -> None:
-        """Keep what arrives, to let it arrive again after the next reconnection."""
+        """Start recording delivered messages so that they are delivered again after the next reconnection."""
         self.remembered, self._on_repeat = deque(maxlen=REMEMBERED_MAX), on_repeat
 
     def forget(self) -> None:
-        """End `remember`."""
         self.remembered = self._on_repeat = None
 
     def take_repeats(self) -> tuple[tuple[Message, ...], Hit | None]:
-        """Return what is to arrive again, once."""
+        """Return the recorded messages and their callback, and stop recording if there were any."""
         repeats = tuple(self.remembered or ())
         on_repeat = self._on_repeat
         if repeats:
@@ -122,13 +120,13 @@ class Link:
 
 @dataclass(frozen=True, slots=True)
 class Cut:
-    """Pairs of nodes that one fault keeps apart."""
+    """The pairs of nodes that one fault disconnects."""
 
     pairs: tuple[tuple[int, int], ...]
 
 
 class Network:
-    """Join `size` endpoints, everyone with everyone."""
+    """A full mesh of `size` nodes."""
 
     def __init__(self, scheduler: Scheduler, seed: str, size: int, profile: DelayProfile) -> None:
         self._scheduler = scheduler
@@ -139,12 +137,14 @@ class Network:
             [Link(source, target, random.Random(f"{seed}/link/{source}/{target}")) for target in range(size)]
             for source in range(size)
         ]
-        self._cuts: list[Cut] = []
+        self._partitions: list[Cut] = []
         self.intercept: Callable[[int, int, Message], int | None] | None = None
-        """Chooses the delay in microseconds of a message from one node to another, `LOST`, or None: as usual."""
+        """An optional hook from (source, target, message) to a delay in microseconds, `LOST`, or None for the
+        default.
+        """
 
     def attach(self, endpoints: list[Endpoint]) -> None:
-        """Take the nodes and open all connections at time 0."""
+        """Register the nodes and schedule the first dial of every connection."""
         self._endpoints = endpoints
         for left in range(len(endpoints)):
             for right in range(left + 1, len(endpoints)):
@@ -155,7 +155,7 @@ class Network:
         return self._links[source][target]
 
     def send(self, source: int, target: int, message: Message) -> None:
-        """Send; lost without notice if the connection is not what the sender believes."""
+        """Send a message. It is silently lost if the connection is closed or broken."""
         link = self._links[source][target]
         if not link.is_open:
             return
@@ -184,27 +184,27 @@ class Network:
         return profile.base_us + min(tail_us, profile.cap_us)
 
     def _send_impaired(self, link: Link, message: Message, arrival_us: int) -> None:
-        """Let every impairment of the link delay the message; nothing is later than the healing because of one."""
-        channel, felt = get_channel(message), []
+        """Apply the link's impairments, without delaying the message past `HEAL_US`, when all faults end."""
+        channel, applied = get_channel(message), []
         latest_us = max(arrival_us, HEAL_US)
         for impairment in link.impairments:
             if impairment.channel in (None, channel):
                 extra_us = int(impairment.rng.random() * impairment.extra_us_max)
                 arrival_us = min(max(arrival_us + extra_us, impairment.hold_until_us), latest_us)
-                felt.append(impairment)
+                applied.append(impairment)
         link.sent += 1
         arrival_us = _queue(link, message, arrival_us)
         self._scheduler.call_at(
-            arrival_us, self._deliver_impaired, link, link.incarnation, message, link.sent, tuple(felt)
+            arrival_us, self._deliver_impaired, link, link.incarnation, message, link.sent, tuple(applied)
         )
 
     def _deliver_impaired(
-        self, link: Link, incarnation: int, message: Message, number: int, felt: tuple[Impairment, ...]
+        self, link: Link, incarnation: int, message: Message, number: int, applied: tuple[Impairment, ...]
     ) -> None:
         if link.incarnation == incarnation:
             is_overtaken = number < link.newest_arrived
             link.newest_arrived = max(number, link.newest_arrived)
-            for impairment in felt:
+            for impairment in applied:
                 if is_overtaken or not impairment.is_felt_late_only:
                     impairment.hit(link.source, link.target)
         self._deliver(link, incarnation, message)
@@ -222,31 +222,31 @@ class Network:
             link.on_loss(link.source, link.target)
 
     def break_connection(self, left: int, right: int, on_loss: Hit | None = None) -> None:
-        """Break the connection: what is under way is lost and told to `on_loss`, each side notices later."""
+        """Break a connection and schedule the redial. `on_loss` is called for each lost message."""
         for source, target in ((left, right), (right, left)):
             link = self._links[source][target]
             _break(link, on_loss)
             if link.is_open:
                 self._scheduler.call_after(
-                    self._rng.randint(0, NOTICE_DELAY_US_MAX), self._notice, link, link.incarnation
+                    self._rng.randint(0, NOTICE_DELAY_US_MAX), self._detect_break, link, link.incarnation
                 )
         self._scheduler.call_after(self._rng.randint(*DIAL_DELAY_US), self._dial, left, right)
 
-    def _notice(self, link: Link, incarnation: int) -> None:
+    def _detect_break(self, link: Link, incarnation: int) -> None:
         if link.is_open and link.incarnation == incarnation:
             link.is_open = False
             self._endpoints[link.source].on_disconnected(link.target)
 
     def _dial(self, left: int, right: int) -> None:
-        """Connect if nothing stands in the way, else try again; a node that is down does not dial."""
-        here, there = self._links[left][right], self._links[right][left]
-        is_living = here.is_carrying and there.is_carrying
-        if is_living or not (self._endpoints[left].is_running and self._endpoints[right].is_running):
+        """Connect two running nodes, retrying while they are partitioned or one has not detected the last break."""
+        forward, backward = self._links[left][right], self._links[right][left]
+        is_connected = forward.is_carrying and backward.is_carrying
+        if is_connected or not (self._endpoints[left].is_running and self._endpoints[right].is_running):
             return
-        if here.is_open or there.is_open or self._is_cut(left, right):
+        if forward.is_open or backward.is_open or self._is_partitioned(left, right):
             self._scheduler.call_after(DIAL_RETRY_US, self._dial, left, right)
             return
-        for link in (here, there):
+        for link in (forward, backward):
             self._open(link)
 
     def _open(self, link: Link) -> None:
@@ -254,7 +254,7 @@ class Network:
         link.is_carrying = link.is_new = True
         opened_us = self._scheduler.now_us + self._rng.randint(1, 30 * MILLISECOND)
         back = self._links[link.target][link.source]
-        back.votes_us = back.data_us = opened_us  # nothing arrives here before this side knows of the connection
+        back.votes_us = back.data_us = opened_us  # No message may arrive before the node is notified of the connection.
         self._scheduler.call_at(opened_us, self._announce, link, link.incarnation)
 
     def _announce(self, link: Link, incarnation: int) -> None:
@@ -264,7 +264,7 @@ class Network:
             self._repeat(link)
 
     def _repeat(self, link: Link) -> None:
-        """Let what arrived before the break arrive again, ahead of what is sent now."""
+        """Redeliver the recorded messages from before the break."""
         repeats, on_repeat = link.take_repeats()
         for message in repeats:
             arrival_us = _queue(link, message, self._scheduler.now_us + self._draw_delay(link))
@@ -276,29 +276,29 @@ class Network:
         self._deliver(link, incarnation, message)
 
     def drop_node(self, node: int) -> None:
-        """Close all connections of a node that died; it notices nothing itself."""
+        """Close all connections of a node that crashed."""
         for peer in range(len(self._endpoints)):
             if peer != node:
-                self._hang_up(self._links[node][peer], self._links[peer][node])
+                self._close_after_crash(self._links[node][peer], self._links[peer][node])
                 self._scheduler.call_after(
                     self._rng.randint(*DIAL_DELAY_US), self._dial, min(node, peer), max(node, peer)
                 )
 
-    def _hang_up(self, link: Link, back: Link) -> None:
-        """Let what the dead sender of `link` had sent arrive before its peer notices; nothing reaches it any more."""
+    def _close_after_crash(self, link: Link, back: Link) -> None:
+        """Close a crashed sender's connection. Its messages in flight arrive before the peer detects the close."""
         link.is_open = False
         _break(back, None)
         if link.is_new:
-            _break(link, None)  # the dead never learns of this connection, and has sent nothing on it
+            _break(link, None)  # The crashed node never used this connection.
         if back.is_open:
-            noticed_us = self._scheduler.now_us + self._rng.randint(0, NOTICE_DELAY_US_MAX)
-            noticed_us = max(noticed_us, link.votes_us, link.data_us)
-            self._scheduler.call_at(noticed_us, self._notice, back, back.incarnation)
+            detected_us = self._scheduler.now_us + self._rng.randint(0, NOTICE_DELAY_US_MAX)
+            detected_us = max(detected_us, link.votes_us, link.data_us)
+            self._scheduler.call_at(detected_us, self._detect_break, back, back.incarnation)
         else:
-            _break(link, None)  # the peer never learns of this connection
+            _break(link, None)  # The peer was never notified of this connection.
 
     def admit_node(self, node: int) -> None:
-        """Dial all peers of a node that started again."""
+        """Dial all peers of a node that restarted."""
         for peer in range(len(self._endpoints)):
             if peer != node:
                 self._scheduler.call_after(
@@ -306,28 +306,28 @@ class Network:
                 )
 
     def is_connected(self, source: int, target: int) -> bool:
-        """Tell whether what `source` sends now would set out for `target`."""
+        """Return whether a message from `source` to `target` would currently be transmitted."""
         link = self._links[source][target]
         return link.is_open and link.is_carrying
 
     def cut(self, pairs: Sequence[tuple[int, int]], on_loss: Hit | None = None) -> Cut:
-        """Keep these pairs of nodes apart until `mend`; pairs name the lower index first."""
-        cut = Cut(tuple(pairs))
-        self._cuts.append(cut)
-        for left, right in cut.pairs:
+        """Disconnect the given (lower index, higher index) pairs until `heal` is called with the result."""
+        partition = Cut(tuple(pairs))
+        self._partitions.append(partition)
+        for left, right in partition.pairs:
             self.break_connection(left, right, on_loss)
-        return cut
+        return partition
 
-    def mend(self, cut: Cut) -> None:
-        """End a separation; other cuts of the same pairs stay."""
-        self._cuts = [other for other in self._cuts if other is not cut]
+    def mend(self, partition: Cut) -> None:
+        """Remove a partition. Other partitions of the same pairs remain in effect."""
+        self._partitions = [other for other in self._partitions if other is not partition]
 
-    def _is_cut(self, left: int, right: int) -> bool:
-        return any((left, right) in cut.pairs for cut in self._cuts)
+    def _is_partitioned(self, left: int, right: int) -> bool:
+        return any((left, right) in partition.pairs for partition in self._partitions)
 
 
 def _break(link: Link, on_loss: Hit | None) -> None:
-    """Lose what is under way."""
+    """Mark the link as broken, which drops its messages in flight."""
     if link.is_carrying:
         link.is_carrying = link.is_new = False
         link.incarnation += 1
@@ -335,7 +335,7 @@ def _break(link: Link, on_loss: Hit | None) -> None:
 
 
 def _queue(link: Link, message: Message, arrival_us: int) -> int:
-    """Return when the message arrives behind those that were sent on its channel before, and note it."""
+    """Reserve and return an arrival time that preserves the order of the message's channel."""
     if get_channel(message) is Channel.VOTES:
         if arrival_us <= link.votes_us:
             arrival_us = link.votes_us + 1

@@ -1,16 +1,17 @@
-"""Run one replica on a simulated machine: what `sequencer.node` does, without the machine.
+"""Drive one replica with a simulated disk, network and clock, and report its actions to an observer.
 
-Effects are performed in order; what follows a Persist waits until a sync has made it
-durable, and one sync serves everything that waits (group commit). A crash forgets the
-replica, what waited, and part of what was not synced.
+This is the simulator's counterpart of `sequencer.node`. It performs the replica's effects in order. Effects that follow
+a write wait until the write is synced, and one sync covers all waiting writes (group commit, G5). A crash discards the
+replica, the waiting effects and some of the unsynced records.
 """
 
 from __future__ import annotations
 
 import random
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from typing import ClassVar
 
 from sequencer.errors import SequencerError
 from sequencer.replica.configuration import ReplicaConfig
@@ -18,9 +19,10 @@ from sequencer.replica.replica import Replica
 from sequencer.simulation.clock import NodeClock
 from sequencer.simulation.crash_points import Boundary, Doom, Survival
 from sequencer.simulation.network import Network
-from sequencer.simulation.observer import Observer
 from sequencer.simulation.scheduler import MILLISECOND, Scheduler
-from sequencer.simulation.store import SimulatedStore, Snapshot
+from sequencer.simulation.store import SimulatedStore, Snapshot, StoreRecord
+from sequencer.types.block import BlockHeader
+from sequencer.types.commitment import Commitment, CommitmentCertificate
 from sequencer.types.effects import (
     Answer,
     BanPeer,
@@ -58,31 +60,97 @@ from sequencer.types.events import (
     SnapshotInstalled,
     TimerFired,
 )
+from sequencer.types.evidence import Evidence
+from sequencer.types.executed import ExecutedBlock
 from sequencer.types.item import CheckedItem
 from sequencer.types.messages import Message
 from sequencer.types.primitives import Instant
+from sequencer.types.records import VoteRecord
 
 SYNC_US = (300, 3 * MILLISECOND)
-"""Duration of a sync on a disk in order, shortest and longest."""
+"""The range of the duration of a sync on a healthy disk."""
 CHECK_US_MAX = 5 * MILLISECOND
-"""Longest time that the worker threads take for a CheckItems."""
+"""The longest time that the simulated worker threads need to validate items."""
 
 _RECORDS = frozenset({PersistVote, PersistBatch, PersistBlock})
-"""Effects that are done once they are durable."""
+"""The effects that need no further action after the sync."""
 _PERSIST = _RECORDS | {InstallSnapshot}
+
+
+class Observer:
+    """Hooks that a simulated node calls as it runs. Subclasses override the hooks that they need.
+
+    The `*_types` attributes restrict the corresponding hook to instances of the listed types.
+    """
+
+    sent_types: ClassVar[tuple[type, ...]] = (object,)
+    received_types: ClassVar[tuple[type, ...]] = (object,)
+    effect_types: ClassVar[tuple[type, ...]] = (object,)
+    stored_types: ClassVar[tuple[type, ...]] = (object,)
+
+    def on_boot(self, node: SimulatedNode) -> None:
+        """The node is about to load its store."""
+
+    def on_started(self, node: SimulatedNode) -> None:
+        """The replica has been restored from the store and is about to start."""
+
+    def on_crash(self, node: SimulatedNode) -> None:
+        """The node crashed. `on_durable` has already reported the records that survived."""
+
+    def on_handled(self, node: SimulatedNode, event: Event | None, effects: tuple[Effect, ...]) -> None:
+        """The replica returned `effects`, which have not been performed yet. `event` is None at startup."""
+
+    def on_effect(self, node: SimulatedNode, effect: Effect) -> None:
+        """The replica returned this effect. Called for each effect before `on_handled`."""
+
+    def on_durable(self, node: SimulatedNode, votes: Sequence[VoteRecord], records: Sequence[StoreRecord]) -> None:
+        """These records, in write order, were synced or survived a crash."""
+
+    def on_stored(self, node: SimulatedNode, record: StoreRecord) -> None:
+        """This block store record became durable. Called for each record after `on_durable`."""
+
+    def on_sent(self, node: SimulatedNode, peer: int | None, message: Message) -> None:
+        """The node sent a message to `peer`, or broadcast it if `peer` is None. The message may still be lost."""
+
+    def on_received(self, node: SimulatedNode, peer: int, message: Message) -> None:
+        """The node is about to handle a message from `peer`."""
+
+    def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
+        """The node executed a block."""
+
+    def on_installed(self, node: SimulatedNode, header: BlockHeader, commitment: Commitment) -> None:
+        """The node installed a peer's snapshot of the state after `header` (R2)."""
+
+    def on_certified(self, node: SimulatedNode, certificate: CommitmentCertificate) -> None:
+        """The node stored a newer commitment certificate."""
+
+    def on_evidence(self, node: SimulatedNode, evidence: Evidence) -> None:
+        """The node stored evidence against a validator."""
+
+    def on_response(self, node: SimulatedNode, answer: Answer) -> None:
+        """The node responded to a client."""
+
+    def on_banned(self, node: SimulatedNode, peer: int, reason: str) -> None:
+        """The node bans `peer`."""
+
+    def on_alarm(self, node: SimulatedNode, reason: str) -> None:
+        """The node detected more faulty voting power than the protocol tolerates."""
+
+    def on_error(self, node: SimulatedNode, error: SequencerError) -> None:
+        """The replica raised an error and the node stopped."""
 
 
 @dataclass(slots=True)
 class Machine:
-    """What all simulated nodes share."""
+    """The services that all nodes of a simulation share."""
 
     scheduler: Scheduler
     seed: str
-    """Each node draws from a stream of its own, derived from this."""
+    """The seed from which each node derives its own random stream."""
     network: Network
     observer: Observer
     publish: Callable[[int, tuple[bytes, ...]], None]
-    """Gossip items of a node to the others."""
+    """Gossip items from the node with the given index to the other nodes."""
     wall_base_ms: int
     """Wall clock at virtual time 0."""
     check_item: Callable[[bytes], CheckedItem]
@@ -99,40 +167,39 @@ class SlowSync:
 
 
 class SimulatedNode:
-    """One validator: its disk survives a crash, its replica does not."""
+    """One validator process. Its store survives a crash, and its replica is rebuilt by `boot`."""
 
-    def __init__(self, machine: Machine, config: ReplicaConfig, index: int, wall_offset_ms: int) -> None:
+    def __init__(self, environment: Machine, config: ReplicaConfig, index: int, wall_offset_ms: int) -> None:
         self.index = index
         self.store = SimulatedStore()
         self.replica: Replica | None = None
         self.is_running = False
-        self.clock = NodeClock(machine.scheduler, machine.wall_base_ms + wall_offset_ms)
+        self.clock = NodeClock(environment.scheduler, environment.wall_base_ms + wall_offset_ms)
         self.sync_us = SYNC_US
         """Duration of a sync without a fault, shortest and longest."""
         self.slow_syncs: list[SlowSync] = []
         """Faults that slow every sync."""
         self.on_disk_full: Callable[[], None] | None = None
-        """Called instead of writing while the disk is full; it stops the node."""
+        """While set, the disk is full and this callback, which stops the node, runs in place of a sync."""
         self.doom: Doom | None = None
-        """A death that waits for its moment between writing and sending."""
         self.is_paused = False
-        """The process stands still: what comes waits in its inbox."""
+        """Whether the process is suspended. Events are queued until it resumes."""
         self.snapshots_installed = 0
-        """Times that a snapshot from peers took the place of blocks."""
+        """The number of times that the node caught up by state sync."""
         self.blocks_pruned = 0
         self._inbox: deque[tuple[Callable[..., None], tuple[object, ...]]] = deque()
         self._on_late: Callable[[], None] | None = None
-        self._machine = machine
-        self._scheduler = machine.scheduler
-        self._rng = random.Random(f"{machine.seed}/node/{index}")
+        self._environment = environment
+        self._scheduler = environment.scheduler
+        self._rng = random.Random(f"{environment.seed}/node/{index}")
         self.config = config
-        self._life = 0
+        self._incarnation = 0
         self._waiting: list[Effect] = []
         self._is_syncing = False
         self._timer_us: int | None = None
         """When the next TimerFired is scheduled."""
         self._timer_ms = 0
-        """What the monotonic clock is to show then."""
+        """The monotonic time for which that event is scheduled."""
         self._actions: dict[type, Callable[..., None]] = {
             Send: self._on_send,
             Broadcast: self._on_broadcast,
@@ -147,67 +214,65 @@ class SimulatedNode:
             LoadSnapshot: self._on_load_snapshot,
             LoadSnapshotChunk: self._on_load_snapshot_chunk,
             PublishItems: self._on_publish_items,
-            Answer: self._on_answer,
+            Answer: self._on_response,
             Continue: self._on_continue,
             BanPeer: self._on_ban_peer,
             RaiseAlarm: self._on_raise_alarm,
         }
 
-    # -- life ---------------------------------------------------------------------------------
+    # Lifecycle
 
     def boot(self) -> None:
-        """Start a replica on what the disk holds."""
-        self._life += 1
+        """Start a replica from the store's durable contents."""
+        self._incarnation += 1
         self.is_running = True
         self._waiting, self._is_syncing, self._timer_us = [], False, None
         self.store.drop_unreadable()
-        self._machine.observer.on_boot(self)
+        self._environment.observer.on_boot(self)
         try:
             self.replica = Replica(self.config, self.store.load())
-            self._machine.observer.on_started(self)
+            self._environment.observer.on_started(self)
             effects = self.replica.start(self.clock.read())
         except SequencerError as error:
             self._fail(error)
             return
-        self._machine.observer.on_handled(self, None, effects)
+        self._environment.observer.on_handled(self, None, effects)
         self._perform(effects)
         self._arm_timer()
 
     def crash(self, survival: Survival = Survival.PREFIX, rng: random.Random | None = None) -> None:
-        """Die now: the replica and all that waited for a sync are gone."""
+        """Kill the process, discarding the replica and all effects that wait for a sync."""
         self.is_running = self.is_paused = self._is_syncing = False
         self.replica = None
         self.doom = None
         self._waiting = []
         self._inbox.clear()
         votes, records, _ = self.store.crash(rng or self._rng, survival)
-        self._machine.observer.on_durable(self, votes, records)
-        self._machine.observer.on_crash(self)
+        self._environment.observer.on_durable(self, votes, records)
+        self._environment.observer.on_crash(self)
 
     def heal(self) -> None:
-        """End whatever hurts this node, but for a death: that takes a `boot`."""
+        """Cancel any scheduled crash, full disk or pause. A crashed node still needs `boot`."""
         self.doom = self.on_disk_full = None
         self.resume()
 
     def get_instant(self) -> Instant:
-        """Return what this node's clocks show."""
+        """Return this node's monotonic and wall-clock time."""
         return self.clock.get_instant()
 
     def set_clock_rate(self, rate: int, on_read: Callable[[], None] | None = None) -> None:
-        """Let the monotonic clock run at `rate` thousandths; timers keep to it."""
+        """Run the monotonic clock at `rate` thousandths of virtual time and reschedule the timer."""
         self.clock.set_rate(rate, on_read)
         self._timer_us = None
         self._arm_timer()
 
-    # -- standing still -----------------------------------------------------------------------
-
     def pause(self, on_late: Callable[[], None]) -> None:
-        """Stand still, as after SIGSTOP; `on_late` is told of each event that has to wait."""
+        """Suspend the process like SIGSTOP. `on_late` is called for each event that is delayed."""
         if self.is_running:
             self.is_paused, self._on_late = True, on_late
 
     def resume(self) -> None:
-        """Go on with what has come in meanwhile, in its order."""
+        """Resume the process and handle the queued events in order."""
         self.is_paused = False
         while self._inbox and not self.is_paused:
             callback, arguments = self._inbox.popleft()
@@ -216,61 +281,58 @@ class SimulatedNode:
         self._arm_timer()
 
     def _defer(self, callback: Callable[..., None], *arguments: object) -> None:
-        """Keep for later what happens to a process that stands still."""
+        """Queue a callback until the process resumes."""
         self._inbox.append((callback, arguments))
         if self._on_late is not None:
             self._on_late()
 
-    # -- events in ----------------------------------------------------------------------------
+    # Events
 
     def on_connected(self, peer: int) -> None:
-        """A connection to `peer` is open."""
         self.handle(PeerConnected(peer))
 
     def on_disconnected(self, peer: int) -> None:
-        """The connection to `peer` broke."""
         self.handle(PeerDisconnected(peer))
 
     def on_message(self, peer: int, message: Message) -> None:
-        """A message came from `peer`."""
         if self.is_paused:
             self._defer(self.on_message, peer, message)
             return
-        self._machine.observer.on_received(self, peer, message)
+        self._environment.observer.on_received(self, peer, message)
         self.handle(MessageReceived(peer, message))
 
     def submit(self, request: int, items: tuple[bytes, ...]) -> None:
-        """Hand in a client's items; lost if the node is down."""
+        """Submit a client's items. They are lost if the node is down."""
         self.handle(ItemsSubmitted(request, items))
 
     def on_gossip(self, items: tuple[bytes, ...]) -> None:
-        """Hand in items that came by gossip."""
+        """Deliver items that arrived by gossip."""
         self.handle(ItemsGossiped(items))
 
     def handle(self, event: Event) -> None:
-        """Let the replica handle `event` and perform what it asks for."""
+        """Pass `event` to the replica and perform the resulting effects."""
         if not self.is_running or self.replica is None:
             return
         if self.is_paused:
-            self._defer(self._handle_in_life, self._life, event)
+            self._defer(self._handle_if_current, self._incarnation, event)
             return
         try:
             effects = self.replica.handle(event, self.clock.read())
         except SequencerError as error:
             self._fail(error)
             return
-        self._machine.observer.on_handled(self, event, effects)
+        self._environment.observer.on_handled(self, event, effects)
         if effects:
             self._perform(effects)
         self._arm_timer()
 
-    def _handle_in_life(self, life: int, event: Event) -> None:
-        if life == self._life:
+    def _handle_if_current(self, incarnation: int, event: Event) -> None:
+        if incarnation == self._incarnation:
             self.handle(event)
 
     def _fail(self, error: SequencerError) -> None:
         self.is_running = False
-        self._machine.observer.on_error(self, error)
+        self._environment.observer.on_error(self, error)
 
     def _arm_timer(self) -> None:
         """Schedule the next TimerFired, unless one that is early enough is scheduled already."""
@@ -282,10 +344,10 @@ class SimulatedNode:
         due_us = max(self.clock.get_due_us(timer_ms), self._scheduler.now_us)
         if self._timer_us is None or due_us < self._timer_us:
             self._timer_ms, self._timer_us = timer_ms, due_us
-            self._scheduler.call_at(due_us, self._on_timer, self._life, due_us)
+            self._scheduler.call_at(due_us, self._on_timer, self._incarnation, due_us)
 
-    def _on_timer(self, life: int, due_us: int) -> None:
-        if life != self._life or self._timer_us != due_us or self.replica is None:
+    def _on_timer(self, incarnation: int, due_us: int) -> None:
+        if incarnation != self._incarnation or self._timer_us != due_us or self.replica is None:
             return
         self._timer_us = None
         timer_ms = self.replica.get_timer()
@@ -294,24 +356,24 @@ class SimulatedNode:
         else:
             self._arm_timer()
 
-    # -- effects out: the durability gate ------------------------------------------------------
+    # Group commit
 
     def _perform(self, effects: tuple[Effect, ...]) -> None:
         if self._is_syncing:
             self._waiting.extend(effects)
             return
-        for place, effect in enumerate(effects):
-            if not self.is_running:  # it died while it sent: what follows was never written
+        for position, effect in enumerate(effects):
+            if not self.is_running:  # The node crashed during a broadcast.
                 return
             if type(effect) in _PERSIST:
-                self._waiting = list(effects[place:])
+                self._waiting = list(effects[position:])
                 self._start_sync()
                 return
             self._actions[type(effect)](effect)
 
     def _start_sync(self) -> None:
-        """Write every record that waits and sync once for all of them. # G5 D1"""
-        if self._meets(Boundary.WRITING):
+        """Write all waiting records and start one sync for them (G5, D1)."""
+        if self._maybe_crash(Boundary.WRITING):
             return
         for effect in self._waiting:
             if type(effect) in _PERSIST:
@@ -319,7 +381,7 @@ class SimulatedNode:
         if self.on_disk_full is not None:
             self.on_disk_full()
             return
-        if self._meets(Boundary.WRITTEN):
+        if self._maybe_crash(Boundary.WRITTEN):
             return
         self._is_syncing = True
         duration_us = self._rng.randint(*self.sync_us)
@@ -327,23 +389,25 @@ class SimulatedNode:
             duration_us += int(slow.rng.random() * slow.size_us)
             slow.on_slow()
         if self.doom is not None and self.doom.boundary is Boundary.SYNCING:
-            self._scheduler.call_after(self._rng.randint(0, duration_us - 1), self._die_in_sync, self._life)
-        self._scheduler.call_after(duration_us, self._on_synced, self._life, len(self._waiting))
+            self._scheduler.call_after(
+                self._rng.randint(0, duration_us - 1), self._crash_during_sync, self._incarnation
+            )
+        self._scheduler.call_after(duration_us, self._on_synced, self._incarnation, len(self._waiting))
 
-    def _die_in_sync(self, life: int) -> None:
-        if life == self._life:
-            self._meets(Boundary.SYNCING)
+    def _crash_during_sync(self, incarnation: int) -> None:
+        if incarnation == self._incarnation:
+            self._maybe_crash(Boundary.SYNCING)
 
-    def _meets(self, boundary: Boundary) -> bool:
-        """Die if this is the moment; tells whether it was."""
-        doom = self.doom
-        if doom is None or doom.boundary is not boundary:
+    def _maybe_crash(self, point: Boundary) -> bool:
+        """Trigger the scheduled crash if it is due at this point, and return whether the node crashed."""
+        crash = self.doom
+        if crash is None or crash.boundary is not point:
             return False
-        if doom.skip:
-            doom.skip -= 1
+        if crash.skip:
+            crash.skip -= 1
             return False
         self.doom = None
-        doom.kill()
+        crash.kill()
         return not self.is_running
 
     def _write(self, effect: Effect) -> None:
@@ -357,16 +421,16 @@ class SimulatedNode:
             self.store.append(effect.claim.chain.certificate)
             self.store.append(Snapshot(effect.claim.header, effect.snapshot, effect.claim.commitment))
 
-    def _on_synced(self, life: int, covered: int) -> None:
-        if life != self._life or not self.is_running:
+    def _on_synced(self, incarnation: int, covered: int) -> None:
+        if incarnation != self._incarnation or not self.is_running:
             return
         if self.is_paused:
-            self._defer(self._on_synced, life, covered)
+            self._defer(self._on_synced, incarnation, covered)
             return
         self._is_syncing = False
-        self._machine.observer.on_durable(self, *self.store.sync())
+        self._environment.observer.on_durable(self, *self.store.sync())
         self.blocks_pruned += self.store.prune(self.config.genesis.parameters.retain_heights)
-        if self._meets(Boundary.SYNCED):
+        if self._maybe_crash(Boundary.SYNCED):
             return
         released, later = self._waiting[:covered], self._waiting[covered:]
         self._waiting = []
@@ -375,81 +439,81 @@ class SimulatedNode:
                 return
             if type(effect) not in _RECORDS:
                 self._actions[type(effect)](effect)
-        if self.is_running and not self._meets(Boundary.SENT) and later:
+        if self.is_running and not self._maybe_crash(Boundary.SENT) and later:
             self._perform(tuple(later))
 
-    # -- effects out: one method each ----------------------------------------------------------
+    # Effects
 
     def _on_send(self, effect: Send) -> None:
-        self._machine.observer.on_sent(self, effect.peer, effect.message)
-        self._machine.network.send(self.index, effect.peer, effect.message)
+        self._environment.observer.on_sent(self, effect.peer, effect.message)
+        self._environment.network.send(self.index, effect.peer, effect.message)
 
     def _on_broadcast(self, effect: Broadcast) -> None:
-        self._machine.observer.on_sent(self, None, effect.message)
-        doom = self.doom
-        if doom is not None and doom.boundary is Boundary.SENDING and not doom.skip:
-            for peer in doom.reached:
-                self._machine.network.send(self.index, peer, effect.message)
-        if not self._meets(Boundary.SENDING):
-            self._machine.network.broadcast(self.index, effect.message)
+        self._environment.observer.on_sent(self, None, effect.message)
+        crash = self.doom
+        if crash is not None and crash.boundary is Boundary.SENDING and not crash.skip:
+            for peer in crash.reached:
+                self._environment.network.send(self.index, peer, effect.message)
+        if not self._maybe_crash(Boundary.SENDING):
+            self._environment.network.broadcast(self.index, effect.message)
 
     def _on_store_execution(self, effect: StoreExecution) -> None:
         self.store.note_commitment(effect.block.header.height, effect.block.commitment)
-        self._machine.observer.on_executed(self, effect.block)
+        self._environment.observer.on_executed(self, effect.block)
 
     def _on_store_certificate(self, effect: StoreCommitmentCertificate) -> None:
         self.store.append(effect.certificate)
-        self._machine.observer.on_certified(self, effect.certificate)
+        self._environment.observer.on_certified(self, effect.certificate)
 
     def _on_store_evidence(self, effect: StoreEvidence) -> None:
         self.store.append(effect.evidence)
-        self._machine.observer.on_evidence(self, effect.evidence)
+        self._environment.observer.on_evidence(self, effect.evidence)
 
     def _on_save_snapshot(self, effect: SaveSnapshot) -> None:
         self.store.append(Snapshot(effect.header, effect.snapshot, effect.commitment))
 
     def _on_installed(self, effect: InstallSnapshot) -> None:
-        """A snapshot from peers is durable: the replica is to stand on it. # R2"""
+        """Notify the replica that a snapshot from state sync is durable (R2)."""
         self.snapshots_installed += 1
-        self._machine.observer.on_installed(self, effect.claim.header, effect.claim.commitment)
-        answer = SnapshotInstalled(self.store.load())
-        self._scheduler.call_after(MILLISECOND, self._handle_in_life, self._life, answer)
+        self._environment.observer.on_installed(self, effect.claim.header, effect.claim.commitment)
+        event = SnapshotInstalled(self.store.load())
+        self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
 
     def _on_check_items(self, effect: CheckItems) -> None:
-        answer = ItemsChecked(effect.request, tuple(map(self._machine.check_item, effect.items)))
+        event = ItemsChecked(effect.request, tuple(map(self._environment.check_item, effect.items)))
         delay_us = self._rng.randint(0, CHECK_US_MAX)
-        self._scheduler.call_after(delay_us, self._handle_in_life, self._life, answer)
+        self._scheduler.call_after(delay_us, self._handle_if_current, self._incarnation, event)
 
     def _on_load_blocks(self, effect: LoadBlocks) -> None:
         blocks = self.store.load_provable(effect.from_height, effect.count)
         durable = self.store.durable
         oldest, newest = min(durable.blocks, default=0), max(durable.blocks, default=0)
-        answer = BlocksLoaded(effect.request, blocks, durable.certificate, oldest, newest)
-        self._scheduler.call_after(MILLISECOND, self._handle_in_life, self._life, answer)
+        event = BlocksLoaded(effect.request, blocks, durable.certificate, oldest, newest)
+        self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
 
     def _on_load_batches(self, effect: LoadBatches) -> None:
-        answer = BatchesLoaded(effect.request, self.store.load_batches(effect))
-        self._scheduler.call_after(MILLISECOND, self._handle_in_life, self._life, answer)
+        event = BatchesLoaded(effect.request, self.store.load_batches(effect))
+        self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
 
     def _on_load_snapshot(self, effect: LoadSnapshot) -> None:
-        answer = self.store.load_snapshot(effect)
-        self._scheduler.call_after(MILLISECOND, self._handle_in_life, self._life, answer)
+        event = self.store.load_snapshot(effect)
+        self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
 
     def _on_load_snapshot_chunk(self, effect: LoadSnapshotChunk) -> None:
-        answer = self.store.load_snapshot_chunk(effect)
-        self._scheduler.call_after(MILLISECOND, self._handle_in_life, self._life, answer)
+        event = self.store.load_snapshot_chunk(effect)
+        self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
 
     def _on_publish_items(self, effect: PublishItems) -> None:
-        self._machine.publish(self.index, effect.items)
+        self._environment.publish(self.index, effect.items)
 
-    def _on_answer(self, effect: Answer) -> None:
-        self._machine.observer.on_answered(self, effect)
+    def _on_response(self, effect: Answer) -> None:
+        self._environment.observer.on_response(self, effect)
 
     def _on_continue(self, effect: Continue) -> None:
-        self._scheduler.call_after(1, self._handle_in_life, self._life, Continued())
+        self._scheduler.call_after(1, self._handle_if_current, self._incarnation, Continued())
 
     def _on_ban_peer(self, effect: BanPeer) -> None:
-        self._machine.observer.on_banned(self, effect.peer, effect.reason)
+        self._environment.observer.on_banned(self, effect.peer, effect.reason)
 
     def _on_raise_alarm(self, effect: RaiseAlarm) -> None:
-        self._machine.observer.on_alarm(self, effect.reason)
+        self._environment.observer.on_alarm(self, effect.reason)

@@ -1,4 +1,4 @@
-"""Say what one simulated seed consists of."""
+"""The options of a simulation, and the random protocol parameters that each seed uses by default."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from sequencer.simulation.faults.plan import ALL_FAULTS, CATALOGUE
 from sequencer.types.parameters import COMMITTEE_SIZE_MAX, Parameters
 
 SIMULATED_SECONDS = 60
-"""Virtual length of one seed; faults take the first half."""
+"""The virtual duration of a run. Faults occur only in the first half."""
 
 SIMULATION_PARAMETERS = Parameters(
     view_timeout_base_ms=400,
@@ -25,48 +25,49 @@ SIMULATION_PARAMETERS = Parameters(
     snapshot_interval_heights=16,
     commitment_interval_ms=2_000,
 )
-"""A slow network's times: few events per second, and snapshots often enough to restart from them."""
+"""Long intervals keep the event count low, and frequent snapshots exercise recovery."""
 
 
 def draw_parameters(rng: random.Random, faulty_max: int = 1) -> Parameters:
-    """Return the times of one seed: some are too short for the network, so that views fail without a fault.
+    """Draw protocol parameters. Some timeouts are deliberately too short, so that views also fail without faults.
 
-    After the healing up to `faulty_max` leaders may follow each other whose views each last T_IDLE + 5 T, after
-    one that the faults spoilt, before the three heights that I12 demands: both times shrink with it.
+    The liveness check (I12) expects three blocks within ten seconds of the last fault, even after `faulty_max`
+    consecutive faulty leaders. The timeouts therefore shrink as `faulty_max` grows.
     """
     timeout_max_ms = 1_440 // (2 + faulty_max)
     timeout_ms = min(rng.choice((80, 250, 400)), timeout_max_ms)
-    retain_heights = rng.choice((6, 12, 10_000))  # who was away for long must join by snapshot
+    retain_heights = rng.choice((6, 12, 10_000))  # Short retention forces lagging nodes to use state sync.
     return replace(
         SIMULATION_PARAMETERS,
         view_timeout_base_ms=timeout_ms,
         view_timeout_max_ms=timeout_max_ms,
-        pace_ms=min(rng.choice((400, 800, 1_000)), 2 * timeout_ms),  # above 3 T every leader is given up in vain
+        # A pace above three timeouts would make every view time out.
+        pace_ms=min(rng.choice((400, 800, 1_000)), 2 * timeout_ms),
         idle_ms=rng.choice((1_300, 1_600, 1_800)) * 3 // (2 + faulty_max),
         lane_advance_max=rng.choice((4, 8)),
         retain_heights=retain_heights,
         snapshot_interval_heights=min(retain_heights, 16),
-        lane_window=rng.choice((2, 64, 64, 64)),  # owners that wait for finality # L1 L2
+        lane_window=rng.choice((2, 64, 64, 64)),  # A small window makes lanes wait for finality (L1, L2).
         lane_window_slack=1,
     )
 
 
 @dataclass(frozen=True, slots=True)
 class SimulationOptions:
-    """What all seeds of a campaign share."""
+    """The settings that all seeds of a campaign share."""
 
     validators: int = 4
     """Size of the committee, 2..128."""
     powers: tuple[int, ...] = ()
     """Voting power of each validator; empty means 1 each."""
     faults: tuple[str, ...] = ALL_FAULTS
-    """Fault kinds that seeds may suffer; each is on or off per seed."""
+    """The allowed kinds of fault. Each seed enables a random subset."""
     parameters: Parameters | None = None
     """The protocol's times and limits; None draws them per seed."""
     byzantine: int = 0
-    """Byzantine validators per seed; which ones is drawn, of power at most F unless the number does not allow it."""
+    """The number of Byzantine validators. Each seed chooses them, within the tolerated power if possible."""
     behaviours: tuple[str, ...] = ()
-    """Names of the behaviours that Byzantine validators draw from; empty means every behaviour there is."""
+    """The allowed Byzantine behaviours. An empty tuple allows all of them."""
 
     plan: tuple[Fault, ...] | None = None
     """Exactly these faults instead of drawn ones; None draws them per seed."""
@@ -76,7 +77,7 @@ class SimulationOptions:
         return self.powers or (1,) * self.validators
 
     def count_faulty_max(self) -> int:
-        """Return how many validators can be faulty together, with power at most F; at least 1."""
+        """Return the largest number of faulty validators that the committee tolerates, or 1 if it tolerates none."""
         powers = self.get_powers()
         left, count = (sum(powers) - 1) // 3, 0
         for power in sorted(powers):
@@ -85,27 +86,31 @@ class SimulationOptions:
         return max(1, count)
 
     def has_fragile(self) -> bool:
-        """Tell whether a seed can have a fragile validator: one that has room in F beside the Byzantine ones."""
+        """Return whether the committee tolerates a validator with unreliable hardware in addition to the Byzantine
+        ones.
+        """
         powers = sorted(self.get_powers())
         return sum(powers[: self.byzantine + 1]) <= (sum(powers) - 1) // 3
 
     def verify(self) -> None:
-        """Refuse what cannot run; raises `LocalError` naming the option."""
+        """Raise `LocalError`, naming the option, if an option is invalid."""
         if not 2 <= self.validators <= COMMITTEE_SIZE_MAX:
-            raise LocalError(f"validators: must be 2..{COMMITTEE_SIZE_MAX}, is {self.validators}")
+            raise LocalError(f"validators: must be 2..{COMMITTEE_SIZE_MAX}, got {self.validators}")
         if self.powers and len(self.powers) != self.validators:
-            raise LocalError(f"powers: must be {self.validators} numbers, are {len(self.powers)}")
-        if not all(1 <= power <= U32_MAX for power in self.powers):  # as in a genesis
+            raise LocalError(f"powers: must be {self.validators} numbers, got {len(self.powers)}")
+        if not all(1 <= power <= U32_MAX for power in self.powers):
             raise LocalError(f"powers: must each be 1..{U32_MAX}")
         for name in (*self.faults, *(fault.kind for fault in self.plan or ())):
             if name not in CATALOGUE:
                 raise LocalError(f"faults: {name!r} is not one of {', '.join(CATALOGUE)}")
         if not 0 <= self.byzantine <= self.validators:
-            raise LocalError(f"byzantine: must be 0..{self.validators}, is {self.byzantine}")
+            raise LocalError(f"byzantine: must be 0..{self.validators}, got {self.byzantine}")
         for name in self.behaviours:
             if name not in BEHAVIOURS:
                 raise LocalError(f"behaviours: {name!r} is not one of {', '.join(BEHAVIOURS)}")
         for fault in self.plan or ():
             if (node := max((*fault.nodes, *fault.targets), default=0)) >= self.validators:
-                raise LocalError(f"plan: {fault.kind} {fault.number} hits validator {node} of 0..{self.validators - 1}")
+                raise LocalError(
+                    f"plan: {fault.kind} {fault.number} targets validator {node} of 0..{self.validators - 1}"
+                )
             CATALOGUE[fault.kind].verify(fault)

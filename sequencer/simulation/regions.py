@@ -30,14 +30,17 @@ ROUND_TRIPS_MS = (
     (115, 328),
     (284,),
 )
-"""Row i holds the round trips of region i with the regions after it, in milliseconds."""
+"""Row i holds the round-trip times from region i to each later region.
+
+The figures are IBM Cloud's published inter-region averages for 27 July to 25 August 2024.
+"""
 
 LOCAL_ROUND_TRIP_MS = 2
-"""Between two zones of one region."""
+"""The round-trip time within one region."""
 
 
 def get_delay_us(source: int, target: int) -> int:
-    """Return the delay of a message between two validators, who are dealt out to the regions in turn."""
+    """Return the one-way delay between two validators, which are assigned to regions round-robin."""
     left, right = sorted((source % len(REGIONS), target % len(REGIONS)))
     round_trip_ms = LOCAL_ROUND_TRIP_MS if left == right else ROUND_TRIPS_MS[left][right - left - 1]
     return round_trip_ms * 1_000 // 2

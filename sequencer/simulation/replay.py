@@ -1,7 +1,6 @@
-"""Write down a failed seed so that anybody can run it again, and read it back.
+"""Save a failing run to a JSON file that `sequencer simulate --replay` can run again.
 
-A replay holds the seed, every option, the explicit list of faults, and what is expected: the
-first broken rule and the trace hash, with the commit that gave them.
+The file holds the seed, the options with an explicit fault plan, and the expected violation and trace hash.
 """
 
 from __future__ import annotations
@@ -18,41 +17,39 @@ from sequencer.simulation.simulator import SeedResult
 from sequencer.types.parameters import Parameters
 
 FORMAT = 1
-"""Version of the file."""
 BYTES_MAX = 1 << 20
-"""A larger file is no replay."""
 
 
 @dataclass(frozen=True, slots=True)
 class Replay:
-    """One failed seed, and what running it again must give."""
+    """The inputs and expected result of one run."""
 
     seed: int
     options: SimulationOptions
-    """With its plan of faults."""
+    """The options, including the fault plan."""
     rule: str
-    """First rule that was broken; empty if none was."""
+    """The id of the first violated rule, or an empty string."""
     trace_hash: str
     commit: str
-    """Of the code that gave it, or "unknown"."""
+    """The git commit that produced the run, or "unknown"."""
     planted: str | None = None
-    """Name of the planted bug that was in, or None."""
+    """The name of the mutant that was applied, if any."""
 
 
-def make_replay(result: SeedResult, options: SimulationOptions, commit: str, planted: str | None = None) -> Replay:
-    """Return the replay of a result, with the faults that were carried out."""
+def make_replay(result: SeedResult, options: SimulationOptions, commit: str, mutant: str | None = None) -> Replay:
+    """Return a replay that pins the faults injected in `result`."""
     rule = result.violations[0].rule if result.violations else ""
-    return Replay(result.seed, replace(options, plan=result.faults), rule, result.trace_hash, commit, planted)
+    return Replay(result.seed, replace(options, plan=result.faults), rule, result.trace_hash, commit, mutant)
 
 
 def write_replay(replay: Replay, path: Path) -> None:
-    """Write the file, and the folder that it is in."""
+    """Write a replay file, creating its directory if necessary."""
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(json.dumps(replay_to_value(replay), indent=1) + "\n", encoding="utf-8")
 
 
 def read_replay(path: Path) -> Replay:
-    """Read the file; raises `LocalError` that names what is wrong with it."""
+    """Read a replay file. Raise `LocalError`, naming the field, if it is invalid."""
     if path.stat().st_size > BYTES_MAX:
         raise LocalError(f"{path}: is larger than {BYTES_MAX} bytes")
     try:
@@ -87,11 +84,11 @@ def replay_from_value(value: object, path: str) -> Replay:
     for name, text in texts.items():
         if not isinstance(text, str):
             raise LocalError(f"{path}.{name}: must be text")
-    planted = fields_.get("planted")
+    mutant = fields_.get("planted")
     return Replay(
         seed=seed,
         options=options_from_value(fields_.get("options"), f"{path}.options"),
-        planted=planted if isinstance(planted, str) else None,
+        planted=mutant if isinstance(mutant, str) else None,
         **{name: str(text) for name, text in texts.items()},
     )
 

@@ -1,4 +1,4 @@
-"""Tell a person what a failed seed did: the broken rule, the faults, the last actions."""
+"""Format the report of a failing seed: its violations, faults and last actions, and a command that reproduces it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ VIOLATIONS_SHOWN_MAX = 5
 
 
 def format_failure(result: SeedResult, options: SimulationOptions) -> list[str]:
-    """Return what a person needs to know of a failed seed, the first broken rule first."""
+    """Return the lines of the full report, starting with the first violation."""
     actions = [f"  {line}" for line in result.last_actions]
     return [*format_violations(result), *format_faults(result.faults), "last actions:", *actions]
 
@@ -21,14 +21,14 @@ def format_failure(result: SeedResult, options: SimulationOptions) -> list[str]:
 def format_violations(result: SeedResult) -> list[str]:
     """Return a line for each of the first violations."""
     return [
-        f"seed {result.seed} broke {violation.rule} at {violation.number}: validator {violation.node}, "
+        f"seed {result.seed} violated {violation.rule} at {violation.number}: validator {violation.node}, "
         f"{violation.time_ms / 1_000:.3f} s: {violation.detail}"
         for violation in result.violations[:VIOLATIONS_SHOWN_MAX]
     ]
 
 
 def format_faults(faults: Iterable[Fault]) -> list[str]:
-    """Return a line for each fault, by start."""
+    """Return one line for each fault."""
     return [
         f"  fault {fault.kind} {fault.number}: {fault.start_us / 1e6:.3f}..{fault.end_us / 1e6:.3f} s, "
         f"validators {_join(fault.nodes)}{f' to {_join(fault.targets)}' if fault.targets else ''}"
@@ -37,19 +37,19 @@ def format_faults(faults: Iterable[Fault]) -> list[str]:
     ]
 
 
-def format_command(seed: int, options: SimulationOptions, planted: str | None = None) -> str:
-    """Return the command that runs a seed again with the faults that are drawn for it.
+def format_command(seed: int, options: SimulationOptions, mutant: str | None = None) -> str:
+    """Return the command line that reproduces a seed.
 
-    A planted bug brings parameters and a plan, which no option gives; what else it brings is overruled.
+    A mutant has its own default options, so with a mutant the command spells out every option that could differ.
     """
     faults = "all" if options.faults == ALL_FAULTS else ",".join(options.faults) or "none"
     powers = f" --powers {_join(options.powers)}" if options.powers else ""
-    byzantine = f" --byzantine {options.byzantine}" if options.byzantine or planted else ""
-    is_named = options.byzantine and (options.behaviours or planted)
+    byzantine = f" --byzantine {options.byzantine}" if options.byzantine or mutant else ""
+    is_named = options.byzantine and (options.behaviours or mutant)
     behaviours = f" --behaviours {','.join(options.behaviours) or 'all'}" if is_named else ""
     seeds = f"--seeds {seed}:{seed + 1} --validators {options.validators}{powers}"
-    bug = f" --planted {planted}" if planted else ""
-    return f"sequencer simulate {seeds} --faults {faults}{byzantine}{behaviours}{bug}"
+    mutant_flag = f" --planted {mutant}" if mutant else ""
+    return f"sequencer simulate {seeds} --faults {faults}{byzantine}{behaviours}{mutant_flag}"
 
 
 def _join(numbers: Iterable[int]) -> str:

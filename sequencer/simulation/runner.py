@@ -1,6 +1,6 @@
-"""Run many seeds over worker processes and add up what they gave.
+"""Run a range of seeds (a campaign) in worker processes and aggregate the results.
 
-The aggregate is made in the order of seeds, so it does not depend on the number of workers.
+Results are aggregated in seed order, so the totals and the combined trace hash do not depend on the number of workers.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.simulator import SeedResult, Simulation
 
 Plant = Callable[[], AbstractContextManager[object]]
-"""Makes a context in which one rule of the product is broken; only the test harness has such things."""
+"""A function that returns a context manager in which a mutant is applied."""
 
 
 SEEDS_ON_MIN = 200
-"""Seeds that a kind must have been on in before it can be called dead."""
+"""A fault must be enabled in this many seeds before it can be reported as ineffective."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class Campaign:
     """The first seed that is not run."""
     options: SimulationOptions
     workers: int = 1
-    """Processes; 1 runs everything in this one."""
+    """The number of worker processes. With 1, the seeds run in the calling process."""
 
 
 @dataclass(slots=True)
@@ -52,7 +52,7 @@ class CampaignResult:
     bundles_aborted: int = 0
     restarts: int = 0
     evidence: int = 0
-    """Offences that correct validators could prove."""
+    """The number of offences for which correct validators stored evidence."""
     seeds_with_evidence: int = 0
     event_count: int = 0
     cpu_seconds: float = 0.0
@@ -60,15 +60,15 @@ class CampaignResult:
     violations: list[tuple[int, Violation]] = field(default_factory=list)
     fired: Counter[str] = field(default_factory=Counter)
     seeds_on: Counter[str] = field(default_factory=Counter)
-    """Seeds in which each kind of fault or behaviour was on."""
+    """For each fault and behaviour, the number of seeds that enabled it."""
     seeds_fired: Counter[str] = field(default_factory=Counter)
-    """Those of them in which it was felt by a correct validator."""
+    """For each fault and behaviour, the number of seeds in which it affected a correct validator."""
     failures: list[SeedResult] = field(default_factory=list)
-    """Results of the seeds that broke a promise."""
+    """The results of the seeds with violations."""
     _hashes: list[str] = field(default_factory=list)
 
     def add(self, result: SeedResult, cpu_seconds: float) -> None:
-        """Add one seed's result; seeds come in order."""
+        """Add one seed's result. Results must be added in seed order."""
         self.seeds += 1
         self.simulated_seconds += result.simulated_seconds
         self.heights.append(result.heights)
@@ -93,7 +93,7 @@ class CampaignResult:
         return sha256("".join(self._hashes).encode()).hexdigest()
 
     def get_dead(self) -> list[str]:
-        """Return the kinds that were on often and fired in fewer than half of those seeds: they test nothing."""
+        """Return the faults and behaviours that affected a correct validator in fewer than half of their seeds."""
         return [
             kind
             for kind, count in sorted(self.seeds_on.items())
@@ -122,21 +122,21 @@ class CampaignResult:
             "fired": dict(sorted(self.fired.items())),
             "seeds_on": dict(sorted(self.seeds_on.items())),
             "seeds_fired": dict(sorted(self.seeds_fired.items())),
-            "dead": self.get_dead(),
+            "ineffective": self.get_dead(),
             "trace_hash": self.get_trace_hash(),
         }
 
 
-def run_seed(seed: int, options: SimulationOptions, plant: Plant | None = None) -> SeedResult:
-    """Run one seed, with one rule broken if `plant` says so. An exception becomes a violation."""
-    with collecting_at_the_end(), plant() if plant is not None else nullcontext():
+def run_seed(seed: int, options: SimulationOptions, mutate: Plant | None = None) -> SeedResult:
+    """Run one seed, optionally with a mutant applied. An exception is reported as a violation of rule `RAISED`."""
+    with collecting_at_the_end(), mutate() if mutate is not None else nullcontext():
         return _run(Simulation(seed, options))
 
 
 def _run(simulation: Simulation) -> SeedResult:
     try:
         return simulation.run()
-    except Exception as error:  # noqa: BLE001 - the edge that records: a replica that raises fails its seed
+    except Exception as error:  # noqa: BLE001 - any exception must fail this seed and not the campaign
         last = traceback.extract_tb(error.__traceback__)[-1]
         detail = f"{type(error).__name__}: {error} at {last.name}, line {last.lineno} of {last.filename}"
         return simulation.stop("RAISED", detail)
@@ -144,9 +144,10 @@ def _run(simulation: Simulation) -> SeedResult:
 
 @contextmanager
 def collecting_at_the_end() -> Iterator[None]:
-    """Collect garbage once, after the context, and only what was made in it.
+    """Disable garbage collection inside the context, and collect only the new objects on exit.
 
-    A seed lets go of little before its end, and a bound on its events bounds it; looking at what lives costs far more.
+    A run frees little memory before it ends, so periodic collections would be wasted. Its event limit bounds its
+    memory.
     """
     was_enabled = gc.isenabled()
     gc.disable()
@@ -161,7 +162,7 @@ def collecting_at_the_end() -> Iterator[None]:
 
 
 def simulate(campaign: Campaign, on_seed: Callable[[SeedResult], None] | None = None) -> CampaignResult:
-    """Run all seeds of `campaign`; `on_seed` sees each result in the order of seeds."""
+    """Run all seeds of `campaign`, passing each result to `on_seed` in seed order."""
     total = CampaignResult()
     for result, cpu_seconds in _run_all(campaign):
         total.add(result, cpu_seconds)

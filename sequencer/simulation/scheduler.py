@@ -1,4 +1,4 @@
-"""Run callbacks in the order of virtual time: a heap of (time, sequence, callback, arguments)."""
+"""The discrete-event scheduler that advances the simulator's virtual time."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ SECOND = 1_000_000
 
 
 class Scheduler:
-    """Own virtual time; ties run in the order in which they were scheduled."""
+    """A queue of timed callbacks. Callbacks with equal times run in the order in which they were scheduled."""
 
     def __init__(self) -> None:
         self.now_us = 0
@@ -33,11 +33,13 @@ class Scheduler:
         self.call_at(self.now_us + delay_us, callback, *args)
 
     def stop(self) -> None:
-        """Let `run_until` return after the present callback."""
+        """Make `run_until` return after the current callback."""
         self._is_stopped = True
 
     def run_until(self, time_us: int, event_count_max: float = inf) -> None:
-        """Run everything due up to `time_us`; returns early when stopped, or after so many events in all."""
+        """Run all callbacks due up to `time_us`. Return early after `stop` or if the total event count exceeds the
+        limit.
+        """
         heap, pop, self._is_stopped = self._heap, heapq.heappop, False
         while heap and heap[0][0] <= time_us:
             self.now_us, _, callback, args = pop(heap)

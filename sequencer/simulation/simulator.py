@@ -1,7 +1,8 @@
-"""Run one seed: build the network, let virtual time pass, demand what was promised.
+"""Assemble and run the simulation of one seed: validators, clients, faults and invariant checkers.
 
-Promise: equal seed and options give an equal run, to the last action. All randomness comes
-from streams derived from the seed.
+A run lasts 60 virtual seconds. All faults end at `HEAL_US`, after which the network must make progress. The checkers
+report violations as the run proceeds, and some make a final check at its end. All randomness is derived from the seed,
+so the same seed and options always produce the same run (I15).
 """
 
 from __future__ import annotations
@@ -46,13 +47,13 @@ from sequencer.types.genesis import Genesis, GenesisValidator, HostAddress
 from sequencer.types.item import check_item
 
 PROGRESS_US = 10 * SECOND
-"""Time after the healing within which progress is demanded."""
+"""The network must make progress within this time after the faults end (I12)."""
 LOOK_INTERVAL_US = 3 * SECOND
-"""Time between two looks at the tables of one node; the nodes take turns."""
+"""The interval between checks of one node's table sizes."""
 EVENT_COUNT_MAX = 400_000
-"""A run with more events than this is stuck in a loop, unless its committee is large."""
+"""A run with more events than this is assumed to be in a livelock."""
 EVENTS_PER_PAIR_MAX = 5_000
-"""As every validator sends to every other, events grow with the square of the committee: 300 to 500 for each pair."""
+"""The event limit per pair of validators, which applies to large committees. A normal run needs 300 to 500."""
 WALL_OFFSET_MS_MAX = 100
 """Wall clocks of the nodes differ by at most this from true time."""
 GENESIS_TIME_MS = 1_700_000_000_000
@@ -62,12 +63,12 @@ DELAY_PROFILES = (
     DelayProfile(5_000, 10_000, 100_000),
     DelayProfile(30_000, 30_000, 250_000),
 )
-"""One machine room, one continent, the world; drawn per seed. None exceeds Δ."""
+"""Delays within a data centre, across a continent and worldwide. Each seed uses one profile."""
 
 
 @dataclass(frozen=True, slots=True)
 class SeedResult:
-    """What one seed gave."""
+    """The violations, statistics and trace hash of one run."""
 
     seed: int
     violations: tuple[Violation, ...]
@@ -78,26 +79,27 @@ class SeedResult:
     bundles_aborted: int
     restarts: int
     evidence: int
-    """Offences that correct validators could prove. # X1-X7"""
+    """The number of offences for which correct validators stored evidence (X1-X7)."""
     fired: dict[str, int]
+    """How often each fault, behaviour and rare code path affected a correct validator."""
     event_count: int
     action_count: int
     trace_hash: str
     faults: tuple[Fault, ...]
-    """The plan that was carried out."""
+    """The faults that were injected."""
     on: tuple[str, ...]
-    """Kinds of faults and behaviours that were on, each once, sorted."""
+    """The sorted names of the enabled faults and behaviours."""
     last_actions: tuple[str, ...]
     """The newest protocol actions; empty unless the seed failed."""
 
 
 class Simulation:
-    """One seed's network; `run` lets it live."""
+    """The network of one seed. Call `run` for a full run, or `start` and `advance` to script a scenario."""
 
     account_count = ACCOUNTS
-    """Accounts of the clients, one of them without a deposit."""
+    """The number of client accounts."""
     executor_count = 0
-    """Executors of a split rollup beside the native ones; 0: there is none. Nobody plays them."""
+    """If positive, the genesis has an external rollup with this many executors, none of which runs."""
 
     def __init__(self, seed: int, options: SimulationOptions) -> None:
         options.verify()
@@ -110,7 +112,7 @@ class Simulation:
         economy = Economy(scheme, self.account_count, self.executor_count)
         self.genesis = make_genesis(seed, options, scheme, economy)
         self._check_item = cache(partial(check_item, rules=self.genesis.item_rules, verifier=self._verifier))
-        """The stateless checks give the same on every node, so each item is checked once."""
+        """Stateless validation has the same result on every node, so the nodes share a cache."""
         self.trace = Trace(self.scheduler)
         self.cast = draw_cast(random.Random(f"{seed}/cast"), options.get_powers(), options.byzantine)
         self.ledger = Ledger(self.scheduler, self.genesis, self.cast.byzantine, self._verifier)
@@ -118,7 +120,7 @@ class Simulation:
         self.behaviours = draw_behaviours(
             random.Random(f"{seed}/behaviours"), self.genesis.committee, self.cast.byzantine, options.behaviours
         )
-        """What each Byzantine validator does."""
+        """The names of each Byzantine validator's behaviours."""
         self.conspiracy = Conspiracy(self.cast.byzantine)
         self.observers = Observers()
         if self.cast.byzantine:
@@ -127,11 +129,11 @@ class Simulation:
         self.network = Network(self.scheduler, str(seed), options.validators, self._rng.choice(DELAY_PROFILES))
         self.nodes = self._make_nodes(scheme)
         self.correct = [node for node in self.nodes if node.index not in self.cast.byzantine]
-        """Nodes to whom promises are made."""
+        """The nodes that are not Byzantine."""
         self.injector = FaultInjector(seed, self.scheduler, self.network, self.nodes, self.ledger.faulty)
         self.plan = self._draw_plan() if options.plan is None else options.plan
 
-    def _get_on(self) -> tuple[str, ...]:
+    def _get_enabled(self) -> tuple[str, ...]:
         behaviours = (name for names in self.behaviours.values() for name in names)
         return tuple(sorted({*(fault.kind for fault in self.plan), *behaviours}))
 
@@ -183,7 +185,7 @@ class Simulation:
             self.observers.add(self.bans)
 
     def _make_nodes(self, scheme: TokenScheme) -> list[SimulatedNode]:
-        machine = Machine(
+        environment = Machine(
             self.scheduler,
             str(self.seed),
             self.network,
@@ -193,35 +195,35 @@ class Simulation:
             self._check_item,
         )
         return [
-            self._make_node(machine, index, scheme.make_signer(validator.name))
+            self._make_node(environment, index, scheme.make_signer(validator.name))
             for index, validator in enumerate(self.genesis.validators)
         ]
 
-    def _make_node(self, machine: Machine, index: int, signer: TokenSigner) -> SimulatedNode:
+    def _make_node(self, environment: Machine, index: int, signer: TokenSigner) -> SimulatedNode:
         offset_ms = self._rng.randint(-WALL_OFFSET_MS_MAX, WALL_OFFSET_MS_MAX)
         config = ReplicaConfig(self.genesis, index, signer, self._verifier, remembered_check=self._check_item)
         if index not in self.cast.byzantine:
-            return SimulatedNode(machine, config, index, offset_ms)
+            return SimulatedNode(environment, config, index, offset_ms)
         watched = WatchedSigner(signer, index, self.genesis, self.ledger.add_signed)
-        machine = replace(machine, observer=Witness(self.ledger, self.recorder))
+        environment = replace(environment, observer=Witness(self.ledger, self.recorder))
         config = replace(config, signer=watched)
-        node = ByzantineNode(machine, config, index, offset_ms, self.conspiracy)
+        node = ByzantineNode(environment, config, index, offset_ms, self.conspiracy)
         node.corrupt(tuple(BEHAVIOURS[name] for name in self.behaviours[index]), f"{self.seed}/byzantine")
         return node
 
     def _gossip(self, origin: int, items: tuple[bytes, ...]) -> None:
-        """Gossip reaches every running node that is connected, somewhat later; nobody is promised anything."""
+        """Deliver gossiped items to each directly connected node after a random delay."""
         for node in self.nodes:
             if node.index != origin and self.network.is_connected(origin, node.index):
                 self.scheduler.call_after(self._rng.randint(1, 300) * MILLISECOND, node.on_gossip, items)
 
     def run(self) -> SeedResult:
-        """Let 60 simulated seconds pass, or stop at the violation that ends the run."""
+        """Run the whole simulation, stopping early at a fatal violation."""
         self.start()
         self.injector.schedule(self.plan)
         self.clients.start(self.nodes)
         if self.correct:
-            self._look_at_tables(0)
+            self._check_bounds(0)
         self._run_until(HEAL_US)
         self.progress.note_heal()
         self._run_until(HEAL_US + PROGRESS_US)
@@ -232,23 +234,23 @@ class Simulation:
             self._check_end()
         return self._make_result()
 
-    def _look_at_tables(self, turn: int) -> None:
-        """Compare every table of a correct node with its bound, one node after the other. # I11"""
+    def _check_bounds(self, turn: int) -> None:
+        """Check one correct node's table sizes against their bounds (I11), and schedule the next node's check."""
         self.bounds.check((self.correct[turn % len(self.correct)],))
-        self.scheduler.call_after(LOOK_INTERVAL_US // len(self.correct), self._look_at_tables, turn + 1)
+        self.scheduler.call_after(LOOK_INTERVAL_US // len(self.correct), self._check_bounds, turn + 1)
 
     def start(self) -> None:
-        """Boot every node and open all connections; nothing else happens until time passes."""
+        """Boot every node and schedule the opening of all connections."""
         for node in self.nodes:
             node.boot()
         self.network.attach(list(self.nodes))
 
     def advance(self, duration_us: int) -> None:
-        """Let virtual time pass, unless a promise was broken."""
+        """Advance virtual time, unless a fatal violation has been reported."""
         self._run_until(self.scheduler.now_us + duration_us)
 
     def stop(self, rule: str, detail: str) -> SeedResult:
-        """End the run because something outside the protocol broke."""
+        """End the run with a violation that the caller detected, such as an exception."""
         self.ledger.report(rule, 0, -1, detail)
         return self._make_result()
 
@@ -263,7 +265,7 @@ class Simulation:
         self.bounds.check(self.correct)
         self.certificates.check_end()
         self.progress.check_end(self.correct)
-        self.inclusion.check_end(self.nodes)  # by lane
+        self.inclusion.check_end(self.nodes)  # This checker indexes the nodes by lane.
         self.execution.check_end(self.correct)
         self.commitments.check_end(self.correct)
         self.atomicity.check_end(self.correct)
@@ -272,7 +274,6 @@ class Simulation:
         self.bans.check_end()
 
     def _count_fired(self) -> dict[str, int]:
-        """Return how often each kind, behaviour and rare way of the protocol hit a correct node."""
         rare = Counter(
             state_sync=sum(node.snapshots_installed for node in self.correct),
             pruned=sum(node.blocks_pruned for node in self.correct),
@@ -296,18 +297,18 @@ class Simulation:
             action_count=self.trace.count,
             trace_hash=self.trace.get_hash(),
             faults=self.plan,
-            on=self._get_on(),
+            on=self._get_enabled(),
             last_actions=tuple(self.trace.format_last()) if self.ledger.violations else (),
         )
 
 
 def compute_event_count_max(validators: int) -> int:
-    """Return how many events a run may have that is not stuck in a loop."""
+    """Return the event count above which a run is assumed to be in a livelock."""
     return max(EVENT_COUNT_MAX, EVENTS_PER_PAIR_MAX * validators**2)
 
 
 def make_genesis(seed: int, options: SimulationOptions, scheme: TokenScheme, economy: Economy) -> Genesis:
-    """Return the network of a seed; another seed gives another chain id, hence other leaders."""
+    """Return the genesis for a seed. Each seed has its own chain id and therefore its own leader schedule."""
     host = HostAddress("simulated", "/memory/0")
     validators = tuple(
         GenesisValidator(f"val{index}", scheme.make_signer(f"val{index}").public_key, power, host, host, host)

@@ -1,8 +1,8 @@
-"""Keep what a simulated node writes, and lose at a crash what it did not sync.
+"""An in-memory model of a node's disk, with injectable crashes and corruption.
 
-Two append-only files, as on a real node: the block store and the vote log. Batches are synced first,
-then votes, then blocks, certificates and snapshots. A crash keeps a prefix of what was not synced, in
-that order. Torn and rotten files are judged by the product's own reader, from bytes.
+Like a real node, it has a block store and a vote log. A sync makes batches durable first, then votes, and then blocks,
+certificates and snapshots. A crash preserves a prefix of the unsynced records in that order. For torn writes and
+flipped bits, the records are encoded and the real store's parser decides which of them survive.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ _VIEW_KINDS = frozenset({RecordKind.PROPOSAL, RecordKind.NOTARIZE, RecordKind.NU
 
 @dataclass(slots=True)
 class DurableIndex:
-    """What has reached the disk for good, indexed for monitors and for recovery."""
+    """The durable records, indexed for recovery and for the checkers."""
 
     votes: set[VoteRecord] = field(default_factory=set)
     headers: dict[Digest, BlockHeader] = field(default_factory=dict)
@@ -55,11 +55,9 @@ class DurableIndex:
     certificate: CommitmentCertificate | None = None
     """Newest certificate of a commitment."""
     commitments: dict[Height, Commitment] = field(default_factory=dict)
-    """Of executed heights."""
     snapshots: dict[Height, Snapshot] = field(default_factory=dict)
-    """The newest two, and the newest that is certified, ascending."""
+    """The two newest snapshots and the newest certified one, in ascending order."""
     evidence: list[Evidence] = field(default_factory=list)
-    """In the order of writing."""
 
     @property
     def snapshot(self) -> Snapshot | None:
@@ -73,29 +71,29 @@ class DurableIndex:
 
 
 class SimulatedStore:
-    """The disk of one node; survives the node's crashes."""
+    """The disk of one node, which outlives the node's crashes."""
 
     def __init__(self) -> None:
         self.vote_log: list[VoteRecord] = []
         self.durable = DurableIndex()
         self.lost_count = 0
-        """Records that were written and that crashes took."""
+        """The number of unsynced records lost in crashes."""
         self.is_damaged = False
-        """Something durable was lost: this disk did what no correct disk does."""
+        """Whether the disk has lost durable data, which makes the node faulty."""
         self.has_forgotten = False
-        """A durable vote is gone and nobody can tell: who starts on this may contradict itself."""
+        """Whether a durable vote was lost undetectably, so that the node may equivocate after a restart."""
         self._observer_reason: str | None = None
         self._log_floor = 0
-        """Records of the vote log that were durable when the newest block was written."""
+        """The length of the durable vote log when the newest block was written."""
         self._last_synced: list[VoteRecord] = []
-        self._rotten: set[Digest] = set()
+        self._corrupted: set[Digest] = set()
         """Digests of batches and blocks that cannot be read any more."""
         self._unsynced_batches: list[Batch] = []
         self._unsynced_votes: list[PersistVote] = []
         self._unsynced_records: list[StoreRecord] = []
 
     def append_vote(self, effect: PersistVote) -> None:
-        """Write a vote record with what was to be logged beside it; durable at the next `sync`."""
+        """Write a vote record with its header and certificates. They become durable at the next `sync`."""
         self._unsynced_votes.append(effect)
 
     def append(self, record: StoreRecord) -> None:
@@ -111,13 +109,13 @@ class SimulatedStore:
         return len(self._unsynced_batches) + len(self._unsynced_votes) + len(self._unsynced_records)
 
     def sync(self) -> tuple[list[VoteRecord], list[StoreRecord]]:
-        """Make everything written so far durable; returns what became durable."""
-        return self._keep(self.unsynced_count)
+        """Make all written records durable and return them as (votes, block store records)."""
+        return self._make_durable(self.unsynced_count)
 
     def crash(
         self, rng: random.Random, survival: Survival = Survival.PREFIX
     ) -> tuple[list[VoteRecord], list[StoreRecord], int]:
-        """Keep what `survival` says of the unsynced tail; returns what survived and how many records were lost."""
+        """Apply a crash to the unsynced records. Return the surviving votes and records, and the number lost."""
         written = self.unsynced_count
         if survival is Survival.NOTHING:
             kept = 0
@@ -125,67 +123,67 @@ class SimulatedStore:
             kept = self._tear(rng)
         else:
             kept = rng.randint(0, written)
-        votes, records = self._keep(kept)
+        votes, records = self._make_durable(kept)
         self._unsynced_batches, self._unsynced_votes, self._unsynced_records = [], [], []
         self.lost_count += written - kept
         return votes, records, written - kept
 
     def _tear(self, rng: random.Random) -> int:
-        """Cut the unsynced bytes anywhere, and count the records that the product's reader still finds."""
+        """Truncate the unsynced bytes at a random offset and return the number of records that are still readable."""
         batches = [[frame_record(record)] for record in self._unsynced_batches]
         votes = [frame_vote(effect) for effect in self._unsynced_votes]
         records = [[frame_record(record)] for record in self._unsynced_records]
         groups = [*batches, *votes, *records]
         cut = rng.randint(0, sum(len(frame) for group in groups for frame in group))
         write = b"".join(frame for group in votes for frame in group)
-        place = cut - sum(len(frame) for group in batches for frame in group)
-        if 0 <= place < len(write):
-            self._lose_sector(write, place, rng)
+        offset = cut - sum(len(frame) for group in batches for frame in group)
+        if 0 <= offset < len(write):
+            self._lose_sector(write, offset, rng)
         return count_torn(groups, cut)
 
-    def _lose_sector(self, write: bytes, place: int, rng: random.Random) -> None:
-        """Let what follows the torn sector of the vote log survive: the reader may not take it for rot. # D1"""
+    def _lose_sector(self, write: bytes, offset: int, rng: random.Random) -> None:
+        """Lose one sector in the middle of an unsynced write. The parser must not mistake that for corruption (D1)."""
         log = encode_vote_log([write])
         try:
-            parse_segment(lose_sector(log, len(log) - len(write) + place, rng), "1")
+            parse_segment(lose_sector(log, len(log) - len(write) + offset, rng), "1")
         except VoteLogUnusable as error:
             self._observer_reason = str(error)
 
     def lose_last_sync(self) -> int:
-        """Forget what the newest sync of the vote log made durable; returns how many records that were."""
+        """Undo the last sync of the vote log and return the number of records lost."""
         lost = self._last_synced
         if lost:
             self.is_damaged = self.has_forgotten = True
-            self._forget_votes(len(self.vote_log) - len(lost))
+            self._truncate_vote_log(len(self.vote_log) - len(lost))
         return len(lost)
 
     def lose_vote_log(self, reason: str) -> None:
-        """Let whoever starts on this disk be an observer."""
+        """Mark the vote log as unusable, so that the node restarts as a non-voting observer."""
         self.is_damaged = True
         self._observer_reason = reason
 
     def rot_vote_log(self, rng: random.Random) -> bool:
-        """Turn one bit of the vote log and let the product's reader judge; tells whether there was any.
+        """Flip one bit of the vote log. Return False if the log is empty.
 
-        In the newest write it looks like a torn tail.
+        The parser detects the corruption unless it is in the last write, where it looks like a torn write.
         """
         if not self.vote_log:
             return False
-        grounds = [*map(encode_certificate, self.durable.certificates.values())]
-        grounds.extend(map(encode_header, self.durable.headers.values()))
+        justification = [*map(encode_certificate, self.durable.certificates.values())]
+        justification.extend(map(encode_header, self.durable.headers.values()))
         records = [*map(encode_vote_record, self.vote_log)]
         newest = len(records) - len(self._last_synced)
-        data = encode_vote_log([b"".join([*grounds, *records[:newest]]), b"".join(records[newest:])])
+        data = encode_vote_log([b"".join([*justification, *records[:newest]]), b"".join(records[newest:])])
         try:
             content = parse_segment(turn_bit(data, rng), "1")
         except VoteLogUnusable as error:
             self.lose_vote_log(str(error))
         else:
             self.is_damaged = self.has_forgotten = True
-            self._forget_votes(len(content.records))
+            self._truncate_vote_log(len(content.records))
         return True
 
-    def _forget_votes(self, count: int) -> None:
+    def _truncate_vote_log(self, count: int) -> None:
         """Keep the first `count` records of the vote log."""
         self.durable.votes.difference_update(self.vote_log[count:])
         self.vote_log = self.vote_log[:count]
@@ -195,22 +193,22 @@ class SimulatedStore:
             self.has_forgotten = False
 
     def rot_record(self, rng: random.Random) -> bool:
-        """Turn one bit of a durable batch or block: from now on its reader refuses it; tells whether there was any."""
-        names = [*self.durable.batches, *(block.header.digest for block in self.durable.blocks.values())]
-        if not names:
+        """Flip one bit of a durable batch or block, making it unreadable. Return False if there is none."""
+        digests = [*self.durable.batches, *(block.header.digest for block in self.durable.blocks.values())]
+        if not digests:
             return False
-        name = rng.choice(names)
-        record = self.durable.batches.get(name) or next(
-            block for block in self.durable.blocks.values() if block.header.digest == name
+        digest = rng.choice(digests)
+        record = self.durable.batches.get(digest) or next(
+            block for block in self.durable.blocks.values() if block.header.digest == digest
         )
         if read_frame(turn_bit(frame_record(record), rng), 0) is None:
             self.is_damaged = True
-            self._rotten.add(name)
+            self._corrupted.add(digest)
         return True
 
     def drop_unreadable(self) -> None:
-        """Forget at a start what cannot be read, and the blocks that no longer connect. # R1"""
-        if not self._rotten:
+        """At startup, drop unreadable records and all blocks above the first gap (R1)."""
+        if not self._corrupted:
             return
         blocks = self.durable.blocks
         height = 0 if self.durable.snapshot is None else self.durable.snapshot.header.height
@@ -219,16 +217,16 @@ class SimulatedStore:
         self.durable.blocks = {
             other: block for other, block in blocks.items() if other <= height and self._is_readable(block)
         }
-        for digest in self._rotten:
+        for digest in self._corrupted:
             self.durable.batches.pop(digest, None)
-        self._rotten.clear()
+        self._corrupted.clear()
 
     def _is_readable(self, block: FinalizedBlock) -> bool:
         digests = (block.header.digest, *(batch.digest for batch in block.batches))
-        return self._rotten.isdisjoint(digests)
+        return self._corrupted.isdisjoint(digests)
 
-    def _keep(self, count: int) -> tuple[list[VoteRecord], list[StoreRecord]]:
-        """Make the first `count` of what was written durable, in the order of the syncs. # D1 I5"""
+    def _make_durable(self, count: int) -> tuple[list[VoteRecord], list[StoreRecord]]:
+        """Make the first `count` unsynced records durable, in sync order (D1, I5)."""
         batch_count = min(count, len(self._unsynced_batches))
         vote_count = min(count - batch_count, len(self._unsynced_votes))
         record_count = count - batch_count - vote_count
@@ -248,8 +246,8 @@ class SimulatedStore:
             self._index(record)
         if any(isinstance(record, FinalizedBlock) for record in others):
             self._log_floor = len(self.vote_log)
-        if self._rotten:
-            self._rotten.difference_update(name for record in records for name in _get_names(record))
+        if self._corrupted:
+            self._corrupted.difference_update(digest for record in records for digest in _get_digests(record))
         return votes, records
 
     def _index(self, record: StoreRecord) -> None:
@@ -263,32 +261,29 @@ class SimulatedStore:
             case CommitmentCertificate():
                 durable.certificate = record
             case Snapshot():
-                self._keep_snapshot(record)
+                self._store_snapshot(record)
             case Contradiction() | FalseProposal() | FalseBatch():
                 durable.evidence.append(record)
 
     def get_newest_header(self) -> BlockHeader | None:
-        """Return the header of the newest state that a start rests on: a block's, or the snapshot's above it."""
+        """Return the header of the newest durable block or snapshot."""
         newest = self.durable.blocks[max(self.durable.blocks)].header if self.durable.blocks else None
         snapshot = self.durable.snapshot
         if snapshot is not None and (newest is None or snapshot.header.height > newest.height):
             return snapshot.header
         return newest
 
-    def _keep_snapshot(self, snapshot: Snapshot) -> None:
+    def _store_snapshot(self, snapshot: Snapshot) -> None:
         kept = {**self.durable.snapshots, snapshot.header.height: snapshot}
         provable = [height for height in sorted(kept) if height <= self.durable.certified_height]
         self.durable.snapshots = {height: kept[height] for height in sorted({*sorted(kept)[-2:], *provable[-1:]})}
 
     def note_commitment(self, height: Height, commitment: Commitment) -> None:
-        """Index what executing a height gave; it can be recomputed, so no crash loses it for good."""
+        """Store the commitment of an executed height. It is treated as durable because a node can recompute it."""
         self.durable.commitments[height] = commitment
 
     def prune(self, retain_heights: int) -> int:
-        """Let go of what is below the newest `retain_heights`, certified and behind a snapshot. # L7
-
-        Returns how many blocks went.
-        """
+        """Delete old blocks that a certified snapshot covers, and return their number (L7)."""
         durable = self.durable
         if len(durable.snapshots) < 2:
             return 0
@@ -298,23 +293,25 @@ class SimulatedStore:
         floor = min(max(durable.blocks, default=0) - retain_heights, heights[-2]) + 1
         if floor <= 1:
             return 0
-        doomed = [height for height in durable.blocks if height < floor]
-        for height in doomed:
+        pruned = [height for height in durable.blocks if height < floor]
+        for height in pruned:
             for batch in durable.blocks.pop(height).batches:
                 durable.batches.pop(batch.digest, None)
         for height in [height for height in durable.commitments if height < floor]:
             del durable.commitments[height]
-        return len(doomed)
+        return len(pruned)
 
     def load_snapshot(self, effect: LoadSnapshot) -> SnapshotLoaded:
-        """Return the newest snapshot above a height that the newest certificate covers. # R2"""
+        """Return the newest certified snapshot above the requested height (R2)."""
         durable = self.durable
         oldest, newest = min(durable.blocks, default=0), max(durable.blocks, default=0)
         heights = [height for height in sorted(durable.snapshots, reverse=True) if height > effect.above]
-        claims = (self._make_claim(durable.snapshots[height]) for height in heights)
-        return SnapshotLoaded(effect.request, oldest, newest, next((claim for claim in claims if claim), None))
+        manifests = (self._make_manifest(durable.snapshots[height]) for height in heights)
+        return SnapshotLoaded(
+            effect.request, oldest, newest, next((manifest for manifest in manifests if manifest), None)
+        )
 
-    def _make_claim(self, snapshot: Snapshot) -> SnapshotClaim | None:
+    def _make_manifest(self, snapshot: Snapshot) -> SnapshotClaim | None:
         certificate, height = self.durable.certificate, snapshot.header.height
         if certificate is None or certificate.height < height:
             return None
@@ -326,7 +323,7 @@ class SimulatedStore:
         return SnapshotClaim(snapshot.header, len(snapshot.state), compute_manifest(snapshot.state), chain)
 
     def load_snapshot_chunk(self, effect: LoadSnapshotChunk) -> SnapshotChunkLoaded:
-        """Return a chunk of a stored snapshot; empty if it is not there any more. # R2"""
+        """Return a chunk of a stored snapshot, or an empty chunk if the snapshot has been pruned (R2)."""
         snapshot = self.durable.snapshots.get(effect.height)
         chunks = [] if snapshot is None else split_snapshot(snapshot.state)
         data = chunks[effect.index] if effect.index < len(chunks) else b""
@@ -337,13 +334,13 @@ class SimulatedStore:
         blocks = []
         for height in range(from_height, from_height + count):
             block = self.durable.blocks.get(height)
-            if block is None or (self._rotten and not self._is_readable(block)):
+            if block is None or (self._corrupted and not self._is_readable(block)):
                 break
             blocks.append(block)
         return tuple(blocks)
 
     def load_provable(self, from_height: Height, count: int) -> tuple[FinalizedBlock, ...]:
-        """Return `count` blocks; if none of them carries its finalization, what proves them follows. # R2"""
+        """Return `count` blocks. If none has a finalization, append the descendants that lead to one (R2)."""
         blocks = self.load_blocks(from_height, count)
         if len(blocks) < count or any(block.finalization is not None for block in blocks):
             return blocks
@@ -351,32 +348,32 @@ class SimulatedStore:
         proof = next((height for height in above if self._is_proven(height)), None)
         if proof is None:
             return blocks
-        bare = [self.load_blocks(height, 1) for height in list_bare_heights(from_height, count, proof)]
-        return (*blocks, *(block for found in bare for block in found)) if all(bare) else blocks
+        descendants = [self.load_blocks(height, 1) for height in list_bare_heights(from_height, count, proof)]
+        return (*blocks, *(block for found in descendants for block in found)) if all(descendants) else blocks
 
     def _is_proven(self, height: Height) -> bool:
         block = self.durable.blocks.get(height)
         return block is not None and block.finalization is not None
 
     def load_batches(self, effect: LoadBatches) -> tuple[Batch, ...]:
-        """Return durable batches from the tip downwards, as far as they are there."""
+        """Return the requested batches from the tip downwards, stopping at the first missing one."""
         batches: list[Batch] = []
         digest = effect.tip_digest
         for _ in range(effect.high - effect.low + 1):
             batch = self.durable.batches.get(digest)
-            if batch is None or digest in self._rotten:
+            if batch is None or digest in self._corrupted:
                 break
             batches.append(batch)
             digest = batch.header.parent
         return tuple(batches)
 
     def load(self) -> Recovery:
-        """Return what a replica that starts on this disk is given. # R1"""
+        """Return the state from which a replica recovers (R1)."""
         durable = self.durable
         if not (self.vote_log or durable.blocks or durable.batches or durable.snapshots):
             return replace(EMPTY_RECOVERY, observer_reason=self._observer_reason)
         base = 0 if durable.snapshot is None else durable.snapshot.header.height
-        self._forget_replaced(base)
+        self._drop_blocks_below(base)
         finalized = self._get_newest_finalization()
         finalized_view = 0 if finalized is None else finalized[1].view
         return Recovery(
@@ -399,15 +396,15 @@ class SimulatedStore:
             return ()
         return tuple(r for r in self.vote_log if r.kind not in _VIEW_KINDS or r.number > finalized_view)
 
-    def _forget_replaced(self, base: Height) -> None:
-        """Forget blocks below a snapshot from peers: they lead nowhere. # R2"""
+    def _drop_blocks_below(self, base: Height) -> None:
+        """Drop the blocks below a snapshot from state sync, because they do not connect to it (R2)."""
         blocks = self.durable.blocks
         if base not in blocks:
             for height in [height for height in blocks if height < base]:
                 del blocks[height]
 
     def _get_newest_finalization(self) -> tuple[Certificate | None, BlockHeader] | None:
-        """Return the newest F with its header; a snapshot from peers is final by its certificate alone."""
+        """Return the newest finalization and its header. A snapshot from state sync has a header only."""
         for height in sorted(self.durable.blocks, reverse=True):
             block = self.durable.blocks[height]
             if block.finalization is not None and block.finalization.digest == block.header.digest:
@@ -425,7 +422,7 @@ class SimulatedStore:
         )
 
 
-def _get_names(record: StoreRecord) -> tuple[Digest, ...]:
+def _get_digests(record: StoreRecord) -> tuple[Digest, ...]:
     """Return the digests of the batches and blocks that a record writes."""
     match record:
         case Batch():
@@ -437,7 +434,7 @@ def _get_names(record: StoreRecord) -> tuple[Digest, ...]:
 
 
 def make_empty_disk() -> SimulatedStore:
-    """Return a new disk in the place of a lost one: whoever starts on it knows that it must not sign. # D1"""
+    """Return a replacement for a lost disk. A node that starts on it must not sign anything (D1)."""
     store = SimulatedStore()
     store.lose_vote_log("vote log is missing")
     return store

@@ -1,8 +1,8 @@
-"""Stand in for Ed25519 with tokens that cost a microsecond; the simulator's only substitution.
+"""A fast replacement for Ed25519 signatures in simulations.
 
-A token is 64 bytes bound to key and message by a keyed hash whose secret never leaves this
-module's objects: who does not hold the signer cannot make one. Keys are genuine Ed25519
-public keys, so a genesis made of them passes its own check.
+A simulated signature is a keyed BLAKE2b hash of the message, and the verifier knows every secret. Byzantine behaviours
+receive only their own signer, so they cannot forge signatures. The public keys are real Ed25519 keys, which a valid
+genesis requires.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from sequencer.crypto.signatures import SEED_BYTES, SIGNATURE_BYTES, Ed25519Sign
 
 _SECRET_BYTES = 32
 _REMEMBERED_MAX = 4_096
-"""Newest tokens that are not computed again: every peer verifies what one has signed."""
+"""Signatures are cached because every peer verifies the same ones."""
 
 
 class TokenSigner:
-    """Sign for one key with tokens."""
+    """The signer for one simulated key."""
 
     __slots__ = ("_public_key", "_secret")
 
@@ -33,12 +33,12 @@ class TokenSigner:
         return self._public_key
 
     def sign(self, message: bytes) -> bytes:
-        """Return the 64-byte token of `message`."""
-        return _compute_token(self._secret, message)
+        """Return the 64-byte signature of `message`."""
+        return _compute_signature(self._secret, message)
 
 
 class TokenScheme:
-    """Hand out signers and verify their tokens; one object per simulated network."""
+    """The registry of keys for one simulated network."""
 
     def __init__(self) -> None:
         self._secrets: dict[bytes, bytes] = {}
@@ -50,17 +50,17 @@ class TokenScheme:
         return TokenSigner(public_key, secret)
 
     def make_verifier(self) -> Verifier:
-        """Return a function that accepts exactly the tokens of this scheme's signers."""
+        """Return a function that verifies the signatures of this scheme's signers."""
         secrets = self._secrets
 
         def verify(public_key: bytes, message: bytes, signature: bytes) -> bool:
-            return public_key in secrets and signature == _compute_token(secrets[public_key], message)
+            return public_key in secrets and signature == _compute_signature(secrets[public_key], message)
 
         return verify
 
 
 @lru_cache(maxsize=_REMEMBERED_MAX)
-def _compute_token(secret: bytes, message: bytes) -> bytes:
+def _compute_signature(secret: bytes, message: bytes) -> bytes:
     return blake2b(message, digest_size=SIGNATURE_BYTES, key=secret).digest()
 
 

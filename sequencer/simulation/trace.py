@@ -10,10 +10,11 @@ import enum
 from collections import deque
 from collections.abc import Sequence
 from hashlib import sha256
-from typing import TYPE_CHECKING
 
-from sequencer.simulation.observer import Observer
+from sequencer.errors import SequencerError
+from sequencer.simulation.node import Observer, SimulatedNode
 from sequencer.simulation.scheduler import Scheduler
+from sequencer.simulation.store import StoreRecord
 from sequencer.types.batch import Batch
 from sequencer.types.block import FinalizedBlock
 from sequencer.types.commitment import CommitmentCertificate, CommitmentVote
@@ -23,11 +24,6 @@ from sequencer.types.executed import ExecutedBlock
 from sequencer.types.messages import MESSAGE_NUMBERS, Accusation, Hello, Message
 from sequencer.types.records import VoteRecord
 from sequencer.types.vote import Certificate, Proposal, Vote
-
-if TYPE_CHECKING:
-    from sequencer.errors import SequencerError
-    from sequencer.simulation.node import SimulatedNode
-    from sequencer.simulation.store import StoreRecord
 
 LAST_ACTIONS = 50
 """The number of actions that a failure report shows."""
@@ -132,7 +128,7 @@ class Recorder(Observer):
         text = f"{evidence.kind.rule} against {evidence.signer}"
         self._add(node.index, Action.STORE_EVIDENCE, evidence.number, evidence.digests[-1], *codes, text=text)
 
-    def on_answered(self, node: SimulatedNode, answer: Answer) -> None:
+    def on_response(self, node: SimulatedNode, answer: Answer) -> None:
         for submission in answer.submissions:
             code, text = _STATUS_NUMBERS[submission.status], submission.status.value
             self._add(node.index, Action.RESPOND, answer.request, submission.item_id, code, text=text)

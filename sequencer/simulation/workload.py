@@ -1,7 +1,7 @@
-"""Make random bundles, good and bad: all that the atomic-batch rules speak of occurs.
+"""Generate random valid, aborting and invalid bundles for simulations and property tests.
 
-Pure but for the `random.Random` it is given: the same seed makes the same bytes. Every leg
-writes the bundle's own marker key, so that all-or-nothing can be read off the states.
+The output depends only on the given `random.Random`. Every leg of a bundle writes the same marker key, so a checker can
+verify atomicity by finding the marker on all of the bundle's rollups or on none.
 """
 
 from __future__ import annotations
@@ -36,23 +36,23 @@ Sign: TypeAlias = Callable[[Address, bytes], Signature]
 
 FOREVER = 2**40
 ASSETS = ("ETH", "USD")
-"""What the workload trades; the genesis of a test should hold balances and a pool of both."""
+"""The traded assets. The genesis should hold balances and a pool for both."""
 RECENT_MAX = 64
-"""Newest items that duplicates and deps are drawn from."""
+"""The number of recent items from which duplicates and dependencies are drawn."""
 
 
 @dataclass(frozen=True, slots=True)
 class Mix:
-    """Chances in percent."""
+    """The composition of a workload, in percent."""
 
     bundles: int = 40
-    """Of items with two or more legs; the others are plain transactions."""
+    """The share of items with two or more legs."""
     broken: int = 10
-    """Of items that the rules refuse: garbage, duplicate, wrong sequence, window or signature, no deposit."""
+    """The share of items that are malformed, duplicated, unfunded, out of sequence, expired or wrongly signed."""
     aborting: int = 8
-    """Of legs that must abort: a false condition, a revert, an undeclared key, a wrong reference."""
+    """The share of legs that are built to abort."""
     hot: int = 10
-    """Of transfers that draw on the first account's address."""
+    """The share of transfers that go to the first account, which creates contention."""
 
 
 DEFAULT_MIX = Mix()
@@ -69,16 +69,16 @@ def _make_marker_key(payer: Address, channel: int, sequence: int) -> str:
 
 @dataclass(slots=True)
 class Workload:
-    """Makes one item after another for the accounts given."""
+    """A generator of random items for the given accounts."""
 
     genesis: Genesis
     accounts: Sequence[Address]
-    """Who pays and signs; those without a deposit in the genesis are used for UNFUNDED only."""
+    """The payers and signers. Accounts without a fee balance pay only for deliberately unfunded items."""
     sign: Sign
     random: Random
     mix: Mix = DEFAULT_MIX
     sequences: dict[tuple[Address, int], int] = field(default_factory=dict)
-    """Next sequence per payer and channel, as if all good items were admitted; the caller may correct it."""
+    """The next sequence number per payer and channel, assuming that all valid items are admitted."""
     _recent: list[tuple[Digest, bytes]] = field(default_factory=list)
     _funded: list[Address] = field(init=False)
 
@@ -89,7 +89,7 @@ class Workload:
     def make_item(self, height: Height) -> bytes:
         """Return the next item, made for inclusion near `height`."""
         if self._is(self.mix.broken):
-            return self._make_broken_item(height)
+            return self._make_invalid_item(height)
         bundle = self.make_bundle(height)
         self.sequences[bundle.payer, bundle.channel] = bundle.sequence + 1
         return self._remember(self.sign_bundle(bundle))
@@ -123,7 +123,7 @@ class Workload:
             return ()
         return (self.random.randbytes(32) if self._is(20) else self.random.choice(self._recent)[0],)
 
-    def _make_broken_item(self, height: Height) -> bytes:
+    def _make_invalid_item(self, height: Height) -> bytes:
         """Return an item that must change nothing."""
         bundle = self.make_bundle(height)
         choices = [
@@ -135,23 +135,25 @@ class Workload:
         ]
         if bundle.sequence > 0:
             choices.append(replace(bundle, sequence=bundle.sequence - 1))
-        poor = [address for address in self.accounts if address not in self._funded]
-        if poor:
-            choices.append(replace(bundle, payer=self.random.choice(poor), sequence=0))
-        broken = self.random.choice([*choices, None, None])
-        if broken is None:
-            return self._make_wreck(bundle)
-        return self.sign_bundle(broken).item_bytes
+        unfunded = [address for address in self.accounts if address not in self._funded]
+        if unfunded:
+            choices.append(replace(bundle, payer=self.random.choice(unfunded), sequence=0))
+        invalid = self.random.choice([*choices, None, None])
+        if invalid is None:
+            return self._make_corrupt_item(bundle)
+        return self.sign_bundle(invalid).item_bytes
 
-    def _make_wreck(self, bundle: Bundle) -> bytes:
+    def _make_corrupt_item(self, bundle: Bundle) -> bytes:
         """Return a duplicate, garbage, a truncated item, a flipped byte or a wrong signature."""
         item = bytearray(self.sign_bundle(bundle).item_bytes)
-        place = self.random.randrange(len(item))
-        flipped = bytes(item[:place]) + bytes((item[place] ^ self.random.randint(1, 255),)) + bytes(item[place + 1 :])
+        offset = self.random.randrange(len(item))
+        flipped = (
+            bytes(item[:offset]) + bytes((item[offset] ^ self.random.randint(1, 255),)) + bytes(item[offset + 1 :])
+        )
         duplicate = self.random.choice(self._recent)[1] if self._recent else b""
         garbage = self.random.randbytes(self.random.randrange(200))
-        swapped = SignedBundle(bundle, (self.random.randbytes(64),) * len(bundle.signers)).item_bytes
-        return self.random.choice((duplicate, duplicate, garbage, bytes(item[:place]), flipped, swapped))
+        forged = SignedBundle(bundle, (self.random.randbytes(64),) * len(bundle.signers)).item_bytes
+        return self.random.choice((duplicate, duplicate, garbage, bytes(item[:offset]), flipped, forged))
 
     def _make_leg(self, index: int, payer: Address, marker: str, height: Height) -> Leg:
         rollup = self.random.choice(self.genesis.rollups)
@@ -206,7 +208,7 @@ class Workload:
         return self.random.choice((1, 7, 100, 1_000, 10_000, 10**7))
 
     def _make_aborting(self, leg: Leg, marker: str) -> Leg:
-        """Return the leg made so that its rollup says NO."""
+        """Add a false condition, a reverting operation or an insufficient access set to the leg."""
         false: tuple[Condition, ...] = (
             AtLeast(marker, 1),
             Equals(marker, 1),

@@ -447,9 +447,9 @@ def test_answer_checker_reports_what_is_accepted_and_in_no_batch() -> None:
     accepted = Answer(1, (Submission(SubmissionStatus.ACCEPTED, compute_item_id(item, rejection)),))
     scene.store_batch(0, make_batch(0, 1, payload=encode_payload((item,))))
     scene.store_batch(1, make_batch(0, 1, payload=encode_payload((item,))))
-    scene.observers.on_answered(scene.nodes[0], accepted)
+    scene.observers.on_response(scene.nodes[0], accepted)
     assert scene.rules == []
-    scene.observers.on_answered(scene.nodes[1], accepted)
+    scene.observers.on_response(scene.nodes[1], accepted)
     assert scene.rules == ["O5"]
 
 
@@ -462,7 +462,7 @@ def test_answer_checker_reports_a_good_item_that_is_called_malformed() -> None:
     scene.nodes[0].boot()
     for name, expected in ((B, []), (A, ["O5"])):
         answer = Answer(1, (Submission(SubmissionStatus.REJECTED, name, rejection),))
-        scene.observers.on_answered(scene.nodes[0], answer)
+        scene.observers.on_response(scene.nodes[0], answer)
         assert scene.rules == expected
 
 

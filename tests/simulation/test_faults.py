@@ -14,8 +14,7 @@ from sequencer.simulation.clock import NodeClock
 from sequencer.simulation.crash_points import BOUNDARIES, Boundary, Doom, Survival
 from sequencer.simulation.faults.fault import HEAL_US, Fault, fault_from_value, fault_to_value
 from sequencer.simulation.faults.plan import ALL_FAULTS, CATALOGUE, plan_faults
-from sequencer.simulation.node import SimulatedNode
-from sequencer.simulation.observer import Observer
+from sequencer.simulation.node import Observer, SimulatedNode
 from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.runner import run_seed
 from sequencer.simulation.scheduler import MILLISECOND, SECOND, Scheduler

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from sequencer.crypto.signatures import Signer
-from sequencer.simulation.observer import Observer
+from sequencer.simulation.node import Observer
 from sequencer.simulation.trace import Recorder
 from sequencer.types.genesis import Genesis
 from sequencer.types.messages import Message

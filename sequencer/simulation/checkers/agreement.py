@@ -6,7 +6,7 @@ from hashlib import sha256
 from typing import TYPE_CHECKING
 
 from sequencer.simulation.checkers.ledger import Ledger
-from sequencer.simulation.observer import Observer
+from sequencer.simulation.node import Observer
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.commitment import Commitment
 from sequencer.types.primitives import Digest, Height, Tip, View

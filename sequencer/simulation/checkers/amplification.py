@@ -6,7 +6,7 @@ from collections import deque
 from typing import TYPE_CHECKING
 
 from sequencer.simulation.checkers.ledger import Ledger
-from sequencer.simulation.observer import Observer
+from sequencer.simulation.node import Observer
 from sequencer.types.effects import Broadcast, Effect, Send
 from sequencer.types.messages import (
     SYNC_BLOCKS_MAX,

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
 from sequencer.simulation.checkers.ledger import Ledger
-from sequencer.simulation.observer import Observer
+from sequencer.simulation.node import Observer
 from sequencer.types.batch import Batch, decode_payload
 from sequencer.types.bundle import Bundle
 from sequencer.types.effects import Answer, Submission, SubmissionStatus
@@ -43,7 +43,7 @@ class AnswerChecker(Observer):
     def _list_ids(self, batch: Batch) -> list[Digest]:
         return [compute_item_id(item, self._check_item(item)) for item in decode_payload(batch.payload)]
 
-    def on_answered(self, node: SimulatedNode, answer: Answer) -> None:
+    def on_response(self, node: SimulatedNode, answer: Answer) -> None:
         for submission in answer.submissions:
             wrong = self._find_wrong(node, submission)
             if wrong:

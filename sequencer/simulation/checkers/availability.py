@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from sequencer.simulation.checkers.knowledge import DecisionMonitor, Mind
 from sequencer.simulation.checkers.ledger import Ledger
-from sequencer.simulation.observer import Observer
+from sequencer.simulation.node import Observer
 from sequencer.types.block import BlockHeader
 from sequencer.types.effects import Effect, PersistBatch, PersistBlock, PersistVote
 from sequencer.types.evidence import Evidence, EvidenceKind

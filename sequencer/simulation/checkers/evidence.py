@@ -10,7 +10,7 @@ from sequencer.crypto.signatures import Verifier
 from sequencer.errors import VerificationError
 from sequencer.light import verify_evidence
 from sequencer.simulation.checkers.ledger import Ledger
-from sequencer.simulation.observer import Observer
+from sequencer.simulation.node import Observer
 from sequencer.simulation.scheduler import SECOND
 from sequencer.types.batch import Batch
 from sequencer.types.evidence import Evidence, EvidenceKind, encode_evidence

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from sequencer.simulation.checkers.ledger import Ledger
 from sequencer.simulation.clients import Clients
 from sequencer.simulation.economy import Economy
-from sequencer.simulation.observer import Observer
+from sequencer.simulation.node import Observer
 from sequencer.simulation.reference import ReferenceInterpreter
 from sequencer.types.batch import decode_payload
 from sequencer.types.block import BlockHeader, FinalizedBlock

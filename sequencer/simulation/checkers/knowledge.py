@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from sequencer.simulation.checkers.ledger import Ledger
-from sequencer.simulation.observer import Observer
+from sequencer.simulation.node import Observer
 from sequencer.types.batch import Batch
 from sequencer.types.block import BlockHeader
 from sequencer.types.commitment import Commitment

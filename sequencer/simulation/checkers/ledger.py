@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from sequencer.crypto.signatures import Verifier
-from sequencer.simulation.observer import Observer
+from sequencer.simulation.node import Observer
 from sequencer.simulation.scheduler import Scheduler
 from sequencer.types.batch import Batch, BatchHeader
 from sequencer.types.block import BlockHeader, FinalizedBlock

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from sequencer.simulation.checkers.ledger import Ledger
-from sequencer.simulation.observer import Observer
+from sequencer.simulation.node import Observer
 from sequencer.types.messages import Message
 from sequencer.types.records import RecordKind, VoteRecord
 from sequencer.types.vote import Certificate

@@ -6,7 +6,7 @@ import struct
 from typing import TYPE_CHECKING
 
 from sequencer.simulation.checkers.ledger import Ledger
-from sequencer.simulation.observer import Observer
+from sequencer.simulation.node import Observer
 from sequencer.types.batch import Batch
 from sequencer.types.commitment import CommitmentVote
 from sequencer.types.messages import Hello, Message
