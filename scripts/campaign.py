@@ -124,7 +124,7 @@ def repeat(file: Path, numbers: list[int], workers: int) -> int:
 def tell_line(number: int, line: dict[str, object]) -> bool:
     """Print what came out; tell whether a promise was broken."""
     print(format_line(number, line), file=sys.stderr, flush=True)
-    return bool(line["violations"]) or bool(line["dead"])
+    return bool(line["violations"]) or bool(line["ineffective"])
 
 
 def run_line(first: int, end: int, options: SimulationOptions, workers: int) -> dict[str, object]:
@@ -156,7 +156,7 @@ def name_options(options: SimulationOptions) -> dict[str, object]:
 
 def summarise(result: CampaignResult) -> dict[str, object]:
     value = result.to_json()
-    kept = (*COMPARED, "bundles_committed", "bundles_aborted", "restarts", "seeds_fired", "dead", "cpu_seconds")
+    kept = (*COMPARED, "bundles_committed", "bundles_aborted", "restarts", "seeds_fired", "ineffective", "cpu_seconds")
     return {name: value[name] for name in kept}
 
 

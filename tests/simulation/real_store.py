@@ -89,10 +89,10 @@ class RealStore(SimulatedStore):
         """Let go of the home; idempotent."""
         self._opened.close()
 
-    def _keep(self, count: int) -> tuple[list[VoteRecord], list[StoreRecord]]:
+    def _make_durable(self, count: int) -> tuple[list[VoteRecord], list[StoreRecord]]:
         """Let the real store write what becomes durable, in one group as the driver does. # D1 I5"""
         written = self._unsynced_votes
-        votes, records = super()._keep(count)
+        votes, records = super()._make_durable(count)
         effects = [*written[: len(votes)], *map(self._make_effect, records)]
         if not self.unsynced_count:
             effects.extend(self.executions)
@@ -171,7 +171,7 @@ class NodeOnRealStore(SimulatedNode):
 
     def _on_load_blocks(self, effect: LoadBlocks) -> None:
         answer = self.store.real.load_blocks(effect.request, effect.from_height, effect.count)
-        self._scheduler.call_after(MILLISECOND, self._handle_in_life, self._life, answer)
+        self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, answer)
 
 
 @contextmanager

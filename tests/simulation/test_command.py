@@ -33,7 +33,7 @@ FIELDS = {
     "fired",
     "seeds_on",
     "seeds_fired",
-    "dead",
+    "ineffective",
     "trace_hash",
 }
 
