@@ -8,13 +8,11 @@ that break it, the last actions and the command that replays it are told.
 from __future__ import annotations
 
 import argparse
-import importlib
 import os
 import subprocess
-import sys
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import nullcontext
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from sequencer.cli.command import CommandError, ExitStatus, add_json
 from sequencer.cli.output import print_result, print_text
@@ -22,6 +20,7 @@ from sequencer.cli.simulate_latency import add_latency_arguments, run_latency
 from sequencer.cli.simulate_progress import Progress
 
 if TYPE_CHECKING:
+    from sequencer.simulation.mutants.runner import Mutant
     from sequencer.simulation.options import SimulationOptions
     from sequencer.simulation.replay import Replay
     from sequencer.simulation.runner import CampaignResult
@@ -35,8 +34,6 @@ FAILURES_SHOWN_MAX = 3
 """Failed seeds that are told in full."""
 REPLAY_FOLDER = Path(".sequencer") / "replays"
 """Where replays of failed seeds are written, below the current directory."""
-HARNESS = "tests.simulation.planted.bugs"
-"""Module of the test harness that lists the planted bugs; a checkout has it, the product does not."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -49,7 +46,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--behaviours", metavar="all|LIST", help="what Byzantine validators may do (default all)")
     parser.add_argument("--workers", metavar="N", type=int, help="processes (default: one per core)")
     parser.add_argument("--replay", metavar="FILE", type=Path, help="run the seed of a replay file again")
-    parser.add_argument("--planted", metavar="NAME", help="with one bug of the test harness in (needs a checkout)")
+    parser.add_argument("--planted", metavar="NAME", help="with one bug of the test harness in")
     add_latency_arguments(parser)
     add_json(parser)
 
@@ -64,10 +61,10 @@ def run(arguments: argparse.Namespace) -> int:
         refuse_unused(arguments, "the replay file says what to run", "seeds", *NETWORK, "workers", "planted")
         return _run_replay(arguments.replay, arguments.json)
     bug = None if arguments.planted is None else find_planted(arguments.planted)
-    if bug is not None and not bug.is_random:
+    if bug is not None and bug.scenario_only:
         refuse_unused(arguments, f"{bug.name} shows in one play, not in seeds", "seeds", *NETWORK, "workers")
         return _run_play(bug, arguments.json)
-    with nullcontext() if bug is None else _plant(bug):
+    with nullcontext() if bug is None else bug.apply():
         return _run_campaign(arguments, bug)
 
 
@@ -78,7 +75,7 @@ def refuse_unused(arguments: argparse.Namespace, reason: str, *names: str) -> No
             raise CommandError(f"--{name.replace('_', '-')}: {reason}", "usage")
 
 
-def _run_campaign(arguments: argparse.Namespace, bug: Any) -> int:
+def _run_campaign(arguments: argparse.Namespace, bug: Mutant | None) -> int:
     from sequencer.simulation.runner import Campaign, simulate
 
     first, end = parse_seeds(arguments.seeds)
@@ -93,12 +90,15 @@ def _run_campaign(arguments: argparse.Namespace, bug: Any) -> int:
     return ExitStatus.BROKEN if result.violations or result.get_dead() else ExitStatus.OK
 
 
-def _run_play(bug: Any, is_json: bool) -> int:
+def _run_play(bug: Mutant, is_json: bool) -> int:
     """Perform the directed play that shows the bug: no seed does."""
-    outcome = bug.perform()
+    from tests.simulation.directed import perform
+
+    assert bug.scenario is not None
+    outcome = perform(bug.scenario, bug.apply)
     rule = outcome.rules[0] if outcome.rules else None
-    print_text(f"{bug.play.__name__}: {outcome.detail or 'the protocol does not come through'}")
-    print_result({"play": bug.play.__name__, "rule": rule, "is_through": outcome.is_through}, is_json)
+    print_text(f"{bug.scenario.__name__}: {outcome.detail or 'the protocol does not come through'}")
+    print_result({"play": bug.scenario.__name__, "rule": rule, "is_through": outcome.is_through}, is_json)
     return ExitStatus.OK if rule is None and outcome.is_through else ExitStatus.BROKEN
 
 
@@ -139,7 +139,7 @@ def _run_replay(path: Path, is_json: bool) -> int:
     from sequencer.simulation.runner import run_seed
 
     replay = read_replay(path)
-    with nullcontext() if replay.planted is None else _plant(find_planted(replay.planted)):
+    with nullcontext() if replay.planted is None else find_planted(replay.planted).apply():
         result = run_seed(replay.seed, replay.options)
     for line in format_failure(result, replay.options) if result.violations else ():
         print_text(line)
@@ -262,30 +262,19 @@ def parse_behaviours(text: str) -> tuple[str, ...]:
     return names
 
 
-def find_planted(name: str) -> Any:
-    """Return a planted bug of the test harness below the current directory that a simulation can show.
+def find_planted(name: str) -> Mutant:
+    """Return a mutant that a simulation can show.
 
     Raises `CommandError`.
     """
-    if str(Path.cwd()) not in sys.path:
-        sys.path.insert(0, str(Path.cwd()))
-    try:
-        bugs = importlib.import_module(HARNESS).BUGS
-    except ModuleNotFoundError:
-        raise CommandError("--planted: the test harness is not here; run it in a checkout", "usage") from None
-    known = {bug.name: bug for bug in bugs}
-    if name not in known:
-        raise CommandError(f"--planted: {name!r} is not one of {', '.join(known)}", "usage")
-    if known[name].by_cases:
-        hunt = f"hunt it with python scripts/planted_bugs.py --only {name}"
+    from sequencer.simulation.mutants.catalogue import MUTANTS
+
+    if name not in MUTANTS:
+        raise CommandError(f"--planted: {name!r} is not one of {', '.join(MUTANTS)}", "usage")
+    if MUTANTS[name].external:
+        hunt = f"hunt it with python scripts/mutants.py --only {name}"
         raise CommandError(f"--planted: {name} shows in cases over split rollups only; {hunt}", "usage")
-    return known[name]
-
-
-def _plant(bug: Any) -> AbstractContextManager[object]:
-    """Return the context in which the bug is in; worker processes are forks, so they have it too."""
-    context: AbstractContextManager[object] = bug.plant()
-    return context
+    return MUTANTS[name]
 
 
 def get_commit() -> str:

@@ -53,4 +53,5 @@ class Activity:
         return not self._is_recent(self._heard[leader])
 
     def _is_recent(self, views: int) -> bool:
+        # mutant: inactive_too_soon
         return self._views - views <= self._committee.size

@@ -188,6 +188,7 @@ class Consensus:
                 state.counters.proposals_beyond_window += 1
                 state.ask_way(peer, header.view, now.mono_ms)
             return
+        # mutant: non_leader_proposal.1
         if peer != state.committee.get_leader(header.view):
             raise PeerError(f"validator {peer} proposed in view {header.view} of another leader")
         rules.verify_proposal(proposal, state.chain_id, state.committee, state.verifier)
@@ -211,6 +212,7 @@ class Consensus:
         if vote.view < self.view and (vote.kind is VoteKind.NULLIFY or vote.is_resend):
             self._answer_stale(peer, vote.view, now)
             is_news = True
+        # mutant: future_views_unbounded
         if self.finalized_view < vote.view <= self.view + FUTURE_VIEWS_MAX:
             is_news |= self._view_change.count(peer, vote, now)
         elif vote.view == self.finalized_view and vote.view in self._state.records:
@@ -316,6 +318,7 @@ class Consensus:
         state = self._state
         state.clock.forward_ms = None
         is_informed = state.forwarding.get_peer_view(state.leader) >= state.view
+        # mutant: no_certificate_forwarding.1, entry_not_forwarded
         if state.entry is not None and not is_informed and state.record.proposal is None:
             state.effects.append(Send(state.leader, state.entry))
 
@@ -323,6 +326,7 @@ class Consensus:
         """Show a peer that is stuck in an old view the way out of it. # F4"""
         state = self._state
         certificate = find_way_out(state.records, view, state.finality.view, state.finality.certificate)
+        # mutant: no_certificate_forwarding.2, stale_vote_ignored
         if certificate is None:
             return
         if state.forwarding.may_answer(peer, certificate.view, now.mono_ms, state.retry_ms):

@@ -95,6 +95,7 @@ def collect_hello_certificates(
         if len(above) >= HELLO_CERTIFICATES_MAX:  # while nothing becomes final, views pile up
             break
     anchor = () if finalization is None else (finalization,)
+    # mutant: no_certificate_forwarding.3
     return (*anchor, *above[-(HELLO_CERTIFICATES_MAX - 1) :])
 
 

@@ -80,6 +80,7 @@ class HeaderFetch:
             wanted.likely = dict.fromkeys(wanted.likely, True)
             sends.extend(Send(peer, GetBlocks(digest, BLOCK_REPLY_HEADERS_MAX)) for peer in sorted(peers))
             wanted.tries += 1
+            # mutant: header_fetch_without_backoff
             wanted.due_ms = now_ms + (self._retry_ms << min(max(0, wanted.tries - QUICK_TRIES), BACKOFF_MAX))
         return sends
 

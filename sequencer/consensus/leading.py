@@ -57,6 +57,7 @@ class Leading:
         state, record = self._state, self._state.record
         state.clock.propose_ms = None
         is_leader = state.leader == state.own_index and state.own_votes.can_sign
+        # mutant: leaders_stop_proposing
         if not is_leader or not rules.may_propose(record, state.own_votes.highest_view):
             return
         parent = self._choose_parent()
@@ -113,6 +114,7 @@ class Leading:
         state = self._state
         signature = state.own_votes.sign_proposal(record, header, state.effects)
         justification = parent.justification[: state.parameters.justification_certificates_max]
+        # mutant: proposal_unjustified
         proposal = Proposal(header, justification, signature)
         state.effects.append(Broadcast(proposal))
         self.keep_proposal(proposal, now)

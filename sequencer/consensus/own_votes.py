@@ -33,12 +33,14 @@ class OwnVotes:
         self._signer = signer
         self.can_sign = signer is not None
         """Whether this node is a validator in order."""
+        # mutant: old_epoch_wal, vote_log_not_restored
         self.logged = tuple(
             record for record in log if record.epoch == epoch and record.kind in RecordKind and _is_view_record(record)
         )
         """What was logged before the start, in this epoch. # R1"""
         self.highest_view: View = max((record.number for record in self.logged), default=0)
         """Nothing new is signed in views below this. # R1"""
+        # mutant: nullify_after_finalize.2, votes_not_resent.2
         self.logged_certificates = tuple(certificates)
         """N and Z that were logged with votes before the start; verified before they were logged. # R1"""
         self._logged_keys = frozenset((certificate.view, certificate.kind) for certificate in self.logged_certificates)
@@ -52,6 +54,7 @@ class OwnVotes:
     def note_ground(self, certificate: Certificate) -> None:
         """N or Z came: the next own vote above it is logged with it. # R1"""
         key = (certificate.view, certificate.kind)
+        # mutant: certificates_not_logged
         if self.can_sign and key not in self._logged_keys:
             self._unlogged[key] = certificate
 
@@ -80,6 +83,7 @@ class OwnVotes:
         """
         logged = RecordKind(kind)
         fresh = self._take_grounds(record.view if kind is VoteKind.FINALIZE else record.view - 1)
+        # mutant: vote_not_logged
         effects.append(PersistVote(VoteRecord(logged, self._epoch, record.view, digest), header, fresh))
         record.own[logged] = digest
         return self.sign_vote(record.view, kind, digest)
@@ -106,6 +110,7 @@ class OwnVotes:
 
     def collect_hello_votes(self, records: Mapping[View, ViewRecord], finalized_view: View) -> tuple[Vote, ...]:
         """Return the newest own votes above the finalized view, ascending. # F5"""
+        # mutant: votes_not_resent.1
         if not self.can_sign:
             return ()
         newest: list[Vote] = []
@@ -127,6 +132,7 @@ class OwnVotes:
 
 def attach_entry(vote: Vote, entry: Certificate | None, is_resend: bool) -> Vote:
     """Return a nullify with the certificate that let its sender in. # F3 V11"""
+    # mutant: no_certificate_forwarding.4, entry_not_attached
     return Vote(vote.kind, vote.epoch, vote.view, vote.digest, vote.signature, is_resend, entry)
 
 

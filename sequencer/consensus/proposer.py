@@ -36,6 +36,7 @@ def choose_parent(
     skipped: list[Certificate] = []
     for below in range(view - 1, finalized_view, -1):
         record = get_record(below)
+        # mutant: parent_too_low
         notarization = record.get_certificate(VoteKind.NOTARIZE) if record else None
         if notarization is not None:
             return Parent(below, notarization.digest, (notarization, *skipped))
@@ -54,12 +55,15 @@ def compute_proposal_time(
 ) -> int:
     """Return the monotonic time at which the leader proposes what it has now. # P4"""
     if is_cut_advanced:
+        # mutant: pace_ignored
         return max(entered_ms, parent_received_ms + parameters.pace_ms)
+    # mutant: no_idle_blocks
     return entered_ms + parameters.idle_ms
 
 
 def make_header(parent_header: BlockHeader, cut: Cut, parent: Parent, view: View, now: Instant) -> BlockHeader:
     """Return the header of `view` on `parent` with `cut`; its time is above the parent's. # P5"""
+    # mutant: block_time_ignores_clock, height_skipped.2
     return replace(
         parent_header,
         view=view,

@@ -39,6 +39,7 @@ def compute_view_timeout(
     means that T is too small or that the network is not yet timely. Where that would take
     long it grows earlier, which costs time only while faulty leaders follow each other.
     """
+    # mutant: timeout_constant
     exponent = min(patience + compute_growth(view, finalized_view, committee), _EXPONENT_MAX)
     grown_ms = parameters.view_timeout_base_ms * int(3**exponent) // (1 << exponent)
     return min(grown_ms, parameters.view_timeout_max_ms)
@@ -67,8 +68,10 @@ class Patience:
         was not there for, as in catch-up, teach it nothing.
         """
         leaders = committee.leader_gap_max + 1
+        # mutant: runaway_backoff.1
         before, growth = self.steps, given_up // compute_growth_views(committee)
         while self.steps < min(before + growth, _EXPONENT_MAX):
+            # mutant: runaway_backoff.2
             if took_ms <= _compute_time_for_finality(self.steps, committee, parameters):
                 break
             self.steps += 1
@@ -76,6 +79,7 @@ class Patience:
             self._newest_ms = [*self._newest_ms, took_ms][-leaders:]
         while self.steps > 0 and len(self._newest_ms) == leaders:
             median_ms = sorted(self._newest_ms)[leaders // 2]
+            # mutant: runaway_backoff.3
             if median_ms > _compute_time_for_finality(self.steps - 1, committee, parameters):
                 break
             self.steps -= 1

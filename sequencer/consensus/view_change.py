@@ -46,6 +46,7 @@ class ViewChange:
         state = self._state
         vote = state.own_votes.cast(record, kind, digest, state.effects, header)
         sent = attach_entry(vote, state.entry, is_resend=False) if kind is VoteKind.NULLIFY else vote
+        # mutant: vote_before_persist
         state.effects.append(Broadcast(sent))
         self._count_own(record, vote, now)
 
@@ -69,6 +70,7 @@ class ViewChange:
             state.effects.append(BanPeer(signer, f"wrong signature on a vote of view {record.view}"))
         if certificate is None:
             return bool(wrong)
+        # mutant: nullification_not_broadcast
         if kind is VoteKind.NULLIFY:
             state.effects.append(Broadcast(certificate))  # F6
         self.apply(certificate, now)
@@ -84,6 +86,7 @@ class ViewChange:
         record = state.records.get(certificate.view)
         if record is not None and record.holds(certificate):
             return False
+        # mutant: certificate_unverified
         certificate.verify(state.chain_id, state.committee, state.verifier)
         self.apply(certificate, now)
         return True
@@ -109,6 +112,7 @@ class ViewChange:
         else:
             self._on_finalized(record, certificate, now)
         if certificate.view >= self._state.view:
+            # mutant: view_skipped
             self.enter(certificate.view + 1, certificate, now)
 
     def _on_notarized(self, record: ViewRecord, certificate: Certificate, now: Instant) -> None:

@@ -34,6 +34,7 @@ class ViewClock:
 
     def start_retry(self, now_ms: int) -> None:
         """Repeat the closing vote T_RETRY from now. # T4"""
+        # mutant: resend_too_soon
         self.retry_ms = now_ms + ADVANCE_FACTOR * self.timeout_ms
 
     def shorten(self, timeout_ms: int, now_ms: int) -> None:
@@ -62,6 +63,7 @@ class ViewClock:
             return self.entered_ms  # T5
         latest_start_ms = self.entered_ms + self.idle_ms
         start_ms = latest_start_ms if self.work_since_ms is None else min(self.work_since_ms, latest_start_ms)
+        # mutant: no_nullify, timeout_too_short, timeout_too_long, certificate_not_awaited
         return start_ms + (ADVANCE_FACTOR if is_proposed else PROPOSAL_FACTOR) * self.timeout_ms
 
 

@@ -139,6 +139,7 @@ class ViewRecord:
         for signer in sorted(ballots):
             ballot = ballots[signer]
             if not ballot.is_verified:
+                # mutant: relayed_vote_accepted
                 ballot.is_verified = verifier(committee.validators[signer].public_key, message, ballot.signature)
                 if not ballot.is_verified:
                     wrong.append(signer)

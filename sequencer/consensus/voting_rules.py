@@ -55,12 +55,14 @@ def verify_proposal(proposal: Proposal, chain_id: Digest, committee: Committee, 
         raise PeerError(f"proposal of view {header.view} has {len(header.cut)} cut entries")
     message = compute_signing_bytes(chain_id, header.epoch, SignatureKind.PROPOSAL, header.view, header.digest)
     leader = committee.validators[committee.get_leader(header.view)]
+    # mutant: non_leader_proposal.2
     if not verifier(leader.public_key, message, proposal.signature):
         raise PeerError(f"proposal of view {header.view} has a wrong signature")
 
 
 def may_propose(record: ViewRecord, highest_logged_view: View) -> bool:
     """P1: once per view, never after nullify, and after a restart not below the log. # P1 R1"""
+    # mutant: second_proposal
     return (
         record.proposal is None
         and record.view >= highest_logged_view
@@ -71,6 +73,7 @@ def may_propose(record: ViewRecord, highest_logged_view: View) -> bool:
 
 def may_notarize(record: ViewRecord, current_view: View, finalized_view: View, highest_logged_view: View) -> bool:
     """V1: only in the current view, once, and never after nullify; after a restart not below the log. # V1 R1"""
+    # mutant: notarize_twice, notarize_after_nullify
     return (
         record.view == current_view
         and record.view > finalized_view
@@ -82,6 +85,7 @@ def may_notarize(record: ViewRecord, current_view: View, finalized_view: View, h
 
 def may_nullify(record: ViewRecord, current_view: View, finalized_view: View, highest_logged_view: View) -> bool:
     """V11: only in the current view, once, and never after finalize. # V11 R1"""
+    # mutant: nullify_after_finalize.1
     return (
         record.view == current_view
         and record.view > finalized_view
@@ -93,6 +97,7 @@ def may_nullify(record: ViewRecord, current_view: View, finalized_view: View, hi
 
 def may_finalize(record: ViewRecord, current_view: View, finalized_view: View, highest_logged_view: View) -> bool:
     """V12: at the moment N(v,d) is first obtained, unless nullified here or by a certificate. # V12 R1"""
+    # mutant: finalize_after_nullify, finalize_rederived.1, finalize_rederived.2
     return (
         current_view <= record.view
         and record.view > finalized_view
@@ -110,6 +115,7 @@ def check_parent_certified(
     get_record: Callable[[View], ViewRecord | None],
 ) -> Verdict:
     """V3: the parent is notarized or finalized, and every skipped view is nullified. # V3 V9"""
+    # mutant: unknown_flags
     if header.flags:
         return Refuse("V9")
     if not finalized_view <= header.parent_view < header.view:
@@ -124,6 +130,7 @@ def check_parent_certified(
             return Wait("notarization of the parent")
     for skipped in range(header.parent_view + 1, header.view):
         record = get_record(skipped)
+        # mutant: skipped_nullification
         if record is None or record.get_certificate(VoteKind.NULLIFY) is None:
             return Wait(f"nullification of view {skipped}")
     return Accept()
@@ -134,6 +141,7 @@ def check_cut(cut: Cut, parent: Cut, advance_max: int) -> Verdict:
     if len(cut) != len(parent):
         return Refuse("V2")
     for tip, before in zip(cut, parent, strict=True):
+        # mutant: lane_advance_unbounded.2
         if not before.position <= tip.position <= before.position + advance_max:
             return Refuse("V5")
         if tip.position == before.position and tip.digest != before.digest:
@@ -159,6 +167,7 @@ def check_time(header: BlockHeader, parent: BlockHeader, drift_ms: int, now: Ins
     if header.time_ms == parent.time_ms + 1:
         return Accept()  # all clocks may have been set back: the network would else wait until they come here again
     early_ms = header.time_ms - (now.wall_ms + drift_ms)
+    # mutant: early_block_accepted
     if early_ms > 0:
         return Wait("its time", now.mono_ms + early_ms)
     return Accept()
@@ -171,6 +180,7 @@ def check_availability(cut: Cut, parent: Cut, availability: Availability) -> Ver
         for lane, (tip, before) in enumerate(zip(cut, parent, strict=True))
         if tip.position > before.position and not availability.is_available(lane, tip, before)
     )
+    # mutant: availability_unchecked
     return Wait("batches", missing_batches=missing) if missing else Accept()
 
 
@@ -178,6 +188,7 @@ def check_against_parent(
     header: BlockHeader, parent: BlockHeader, parameters: Parameters, availability: Availability, now: Instant
 ) -> Verdict:
     """V4-V7 L9: apply each rule that needs the parent's header; the first that does not accept decides."""
+    # mutant: height_skipped.1
     if header.height != parent.height + 1:
         return Refuse("V4")
     verdicts = _apply_in_order(header, parent, parameters, availability, now)

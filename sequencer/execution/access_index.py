@@ -65,6 +65,7 @@ class AccessIndex:
         writer = self._writers.get(key, self._whole)
         if writer is not None:
             found[writer] = None
+        # mutant: write_overtakes_read
         if mode is AccessMode.WRITE and key in self._readers:
             found.update(self._readers[key])
 

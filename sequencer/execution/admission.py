@@ -77,4 +77,5 @@ class Admission:
         """Return how a dep stands; None if it is unknown or was decided too long ago. # A16"""
         if self._table.get_undecided(item_id) is not None:
             return Status.PENDING
+        # mutant: unknown_dependency_accepted
         return self._decisions.get_status(item_id) or self._window.get_status(item_id)

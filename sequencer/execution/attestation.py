@@ -47,6 +47,7 @@ def _get_grounds(entry: Entry) -> tuple[int, int]:
 
 
 def _is_open(place: Place) -> bool:
+    # mutant: prediction_as_outcome
     return place.waiting == 0 and place.verdict is None
 
 
@@ -70,6 +71,7 @@ def _attest_split(entry: Entry, bundle: Bundle, place: Place, height: Height) ->
         if place.known_height is None:
             place.known_height = height
             entry.touch()
+    # mutant: assumption_ignored
     statement = place.certificates.get(place.expected)
     if statement is None:
         return False

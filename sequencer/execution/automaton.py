@@ -115,6 +115,7 @@ class OutcomeAutomaton:
 
     def time_out_next(self) -> bool:
         """Abort the next entry that is due in this block, after its last item; tells whether there was one. # A8 A21"""
+        # mutant: timeout_depends_on_node, timeout_late
         entry = self._table.find_due(self._block.height)
         if entry is None or entry.bundle is None:
             return False
@@ -225,6 +226,7 @@ class OutcomeAutomaton:
                 case VerdictStatement():
                     self._wake(certificates.keep_verdict(statement, self._table))
                 case BeatStatement(rollup):
+                    # mutant: suspension_not_lifted
                     system_state.set_suspension(self._system, rollup, 0)
                 case RootStatement():
                     self.rows[statement.rollup] = certificates.certify_row(statement, self._system)
@@ -260,6 +262,7 @@ class OutcomeAutomaton:
 
     def _compute_fee(self, entry: Entry, bundle: Bundle, outcome: Outcome) -> int:
         """A missing verdict is not the payer's fault. # A17"""
+        # mutant: timeout_charges_full_fee
         if not outcome.is_paid_whole:
             return self._rules.parameters.fee_base
         return system_state.compute_fee(bundle, self._rules.parameters, self._block.height - entry.context.height)

@@ -40,6 +40,7 @@ def _check_verdict(statement: VerdictStatement, table: PendingTable) -> Rejectio
     if entry is None or entry.bundle is None or place is None:
         return _make_stale("bundle_id", "is no undecided bundle of this rollup")
     known = place.certificates.get(statement.assumption)  # its outputs were compared when it came
+    # mutant: unreferenced_outputs_accepted
     if known != statement and statement.outputs and not _is_referred_to(statement, entry.bundle):
         return _make_stale("outputs", "are not what legs of other rollups refer to")
     if known is not None:

@@ -123,6 +123,7 @@ def make_commitment(
     rows: Sequence[ExecutionRow],
 ) -> Commitment:
     """Return the commitment of `header`'s height."""
+    # mutant: commitment_without_time
     return Commitment(
         chain_id=genesis.chain_id,
         epoch=header.epoch,

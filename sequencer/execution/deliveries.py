@@ -76,6 +76,7 @@ def get_newest_root_height(read: ReadSystem, rollup: RollupId) -> Height | None:
 def check_delivery(read: ReadSystem, delivery: Delivery) -> Rejection | None:
     """Return why the delivery has no effect, or None. # A19"""
     message = delivery.message
+    # mutant: message_delivered_twice
     if read(make_inbox_key(message.id)) is not None:
         return Rejection(Reason.DELIVERED, "item.body.message", "was delivered before")
     root = get_outbox_root(read, message.source, delivery.height)

@@ -105,6 +105,7 @@ def _run(
 ) -> Outputs | None:
     """Run one leg; return what it exports, or None if it failed."""
     leg = bundle.legs[index]
+    # mutant: access_undeclared
     state = LegState(journal, leg.signer, leg.declared, LegOrigin(leg.rollup, bundle.id, index, machines))
     outputs = evaluation.outputs if bundle.has_references else None
     failure = _run_leg(index, leg, state, machines[leg.rollup], outputs, block)

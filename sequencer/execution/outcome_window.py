@@ -35,6 +35,7 @@ class OutcomeWindow:
 
     def get_status(self, bundle_id: Digest) -> Status | None:
         """Return COMMIT or ABORT, or None for what was not decided within the window."""
+        # mutant: deps_ignored
         return self._statuses.get(bundle_id)
 
     def is_committed(self, bundle_id: Digest) -> bool:

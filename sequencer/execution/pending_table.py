@@ -119,6 +119,7 @@ class PendingTable:
     def _place(self, entry: Entry, rollup: RollupId) -> None:
         listed = self.rollups[rollup]
         place = entry.places[rollup] = Place(entry, rollup, listed.is_split, compute_access(entry, rollup))
+        # mutant: ancestors_untracked.2
         place.waiting = int(listed.index.has_any(place.access))
 
     def find_ancestors(self, entry: Entry) -> None:
@@ -127,6 +128,7 @@ class PendingTable:
         So this is for what will be listed: whatever ends at its position is listed nowhere, and may come again at once.
         """
         for rollup, place in entry.places.items():
+            # mutant: ancestors_untracked.1
             place.found = self.rollups[rollup].index.find(place.access)
             if place.found:
                 place.ancestors = dict.fromkeys([ancestor.entry.id for ancestor in place.found])
@@ -138,6 +140,7 @@ class PendingTable:
         horizons = {
             place: max([ancestor.horizon for ancestor in place.found], default=0) for place in entry.places.values()
         }
+        # mutant: embedded_bundle_times_out.2
         if not entry.is_timed:
             waited = [found.deadline for dep in entry.deps if (found := self.get_undecided(dep)) is not None]
             entry.deadline = max([entry.deadline, *horizons.values(), *waited])
@@ -147,6 +150,7 @@ class PendingTable:
     def check_room(self, entry: Entry, parameters: Parameters) -> Rejection | None:
         """Return why an entry of `make_entry` that would wait finds no room, or None. # A3"""
         full = next((rollup for rollup, place in entry.places.items() if self._is_full(place, parameters)), None)
+        # mutant: pending_limits_ignored
         if full is None or not self.would_wait(entry):
             return None
         return Rejection(Reason.PENDING_FULL, "item.body", f"rollup {full} has as many open items as are allowed")
@@ -159,6 +163,7 @@ class PendingTable:
         if place.entry.is_joint:
             free = parameters.pending_per_rollup_max - listed.unsettled_joint_count
             partner = place.find_partner()
+            # mutant: partner_share_ignored
             if free <= 0 or (partner is not None and listed.unsettled_partners[partner] >= PARTNER_SHARE * free):
                 return True
         if place.entry.work > WORK_PER_WAITING and listed.work >= WORK_PER_WAITING * parameters.waiting_per_rollup_max:
@@ -183,6 +188,7 @@ class PendingTable:
                 place.is_settled = True
             place.found = []
         if is_pending:
+            # mutant: embedded_bundle_times_out.1
             if entry.is_timed:
                 self._due[entry.deadline][entry.id] = entry
             for dep, status in entry.deps.items():

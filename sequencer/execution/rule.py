@@ -82,6 +82,7 @@ def find_late_outcome(entry: Entry, names: Mapping[RollupId, str]) -> Outcome:
 
 def list_suspended(entry: Entry, height: Height, grace_heights: int) -> list[RollupId]:
     """Return the rollups that a TIMEOUT at `height` suspends: all was known, and they said nothing. # A13"""
+    # mutant: suspension_without_grace
     return [
         place.rollup
         for place in _list_silent(entry)

@@ -33,6 +33,7 @@ class Trial(NamedTuple):
 
     def revert(self) -> None:
         """Take all writes back."""
+        # mutant: abort_skips_a_rollup
         for journal, mark in zip(self.journals.values(), self.marks, strict=True):
             journal.revert(mark)
 
@@ -125,6 +126,7 @@ class Settlement:
         certified = place.certificates.get(place.expected or ZERO_DIGEST)
         if certified is None or (result.verdict, result.outputs) != (certified.verdict, certified.outputs):
             trial.revert()
+            # mutant: diverged_rollup_not_frozen
             self.frozen.add(rollup)
             return
         for index, leg in enumerate(bundle.legs):

@@ -53,6 +53,7 @@ def compute_hold(bundle: Bundle, parameters: Parameters) -> int:
 
 def check_admission(bundle: Bundle, height: Height, expected_sequence: int, deposit: int, fee: int) -> Rejection | None:
     """Return why the bundle is not taken in at `height`, or None. # A3"""
+    # mutant: replay_accepted, sequence_reused
     if bundle.sequence < expected_sequence:
         return Rejection(Reason.SEQUENCE_USED, "item.body.sequence", f"is used, the next is {expected_sequence}")
     if bundle.sequence > expected_sequence:
@@ -73,6 +74,7 @@ def admit(system: Journal, bundle: Bundle, height: Height, fee: int) -> Rejectio
     rejection = check_admission(bundle, height, get_amount(system, sequence_key), deposit, fee)
     if rejection is None:
         system.set(sequence_key, bundle.sequence + 1)
+        # mutant: fee_not_burned
         system.set(deposit_key, deposit - fee)
         system.set(BURNED_KEY, get_amount(system, BURNED_KEY) + fee)
     return rejection
@@ -99,6 +101,7 @@ def burn(system: Journal, payer: Address, fee: int, held: int) -> None:
     """Burn the fee of a decided bundle and give back the rest of what was held. # A17"""
     if held:
         _add(system, HELD_KEY, -held)
+    # mutant: no_refund
     _add(system, make_deposit_key(payer), held - fee)
     _add(system, BURNED_KEY, fee)
 

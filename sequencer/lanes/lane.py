@@ -68,7 +68,9 @@ class Lane:
     def may_extend(self, batch: Batch) -> bool:
         """Tell whether the batch stands right above the chain: its parent is complete. # L3"""
         header = batch.header
+        # mutant: have_with_gap.1
         if header.position != self.top.position + 1:
+            # mutant: have_with_gap.2
             return False
         if self._chosen.get(header.position, batch.digest) != batch.digest:
             return False
@@ -105,9 +107,11 @@ class Lane:
         """
         for batch in batches:
             self.keep(batch)
+        # mutant: have_choice_not_restored
         self._chosen = {**self._first, **choices}
         self._logged = set(choices)
         added = self.extend()
+        # mutant: restored_chain_not_counted
         self.restored_position = self.top.position
         return added
 
@@ -207,6 +211,7 @@ class Lane:
         return above - len(self.chain), self._retained_bytes
 
     def _note_change(self) -> None:
+        # mutant: have_with_gap.3
         position = self.floor.position + len(self.chain)
         self.top = Tip(position, self.chain[position]) if self.chain else self.floor
         self.version += 1

@@ -280,6 +280,7 @@ class Lanes:
         own_held = None
         for entry in have.entries:
             if entry.position > self._held.lanes[entry.lane].floor.position:
+                # mutant: fetch_on_have
                 tip = Tip(entry.position, entry.digest)
                 self._held.is_changed |= self._held.holdings[entry.lane].note(peer, tip)
                 self._held.watch.note_claim(entry.lane, entry.position, entry.digest)
@@ -328,6 +329,7 @@ class Lanes:
         late = tuple(sorted(self._held.late))
         self._held.dirty, self._held.late = {}, {}
         self._have_sent_ms = now.mono_ms
+        # mutant: have_before_persist
         self._held.effects.append(Broadcast(Have(entries, self._held.get_floors(), late)))
 
     def make_snapshot(self) -> Have:

@@ -113,6 +113,7 @@ class OwnLane:
         Small batches come the slower the more blocks those that are there need: made faster than blocks take them, they
         would fill the window, and each item would wait for all of it.
         """
+        # mutant: lane_window_ignored.1
         if self._waiting_since_ms is None or self.top.position + 1 > floor + self._parameters.lane_window:
             return None
         if self._waiting_bytes >= self._parameters.batch_target_bytes:
@@ -125,6 +126,7 @@ class OwnLane:
 
         The caller makes it durable before it is sent. # L1
         """
+        # mutant: accepted_item_lost.1
         taken = self._take_items()
         payload = encode_payload([item for _, item in taken])
         header = BatchHeader(
@@ -143,6 +145,7 @@ class OwnLane:
         self._touched = dict.fromkeys(self._receivers)
         self._waiting_since_ms = now_ms if self._waiting else None
         batch = Batch(header, self._signer.sign(signing_bytes), payload)
+        # mutant: accepted_item_lost.2
         return batch, tuple(item_id for item_id, _ in taken)
 
     def _take_items(self) -> list[tuple[Digest, bytes]]:
@@ -169,6 +172,7 @@ class OwnLane:
         if peer in self._receivers:
             self.on_have(peer, delivered, held, now_ms)
             return
+        # mutant: no_repush.1
         self._receivers[peer] = _Receiver(delivered, max(held, delivered), max(held, delivered), now_ms)
         self._touched[peer] = None
 
@@ -204,11 +208,13 @@ class OwnLane:
                 receiver.tries += 1
                 receiver.progress_ms = now_ms
             receiver.pushed = max(receiver.pushed, receiver.held)  # what it got elsewhere it needs no more
+            # mutant: lane_window_ignored.2
             last = min(self.top.position, receiver.delivered + self._parameters.lane_window)
             if receiver.tries:
                 last = min(last, receiver.held + REPUSH_BATCHES_MAX)
             if last > receiver.pushed and receiver.pushed == receiver.held:
                 receiver.progress_ms = now_ms
+            # mutant: pushed_newest_first
             pushes.extend((peer, position) for position in range(receiver.pushed + 1, last + 1))
             receiver.pushed = max(receiver.pushed, last)
         self._touched.clear()
@@ -223,4 +229,5 @@ class OwnLane:
         return receiver.pushed > receiver.held and now_ms >= self._compute_repush_ms(receiver)
 
     def _compute_repush_ms(self, receiver: _Receiver) -> int:
+        # mutant: no_repush.2
         return receiver.progress_ms + (self._parameters.fetch_retry_ms << min(receiver.tries, REPUSH_BACKOFF_MAX))

@@ -46,6 +46,7 @@ class Standing:
 
     def is_clean(self, lane: ValidatorIndex) -> bool:
         """Tell whether tips of the lane may be proposed as soon as they are held."""
+        # mutant: forked_lane_ordered
         return self._blocks >= self._lanes[lane].until and not self._lanes[lane].is_frozen
 
     def is_frozen(self, lane: ValidatorIndex) -> bool:

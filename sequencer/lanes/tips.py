@@ -84,12 +84,14 @@ class Tips:
         if index == self._own_index:
             return lane.top.position
         supported = self._get_supported_position(index)
+        # mutant: optimistic_tip_after_timeout
         if not (self._is_optimistic and is_calm and self._standing.is_clean(index)):
             return supported  # of a frozen lane nothing
         return max(supported, lane.get_aged_position(now_ms - self._age_ms))
 
     def _cut_off(self, index: ValidatorIndex, before: Tip, limit: int, highest: Position) -> Tip:
         lane = self._held.lanes[index]
+        # mutant: lane_advance_unbounded.1
         position = min(highest, before.position + limit)
         # After a restart the parent may lie below the floor: more was executed than the newest F known shows. # R1
         if position <= max(before.position, lane.floor.position):

@@ -165,6 +165,7 @@ class Mempool:
         self._answers.open(request, submissions, pending, now.mono_ms)
 
     def _admit_checked(self, checked: CheckedItem, now: Instant) -> Rejection | None:
+        # mutant: valid_bundle_rejected
         if isinstance(checked, SignedBundle):
             return self._admit(checked, now, is_gossiped=False)
         if isinstance(checked, Rejection):

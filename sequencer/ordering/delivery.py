@@ -61,6 +61,7 @@ class Delivery:
             return None
         header, finalization = self._waiting[0]
         lanes = [self._get_lane(lane, tip) for lane, tip in enumerate(header.cut)]
+        # mutant: delivered_with_gaps
         whole = [batches for batches in lanes if batches is not None]
         if len(whole) < len(lanes):
             self._fetch_missing(header, lanes, sources, now)
@@ -71,6 +72,7 @@ class Delivery:
         return FinalizedBlock(header, finalization, compute_batch_order(self._epoch_seed, header, whole))
 
     def _get_lane(self, lane: ValidatorIndex, tip: Tip) -> list[Batch] | None:
+        # mutant: order_depends_on_lag
         return self._source.get_chain(lane, tip, self._cut[lane].position)
 
     def _fetch_missing(

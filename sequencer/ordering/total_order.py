@@ -16,6 +16,7 @@ def compute_lane_order(epoch_seed: Digest, header: BlockHeader) -> tuple[Validat
     All of it is fixed before the leader acts, so it cannot be ground. # O3
     """
     height = header.height.to_bytes(8, "big")
+    # mutant: order_ignores_parent
     return tuple(
         sorted(
             range(len(header.cut)),
@@ -29,6 +30,7 @@ def compute_batch_order(epoch_seed: Digest, header: BlockHeader, lanes: Sequence
 
     `lanes[i]` are the new batches of lane i by position.
     """
+    # mutant: only_tips_delivered
     longest = max(map(len, lanes), default=0)
     if not longest:
         return ()

@@ -140,6 +140,7 @@ class Commitments:
         height, digest = executed.header.height, executed.commitment.digest
         self._compare_ahead()
         # Also below a certificate: others may lack it, and a signature of a liar in it, and need this one instead.
+        # mutant: commitment_off_schedule, late_commitment_unsigned
         if executed.is_scheduled and height > self._settled_height:
             self._vote(height, digest)
 
@@ -160,6 +161,7 @@ class Commitments:
         """A peer handed in a certificate; raises `PeerError` if it is wrong."""
         if certificate.height <= self.certified_height:
             return
+        # mutant: commitment_certificate_unverified
         certificate.verify(self._chain_id, self._committee, self._verifier)
         self._accept(certificate)
 
@@ -223,6 +225,7 @@ class Commitments:
 
     def _vote(self, height: Height, digest: Digest) -> None:
         """Log, sign and send the own signature, and count it if it is still of use here."""
+        # mutant: commitments_unsigned
         if self._signer is None or self._own_index is None:
             return
         if self._logged.get(height, digest) != digest:
@@ -259,6 +262,7 @@ class Commitments:
         message = compute_signing_bytes(self._chain_id, self._committee.epoch, SignatureKind.COMMITMENT, height, digest)
         right = []
         for signer in signers:
+            # mutant: commitments_unverified
             if self._verifier(self._committee.validators[signer].public_key, message, held[signer][1]):
                 right.append(signer)
             else:

@@ -103,6 +103,7 @@ class EvidencePool:
     def on_accusation(self, peer: ValidatorIndex, accusation: Accusation) -> list[Effect]:
         """A peer accuses a validator; raises `PeerError` if its evidence is false. # B20"""
         evidence = accusation.evidence
+        # mutant: evidence_dropped.2
         if not self._is_wanted(evidence):
             return []
         try:
@@ -147,6 +148,7 @@ class EvidencePool:
 
     def _consider(self, evidence: Evidence) -> list[Effect]:
         """Keep and send what this node noticed, if it proves to be true."""
+        # mutant: evidence_dropped.1
         if not self._is_wanted(evidence):
             return []
         try:

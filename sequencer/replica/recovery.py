@@ -97,4 +97,5 @@ def _find_own_top(config: ReplicaConfig, recovery: Recovery, cut: tuple[Tip, ...
     if not tips:
         return None, None
     top = max(tips)
+    # mutant: own_tip_not_restored
     return (Tip(top, tips[top]), None) if top > cut[config.index].position else (None, None)

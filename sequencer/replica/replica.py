@@ -110,6 +110,7 @@ class Replica:
             if not isinstance(event, events.MessageReceived):
                 raise
             self._bans += 1
+            # mutant: no_bans
             effects.append(out.BanPeer(event.peer, str(error)))
         if is_moved or (self._timer_ms is not None and now.mono_ms >= self._timer_ms):
             self._settle(effects, now)
@@ -122,6 +123,7 @@ class Replica:
         self._stand_on(Parts(self._config, event.recovery, earlier, restored))
         effects: list[out.Effect] = []
         self._begin(effects, now)
+        # mutant: state_sync_drops_certificates
         for certificate in earlier.consensus.get_hello_certificates():  # others may lack what led here # F4
             self._consensus.on_certificate(certificate, now)
         for peer, have in self._parts.peers.items():

@@ -191,6 +191,7 @@ class Settling:
         is_at_height = (
             self._parts.executor.height % self._parts.config.genesis.parameters.snapshot_interval_heights == 0
         )
+        # mutant: no_snapshots
         return is_at_height or self._items_since_snapshot >= ITEMS_PER_SNAPSHOT_MAX
 
     def _collect_consensus(self, effects: list[out.Effect], now: Instant) -> None:

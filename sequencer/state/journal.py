@@ -54,6 +54,7 @@ class Journal:
         """Take back every write since `mark`; raises `LocalError` for a point that does not exist."""
         if not 0 <= mark <= len(self._undo):
             raise LocalError(f"journal has no mark {mark}, only 0..{len(self._undo)}")
+        # mutant: partial_revert
         while len(self._undo) > mark:
             key, previous = self._undo.pop()
             if isinstance(previous, _Unwritten):

@@ -77,6 +77,7 @@ class VoteLog:
         self._fresh_count = 0
         self._file = AppendFile(get_segment_path(directory, number), disk)
         if self._file.size > content.good_bytes:
+            # mutant: torn_tail_not_truncated
             self._file.truncate(content.good_bytes)
 
     def close_newest_write(self) -> None:
@@ -218,12 +219,14 @@ def parse_segment(data: bytes, name: str) -> SegmentContent:
     good_bytes = frames[-1].offset + frames[-1].length if frames else 0
     if not frames:
         raise VoteLogUnusable(f"vote log {name} is damaged at its first record")
+    # mutant: torn_write_as_corruption
     if good_bytes < len(data) and has_write_after(data, good_bytes):
         raise VoteLogUnusable(f"vote log {name} is damaged at byte {good_bytes}, before its tail")
     try:
         headers = tuple(decode_header(frame) for frame in frames[1:] if frame.kind == FrameKind.HEADER)
         certificates = tuple(decode_certificate(frame) for frame in frames[1:] if frame.kind == FrameKind.CERTIFICATE)
         records = tuple(decode_vote_record(frame) for frame in frames[1:] if frame.kind not in _OTHER_KINDS)
+        # mutant: newest_records_dropped
         return SegmentContent(decode_mark(frames[0]), records, headers, certificates, good_bytes)
     except DecodeError as error:
         raise VoteLogUnusable(f"vote log {name} holds what it must not: {error}") from error
@@ -232,6 +235,7 @@ def parse_segment(data: bytes, name: str) -> SegmentContent:
 def select_carried(records: Iterable[VoteRecord], mark: FinalizedMark) -> tuple[VoteRecord, ...]:
     """Return what the next segment must repeat: views and HAVEs above the mark, newest own batches and commitments."""
     kept = list(records)
+    # mutant: rotation_drops_votes
     views = [record for record in kept if record.kind in VIEW_KINDS and record.number >= mark.view]  # C4
     choices = [record for record in kept if record.kind is RecordKind.HAVE and _is_undecided(record, mark)]  # L4
     return (*views, *choices, *_newest(kept, RecordKind.OWN_BATCH), *_newest(kept, RecordKind.COMMITMENT))

@@ -159,6 +159,7 @@ class CatchUp:
             for block in blocks:
                 self._verify_owners(block)
         except PeerError:
+            # mutant: faulty_sync_peer_retried
             self._heights.pop(peer, None)  # its word counts for nothing until it says HELLO again: no ping-pong. # I14
             raise
         return blocks

@@ -311,6 +311,7 @@ class Bundle:
     @cached_property
     def id(self) -> Digest:
         """H(BUNDLE ‖ chain_id ‖ [payer, channel, sequence, from, until, decide_within, deps, [leg_hash]])."""
+        # mutant: legs_unsigned
         return hash_tagged(
             Tag.BUNDLE,
             self.chain_id,

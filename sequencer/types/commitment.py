@@ -81,6 +81,7 @@ class Commitment:
 
 def is_commitment_scheduled(parent_time_ms: int, time_ms: int, interval_ms: int) -> bool:
     """Tell whether validators sign the commitment of a block: the first of each interval of block time."""
+    # mutant: commitments_half_as_often
     return time_ms // interval_ms > parent_time_ms // interval_ms
 
 

@@ -57,10 +57,12 @@ class Committee:
 
     def is_strong(self, signers: Iterable[ValidatorIndex]) -> bool:
         """Tell whether distinct `signers` have power ≥ W-F; never computed as 2F+1. # G1"""
+        # mutant: quorum_2f_plus_1
         return self.get_power(signers) >= self.total_power - self.fault_power
 
     def is_weak(self, signers: Iterable[ValidatorIndex]) -> bool:
         """Tell whether distinct `signers` have power ≥ F+1, so that one of them is honest. # G1"""
+        # mutant: weak_quorum_of_one
         return self.get_power(signers) >= self.fault_power + 1
 
     @cached_property
@@ -76,6 +78,7 @@ class Committee:
 
     def get_leader(self, view: View) -> ValidatorIndex:
         """Return the leader of `view`. # E7"""
+        # mutant: unweighted_leader
         return self._schedule[view % len(self._schedule)]
 
     @cached_property

@@ -277,6 +277,7 @@ def find_contradiction(one: Statement, other: Statement) -> Contradiction | None
         return None
     first, second = sorted((one, other), key=lambda statement: (statement.kind, statement.digest))
     kind = _KINDS.get((first.kind, second.kind))
+    # mutant: double_notarize_missed, double_proposal_missed, lane_fork_missed
     if kind is None or (first.kind is second.kind and first.digest == second.digest):
         return None
     return Contradiction(kind, first, second)

@@ -180,6 +180,7 @@ def check_certificate(certificate: ExecutorCertificate, rules: ItemRules, verifi
         return Rejection(Reason.BAD_SIGNATURE, "item.signatures", detail)
     message = compute_statement_signing_bytes(rules.chain_id, certificate.statement)
     for index, (signer, signature) in enumerate(zip(signers, certificate.signatures, strict=True)):
+        # mutant: executor_signature_unchecked
         if not verifier(keys[signer], message, signature):
             return Rejection(Reason.BAD_SIGNATURE, f"item.signatures[{index}]", f"is not of executor {signer}")
     return None

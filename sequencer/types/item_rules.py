@@ -23,6 +23,7 @@ class ExecutorSet:
     @property
     def threshold(self) -> int:
         """f_r + 1: so many signatures have one of a correct executor among them."""
+        # mutant: executor_threshold_f
         return self.fault_count + 1
 
 

@@ -32,6 +32,7 @@ def compute_signing_bytes(chain_id: Digest, epoch: Epoch, kind: SignatureKind, n
 
     `number` is the view, the lane position, the height or 0, as the kind demands.
     """
+    # mutant: epoch_unsigned
     return _LAYOUT.pack(_MAGIC, chain_id, epoch, kind, number, digest)
 
 

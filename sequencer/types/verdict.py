@@ -255,4 +255,5 @@ def compute_assumption(links: Iterable[Link], inputs: Iterable[Output]) -> Diges
     A link carries what its ancestor rested on in turn, so the digest binds everything behind it: an
     ancestor that committed with another value than was foreseen is another link. Both are sorted here.
     """
+    # mutant: inputs_unbound
     return hash_tagged(Tag.ASSUMPTION, encode((tuple(sorted(links)), tuple(sorted(inputs)))))

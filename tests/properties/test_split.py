@@ -11,13 +11,9 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition,
 
 from tests.properties.split.case import NODES, SUBSETS, Case, play_case
 from tests.properties.split.network import Shape
-from tests.simulation.planted.atomicity import BUGS
-from tests.simulation.planted.plant import PlantedBug, hunt
 
 CASES_EACH = 50
 """For each choice of split rollups; 300 in all."""
-CONTROL_SEEDS = 60
-"""A planted bug must show within so many cases."""
 SPLITS = ((1, 2, 3), (1, 2), (2, 3), (1, 3), (3,), (1,))
 LAGS = st.tuples(*(st.integers(0, 3) for _ in range(3)))
 BLOCKS_MAX = 18
@@ -102,9 +98,3 @@ def test_cases_reach_every_kind_of_outcome() -> None:
     kinds |= {f"inadmissible {kind}" for kind in ("UNBALANCED", "BAD_REFERENCE", "BAD_DECIDE_WITHIN", "BAD_SIGNATURE")}
     assert [kind for kind in sorted(kinds) if not counts[kind]] == []
     assert counts["commits"] > counts["aborts NO"]
-
-
-@pytest.mark.parametrize("bug", BUGS, ids=lambda bug: bug.name)
-def test_planted_bug_of_atomicity_is_caught(bug: PlantedBug) -> None:
-    """Control: the cases that pass on the product fail on each mutant, by the rule that it breaks."""
-    assert hunt(bug, CONTROL_SEEDS).is_caught

@@ -10,11 +10,11 @@ from __future__ import annotations
 import argparse
 from contextlib import nullcontext
 from typing import Any
+from unittest.mock import patch
 
 from sequencer.ordering import delivery, total_order
 from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.runner import Campaign, simulate
-from tests.simulation.planted.plant import replaced
 
 SEEDS = 2
 
@@ -34,7 +34,7 @@ def main() -> None:
     arguments = parser.parse_args()
     options = SimulationOptions(byzantine=arguments.byzantine)
     is_shuffled = arguments.shuffled
-    shuffle = replaced(delivery, "compute_batch_order", compute_shuffled_order) if is_shuffled else nullcontext()
+    shuffle = patch.object(delivery, "compute_batch_order", compute_shuffled_order) if is_shuffled else nullcontext()
     with shuffle:
         print(simulate(Campaign(0, arguments.seeds, options, arguments.workers)).get_trace_hash())
 

@@ -7,12 +7,12 @@ from contextlib import AbstractContextManager
 
 import pytest
 
+from sequencer.simulation.mutants.catalogue import MUTANTS
 from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.report import format_command, format_failure
 from sequencer.simulation.runner import Campaign, CampaignResult, run_seed, simulate
 from sequencer.simulation.simulator import compute_event_count_max
 from sequencer.simulation.trace import LAST_ACTIONS
-from tests.simulation.planted.bugs import BUGS
 
 
 def run_campaign(validators: int, first_seed: int, end_seed: int, powers: tuple[int, ...] = ()) -> CampaignResult:
@@ -42,8 +42,8 @@ def test_campaign_of_other_committees_keeps_every_promise(validators: int, power
 
 def test_failure_report_names_rule_faults_and_the_last_actions() -> None:
     """What a person is told is enough to understand the failure, and the same each time."""
-    bug = next(bug for bug in BUGS if bug.name == "fee_not_burned")
-    first, second = (run_seed(0, bug.options, bug.plant) for _ in range(2))
+    bug = MUTANTS["fee_not_burned"]
+    first, second = (run_seed(0, bug.options, bug.apply) for _ in range(2))
     assert first.violations
     assert first.trace_hash == second.trace_hash
     lines = format_failure(first, bug.options)

@@ -11,10 +11,10 @@ import pytest
 from sequencer.cli.command import ExitStatus
 from sequencer.cli.main import main
 from sequencer.cli.simulate import add_arguments, read_options
+from sequencer.simulation.mutants.catalogue import MUTANTS
 from sequencer.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
 from sequencer.simulation.replay import Replay, write_replay
 from sequencer.simulation.report import format_command
-from tests.simulation.planted.bugs import BUGS
 
 FIELDS = {
     "seeds",
@@ -85,7 +85,7 @@ def test_simulate_planted_runs_every_bug_with_the_options_of_its_hunt() -> None:
     """Else the seed that caught it would show nothing, by its name alone or by the command that a failure prints."""
     parser = argparse.ArgumentParser()
     add_arguments(parser)
-    for bug in BUGS:
+    for bug in MUTANTS.values():
         for command in ([], format_command(0, bug.options, bug.name).split()[2:]):
             assert read_options(parser.parse_args(command), bug.options) == bug.options, bug.name
 
@@ -115,9 +115,9 @@ def test_simulate_planted_refuses_a_bug_that_only_cases_over_split_rollups_show(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     """Its seeds would pass; the line names the command that hunts it."""
-    name = next(bug.name for bug in BUGS if bug.by_cases)
+    name = next(bug.name for bug in MUTANTS.values() if bug.external)
     status = main(["simulate", "--seeds", "0:1", "--planted", name])
-    assert (status, f"scripts/planted_bugs.py --only {name}\n" in capsys.readouterr().err) == (ExitStatus.FAILED, True)
+    assert (status, f"scripts/mutants.py --only {name}\n" in capsys.readouterr().err) == (ExitStatus.FAILED, True)
 
 
 @pytest.mark.parametrize(

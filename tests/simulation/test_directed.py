@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from sequencer.simulation.mutants.catalogue import MUTANTS
+from sequencer.simulation.mutants.runner import run_mutant_scenario
 from tests.simulation.directed import COMES_THROUGH, Play, perform
-from tests.simulation.planted.bugs import BUGS
-from tests.simulation.planted.plant import PlantedBug, hunt_by_play
 from tests.simulation.plays import (
     play_fork_above_finality,
     play_forwarding_deadlock,
@@ -53,8 +53,6 @@ def test_directed(play: Play) -> None:
     assert perform(play) == COMES_THROUGH
 
 
-@pytest.mark.parametrize("bug", [bug for bug in BUGS if bug.play is not None], ids=lambda bug: bug.name)
-def test_directed_bug_is_caught_by_its_play(bug: PlantedBug) -> None:
-    """Control: with the rule removed the same play fails, and the right rule is reported."""
-    assert bug.play is not None
-    assert hunt_by_play(bug, bug.play).is_caught
+@pytest.mark.parametrize("name", [name for name, mutant in MUTANTS.items() if mutant.scenario])
+def test_mutant_is_killed_by_its_scenario(name: str) -> None:
+    assert run_mutant_scenario(MUTANTS[name]).status == "killed"

@@ -13,10 +13,11 @@ import pytest
 
 from sequencer.simulation.faults.disk import DAMAGES
 from sequencer.simulation.faults.plan import ALL_FAULTS
+from sequencer.simulation.mutants.catalogue import VOTE_LOG_EDITS
+from sequencer.simulation.mutants.edits import apply_edits
 from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.runner import run_seed
 from sequencer.simulation.simulator import SeedResult
-from tests.simulation.planted.edit import Edit, planted
 from tests.simulation.real_store import real_stores
 
 FAULTS = tuple(kind for kind in ALL_FAULTS if kind not in DAMAGES)
@@ -33,19 +34,14 @@ class Case(NamedTuple):
 CASES = (Case(265, 1), Case(132, 0), Case(227, 0), Case(237, 0), Case(253, 1))
 """In each of them somebody is away for so long that only a snapshot helps it."""
 
-DEFECTS = {
-    "forgets_newest_records": Edit("store.vote_log:parse_segment", "frames[0]), records,", "frames[0]), records[:-3],"),
-    "forgets_votes_when_it_rolls": Edit("store.vote_log:select_carried", "*views, ", ""),
-    "keeps_torn_tail": Edit("store.vote_log:VoteLog.__init__", "self._file.truncate(content.good_bytes)", "pass"),
-}
 RESTART_RULES = frozenset({"D1", "F5", "I9", "R1"})
 """What a validator breaks that starts on less than it had made durable."""
 
 
-def run(case: Case, homes: Path, *defects: Edit) -> SeedResult:
+def run(case: Case, homes: Path, *mutants: str) -> SeedResult:
     @contextmanager
     def plant() -> Iterator[None]:
-        with real_stores(homes), planted(defects):
+        with real_stores(homes), apply_edits({name: VOTE_LOG_EDITS[name] for name in mutants}):
             yield
 
     return run_seed(case.seed, SimulationOptions(faults=FAULTS, byzantine=case.byzantine), plant)
@@ -91,8 +87,8 @@ def test_real_stores_over_all_cases_restart_prune_roll_and_jump(get_run: GetRun)
     assert all(seen[event] for event in ("restart", "jump", "roll", "prune")), seen
 
 
-@pytest.mark.parametrize("name", DEFECTS)
+@pytest.mark.parametrize("name", VOTE_LOG_EDITS)
 def test_real_store_with_planted_defect_makes_a_checker_report(name: str, tmp_path: Path) -> None:
     """Control: a validator whose vote log forgets something contradicts itself, or may sign no more, and is seen."""
-    results = (run(case, tmp_path / str(case.seed), DEFECTS[name]) for case in CASES)
+    results = (run(case, tmp_path / str(case.seed), name) for case in CASES)
     assert any(violation.rule in RESTART_RULES for result in results for violation in result.violations)

@@ -6,14 +6,15 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from random import Random
 
+from sequencer.crypto.signatures import SCHEME as SIGNATURE_SCHEME
+from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.simulation.tokens import TokenScheme, TokenSigner
 from sequencer.simulation.workload import ASSETS, Mix, Workload
 from sequencer.types.bundle import AccessMode, AccessSet, Bundle, Leg, NonceIs, Operation, Reference
-from sequencer.types.genesis import Genesis, GenesisExecutor, Rollup, RollupKind
+from sequencer.types.genesis import Genesis, GenesisExecutor, GenesisValidator, HostAddress, Rollup, RollupKind
 from sequencer.types.item import SignedBundle
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Address, Digest, Height, RollupId, StateValue
-from tests.execution_world import GENESIS
 
 ALPHA, BETA, GAMMA = 1, 2, 3
 ROLLUPS = ((ALPHA, "alpha", "transfer"), (BETA, "beta", "amm"), (GAMMA, "gamma", "transfer"))
@@ -51,7 +52,18 @@ def make_genesis(split: frozenset[RollupId]) -> Genesis:
         state = tuple(sorted(_make_state(machine)))
         rollups.append(Rollup(rollup, name, machine, kind, state, executors if rollup in split else ()))
     deposits = tuple(sorted((account, DEPOSIT) for account in ACCOUNTS[:-1]))
-    return replace(GENESIS, name="external", rollups=tuple(rollups), deposits=deposits, parameters=PARAMETERS)
+    host = HostAddress("peer", "/ip4/127.0.0.1/tcp/1")
+    keys = (Ed25519Signer(bytes([number]) * 32).public_key for number in range(9, 13))
+    validators = tuple(GenesisValidator(f"val{index}", key, 1, host, host, host) for index, key in enumerate(keys))
+    return Genesis(
+        name="external",
+        time_ms=1_000_000,
+        scheme=SIGNATURE_SCHEME,
+        validators=validators,
+        rollups=tuple(rollups),
+        deposits=deposits,
+        parameters=PARAMETERS,
+    )
 
 
 def _make_state(machine: str) -> list[tuple[str, StateValue]]:

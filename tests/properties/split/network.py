@@ -30,7 +30,6 @@ from sequencer.types.verdict import (
     compute_statement_signing_bytes,
     make_certificate,
 )
-from tests.execution_world import make_child
 from tests.properties.split.economy import EXECUTOR_SIGNERS, EXECUTORS, VERIFIER, make_genesis, make_workload
 from tests.properties.split.oracle import Foresight
 
@@ -169,7 +168,17 @@ class Network:
 
     def add_items(self, items: Items) -> tuple[ItemResult, ...]:
         """Add a block with exactly these items."""
-        self._header = make_child(self._header)
+        parent = self._header
+        self._header = BlockHeader(
+            epoch=parent.epoch,
+            view=parent.view + 1,
+            height=parent.height + 1,
+            parent_view=parent.view,
+            parent_digest=parent.digest,
+            time_ms=parent.time_ms + 40,
+            flags=0,
+            cut=parent.cut,
+        )
         results = self.reference.apply(self._header, items)
         self.blocks.append((self._header, items))
         self._past = [*self._past, *(item for item, _ in items)][-PAST_MAX:]

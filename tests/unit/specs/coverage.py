@@ -7,8 +7,8 @@ import re
 from functools import cache
 from pathlib import Path
 
+from sequencer.simulation.mutants.catalogue import MUTANTS
 from tests.architecture.source import ROOT, get_sources
-from tests.simulation.planted.bugs import BUGS
 from tests.unit.specs.markdown import read_document, split_sections
 
 CHECKERS = "sequencer/simulation/checkers"
@@ -78,7 +78,7 @@ def _read_texts(path: Path) -> set[str]:
 
 def find_bugs(rule: str) -> list[str]:
     """Return the planted bugs that break the rule, or that its monitor catches."""
-    return [bug.name for bug in BUGS if bug.rule == rule or rule in bug.caught_by[:1]]
+    return [bug.name for bug in MUTANTS.values() if bug.rule == rule or rule in bug.expected_rules[:1]]
 
 
 def find_tests(rule: str) -> list[str]:
@@ -99,7 +99,7 @@ HEAD = """# Coverage
 What ties each rule to the checkers that watch it in every simulated run, to the planted bugs that
 prove that they can fail, and to tests of the rule alone. Checkers are files of
 `sequencer/simulation/checkers`, or `split/…` of `tests/properties`, which watch random logs over split
-rollups; bugs are shown by `scripts/planted_bugs.py --diff`, tests are files below `tests`.
+rollups; bugs are shown by `scripts/mutants.py --diff`, tests are files below `tests`.
 `scripts/rule_coverage.py` writes this table; a test holds it to the code.
 
 """

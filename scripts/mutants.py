@@ -1,0 +1,62 @@
+"""Check that the simulator's checkers kill every mutant (a deliberate bug in the product).
+
+    uv run python scripts/mutants.py [--only NAME,NAME] [--seeds N] [--workers N] [--diff] [--json]
+
+The exit status is 1 if a mutant survives, if it violates an unexpected rule, or if the unmodified product fails the
+same run.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import sys
+from concurrent.futures import ProcessPoolExecutor
+from dataclasses import asdict
+from functools import partial
+
+from sequencer.simulation.mutants.catalogue import GROUPS, MUTANTS
+from sequencer.simulation.mutants.edits import format_diff
+from sequencer.simulation.mutants.runner import DEFAULT_MAX_SEEDS, Mutant, MutantResult, run_mutant
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description="Check that the simulator's checkers kill every mutant.")
+    parser.add_argument("--only", metavar="NAMES", help="comma-separated mutants or groups (default: all)")
+    parser.add_argument("--seeds", type=int, default=DEFAULT_MAX_SEEDS, help="seeds to try after the recorded one")
+    parser.add_argument("--workers", type=int, default=1, help="number of processes (default: 1)")
+    parser.add_argument("--diff", action="store_true", help="print each mutant's diff instead of running it")
+    parser.add_argument("--json", action="store_true", help="print the results as JSON")
+    arguments = parser.parse_args()
+    choices = GROUPS | {name: (mutant,) for name, mutant in MUTANTS.items()}
+    names = arguments.only.split(",") if arguments.only else list(GROUPS)
+    if unknown := [name for name in names if name not in choices]:
+        parser.error(f"--only: unknown name {unknown[0]!r}; choose from {', '.join(choices)}")
+    mutants = [mutant for name in names for mutant in choices[name]]
+    if arguments.diff:
+        for mutant in mutants:
+            print(f"{mutant.name} ({mutant.rule})\n{format_diff(mutant.edits)}\n")
+        return 0
+    results = run_all(mutants, arguments.seeds, arguments.workers)
+    killed = len(mutants) - len({result.name for result in results if not result.passed})
+    if arguments.json:
+        print(json.dumps({"mutants": len(mutants), "killed": killed, "results": list(map(asdict, results))}))
+    else:
+        print(f"{killed} of {len(mutants)} mutants killed")
+    return 0 if killed == len(mutants) else 1
+
+
+def run_all(mutants: list[Mutant], max_seeds: int, workers: int) -> list[MutantResult]:
+    """Run the mutants in worker processes, printing progress to standard error."""
+    results: list[MutantResult] = []
+    with ProcessPoolExecutor(workers) as pool:
+        for batch in pool.map(partial(run_mutant, max_seeds=max_seeds), mutants):
+            results += batch
+            for result in batch:
+                run = f"n={result.validators}" + ("" if result.seed is None else f" seed={result.seed}")
+                print(f"{result.name:34}{result.status:15}{run:15}{result.rule:5}{result.detail[:90]}", file=sys.stderr)
+    return results
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,349 @@
+"""The catalogue of mutants, grouped by the part of the protocol that they break.
+
+Each entry gives the mutant's name, the rule that it breaks and an `Edit(pattern, replacement)` of the product
+statement that carries the comment `# mutant: NAME`. In a pattern, `$X` captures an expression and `$_` matches
+anything. `DROP` removes a call, and `NEVER` and `ALWAYS` force a condition.
+
+To add a mutant, tag a statement, add an entry, and record the seed that `scripts/mutants.py --only NAME` prints.
+Add `--diff` to see the change. Avoid product identifiers in edits, so that the entry survives renames.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from sequencer.simulation.faults.fault import Fault
+from sequencer.simulation.mutants.edits import ALWAYS, DROP, NEVER, Edit
+from sequencer.simulation.mutants.runner import HALT, Mutant
+from sequencer.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
+from sequencer.simulation.scheduler import SECOND
+from tests.simulation.plays import (
+    play_fork_above_finality,
+    play_forwarding_deadlock,
+    play_gap_below_tip,
+    play_late_notarization,
+    play_log_of_another_epoch,
+    play_lost_push,
+    play_relayed_vote,
+    play_restart_alone,
+    play_restart_with_finalize,
+    play_restart_with_own_batch,
+    play_skipped_view,
+)
+
+
+def _byzantine(behaviour: str) -> SimulationOptions:
+    return SimulationOptions(byzantine=1, behaviours=(behaviour,))
+
+
+_LOST_BLOCK = SimulationOptions(
+    parameters=replace(SIMULATION_PARAMETERS, lane_window=2, lane_window_slack=1, lane_advance_max=4),
+    plan=(
+        Fault("empty_disk", 0, 2 * SECOND, 3 * SECOND, (2,)),
+        Fault("isolation", 0, 12 * SECOND, 22 * SECOND, (2,)),
+        *(Fault("bit_rot", number, (13 + number) * SECOND, (14 + number) * SECOND, (2,)) for number in range(4)),
+    ),
+)
+"""An isolated validator without a vote log loses a stored block, and so restarts below its finalized height."""
+
+_AGREEMENT = (
+    Mutant(
+        "relayed_vote_accepted",
+        "G4",
+        Edit(
+            "$VERIFY($VALIDATORS[$_].$KEY, $MESSAGE, $SIGNATURE)",
+            "any($VERIFY(v.$KEY, $MESSAGE, $SIGNATURE) for v in $VALIDATORS)",
+        ),
+        scenario=play_relayed_vote,
+        scenario_only=True,
+    ),
+    Mutant(
+        "quorum_2f_plus_1",
+        "G1",
+        Edit("$_ - $F", "2 * $F + 1"),
+        options=SimulationOptions(validators=5),
+        also_at={6: 0},
+        equivalent_at=(4,),
+    ),
+    Mutant("epoch_unsigned", "G2", Edit("epoch", "2**64 - 1")),
+    Mutant("unweighted_leader", "E7", Edit("$_[$VIEW % $_]", "$VIEW % self.size")),
+    Mutant(
+        "parent_too_low",
+        "P1",
+        Edit("$A if $RECORD else None", "$A if $RECORD and len($RECORD.certificates) == 1 else None"),
+    ),
+    Mutant("optimistic_tip_after_timeout", "P2", Edit("$A and $_ and $B", "$A and $B")),
+    Mutant("forked_lane_ordered", "L8", Edit("$A and not $_", "$A"), options=_byzantine("forking_lane")),
+    Mutant(
+        "proposal_unjustified", "P3", Edit("$PROPOSAL($HEADER, $_, $SIGNATURE)", "$PROPOSAL($HEADER, (), $SIGNATURE)")
+    ),
+    Mutant("pace_ignored", "P4", Edit("$_ + $_", "0")),
+    Mutant("second_proposal", "R1", Edit("$_.PROPOSAL not in $_", "True"), killed_by=("R1", "I9")),
+    Mutant("block_time_ignores_clock", "P5", Edit("max($EARLIEST, $_)", "$EARLIEST")),
+    Mutant("non_leader_proposal", "V2", (NEVER, NEVER), options=_byzantine("usurping_leader")),
+    Mutant("notarize_twice", "V1", Edit("$_.NOTARIZE not in $_", "True")),
+    Mutant("skipped_nullification", "V3", NEVER, options=_byzantine("misplacing_leader"), scenario=play_skipped_view),
+    Mutant("unknown_flags", "V9", NEVER, options=_byzantine("misplacing_leader")),
+    Mutant("height_skipped", "V4", (NEVER, Edit("$HEIGHT + 1", "$HEIGHT + 2"))),
+    Mutant(
+        "lane_advance_unbounded", "V5", (Edit("$A + $LIMIT", "$A + 2 * $LIMIT"), Edit("$A <= $B <= $_", "$A <= $B"))
+    ),
+    Mutant("availability_unchecked", "V6", Edit("$_ if $_ else $ACCEPT", "$ACCEPT"), killed_by=("V6", "I8")),
+    Mutant("weak_quorum_of_one", "V6", Edit("$_ + 1", "1"), killed_by=("V6", "I8")),
+    Mutant("early_block_accepted", "V7", NEVER, options=_byzantine("time_pusher")),
+    Mutant("vote_before_persist", "V10", Edit("$EFFECTS.append($A)", "$EFFECTS.insert(-1, $A)")),
+    Mutant("notarize_after_nullify", "V11", Edit("$_.NULLIFY not in $_", "True"), killed_by=("V11", "I9")),
+    # The second edit drops the logged certificate, which would otherwise move the validator to the next view.
+    Mutant(
+        "nullify_after_finalize",
+        "V11",
+        (Edit("$_.FINALIZE not in $_", "True"), Edit("$_", "()")),
+        killed_by=("V11", "I4", "I9"),
+        scenario=play_restart_alone,
+        scenario_only=True,
+    ),
+    Mutant(
+        "finalize_after_nullify", "V12", Edit("RecordKind.NULLIFY not in $_", "True"), killed_by=("V12", "I4", "I9")
+    ),
+    Mutant(
+        "finalize_rederived",
+        "V12",
+        (Edit("$_ <= $_", "True"), Edit("$_ >= $_", "True")),
+        scenario=play_late_notarization,
+        scenario_only=True,
+    ),
+    Mutant("certificate_unverified", "C2", DROP, options=_byzantine("forging_certifier")),
+    Mutant("no_bans", "C2", DROP, options=_byzantine("forging_certifier")),
+    Mutant("view_skipped", "C3", Edit("$VIEW + 1", "$VIEW + 2")),
+)
+
+_DATA = (
+    Mutant(
+        "own_tip_not_restored",
+        "L1",
+        Edit("$_ if $_ else $NONE", "$NONE"),
+        killed_by=("I9", "L1"),
+        scenario=play_restart_with_own_batch,
+        scenario_only=True,
+    ),
+    Mutant(
+        "lane_window_ignored", "L1", (Edit("$A or $_", "$A"), Edit("min($TIP, $_)", "$TIP")), killed_by=("L1", "L2")
+    ),
+    Mutant("pushed_newest_first", "L2", Edit("range($A + 1, $B + 1)", "range($B, $A, -1)")),
+    Mutant(
+        "no_repush",
+        "L2b",
+        (
+            Edit("$RECEIVER($A, $HELD, $HELD, $NOW)", "$RECEIVER($A, $HELD, self.top.position, $NOW)"),
+            Edit("$_ + $DELAY", "10**12 + $DELAY"),
+        ),
+        killed_by=("L2b", HALT),
+        scenario=play_lost_push,
+    ),
+    Mutant("have_before_persist", "L4", Edit("$EFFECTS.append($A)", "$EFFECTS.insert(0, $A)"), killed_by=("L4", "I8")),
+    Mutant(
+        "have_with_gap",
+        "L4",
+        (
+            Edit("$POSITION != $_", "$POSITION > self.floor.position"),
+            Edit("False", "header.position not in self.chain"),
+            Edit("$_ + len($CHAIN)", "max($CHAIN, default=0)"),
+        ),
+        scenario=play_gap_below_tip,
+    ),
+    Mutant(
+        "have_choice_not_restored",
+        "L4",
+        Edit("{**$_, **$CHOICES}", "dict($CHOICES)"),
+        scenario=play_fork_above_finality,
+        scenario_only=True,
+    ),
+    Mutant(
+        "fetch_on_have",
+        "L6",
+        Edit(
+            "$TIP = $_($E.$_, $_)",
+            "$MATCH; self.fetch($E.lane, $TIP, self._held.lanes[$E.lane].floor, (peer,), now.mono_ms)",
+        ),
+    ),
+    Mutant(
+        "order_depends_on_lag",
+        "O2",
+        Edit("$GET($LANE, $TIP, $START)", "$GET($LANE, $TIP, $START + (self.lag > 1 and $TIP.position > $START))"),
+        killed_by=("O2", "I5"),
+    ),
+    Mutant(
+        "future_views_unbounded", "I11", Edit("$A < $VIEW <= $_", "$A < $VIEW"), options=_byzantine("flooding_peer")
+    ),
+    Mutant("restored_chain_not_counted", "I11", Edit("$_ = $_", "pass"), options=_LOST_BLOCK),
+    Mutant("header_fetch_without_backoff", "I14", Edit("$NOW + $_", "$NOW + 1"), options=_byzantine("flooding_peer")),
+    Mutant("faulty_sync_peer_retried", "I14", DROP, options=_byzantine("forging_server")),
+    Mutant(
+        "delivered_with_gaps",
+        "O1",
+        Edit("[$A for $A in $LANES if $_]", "[$A or [] for $A in $LANES]"),
+        killed_by=("O1", "O2"),
+    ),
+    Mutant(
+        "only_tips_delivered",
+        "O2",
+        Edit("$_ = max(map(len, $LANES), default=0)", "$LANES = [batches[-1:] for batches in $LANES]; $MATCH"),
+    ),
+    Mutant(
+        "order_ignores_parent",
+        "O3",
+        Edit("$HASH($TAG, $SEED, $HEIGHT, $_, $LANE)", "$HASH($TAG, $SEED, $HEIGHT, $LANE)"),
+    ),
+    Mutant(
+        "accepted_item_lost",
+        "O5",
+        (
+            Edit(
+                "$ITEMS = $_", "$MATCH; lost = [$ITEMS.pop()] if len($ITEMS) > 1 and self.top.position % 4 == 0 else []"
+            ),
+            Edit("($ID for $ITEM in $ITEMS)", "($ID for $ITEM in $ITEMS + lost)"),
+        ),
+    ),
+    Mutant(
+        "valid_bundle_rejected", "O5", Edit("isinstance($ITEM, $_)", "$MATCH and $ITEM.id[0] % 4 != self._own_index")
+    ),
+)
+
+_LIVENESS = (
+    Mutant(
+        "no_certificate_forwarding",
+        "F1",
+        (NEVER, ALWAYS, Edit("$_", "()"), Edit("entry", "None")),
+        killed_by=("F1", "F3", "F4", HALT),
+        scenario=play_forwarding_deadlock,
+        scenario_only=True,
+    ),
+    Mutant("entry_not_forwarded", "F1", NEVER),
+    Mutant("entry_not_attached", "F3", Edit("entry", "None")),
+    Mutant("stale_vote_ignored", "F4", ALWAYS),
+    Mutant("state_sync_drops_certificates", "D1", Edit("$_", "$MATCH[:1]"), killed_by=("D1", "F5")),
+    Mutant("votes_not_resent", "F5", (ALWAYS, Edit("$_", "()")), scenario=play_restart_with_finalize),
+    Mutant("nullification_not_broadcast", "F6", NEVER),
+    Mutant(
+        "runaway_backoff",
+        "T6",
+        (Edit("$A // $_", "$A"), NEVER, ALWAYS),
+        killed_by=("I12",),
+        options=replace(
+            _byzantine("silent_leader"), parameters=replace(SIMULATION_PARAMETERS, view_timeout_max_ms=60_000)
+        ),
+    ),
+    Mutant("timeout_constant", "T1", Edit("$_ + $_", "0")),
+    Mutant("no_nullify", "T2", Edit("$_ if $_ else $_", "10**9"), killed_by=("I12",)),
+    Mutant("leaders_stop_proposing", "I12", Edit("$_", "now.wall_ms > 1_700_000_045_000 or $MATCH")),
+    Mutant("no_idle_blocks", "P4", Edit("$_", "2**60"), killed_by=("I12",)),
+    Mutant("timeout_too_short", "T2", Edit("$A if $PROPOSED else $_", "$A if $PROPOSED else 1")),
+    Mutant(
+        "timeout_too_long",
+        "T2",
+        Edit("$_ if $_ else $_", "3 * $MATCH"),
+        killed_by=("T2", "T3"),
+        options=_byzantine("silent_leader"),
+    ),
+    Mutant("certificate_not_awaited", "T3", Edit("$_ if $_ else $SHORT", "$SHORT")),
+    Mutant("inactive_too_soon", "T5", Edit("$AGE <= $_", "$AGE <= 1")),
+    Mutant("resend_too_soon", "T4", Edit("$_ * $TIMEOUT", "$TIMEOUT")),
+    Mutant("torn_write_as_corruption", "D1", Edit("$A and $_", "$A")),
+    Mutant("vote_not_logged", "D1", DROP),
+    Mutant("certificates_not_logged", "D1", NEVER),
+    Mutant("old_epoch_wal", "R1", Edit("$_ == $_", "True"), scenario=play_log_of_another_epoch, scenario_only=True),
+    Mutant("vote_log_not_restored", "R1", Edit("$_", "()"), killed_by=("R1", "V12")),
+)
+
+_EXECUTION = (
+    Mutant("partial_revert", "A8", Edit("$A > $MARK", "$A > $MARK + 1"), killed_by=("A8", "A11", "A20")),
+    Mutant("replay_accepted", "A6", NEVER),
+    Mutant("fee_not_burned", "A17", Edit("$BALANCE - $_", "$BALANCE")),
+    Mutant("deps_ignored", "A16", Edit("$_", "Status.COMMIT")),
+    Mutant("access_undeclared", "A7", Edit("$_.declared", "None")),
+    Mutant("commitment_without_time", "E2", Edit("$_.time_ms", "0")),
+    Mutant("commitment_off_schedule", "E2", Edit("$_ and $A", "$A")),
+    Mutant("commitments_half_as_often", "E2", Edit("$A // $N > $B // $N", "$A // (2 * $N) > $B // (2 * $N)")),
+    Mutant("late_commitment_unsigned", "E2", Edit("$HEIGHT > $_", "$HEIGHT > self.certified_height")),
+    Mutant("commitments_unsigned", "E2", ALWAYS),
+    Mutant("commitments_unverified", "E2", ALWAYS, options=_byzantine("forging_certifier")),
+    Mutant("commitment_certificate_unverified", "E2", DROP, options=_byzantine("forging_certifier")),
+    Mutant("no_snapshots", "L7", NEVER),
+)
+
+_EVIDENCE = (
+    Mutant("evidence_dropped", "X3", (ALWAYS, ALWAYS), killed_by=("X3", "X1"), options=_byzantine("conflicting_voter")),
+    Mutant(
+        "double_notarize_missed",
+        "X1",
+        Edit("$KIND is None", "$KIND in (None, EvidenceKind.TWO_NOTARIZES)"),
+        options=_byzantine("conflicting_voter"),
+    ),
+    Mutant(
+        "double_proposal_missed",
+        "X4",
+        Edit("$KIND is None", "$KIND in (None, EvidenceKind.TWO_PROPOSALS)"),
+        options=_byzantine("equivocating_leader"),
+    ),
+    Mutant(
+        "lane_fork_missed",
+        "X5",
+        Edit("$KIND is None", "$KIND in (None, EvidenceKind.TWO_BATCHES)"),
+        options=_byzantine("forking_lane"),
+    ),
+)
+
+_ATOMICITY = (
+    Mutant(
+        "assumption_ignored",
+        "A9",
+        Edit("$VERDICTS.get($_)", "next(iter($VERDICTS.values()), None)"),
+        killed_by=("A8", "A9"),
+    ),
+    Mutant("ancestors_untracked", "A9", (Edit("$_", "[]"), Edit("$_", "0")), killed_by=("A3", "A8", "A9", "A11")),
+    Mutant("executor_signature_unchecked", "A9", Edit("$_($_, $_, $SIGNATURE)", "$SIGNATURE")),
+    Mutant("executor_threshold_f", "A9", Edit("$F + 1", "$F")),
+    Mutant("sequence_reused", "A6", NEVER),
+    Mutant("legs_unsigned", "A1", Edit("tuple($_ for $_ in $_)", "()")),
+    Mutant(
+        "timeout_depends_on_node",
+        "A8",
+        Edit("$FIND($HEIGHT)", "$FIND($HEIGHT - len(self._rules.machines) % 2)"),
+        killed_by=("A8", "E2"),
+    ),
+    Mutant("timeout_late", "A21", Edit("$FIND($HEIGHT)", "$FIND($HEIGHT - 1)"), killed_by=("A8",)),
+    Mutant("suspension_not_lifted", "A13", DROP),
+    Mutant("suspension_without_grace", "A13", Edit("$_ >= $_", "True")),
+    Mutant("abort_skips_a_rollup", "A8", Edit("$_", "list($MATCH)[1:]"), killed_by=("A8", "A11", "A20")),
+    Mutant("prediction_as_outcome", "A8", Edit("$_ == 0 and $A", "$A"), killed_by=("A8", "A9", "A11")),
+    Mutant("unknown_dependency_accepted", "A16", Edit("$A or $B", "$A or $B or Status.PENDING")),
+    Mutant("no_refund", "A17", Edit("$HELD - $FEE", "-$FEE if not $HELD else 0")),
+    Mutant("timeout_charges_full_fee", "A17", NEVER, killed_by=("A8", "A13")),
+    Mutant("inputs_unbound", "A15", Edit("($LINKS, $_)", "($LINKS, ())"), killed_by=("A9",)),
+    Mutant("write_overtakes_read", "A11", NEVER, killed_by=("A3", "A8", "A9", "A11")),
+    Mutant("embedded_bundle_times_out", "A8", (ALWAYS, NEVER)),
+    Mutant("pending_limits_ignored", "A3", ALWAYS),
+    Mutant("partner_share_ignored", "A3", Edit("$_ >= $_ * $_", "False")),
+    Mutant("message_delivered_twice", "A19", Edit("$A is not None", "$A == 0")),
+    Mutant("unreferenced_outputs_accepted", "A9", NEVER),
+    Mutant("diverged_rollup_not_frozen", "A12", DROP, killed_by=("A11", "A12")),
+)
+
+GROUPS: dict[str, tuple[Mutant, ...]] = {
+    "agreement": _AGREEMENT,
+    "data": _DATA,
+    "liveness": _LIVENESS,
+    "execution": _EXECUTION,
+    "evidence": _EVIDENCE,
+    "atomicity": tuple(replace(mutant, external=True) for mutant in _ATOMICITY),
+}
+MUTANTS = {mutant.name: mutant for group in GROUPS.values() for mutant in group}
+
+VOTE_LOG_EDITS = {
+    "newest_records_dropped": Edit(
+        "$CONTENT($MARK, $RECORDS, $A, $B, $C)", "$CONTENT($MARK, $RECORDS[:-3], $A, $B, $C)"
+    ),
+    "rotation_drops_votes": Edit("$_", "[]"),
+    "torn_tail_not_truncated": DROP,
+}
+"""Bugs in the file-backed vote log, keyed by tag. They are run by the tests that simulate nodes on real files."""

@@ -1,0 +1,68 @@
+"""Every mutant applies to the current code and is killed by a checker of the expected rule."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from statistics import median
+
+import pytest
+
+from sequencer.simulation.mutants.catalogue import MUTANTS, VOTE_LOG_EDITS
+from sequencer.simulation.mutants.edits import Edit, StaleMutantError, apply_edits, find_tags, format_diff
+from sequencer.simulation.mutants.runner import LIVENESS_RULES, run_mutant
+
+EDITS = {name: mutant.edits for name, mutant in MUTANTS.items()} | {
+    tag: {tag: edit} for tag, edit in VOTE_LOG_EDITS.items()
+}
+FAST = ("epoch_unsigned", "finalize_after_nullify", "have_before_persist", "fee_not_burned", "no_refund")
+
+
+@pytest.mark.parametrize("name", EDITS)
+def test_mutant_applies_and_changes_at_most_five_statements(name: str) -> None:
+    assert len(EDITS[name]) <= 5
+    with apply_edits(EDITS[name]):
+        assert format_diff(EDITS[name])
+
+
+def test_exactly_one_mutant_applies_to_each_tag() -> None:
+    assert sorted(tag for edits in EDITS.values() for tag in edits) == sorted(find_tags())
+
+
+@pytest.mark.parametrize(
+    "edits",
+    [
+        pytest.param({"no_such_tag": Edit("$_", "0")}, id="unknown tag"),
+        pytest.param({"quorum_2f_plus_1": Edit("$_ @ $_", "0")}, id="no match"),
+        pytest.param({"second_proposal": Edit("$_ not in $_", "0")}, id="ambiguous match"),
+        pytest.param({"quorum_2f_plus_1": Edit("$_", "no_such_variable")}, id="unknown variable"),
+        pytest.param({"quorum_2f_plus_1": Edit("$_", "self.no_such_attribute")}, id="unknown attribute"),
+    ],
+)
+def test_stale_edit_is_rejected(edits: dict[str, Edit]) -> None:
+    with pytest.raises(StaleMutantError), apply_edits(edits):
+        pass
+
+
+@pytest.mark.timeout(1_800)  # A protocol change invalidates the recorded seeds, and the search then takes longer.
+@pytest.mark.parametrize(
+    "name", [name if name in FAST else pytest.param(name, marks=pytest.mark.slow) for name in MUTANTS]
+)
+def test_mutant_is_killed_and_control_run_passes(name: str) -> None:
+    assert [result for result in run_mutant(MUTANTS[name]) if not result.passed] == []
+
+
+def test_harmless_edit_and_unexpected_rule_do_not_count_as_kills() -> None:
+    mutant = MUTANTS["no_refund"]
+    results = run_mutant(replace(mutant, edit=Edit("$_", "$MATCH")), 1) + run_mutant(replace(mutant, rule="V1"))
+    assert [(result.status, result.passed) for result in results] == [("survived", False), ("wrong rule", False)]
+
+
+def test_catalogue_covers_many_rules_and_relies_mostly_on_safety_checkers() -> None:
+    mutants = MUTANTS.values()
+    assert len(mutants) >= 100
+    assert len({mutant.rule for mutant in mutants}) >= 25
+    assert sum(mutant.scenario_only for mutant in mutants) <= 8
+    assert sum(set(mutant.expected_rules) <= LIVENESS_RULES for mutant in mutants) <= 6
+    assert median(mutant.seed for mutant in mutants) <= 50
+    # A mutant that merely crashes the replica says nothing about the checkers.
+    assert not any({"RAISED", "STOPPED"} & set(mutant.expected_rules) for mutant in mutants)
