@@ -31,7 +31,7 @@ def test_condition_codes_are_those_of_the_code() -> None:
 
 def test_operations_are_those_of_the_machines() -> None:
     """Every operation of every machine has its row; the machines share what they share."""
-    stated = {(row[0], row[1]) for row in read_rows("Machines")}
+    stated = {(row[0], row[1]) for row in read_rows("Built-in VMs")}
     own = {"key_value": (key_value, guards), "transfer": (transfer, sending), "amm": (amm,)}
     operations = {name: [name for module in modules for name in module.OPERATIONS] for name, modules in own.items()}
     assert stated == {(name, operation) for name, there in operations.items() for operation in there}
@@ -40,13 +40,13 @@ def test_operations_are_those_of_the_machines() -> None:
 
 def test_revert_codes_are_those_of_the_code() -> None:
     """What an operation reverts with is stated."""
-    stated = {row[0] for row in read_rows("Machines", 1)}
+    stated = {row[0] for row in read_rows("Built-in VMs", 1)}
     assert stated == find_codes(access, arguments, amm, guards, key_value, sending, transfer, evaluation)
 
 
 def test_admission_reasons_are_reasons_of_the_protocol() -> None:
     """The table of A3 names members of `Reason`, in the order of the checks."""
-    stated = [row[1] for row in read_rows("A3 · Who checks what, and when")]
+    stated = [row[1] for row in read_rows("A3 · Admission checks")]
     assert stated == [Reason(reason).value for reason in stated]
     sequence = ["SEQUENCE_USED", "SEQUENCE_GAP", "NOT_YET_VALID", "EXPIRED", "UNFUNDED"]
     assert stated == [*sequence, "PENDING_FULL", "OUTBOX_FULL"]
@@ -54,5 +54,5 @@ def test_admission_reasons_are_reasons_of_the_protocol() -> None:
 
 def test_delivery_reasons_are_reasons_of_the_protocol() -> None:
     """The table of A19 names members of `Reason`, in the order of the checks."""
-    stated = [row[1] for row in read_rows("A19 · Messages arrive once")]
-    assert stated == [Reason.DELIVERED, Reason.NO_PROOF, Reason.PENDING_FULL]
+    stated = [row[1] for row in read_rows("A19 · Messages are delivered exactly once")]
+    assert stated == [Reason.DELIVERED, Reason.NO_PROOF, Reason.DELIVERED, Reason.PENDING_FULL]

@@ -40,7 +40,7 @@ def test_reasons_in_objects_equal_the_code() -> None:
 def test_revert_codes_in_atomicity_equal_the_code() -> None:
     """Every code by which a condition or operation fails is listed, and no other."""
     raised = {code for path in get_sources("sequencer/execution") for code in find_raised_codes(path.read_text())}
-    stated = read_codes(get_section(ATOMICITY, "Conditions")) | read_codes(get_section(ATOMICITY, "Machines"))
+    stated = read_codes(get_section(ATOMICITY, "Conditions")) | read_codes(get_section(ATOMICITY, "Built-in VMs"))
     assert stated == raised
 
 
@@ -51,7 +51,7 @@ def test_planted_code_is_found() -> None:
 
 def test_operations_in_atomicity_equal_the_code() -> None:
     """Every operation of every machine is listed with the machine that brings it."""
-    (machines, _) = read_tables(next(s for s in split_sections(ATOMICITY) if s.title == "Machines"))
+    (machines, _) = read_tables(next(s for s in split_sections(ATOMICITY) if s.title == "Built-in VMs"))
     stated = {strip_code(row[1]) for row in machines}
     assert stated == {operation for operations in MACHINES.values() for operation in operations}
 
