@@ -8,23 +8,23 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 
-from p2p.network import NetworkConfiguration
-from p2p.protocols import BAD_ITEMS_MAX, BAN_SECONDS, BANS_MAX, ChannelName
+from p2p.network import NetworkConfig
+from p2p.protocols import BAN_SECONDS, MAX_BANS, MAX_STRIKES, ChannelName
 
 
-class Admission:
+class AdmissionControl:
     """Who is who, and who is banned until when."""
 
-    def __init__(self, configuration: NetworkConfiguration) -> None:
+    def __init__(self, configuration: NetworkConfig) -> None:
         self._names: dict[ChannelName, dict[str, str]] = {
             "votes": {peer.votes.peer_id: peer.name for peer in configuration.peers},
             "data": {peer.data.peer_id: peer.name for peer in configuration.peers},
             "open": {peer.open.peer_id: peer.name for peer in configuration.peers},
         }
-        self._allowed = configuration.open_peer_ids_allowed
-        self._strangers_max = configuration.strangers_max
+        self._allowed = configuration.allowed_peer_ids
+        self._max_untrusted_peers = configuration.max_untrusted_peers
         self._banned_until: dict[str, float] = {}
-        self._bad_items: Counter[str] = Counter()
+        self._strikes: Counter[str] = Counter()
 
     def get_name(self, channel: ChannelName, peer_id: str) -> str | None:
         """Return the name of a configured peer, None of a stranger."""
@@ -39,25 +39,25 @@ class Admission:
         """Whether a ban is in force."""
         return self._banned_until.get(peer_id, now) > now
 
-    def is_stranger_admitted(self, peer_id: str, strangers: Iterable[str]) -> bool:
+    def has_capacity_for(self, peer_id: str, strangers: Iterable[str]) -> bool:
         """Whether the open host has room for `peer_id` beside the strangers that it serves."""
         if peer_id in self._allowed:
             return True
-        return sum(other not in self._allowed for other in strangers) < self._strangers_max
+        return sum(other not in self._allowed for other in strangers) < self._max_untrusted_peers
 
     def ban(self, peer_id: str, until: float) -> None:
-        """Refuse a peer until then; of more than `BANS_MAX` the one that ends first goes."""
+        """Refuse a peer until then; of more than `MAX_BANS` the one that ends first goes."""
         self._banned_until[peer_id] = until
-        if len(self._banned_until) > BANS_MAX:
+        if len(self._banned_until) > MAX_BANS:
             del self._banned_until[min(self._banned_until, key=lambda known: self._banned_until[known])]
 
-    def report_bad_item(self, peer_id: str, now: float) -> bool:
+    def report_misbehaviour(self, peer_id: str, now: float) -> bool:
         """Count one bad item; True when this one bans the peer."""
-        self._bad_items[peer_id] += 1
-        if self._bad_items[peer_id] < BAD_ITEMS_MAX:
-            if len(self._bad_items) > BANS_MAX:
-                del self._bad_items[next(iter(self._bad_items))]
+        self._strikes[peer_id] += 1
+        if self._strikes[peer_id] < MAX_STRIKES:
+            if len(self._strikes) > MAX_BANS:
+                del self._strikes[next(iter(self._strikes))]
             return False
-        del self._bad_items[peer_id]
+        del self._strikes[peer_id]
         self.ban(peer_id, now + BAN_SECONDS)
         return True

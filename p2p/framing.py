@@ -1,7 +1,7 @@
 """Cut messages into records and put them together again, with every length bounded.
 
 A record is one byte of kind, three bytes of length (big endian) and the body, at most
-`RECORD_BYTES_MAX` with its header. A message is any number of PIECE records and one LAST.
+`MAX_RECORD_BYTES` with its header. A message is any number of PIECE records and one LAST.
 HEARTBEAT and ACKNOWLEDGE may stand between the pieces of a message, so that a long message
 holds up neither. Pure: bytes in, records out; memory is bounded by one record and one message.
 """
@@ -14,15 +14,15 @@ from collections import deque
 from typing import Final
 
 from p2p.errors import ProtocolViolation
-from p2p.protocols import RECORD_BYTES_MAX
+from p2p.protocols import MAX_RECORD_BYTES
 
 HEADER_BYTES: Final = 4
-BODY_BYTES_MAX: Final = RECORD_BYTES_MAX - HEADER_BYTES
+MAX_BODY_BYTES: Final = MAX_RECORD_BYTES - HEADER_BYTES
 _HEADER: Final = struct.Struct("!I")
 _TOTAL: Final = struct.Struct("!Q")
 
 
-class RecordKind(enum.IntEnum):
+class RecordType(enum.IntEnum):
     """What a record carries."""
 
     HEARTBEAT = 0
@@ -36,22 +36,22 @@ class RecordKind(enum.IntEnum):
 
 
 _BODY_BYTES: Final[dict[int, tuple[int, int]]] = {
-    RecordKind.HEARTBEAT: (0, 0),
-    RecordKind.ACKNOWLEDGE: (_TOTAL.size, _TOTAL.size),
-    RecordKind.PIECE: (1, BODY_BYTES_MAX),
-    RecordKind.LAST: (0, BODY_BYTES_MAX),
+    RecordType.HEARTBEAT: (0, 0),
+    RecordType.ACKNOWLEDGE: (_TOTAL.size, _TOTAL.size),
+    RecordType.PIECE: (1, MAX_BODY_BYTES),
+    RecordType.LAST: (0, MAX_BODY_BYTES),
 }
 """Least and most bytes of a body, by kind."""
 
 
-def encode_record(kind: RecordKind, body: bytes | memoryview = b"") -> bytes:
+def encode_record(kind: RecordType, body: bytes | memoryview = b"") -> bytes:
     """Return one record."""
     return b"".join((_HEADER.pack(kind << 24 | len(body)), body))
 
 
 def encode_acknowledgement(total: int) -> bytes:
     """Return the record that acknowledges `total` bytes since the start of the stream."""
-    return encode_record(RecordKind.ACKNOWLEDGE, _TOTAL.pack(total))
+    return encode_record(RecordType.ACKNOWLEDGE, _TOTAL.pack(total))
 
 
 def decode_acknowledgement(body: bytes) -> int:
@@ -60,13 +60,13 @@ def decode_acknowledgement(body: bytes) -> int:
     return total
 
 
-def cut_message(payload: bytes) -> deque[bytes]:
+def split_message(payload: bytes) -> deque[bytes]:
     """Return the records of one message, in order."""
     view, records = memoryview(payload), deque[bytes]()
-    while len(view) > BODY_BYTES_MAX:
-        records.append(encode_record(RecordKind.PIECE, view[:BODY_BYTES_MAX]))
-        view = view[BODY_BYTES_MAX:]
-    records.append(encode_record(RecordKind.LAST, view))
+    while len(view) > MAX_BODY_BYTES:
+        records.append(encode_record(RecordType.PIECE, view[:MAX_BODY_BYTES]))
+        view = view[MAX_BODY_BYTES:]
+    records.append(encode_record(RecordType.LAST, view))
     return records
 
 
@@ -81,7 +81,7 @@ class RecordReader:
         """Whether a record has begun and not ended."""
         return bool(self._buffer)
 
-    def feed(self, data: bytes) -> list[tuple[RecordKind, bytes]]:
+    def feed(self, data: bytes) -> list[tuple[RecordType, bytes]]:
         """Return the records that `data` completes.
 
         Raises `ProtocolViolation` on an unknown kind or a length outside its bounds, as soon as
@@ -100,7 +100,7 @@ class RecordReader:
         return records
 
 
-def _read_header(buffer: bytearray, position: int) -> tuple[RecordKind, int]:
+def _read_header(buffer: bytearray, position: int) -> tuple[RecordType, int]:
     word: int = _HEADER.unpack_from(buffer, position)[0]
     kind, length = word >> 24, word & 0xFFFFFF
     if kind not in _BODY_BYTES:
@@ -108,14 +108,14 @@ def _read_header(buffer: bytearray, position: int) -> tuple[RecordKind, int]:
     low, high = _BODY_BYTES[kind]
     if not low <= length <= high:
         raise ProtocolViolation(f"record: {length} bytes of kind {kind} lie outside {low}..{high}")
-    return RecordKind(kind), length
+    return RecordType(kind), length
 
 
 class MessageAssembler:
-    """Join PIECE and LAST records to messages of at most `message_bytes_max` bytes."""
+    """Join PIECE and LAST records to messages of at most `max_message_bytes` bytes."""
 
-    def __init__(self, message_bytes_max: int) -> None:
-        self._message_bytes_max = message_bytes_max
+    def __init__(self, max_message_bytes: int) -> None:
+        self._max_message_bytes = max_message_bytes
         self._pieces = bytearray()
         self._is_open = False
 
@@ -124,11 +124,11 @@ class MessageAssembler:
         """Whether a message has begun and not ended."""
         return self._is_open
 
-    def add(self, kind: RecordKind, body: bytes) -> bytes | None:
+    def add(self, kind: RecordType, body: bytes) -> bytes | None:
         """Return the message that this record ends, or None; raises `ProtocolViolation` when it is too long."""
-        if len(self._pieces) + len(body) > self._message_bytes_max:
-            raise ProtocolViolation(f"message: longer than {self._message_bytes_max} bytes")
-        if kind is RecordKind.PIECE:
+        if len(self._pieces) + len(body) > self._max_message_bytes:
+            raise ProtocolViolation(f"message: longer than {self._max_message_bytes} bytes")
+        if kind is RecordType.PIECE:
             self._pieces += body
             self._is_open = True
             return None

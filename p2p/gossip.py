@@ -8,6 +8,8 @@ What differs from libp2p's defaults, and why:
   the subscription's own queue holds 32 and drops (hazard b);
 * a heartbeat each second instead of each 120; StrictSign stays on: the origin is authenticated;
 * the id of a message is the hash of its topic and content, so that copies by several origins are one.
+
+Tell what an origin says now from what somebody else says again in its name. Pure.
 """
 
 from __future__ import annotations
@@ -28,30 +30,60 @@ from libp2p.pubsub.pb import rpc_pb2
 from libp2p.pubsub.pubsub import Pubsub
 from libp2p.tools.anyio_service import background_trio_service
 
-from p2p.budget import OriginBudget
-from p2p.freshness import Freshness
-from p2p.gossip_router import GuardedRouter, PeerQueue
+from p2p.gossip_router import MAX_PACKET_BYTES, HardenedRouter, PeerQueue, read_packet
+from p2p.gossip_topic import Topic
 from p2p.host import Host
 from p2p.network import NetworkEvent
-from p2p.packets import PACKET_BYTES_MAX, read_packet
 from p2p.protocols import (
-    GOSSIP_BYTES_MAX,
     GOSSIP_FORWARDER_BURST_BYTES,
     GOSSIP_FORWARDER_BYTES_PER_SECOND,
+    MAX_GOSSIP_BYTES,
 )
-from p2p.topic import Topic
+from p2p.rate_limit import OriginBudget
+
+REPLAY_WINDOW_SIZE: Final = 1_024
+"""Numbers below the highest of an origin that may still come, for gossip takes different ways."""
+
+
+class ReplayWindow:
+    """The newest numbers of some origins; each counts up from the time of its start."""
+
+    def __init__(self, origins: frozenset[str]) -> None:
+        self._highest = dict.fromkeys(origins, 0)
+        self._accepted: dict[str, set[int]] = {origin: set() for origin in origins}
+
+    def observe(self, origin: str, number: int) -> bool:
+        """Tell whether a message is new by its number; of other origins each is.
+
+        It counts as the highest even if it is not taken in: what was said long before it is old from now on.
+        """
+        if origin not in self._highest:
+            return True
+        self._highest[origin] = highest = max(self._highest[origin], number)
+        return number > highest - REPLAY_WINDOW_SIZE and number not in self._accepted[origin]
+
+    def accept(self, origin: str, number: int) -> None:
+        """The message was taken in: from now on it is old."""
+        taken_in = self._accepted.get(origin)
+        if taken_in is None:
+            return
+        taken_in.add(number)
+        if len(taken_in) > 2 * REPLAY_WINDOW_SIZE:
+            lowest = self._highest[origin] - REPLAY_WINDOW_SIZE
+            taken_in.difference_update([old for old in taken_in if old <= lowest])
+
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # the type stubs of trio that libp2p brings lack trio.TaskStatus
 
 MESSAGE_ID_BYTES: Final = 20
-_ENVELOPE_BYTES_MAX: Final = 1 << 10
+_MAX_METADATA_BYTES: Final = 1 << 10
 """Origin, number, topic, key and signature of one message; honest ones have some 250 bytes."""
-STREAMS_PER_PEER_MAX: Final = 2
+MAX_STREAMS_PER_PEER: Final = 2
 """Gossip streams that one peer may have open here: one, and an old one that ends."""
 
 
-class _GuardedPubsub(Pubsub):
+class _HardenedPubsub(Pubsub):
     """Drop what a peer hands on above its budget, and whatever its parser chokes on; both are counted.
 
     libp2p lets the failure of one message end its service, and with it the node.
@@ -70,7 +102,7 @@ class _GuardedPubsub(Pubsub):
     async def stream_handler(self, stream: INetStream) -> None:
         """Read what a peer says on few streams: each may hold a packet that never ends."""
         peer_id = stream.muxed_conn.peer_id
-        if self.streams[peer_id] >= STREAMS_PER_PEER_MAX:
+        if self.streams[peer_id] >= MAX_STREAMS_PER_PEER:
             self.counters["gossip_streams_refused"] += 1
             await stream.reset()
             return
@@ -115,7 +147,7 @@ class _GuardedPubsub(Pubsub):
 
     def _is_subscribed_to_msg(self, msg: rpc_pb2.Message) -> bool:
         """Hear messages of one topic and of little beside their data: that is all that budgets and ids count."""
-        is_lean = len(msg.topicIDs) == 1 and msg.ByteSize() <= len(msg.data) + _ENVELOPE_BYTES_MAX
+        is_lean = len(msg.topicIDs) == 1 and msg.ByteSize() <= len(msg.data) + _MAX_METADATA_BYTES
         return is_lean and super()._is_subscribed_to_msg(msg)
 
     async def push_msg(self, msg_forwarder: ID, msg: rpc_pb2.Message) -> None:
@@ -130,7 +162,7 @@ class _GuardedPubsub(Pubsub):
             self.counters["gossip_malformed"] += 1
 
 
-class Gossip:
+class GossipService:
     """Publish to and hear from the topics of one network."""
 
     def __init__(
@@ -138,11 +170,11 @@ class Gossip:
         host: Host,
         topics: Sequence[Topic],
         is_banned: Callable[[str], bool],
-        report_bad_item: Callable[[str], None],
+        report_misbehaviour: Callable[[str], None],
         counters: Counter[str],
         known: frozenset[str],
     ) -> None:
-        """`report_bad_item` is called with the origin of a message whose content is not what its topic carries.
+        """`report_misbehaviour` is called with the origin of a message whose content is not what its topic carries.
 
         `known`: peer ids of those that are no strangers; what this node publishes goes to all of them.
         """
@@ -152,17 +184,17 @@ class Gossip:
         self._own_peer_id = host.peer_id
         self._topics = topics
         self._is_banned = is_banned
-        self._report_bad_item = report_bad_item
-        self._router = GuardedRouter(known)
-        self._freshness = Freshness(known)
-        self._pubsub = _GuardedPubsub(
+        self._report_misbehaviour = report_misbehaviour
+        self._router = HardenedRouter(known)
+        self._replay_window = ReplayWindow(known)
+        self._pubsub = _HardenedPubsub(
             host.libp2p_host,
             self._router,
             strict_signing=True,
             msg_id_constructor=_compute_message_id,
             validation_cache_ttl=-1,  # judgements are never remembered: a copy by another origin may be worth more
             validation_cache_size=2,
-            max_inbound_rpc_size=PACKET_BYTES_MAX,
+            max_inbound_rpc_size=MAX_PACKET_BYTES,
             allowed_topics={topic.id for topic in topics},
         )
         self._pubsub.counters = counters
@@ -203,7 +235,7 @@ class Gossip:
 
     async def _publish_paced(self, topic: Topic) -> None:
         while True:
-            await self._pubsub.publish(topic.id, await topic.take_outgoing())
+            await self._pubsub.publish(topic.id, await topic.next_outgoing())
             topic.count("published")
             await trio.sleep(topic.publish_seconds)
 
@@ -212,25 +244,25 @@ class Gossip:
         origin = str(ID(message.from_id))
         if origin == self._own_peer_id:
             return str(forwarder) == self._own_peer_id
-        if len(message.data) > GOSSIP_BYTES_MAX or self._is_banned(origin):
+        if len(message.data) > MAX_GOSSIP_BYTES or self._is_banned(origin):
             topic.count("refused")
             return False
         number = int.from_bytes(message.seqno, "big")
         # Who says old messages again has a budget for that alone: neither their origin pays, nor its own messages.
-        payer = origin if self._freshness.hear(origin, number) else f"again {forwarder}"
+        payer = origin if self._replay_window.observe(origin, number) else f"again {forwarder}"
         if not topic.is_within_budget(payer, message.data):
             return False
-        self._freshness.take_in(origin, number)
+        self._replay_window.accept(origin, number)
         if not topic.is_valid(message.data):
-            self._report_bad_item(origin)
+            self._report_misbehaviour(origin)
             return False
-        topic.take_in(origin, message.data)
+        topic.deliver(origin, message.data)
         return True
 
 
 async def _deliver(topic: Topic, events: trio.MemorySendChannel[NetworkEvent]) -> None:
     while True:
-        await events.send(await topic.take_incoming())
+        await events.send(await topic.next_incoming())
 
 
 async def _drain(subscription: ISubscriptionAPI) -> None:

@@ -1,4 +1,8 @@
-"""Do what a peer's control messages ask of gossipsub only as far as it harms nobody: they may name anything.
+"""Take one gossip packet from a stream: whole, in time, and of few parts.
+
+libp2p waits for ever for the rest of a packet, and goes through all its parts before anything else may run.
+
+Do what a peer's control messages ask of gossipsub only as far as it harms nobody: they may name anything.
 
 libp2p's router obeys whoever is connected, strangers too.
 """
@@ -9,18 +13,22 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 import trio
+from google.protobuf.message import DecodeError
 from libp2p.custom_types import TProtocol
+from libp2p.io.abc import Reader
+from libp2p.io.exceptions import IncompleteReadError, MessageTooLarge
 from libp2p.peer.id import ID
 from libp2p.pubsub.gossipsub import GossipSub
 from libp2p.pubsub.pb import rpc_pb2
 from libp2p.pubsub.rpc_queue import RpcQueue
+from libp2p.utils.varint import read_varint_prefixed_bytes_limited
 
-from p2p.budget import OriginBudget
-from p2p.protocols import GOSSIP_PEER_QUEUE_BYTES_MAX, GOSSIP_PEER_QUEUE_MAX
+from p2p.protocols import MAX_GOSSIP_PEER_QUEUE, MAX_GOSSIP_PEER_QUEUE_BYTES, PARTIAL_MESSAGE_SECONDS
+from p2p.rate_limit import OriginBudget
 
-PENDING_MAX: Final = 8
+MAX_PENDING_MESSAGES: Final = 8
 """Messages kept for a peer that has taken no stream of ours yet; what it misses it may ask for."""
-IHAVE_IDS_MAX: Final = 256
+MAX_IHAVE_IDS: Final = 256
 """Messages of one IHAVE that are asked for."""
 _PROTOCOL: Final = TProtocol("/meshsub/1.1.0")
 
@@ -29,12 +37,12 @@ class PeerQueue(RpcQueue):
     """What waits for one peer: at most so many packets, and so many bytes, whether it reads them or not. # hazard b"""
 
     def __init__(self) -> None:
-        super().__init__(GOSSIP_PEER_QUEUE_MAX)
+        super().__init__(MAX_GOSSIP_PEER_QUEUE)
         self._waiting_bytes = 0
 
     def push(self, rpc: rpc_pb2.RPC, priority: bool = False) -> bool:
         size = rpc.ByteSize()
-        if self._waiting_bytes + size > GOSSIP_PEER_QUEUE_BYTES_MAX or not super().push(rpc, priority):
+        if self._waiting_bytes + size > MAX_GOSSIP_PEER_QUEUE_BYTES or not super().push(rpc, priority):
             return False
         self._waiting_bytes += size
         return True
@@ -45,7 +53,7 @@ class PeerQueue(RpcQueue):
         return rpc
 
 
-class GuardedRouter(GossipSub):
+class HardenedRouter(GossipSub):
     """Gossipsub's router without what a stranger could turn against this node or others."""
 
     def __init__(self, known: frozenset[str]) -> None:
@@ -56,10 +64,10 @@ class GuardedRouter(GossipSub):
             12,
             heartbeat_interval=1,
             spam_protection_enabled=False,
-            max_pending_messages_per_peer=PENDING_MAX,
+            max_pending_messages_per_peer=MAX_PENDING_MESSAGES,
         )
         self._known = known
-        self._drawn = OriginBudget()
+        self._iwant_limiter = OriginBudget()
 
     def _get_peers_to_send(
         self, topic_ids: Iterable[str], msg_forwarder: ID, origin: ID, msg_id: bytes | None = None
@@ -88,7 +96,7 @@ class GuardedRouter(GossipSub):
 
     async def handle_ihave(self, ihave_msg: rpc_pb2.ControlIHave, sender_peer_id: ID) -> None:
         """Ask for some of what a peer says to have: a packet of ids is not answered by one as large."""
-        del ihave_msg.messageIDs[IHAVE_IDS_MAX:]
+        del ihave_msg.messageIDs[MAX_IHAVE_IDS:]
         await super().handle_ihave(ihave_msg, sender_peer_id)
 
     async def handle_prune(self, prune_msg: rpc_pb2.ControlPrune, sender_peer_id: ID) -> None:
@@ -105,6 +113,49 @@ class GuardedRouter(GossipSub):
             message = self.mcache.get(message_id)
             if message is None:
                 continue
-            if not self._drawn.take(str(sender_peer_id), len(message.data), trio.current_time()):
+            if not self._iwant_limiter.take(str(sender_peer_id), len(message.data), trio.current_time()):
                 return
             self.send_rpc(sender_peer_id, rpc_pb2.RPC(publish=[message]))
+
+
+MAX_PACKET_BYTES: Final = 1 << 20
+"""Largest gossip packet; other implementations put all messages that were asked for into one."""
+MAX_PACKET_PARTS: Final = 512
+"""Messages, subscriptions and control messages of one packet, together."""
+MAX_SENDER_RECORD_BYTES: Final = 4 << 10
+"""What a peer may say in a packet of where it listens."""
+
+
+class _PrefixedReader(Reader):
+    """A stream whose next byte was read already."""
+
+    def __init__(self, first: bytes, reader: Reader) -> None:
+        self._first = first
+        self._reader = reader
+
+    async def read(self, n: int | None = None) -> bytes:
+        first, self._first = self._first, b""
+        return first or await self._reader.read(n)
+
+
+async def read_packet(reader: Reader, max_bytes: int) -> bytes:
+    """Return the next packet, however long the peer is silent before it; fails in the ways that libp2p expects."""
+    first = await reader.read(1)
+    if not first:
+        raise IncompleteReadError("end of stream", expected_bytes=1, received_bytes=0)
+    with trio.move_on_after(PARTIAL_MESSAGE_SECONDS):
+        packet = await read_varint_prefixed_bytes_limited(_PrefixedReader(first, reader), max_bytes)
+        _verify_parts(packet)
+        return packet
+    raise MessageTooLarge(f"the rest of a packet did not come in {PARTIAL_MESSAGE_SECONDS} s")
+
+
+def _verify_parts(packet: bytes) -> None:
+    try:
+        rpc: Any = rpc_pb2.RPC.FromString(packet)
+    except DecodeError:
+        return  # libp2p finds that, too
+    repeated = [value for _, value in rpc.control.ListFields() if hasattr(value, "__len__")]
+    parts = len(rpc.publish) + len(rpc.subscriptions) + sum(map(len, repeated))
+    if parts > MAX_PACKET_PARTS or len(rpc.senderRecord) > MAX_SENDER_RECORD_BYTES:
+        raise MessageTooLarge(f"packet of {parts} parts and a record of {len(rpc.senderRecord)} bytes")

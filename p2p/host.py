@@ -6,14 +6,17 @@ What differs from libp2p's own way, and why:
 * sockets are bound, accepted and dialed here: libp2p only logs a failed bind, shares busy ports
   (SO_REUSEPORT), waits 250 ms in every dial, refuses a peer for 60 s after a failed one (hazard d),
   and never gives back the slot of an inbound connection (hazard c: we never enter that path);
-* connections that have not proved who they are take one of `HANDSHAKES_MAX` places; when all are
+* connections that have not proved who they are take one of `MAX_HANDSHAKES` places; when all are
   taken the oldest is dropped;
 * libp2p's connection manager, resource manager and loggers are switched off: admission is ours.
+
+Silence libp2p: it logs several lines at ERROR for each failed stream; we count instead.
 """
 
 from __future__ import annotations
 
 import errno
+import logging
 import os
 from collections import Counter
 from collections.abc import Awaitable, Callable
@@ -41,16 +44,33 @@ from libp2p.stream_muxer.yamux.yamux import Yamux
 from multiaddr import Multiaddr
 
 from p2p.addresses import format_address, parse_address
-from p2p.connection import Connection
+from p2p.connection import Connection, tune_socket, wrap_socket
 from p2p.errors import ListenError
-from p2p.network import HostPeer, LocalHost
-from p2p.quiet import quiet_libp2p
-from p2p.tcp import tune_socket, wrap_socket
+from p2p.network import LocalHost, RemoteHost
+
+
+class _DropLibp2p(logging.Filter):
+    """Drop what libp2p logs on the root logger; its own loggers are silenced by level."""
+
+    def filter(self, record: logging.LogRecord) -> bool:
+        return f"{os.sep}libp2p{os.sep}" not in record.pathname
+
+
+_DROP_LIBP2P: Final = _DropLibp2p()
+
+
+def silence_libp2p() -> None:
+    """Set libp2p's loggers to CRITICAL and drop what it logs on the root logger; may be called again."""
+    logging.getLogger("libp2p").setLevel(logging.CRITICAL)
+    root = logging.getLogger()
+    if _DROP_LIBP2P not in root.filters:
+        root.addFilter(_DROP_LIBP2P)
+
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # the type stubs of trio that libp2p brings lack trio.TaskStatus
 
-HANDSHAKES_MAX: Final = 64
+MAX_HANDSHAKES: Final = 64
 """Inbound connections that may be in their handshake at once."""
 HANDSHAKE_SECONDS: Final = 5.0
 """Time for a peer to prove who it is."""
@@ -59,15 +79,15 @@ DIAL_SECONDS: Final = 5.0
 LISTEN_BACKLOG: Final = 128
 """Connections that the system holds before they are accepted."""
 OVERLOAD_CHECK_SECONDS: Final = 0.25
-"""How often all connections are held to `STREAMS_MAX` and `UNREAD_BYTES_MAX`."""
-_CONNECTIONS_MAX: Final = 1_000_000
-"""Never met: admission is by peer id and by `HANDSHAKES_MAX`. # hazard c"""
+"""How often all connections are held to `MAX_STREAMS` and `MAX_UNREAD_BYTES`."""
+_MAX_CONNECTIONS: Final = 1_000_000
+"""Never met: admission is by peer id and by `MAX_HANDSHAKES`. # hazard c"""
 
-Serve: TypeAlias = Callable[[Connection], Awaitable[bool]]
+ConnectionHandler: TypeAlias = Callable[[Connection], Awaitable[bool]]
 """Called for each authenticated connection, which is closed when it returns; True if it had become usable."""
 
 
-class _OwnPeerstore(PeerStore):
+class _RecordlessPeerStore(PeerStore):
     """Keep nothing that peers tell of their addresses: nobody is dialed by it, and it has no bound."""
 
     def consume_peer_record(self, envelope: Envelope, ttl: int) -> bool:
@@ -78,7 +98,7 @@ class Host:
     """One listening libp2p host with its own identity."""
 
     def __init__(self, local: LocalHost, protocol: str, counters: Counter[str]) -> None:
-        quiet_libp2p()
+        silence_libp2p()
         self.libp2p_host = _build_libp2p_host(local.seed)
         self.peer_id = str(self.libp2p_host.get_id())
         self._requested_address = local.address
@@ -117,7 +137,7 @@ class Host:
         for listener in self._listeners:
             await listener.aclose()
 
-    async def run(self, serve: Serve, *, task_status: TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+    async def run(self, serve: ConnectionHandler, *, task_status: TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Serve until cancelled; `bind` comes first."""
         async with self.libp2p_host.run([]), trio.open_nursery() as nursery:
             await self._swarm.auto_connector.stop()
@@ -131,7 +151,7 @@ class Host:
                 for connection in self.connections:
                     connection.abort()
 
-    async def dial(self, peer: HostPeer, serve: Serve) -> bool:
+    async def dial(self, peer: RemoteHost, serve: ConnectionHandler) -> bool:
         """Connect to `peer` and serve the connection until it ends; True if it had become usable."""
         made = None
         with trio.move_on_after(DIAL_SECONDS):
@@ -155,7 +175,7 @@ class Host:
                     self._counters["overloaded"] += 1
                     connection.abort()
 
-    async def _connect(self, peer: HostPeer) -> tuple[SwarmConn, trio.SocketStream] | None:
+    async def _connect(self, peer: RemoteHost) -> tuple[SwarmConn, trio.SocketStream] | None:
         swarm, peer_id = self._swarm, ID.from_string(peer.peer_id)
         swarm.unblock_peer(peer_id)  # hazard d, should libp2p ever have dialed by itself
         host, port = parse_address(peer.address)
@@ -166,9 +186,9 @@ class Host:
         conn = await self._upgrade(stream, swarm.upgrade_outbound_raw_conn(wrap_socket(stream, True), peer_id))
         return None if conn is None else (conn, stream)
 
-    async def _accept(self, stream: trio.SocketStream, serve: Serve) -> None:
+    async def _accept(self, stream: trio.SocketStream, serve: ConnectionHandler) -> None:
         conn = None
-        with self._take_handshake_place() as scope:
+        with self._acquire_handshake_slot() as scope:
             try:
                 raw = wrap_socket(tune_socket(stream), False)
                 conn = await self._upgrade(stream, self._swarm.upgrade_inbound_raw_conn(raw, Multiaddr(self._address)))
@@ -179,8 +199,8 @@ class Host:
         else:
             await self._serve(conn, stream, False, serve)
 
-    def _take_handshake_place(self) -> trio.CancelScope:
-        if len(self._handshakes) >= HANDSHAKES_MAX:
+    def _acquire_handshake_slot(self) -> trio.CancelScope:
+        if len(self._handshakes) >= MAX_HANDSHAKES:
             oldest = next(iter(self._handshakes))
             del self._handshakes[oldest]
             oldest.cancel()
@@ -208,8 +228,10 @@ class Host:
                 return conn
         return None
 
-    async def _serve(self, conn: SwarmConn, stream: trio.SocketStream, is_dialed: bool, serve: Serve) -> bool:
-        connection = Connection(self.libp2p_host, conn, stream, is_dialed)
+    async def _serve(
+        self, conn: SwarmConn, stream: trio.SocketStream, is_outbound: bool, serve: ConnectionHandler
+    ) -> bool:
+        connection = Connection(self.libp2p_host, conn, stream, is_outbound)
         self._connections.append(connection)
         self._registered.set()
         self._registered = trio.Event()
@@ -233,7 +255,7 @@ class Host:
         if conn is None:
             return
         connection = await self._wait_for_connection(conn)
-        if connection is None or not connection.offer(stream):
+        if connection is None or not connection.enqueue_stream(stream):
             self._counters["stream_refused"] += 1
             await stream.reset()
             return
@@ -245,7 +267,7 @@ class Host:
         with trio.move_on_after(HANDSHAKE_SECONDS):
             while True:
                 for connection in self._connections:
-                    if connection.is_of(conn):
+                    if connection.wraps(conn):
                         return connection
                 await self._registered.wait()
         return None
@@ -259,7 +281,7 @@ class Host:
 
 
 def _bind_handler(
-    accept: Callable[[trio.SocketStream, Serve], Awaitable[None]], serve: Serve
+    accept: Callable[[trio.SocketStream, ConnectionHandler], Awaitable[None]], serve: ConnectionHandler
 ) -> Callable[[trio.SocketStream], Awaitable[None]]:
     async def handle(stream: trio.SocketStream) -> None:
         await accept(stream, serve)
@@ -273,12 +295,12 @@ def _build_libp2p_host(seed: bytes) -> BasicHost:
         key_pair=key_pair,
         sec_opt={NOISE_ID: NoiseTransport(key_pair, noise_privkey=create_noise_key_pair().private_key)},
         muxer_opt={TProtocol(YAMUX_ID): Yamux},
-        peerstore_opt=_OwnPeerstore(),
+        peerstore_opt=_RecordlessPeerStore(),
         connection_config=ConnectionConfig(
-            max_connections=_CONNECTIONS_MAX,
+            max_connections=_MAX_CONNECTIONS,
             min_connections=0,
             low_watermark=0,
-            high_watermark=_CONNECTIONS_MAX,
+            high_watermark=_MAX_CONNECTIONS,
             inbound_upgrade_timeout=HANDSHAKE_SECONDS,
             outbound_upgrade_timeout=HANDSHAKE_SECONDS,
         ),

@@ -11,17 +11,17 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from p2p.admission import Admission
+from p2p.admission import AdmissionControl
 from p2p.connection import Connection
 from p2p.dialer import Dialer
 from p2p.errors import ConfigurationError
-from p2p.gossip import Gossip
-from p2p.host import Host, Serve
-from p2p.network import HostPeer, LocalHost, NetworkConfiguration, NetworkEvent, NetworkStatistics, RemotePeer
+from p2p.gossip import GossipService
+from p2p.gossip_topic import Topic, make_topics
+from p2p.host import ConnectionHandler, Host
+from p2p.network import LocalHost, NetworkConfig, NetworkEvent, NetworkStatistics, RemoteHost, RemotePeer
 from p2p.peer import Peer
-from p2p.protocols import EVENTS_MAX, LIMITS, ChannelName, TopicName, get_protocol_id
-from p2p.session import Pulse, Session
-from p2p.topic import Topic, make_topics
+from p2p.protocols import LIMITS, MAX_QUEUED_EVENTS, ChannelName, TopicName, get_protocol_id
+from p2p.session import Keepalive, Session
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # the type stubs of trio that libp2p brings lack trio.TaskStatus
@@ -30,12 +30,12 @@ if TYPE_CHECKING:
 class Libp2pNetwork:
     """The network of one node."""
 
-    def __init__(self, configuration: NetworkConfiguration) -> None:
+    def __init__(self, configuration: NetworkConfig) -> None:
         self._configuration = configuration
         self._counters: Counter[str] = Counter()
-        self._admission = Admission(configuration)
-        self._pulse = Pulse(configuration.heartbeat_seconds, configuration.silence_seconds)
-        self._events_send, self._events = trio.open_memory_channel[NetworkEvent](EVENTS_MAX)
+        self._admission = AdmissionControl(configuration)
+        self._keepalive = Keepalive(configuration.heartbeat_seconds, configuration.silence_seconds)
+        self._events_send, self._events = trio.open_memory_channel[NetworkEvent](MAX_QUEUED_EVENTS)
         self._hosts = {
             channel: Host(local, get_protocol_id(channel, configuration.network_id), self._counters)
             for channel, local in _get_local_hosts(configuration).items()
@@ -43,16 +43,16 @@ class Libp2pNetwork:
         channels: tuple[ChannelName, ...] = ("votes", "data") if configuration.is_validator else ("open",)
         self._peers = {peer.name: Peer(peer.name, channels, self._events_send) for peer in configuration.peers}
         self._open_sessions: dict[str, Session] = {}
-        self._strangers: dict[str, Connection] = {}
+        self._untrusted: dict[str, Connection] = {}
         self._followers: dict[str, Peer] = {}
         self._dialers: dict[str, list[Dialer]] = {}
-        self._gossip: Gossip | None = None
+        self._gossip: GossipService | None = None
         self._topics: dict[TopicName, Topic] = make_topics(configuration, self._counters)
         if self._topics:
             topics = tuple(self._topics.values())
-            known = configuration.open_peer_ids_allowed.union(peer.open.peer_id for peer in configuration.peers)
-            self._gossip = Gossip(
-                self._hosts["open"], topics, self._is_banned, self.report_bad_item, self._counters, known
+            known = configuration.allowed_peer_ids.union(peer.open.peer_id for peer in configuration.peers)
+            self._gossip = GossipService(
+                self._hosts["open"], topics, self._is_banned, self.report_misbehaviour, self._counters, known
             )
 
     @property
@@ -60,7 +60,7 @@ class Libp2pNetwork:
         return self._events
 
     def send(self, name: str, channel: ChannelName, payload: bytes) -> bool:
-        if len(payload) > LIMITS[channel].message_bytes_max:
+        if len(payload) > LIMITS[channel].max_message_bytes:
             raise ConfigurationError(f"payload: {len(payload)} bytes are above the limit of {channel}")
         peer = self._peers.get(name) or self._followers.get(name)
         return peer is not None and peer.send(channel, payload)
@@ -72,9 +72,9 @@ class Libp2pNetwork:
     def publish(self, data: bytes, topic: TopicName = "items") -> bool:
         return topic in self._topics and self._topics[topic].publish(data)
 
-    def report_bad_item(self, name: str) -> None:
+    def report_misbehaviour(self, name: str) -> None:
         for peer_id in self._admission.get_peer_ids(name):
-            if self._admission.report_bad_item(peer_id, trio.current_time()):
+            if self._admission.report_misbehaviour(peer_id, trio.current_time()):
                 self._counters["banned"] += 1
                 self._close_peer_id(peer_id)
 
@@ -87,7 +87,7 @@ class Libp2pNetwork:
     def get_statistics(self) -> NetworkStatistics:
         return NetworkStatistics(
             peers_up=tuple(name for name, peer in self._peers.items() if peer.is_up),
-            strangers=len(self._strangers),
+            untrusted_peers=len(self._untrusted),
             gossip_peers=0 if self._gossip is None else self._gossip.peer_count,
             counters={name: self._counters[name] for name in sorted(self._counters)},
         )
@@ -122,17 +122,17 @@ class Libp2pNetwork:
             await nursery.start(self._gossip.run, self._events_send)
 
     def _start_dialing(self, nursery: trio.Nursery, peer: RemotePeer, channel: ChannelName) -> None:
-        remote: HostPeer = getattr(peer, channel)
+        remote: RemoteHost = getattr(peer, channel)
         host, configuration = self._hosts[channel], self._configuration
         # Exactly one side dials: the lower peer id, or the full node, which the validator does not know.
         if configuration.is_validator and host.peer_id > remote.peer_id:
             return
-        delays = (configuration.dial_delay_seconds_min, configuration.dial_delay_seconds_max)
+        delays = (configuration.min_backoff_seconds, configuration.max_backoff_seconds)
         dialer = Dialer(host, remote, self._bind_serve(channel), self._is_banned, delays)
         self._dialers.setdefault(peer.name, []).append(dialer)
         nursery.start_soon(dialer.run)
 
-    def _bind_serve(self, channel: ChannelName) -> Serve:
+    def _bind_serve(self, channel: ChannelName) -> ConnectionHandler:
         async def serve(connection: Connection) -> bool:
             return await self._serve(channel, connection)
 
@@ -145,15 +145,15 @@ class Libp2pNetwork:
         elif name is not None:
             return await self._serve_known(self._peers[name], channel, connection)
         elif channel == "open":
-            await self._serve_stranger(connection)
+            await self._serve_untrusted(connection)
         else:
             self._counters[f"{channel}_stranger_refused"] += 1
         return False
 
     async def _serve_known(self, peer: Peer, channel: ChannelName, connection: Connection) -> bool:
-        if not connection.is_dialed:
+        if not connection.is_outbound:
             for dialer in self._dialers.get(peer.name, ()):
-                dialer.nudge()
+                dialer.retry_now()
         if channel in peer.channels:
             return await self._serve_peer(peer, channel, connection)
         return await self._serve_gossip_peer(peer.name, connection)
@@ -183,20 +183,20 @@ class Libp2pNetwork:
             del self._open_sessions[name]
         return session.was_usable
 
-    async def _serve_stranger(self, connection: Connection) -> None:
+    async def _serve_untrusted(self, connection: Connection) -> None:
         peer_id = connection.peer_id
-        former = self._strangers.get(peer_id)
+        former = self._untrusted.get(peer_id)
         if former is not None:
             self._counters["duplicate_connection"] += 1
             former.abort()
-        elif not self._admission.is_stranger_admitted(peer_id, self._strangers):
+        elif not self._admission.has_capacity_for(peer_id, self._untrusted):
             self._counters["stranger_refused"] += 1
         else:
-            self._strangers[peer_id] = connection
+            self._untrusted[peer_id] = connection
             try:
                 await self._serve_follower(Peer(peer_id, ("open",), self._events_send, is_stranger=True), connection)
             finally:
-                del self._strangers[peer_id]
+                del self._untrusted[peer_id]
 
     async def _serve_follower(self, peer: Peer, connection: Connection) -> None:
         session = self._create_session("open", connection)
@@ -214,7 +214,7 @@ class Libp2pNetwork:
 
     def _create_session(self, channel: ChannelName, connection: Connection) -> Session:
         protocol = get_protocol_id(channel, self._configuration.network_id)
-        return Session(connection, channel, protocol, self._pulse, self._counters)
+        return Session(connection, channel, protocol, self._keepalive, self._counters)
 
     def _is_banned(self, peer_id: str) -> bool:
         return self._admission.is_banned(peer_id, trio.current_time())
@@ -224,7 +224,7 @@ class Libp2pNetwork:
             host.close_peer(peer_id)
 
 
-def _get_local_hosts(configuration: NetworkConfiguration) -> dict[ChannelName, LocalHost]:
+def _get_local_hosts(configuration: NetworkConfig) -> dict[ChannelName, LocalHost]:
     """Return the hosts to build, in the order of starting."""
     hosts: tuple[tuple[ChannelName, LocalHost | None], ...] = (
         ("votes", configuration.votes),

@@ -19,21 +19,21 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from p2p.addresses import compute_peer_id
 from p2p.errors import ConfigurationError
-from p2p.identity import compute_peer_id
+from p2p.gossip_topic import is_subscribed
 from p2p.network import (
+    FollowerDown,
+    FollowerUp,
     GossipArrived,
     MessageArrived,
-    NetworkConfiguration,
+    NetworkConfig,
     NetworkEvent,
     NetworkStatistics,
     PeerDown,
     PeerUp,
-    StrangerDown,
-    StrangerUp,
 )
-from p2p.protocols import EVENTS_MAX, GOSSIP_BYTES_MAX, LIMITS, ChannelName, TopicName
-from p2p.topic import carries
+from p2p.protocols import LIMITS, MAX_GOSSIP_BYTES, MAX_QUEUED_EVENTS, ChannelName, TopicName
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # the type stubs of trio that libp2p brings lack trio.TaskStatus
@@ -50,7 +50,7 @@ class _Link:
         self.queued_bytes: dict[ChannelName, int] = dict.fromkeys(channels, 0)
 
     def push(self, channel: ChannelName, payload: bytes) -> bool:
-        if self.queued_bytes[channel] + len(payload) > LIMITS[channel].queue_bytes_max:
+        if self.queued_bytes[channel] + len(payload) > LIMITS[channel].max_queue_bytes:
             return False
         self.queues[channel].append(payload)
         self.queued_bytes[channel] += len(payload)
@@ -68,7 +68,7 @@ class _Link:
 class MemoryNetwork:
     """One endpoint of a `MemoryHub`; keeps the promises of `network.Network`."""
 
-    def __init__(self, hub: MemoryHub, configuration: NetworkConfiguration) -> None:
+    def __init__(self, hub: MemoryHub, configuration: NetworkConfig) -> None:
         self.configuration = configuration
         self.name = configuration.name
         self.peer_id = compute_peer_id(configuration.open.seed)
@@ -77,20 +77,20 @@ class MemoryNetwork:
         self.incoming: dict[str, _Link] = {}
         self.banned_until: dict[str, float] = {}
         self.counters: Counter[str] = Counter()
-        self.bad_items: Counter[str] = Counter()
+        self.strikes: Counter[str] = Counter()
         self.is_running = False
         self._hub = hub
-        self._notices: deque[NetworkEvent] = deque()
+        self._connection_events: deque[NetworkEvent] = deque()
         self._gossip: deque[GossipArrived] = deque()
         self._wake = trio.Event()
-        self._events_send, self._events = trio.open_memory_channel[NetworkEvent](EVENTS_MAX)
+        self._events_send, self._events = trio.open_memory_channel[NetworkEvent](MAX_QUEUED_EVENTS)
 
     @property
     def events(self) -> trio.MemoryReceiveChannel[NetworkEvent]:
         return self._events
 
     def send(self, name: str, channel: ChannelName, payload: bytes) -> bool:
-        if len(payload) > LIMITS[channel].message_bytes_max:
+        if len(payload) > LIMITS[channel].max_message_bytes:
             raise ConfigurationError(f"payload: {len(payload)} bytes are above the limit of {channel}")
         link = self.outgoing.get(name)
         if link is None or channel not in link.queues:
@@ -109,16 +109,16 @@ class MemoryNetwork:
             self.send(name, channel, payload)
 
     def publish(self, data: bytes, topic: TopicName = "items") -> bool:
-        if len(data) > GOSSIP_BYTES_MAX:
-            raise ConfigurationError(f"data: {len(data)} bytes are above {GOSSIP_BYTES_MAX}")
-        if not carries(self.configuration, topic):
+        if len(data) > MAX_GOSSIP_BYTES:
+            raise ConfigurationError(f"data: {len(data)} bytes are above {MAX_GOSSIP_BYTES}")
+        if not is_subscribed(self.configuration, topic):
             return False
         self.counters[f"{topic}_published"] += 1
         self._hub.gossip(self, data, topic)
         return True
 
-    def report_bad_item(self, name: str) -> None:
-        self.bad_items[name] += 1
+    def report_misbehaviour(self, name: str) -> None:
+        self.strikes[name] += 1
 
     def ban(self, name: str, seconds: float) -> None:
         self.banned_until[name] = trio.current_time() + seconds
@@ -149,32 +149,32 @@ class MemoryNetwork:
     def on_connected(self, name: str, outgoing: _Link, incoming: _Link) -> None:
         """Take over a fresh connection."""
         self.outgoing[name], self.incoming[name] = outgoing, incoming
-        self.notify(PeerUp(name) if name in self.known else StrangerUp(name))
+        self.notify(PeerUp(name) if name in self.known else FollowerUp(name))
 
     def on_disconnected(self, name: str) -> None:
         """Drop the connection and all that it carried."""
         del self.outgoing[name], self.incoming[name]
-        self.notify(PeerDown(name) if name in self.known else StrangerDown(name))
+        self.notify(PeerDown(name) if name in self.known else FollowerDown(name))
 
     def on_gossip(self, event: GossipArrived) -> None:
-        """Queue one gossip message that is judged good; the oldest goes when `EVENTS_MAX` wait."""
-        judge = self.configuration.is_verdict_message
+        """Queue one gossip message that is judged good; the oldest goes when `MAX_EVENTS` wait."""
+        judge = self.configuration.validate_verdicts
         if event.topic == "verdicts" and not (judge is not None and judge(event.data)):
             self.counters["verdicts_invalid"] += 1
-            self.report_bad_item(event.peer_id)
+            self.report_misbehaviour(event.peer_id)
             return
-        if len(self._gossip) >= EVENTS_MAX:
+        if len(self._gossip) >= MAX_QUEUED_EVENTS:
             self._gossip.popleft()
             self.counters["gossip_dropped"] += 1
         self._gossip.append(event)
         self.wake()
 
-    def name_peer(self, other: MemoryNetwork) -> str:
+    def get_peer_name(self, other: MemoryNetwork) -> str:
         """Return what `other` is called here: by its peer id if it is a stranger."""
         return other.name if other.name in self.known else other.peer_id
 
     def notify(self, event: NetworkEvent) -> None:
-        self._notices.append(event)
+        self._connection_events.append(event)
         self.wake()
 
     def wake(self) -> None:
@@ -183,17 +183,17 @@ class MemoryNetwork:
 
     async def _deliver(self) -> None:
         while True:
-            event = self._take_next()
+            event = self._pop_event()
             if event is None:
                 self._wake = trio.Event()
                 await self._wake.wait()
             else:
                 await self._events_send.send(event)
 
-    def _take_next(self) -> NetworkEvent | None:
+    def _pop_event(self) -> NetworkEvent | None:
         # Notices go first: all they concern is queued behind a PeerUp or was dropped with a PeerDown.
-        if self._notices:
-            return self._notices.popleft()
+        if self._connection_events:
+            return self._connection_events.popleft()
         for name in tuple(self.incoming):
             taken = None if self._hub.is_held(name, self.name) else self.incoming[name].pop()
             if taken is not None:
@@ -208,10 +208,10 @@ class MemoryHub:
 
     def __init__(self) -> None:
         self._networks: dict[str, MemoryNetwork] = {}
-        self._cut: set[frozenset[str]] = set()
+        self._partitioned: set[frozenset[str]] = set()
         self._held: set[tuple[str, str]] = set()
 
-    def create(self, configuration: NetworkConfiguration) -> MemoryNetwork:
+    def create(self, configuration: NetworkConfig) -> MemoryNetwork:
         """Return the endpoint of `configuration`; one of the same name that has stopped is replaced."""
         former = self._networks.get(configuration.name)
         if former is not None and former.is_running:
@@ -229,14 +229,14 @@ class MemoryHub:
         self._held.discard((sender, receiver))
         self.wake(receiver)
 
-    def cut(self, first: str, second: str) -> None:
+    def partition(self, first: str, second: str) -> None:
         """Break the connection; what was not delivered is lost; no new one until `heal`."""
-        self._cut.add(frozenset((first, second)))
+        self._partitioned.add(frozenset((first, second)))
         self.disconnect(first, second)
 
     def heal(self, first: str, second: str) -> None:
         """Let the two connect again."""
-        self._cut.discard(frozenset((first, second)))
+        self._partitioned.discard(frozenset((first, second)))
         self.connect_all()
 
     def reconnect(self, first: str, second: str) -> None:
@@ -266,15 +266,15 @@ class MemoryHub:
         is_following = not (first.configuration.is_validator and second.configuration.is_validator)
         channels = _FOLLOWER_CHANNELS if is_following else _VALIDATOR_CHANNELS
         forth, back = _Link(channels), _Link(channels)
-        first.on_connected(first.name_peer(second), forth, back)
-        second.on_connected(second.name_peer(first), back, forth)
+        first.on_connected(first.get_peer_name(second), forth, back)
+        second.on_connected(second.get_peer_name(first), back, forth)
 
     def disconnect(self, first: str, second: str) -> None:
         """Break the connection of two endpoints, if there is one."""
         one, other = self._find(first), self._find(second)
-        if one is not None and other is not None and one.name_peer(other) in one.outgoing:
-            one.on_disconnected(one.name_peer(other))
-            other.on_disconnected(other.name_peer(one))
+        if one is not None and other is not None and one.get_peer_name(other) in one.outgoing:
+            one.on_disconnected(one.get_peer_name(other))
+            other.on_disconnected(other.get_peer_name(one))
 
     def disconnect_all(self, name: str) -> None:
         """Break every connection of one endpoint."""
@@ -287,7 +287,7 @@ class MemoryHub:
         near = [self.get(name) for name in origin.outgoing]
         far = [self.get(name) for network in near for name in network.outgoing]
         for network in dict.fromkeys((*near, *far)):
-            if network is not origin and carries(network.configuration, topic):
+            if network is not origin and is_subscribed(network.configuration, topic):
                 network.on_gossip(event)
 
     def _find(self, name: str) -> MemoryNetwork | None:
@@ -310,9 +310,9 @@ class MemoryHub:
         return (
             first.is_running
             and second.is_running
-            and frozenset((first.name, second.name)) not in self._cut
+            and frozenset((first.name, second.name)) not in self._partitioned
             and second.configuration.is_validator
             and (first.name in second.known or not first.configuration.is_validator)
             and first.banned_until.get(second.name, now) <= now
-            and second.banned_until.get(second.name_peer(first), now) <= now
+            and second.banned_until.get(second.get_peer_name(first), now) <= now
         )

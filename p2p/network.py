@@ -22,8 +22,8 @@ import trio
 from p2p.errors import ConfigurationError
 from p2p.protocols import (
     GOSSIP_PUBLISH_SECONDS,
-    NETWORK_ID_BYTES_MIN,
-    STRANGERS_MAX,
+    MAX_UNTRUSTED_PEERS,
+    MIN_NETWORK_ID_BYTES,
     VERDICT_PUBLISH_SECONDS,
     ChannelName,
     TopicName,
@@ -37,7 +37,7 @@ SEED_BYTES = 32
 
 
 @dataclass(frozen=True, slots=True)
-class HostPeer:
+class RemoteHost:
     """One host of another node: who it must prove to be, and where it listens."""
 
     peer_id: str
@@ -51,9 +51,9 @@ class RemotePeer:
     """Another validator with its three hosts."""
 
     name: str
-    votes: HostPeer
-    data: HostPeer
-    open: HostPeer
+    votes: RemoteHost
+    data: RemoteHost
+    open: RemoteHost
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +67,7 @@ class LocalHost:
 
 
 @dataclass(frozen=True, slots=True)
-class NetworkConfiguration:
+class NetworkConfig:
     """Everything that a network needs to know before it starts."""
 
     name: str
@@ -82,13 +82,13 @@ class NetworkConfiguration:
     """Host for data; None exactly on a full node."""
     peers: tuple[RemotePeer, ...]
     """All other validators, names distinct."""
-    open_peer_ids_allowed: frozenset[str] = frozenset()
+    allowed_peer_ids: frozenset[str] = frozenset()
     """Peer ids that the open host always serves, beyond the bound on strangers."""
-    strangers_max: int = STRANGERS_MAX
+    max_untrusted_peers: int = MAX_UNTRUSTED_PEERS
     """Strangers that the open host serves at once, ≥ 0."""
     is_gossip_enabled: bool = True
     """Whether the topic of items is subscribed to and published on."""
-    is_verdict_message: Callable[[bytes], bool] | None = None
+    validate_verdicts: Callable[[bytes], bool] | None = None
     """Judges what arrives on the topic of verdicts, before it is forwarded; cheap, and raises nothing.
 
     None: nobody here cares for verdicts, and the topic is neither subscribed to nor published on."""
@@ -100,17 +100,17 @@ class NetworkConfiguration:
     """Interval of heartbeats on each stream, > 0."""
     silence_seconds: float = 4.0
     """A peer that is silent for this long is closed; ≥ 2 heartbeats."""
-    dial_delay_seconds_min: float = 0.5
+    min_backoff_seconds: float = 0.5
     """First pause after a failed dial, > 0."""
-    dial_delay_seconds_max: float = 5.0
+    max_backoff_seconds: float = 5.0
     """Longest pause between dials."""
 
     def __post_init__(self) -> None:
         names = [peer.name for peer in self.peers]
         if self.name in names or len(set(names)) != len(names):
             raise ConfigurationError("peers: names must be distinct and differ from the own name")
-        if len(self.network_id) < NETWORK_ID_BYTES_MIN:
-            raise ConfigurationError(f"network_id: needs at least {NETWORK_ID_BYTES_MIN} bytes")
+        if len(self.network_id) < MIN_NETWORK_ID_BYTES:
+            raise ConfigurationError(f"network_id: needs at least {MIN_NETWORK_ID_BYTES} bytes")
         if (self.votes is None) != (self.data is None):
             raise ConfigurationError("votes, data: a validator has both hosts, a full node has neither")
         for role, host in (("votes", self.votes), ("data", self.data), ("open", self.open)):
@@ -118,8 +118,8 @@ class NetworkConfiguration:
                 raise ConfigurationError(f"{role}.seed: must have {SEED_BYTES} bytes")
         if not 0 < 2 * self.heartbeat_seconds <= self.silence_seconds:
             raise ConfigurationError("silence_seconds: must be at least two heartbeats")
-        if not 0 < self.dial_delay_seconds_min <= self.dial_delay_seconds_max:
-            raise ConfigurationError("dial_delay_seconds_min: must lie between 0 and dial_delay_seconds_max")
+        if not 0 < self.min_backoff_seconds <= self.max_backoff_seconds:
+            raise ConfigurationError("min_backoff_seconds: must lie between 0 and max_backoff_seconds")
 
     @property
     def is_validator(self) -> bool:
@@ -142,14 +142,14 @@ class PeerDown:
 
 
 @dataclass(frozen=True, slots=True)
-class StrangerUp:
+class FollowerUp:
     """A follower opened the channel `open` to this validator; its peer id is its name."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
-class StrangerDown:
+class FollowerDown:
     """That follower is gone."""
 
     name: str
@@ -176,7 +176,7 @@ class GossipArrived:
     topic: TopicName = "items"
 
 
-NetworkEvent: TypeAlias = PeerUp | PeerDown | StrangerUp | StrangerDown | MessageArrived | GossipArrived
+NetworkEvent: TypeAlias = PeerUp | PeerDown | FollowerUp | FollowerDown | MessageArrived | GossipArrived
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,7 +185,7 @@ class NetworkStatistics:
 
     peers_up: tuple[str, ...]
     """Names of configured peers that are up, in the order of the configuration."""
-    strangers: int
+    untrusted_peers: int
     """Open connections of peers outside the configuration."""
     gossip_peers: int
     """Open peers that share the topic of items, or that of verdicts where there is no other."""
@@ -218,7 +218,7 @@ class Network(Protocol):
         gets no `GossipArrived` of its own.
         """
 
-    def report_bad_item(self, name: str) -> None:
+    def report_misbehaviour(self, name: str) -> None:
         """Count a bad item of an open peer; the third one bans it for 60 s."""
 
     def ban(self, name: str, seconds: float) -> None:

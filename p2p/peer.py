@@ -12,11 +12,11 @@ from typing import TypeAlias
 
 import trio
 
-from p2p.network import MessageArrived, NetworkEvent, PeerDown, PeerUp, StrangerDown, StrangerUp
+from p2p.network import FollowerDown, FollowerUp, MessageArrived, NetworkEvent, PeerDown, PeerUp
 from p2p.protocols import ChannelName
 from p2p.session import Session
 
-Announce: TypeAlias = Callable[[str], NetworkEvent]
+_MakeEvent: TypeAlias = Callable[[str], NetworkEvent]
 
 
 class Peer:
@@ -34,8 +34,8 @@ class Peer:
         self.channels = channels
         self.is_up = False
         self._events = events
-        self._up: Announce = StrangerUp if is_stranger else PeerUp
-        self._down: Announce = StrangerDown if is_stranger else PeerDown
+        self._up: _MakeEvent = FollowerUp if is_stranger else PeerUp
+        self._down: _MakeEvent = FollowerDown if is_stranger else PeerDown
         self._sessions: dict[ChannelName, Session] = {}
         self._changed = trio.Event()
 

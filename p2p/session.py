@@ -15,19 +15,18 @@ from typing import Final
 import trio
 
 from p2p.connection import Connection, ConnectionLost, Stream
-from p2p.credit import ReceiveCredit
 from p2p.errors import ProtocolViolation
-from p2p.framing import HEADER_BYTES, MessageAssembler, RecordKind, RecordReader, decode_acknowledgement
-from p2p.outgoing import OutgoingQueue
-from p2p.pace import Pace
-from p2p.protocols import CONTROL_RECORDS_MAX, LIMITS, PARTIAL_MESSAGE_SECONDS, ChannelName
+from p2p.flow_control import ReceiveCredit, SendQueue
+from p2p.framing import HEADER_BYTES, MessageAssembler, RecordReader, RecordType, decode_acknowledgement
+from p2p.protocols import LIMITS, MAX_CONTROL_RECORDS, PARTIAL_MESSAGE_SECONDS, ChannelName
+from p2p.rate_limit import Pace
 
 STREAM_SECONDS: Final = 10.0
 """Time from the connection to both streams being open."""
 
 
 @dataclass(frozen=True, slots=True)
-class Pulse:
+class Keepalive:
     """How often a session speaks, and how long it listens to nothing."""
 
     heartbeat_seconds: float
@@ -42,7 +41,7 @@ class Session:
         connection: Connection,
         channel: ChannelName,
         protocol: str,
-        pulse: Pulse,
+        pulse: Keepalive,
         counters: Counter[str],
     ) -> None:
         self.connection = connection
@@ -51,18 +50,18 @@ class Session:
         self.was_usable = False
         self.ended = trio.Event()
         self._protocol = protocol
-        self._pulse = pulse
+        self._keepalive = pulse
         self._counters = counters
         self._limits = LIMITS[channel]
-        self._outgoing = OutgoingQueue(self._limits.queue_bytes_max)
+        self._outgoing = SendQueue(self._limits.max_queue_bytes)
         self._work = trio.Event()
         self._records = RecordReader()
-        self._assembler = MessageAssembler(self._limits.message_bytes_max)
+        self._assembler = MessageAssembler(self._limits.max_message_bytes)
         self._credit = ReceiveCredit()
         self._pace = Pace(self._limits.messages_per_second, self._limits.bytes_per_second)
         self._inbox: deque[tuple[bytes, int]] = deque()
         self._arrived = trio.Event()
-        self._is_heard = True
+        self._has_received = True
         self._message_count = 0
         self._control_count = 0
 
@@ -92,7 +91,7 @@ class Session:
 
     def release(self, count: int) -> None:
         """Give the peer back the credit of a message that was taken."""
-        total = self._credit.on_taken(count)
+        total = self._credit.on_consumed(count)
         if total is not None:
             self._outgoing.set_acknowledgement(total)
             self._work.set()
@@ -131,7 +130,7 @@ class Session:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._write, outgoing)
             nursery.start_soon(self._read, incoming)
-            await self._watch()
+            await self._run_keepalive()
             nursery.cancel_scope.cancel()
 
     async def _write(self, stream: Stream) -> None:
@@ -139,27 +138,27 @@ class Session:
             while not self._outgoing.is_ready:
                 self._work = trio.Event()
                 await self._work.wait()
-            await stream.write(self._outgoing.take())
+            await stream.write(self._outgoing.drain())
 
     async def _read(self, stream: Stream) -> None:
         while True:
             data = await stream.read()
-            self._is_heard = True
+            self._has_received = True
             for kind, body in self._records.feed(data):
                 self._on_record(kind, body)
 
-    def _on_record(self, kind: RecordKind, body: bytes) -> None:
-        if kind in (RecordKind.PIECE, RecordKind.LAST):
+    def _on_record(self, kind: RecordType, body: bytes) -> None:
+        if kind in (RecordType.PIECE, RecordType.LAST):
             self._on_message_record(kind, body)
             return
         self._control_count += 1
-        if self._control_count > CONTROL_RECORDS_MAX:
-            raise ProtocolViolation(f"control: more than {CONTROL_RECORDS_MAX} records between two beats")
-        if kind is RecordKind.ACKNOWLEDGE:
+        if self._control_count > MAX_CONTROL_RECORDS:
+            raise ProtocolViolation(f"control: more than {MAX_CONTROL_RECORDS} records between two beats")
+        if kind is RecordType.ACKNOWLEDGE:
             self._outgoing.credit.on_acknowledged(decode_acknowledgement(body))
             self._work.set()
 
-    def _on_message_record(self, kind: RecordKind, body: bytes) -> None:
+    def _on_message_record(self, kind: RecordType, body: bytes) -> None:
         count = HEADER_BYTES + len(body)
         self._credit.on_received(count)
         message = self._assembler.add(kind, body)
@@ -171,18 +170,18 @@ class Session:
         self._inbox.append((message, count))
         self._arrived.set()
 
-    async def _watch(self) -> None:
+    async def _run_keepalive(self) -> None:
         """Beat; return when the peer is silent or trickles. Beats are counted, so that our own pauses cost nobody."""
-        heartbeat = self._pulse.heartbeat_seconds
+        heartbeat = self._keepalive.heartbeat_seconds
         silent, trickling, count = 0, 0, self._message_count
-        while silent * heartbeat < self._pulse.silence_seconds:
+        while silent * heartbeat < self._keepalive.silence_seconds:
             if trickling * heartbeat >= PARTIAL_MESSAGE_SECONDS:
                 raise ProtocolViolation("message: took too long")
             self._outgoing.set_heartbeat_due()
             self._work.set()
             await trio.sleep(heartbeat)
-            silent = 0 if self._is_heard else silent + 1
-            self._is_heard = False
+            silent = 0 if self._has_received else silent + 1
+            self._has_received = False
             self._control_count = 0
             # While messages wait for us the peer may be out of credit in the middle of the next one.
             is_partial = not self._inbox and (self._records.is_partial or self._assembler.is_partial)

@@ -20,11 +20,11 @@ from typing import NamedTuple
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
-from tests.properties.split.case import play_case
-from tests.properties.split.checks import Broken
+from sequencer.simulation.external.case import play_case
+from sequencer.simulation.external.checks import Broken
 
 LONG_CASES = 5_000
-SEEN_MIN = 100
+MIN_SEEN = 100
 KINDS = (
     "commits",
     "aborts NO",
@@ -112,7 +112,7 @@ def play(seed: int) -> Played:
 def find_rare(counts: Counter[str]) -> list[str]:
     """Return what happened too seldom to have been tested."""
     kinds = (*KINDS, *(f"inadmissible {reason}" for reason in REASONS))
-    return [kind for kind in kinds if counts[kind] <= SEEN_MIN]
+    return [kind for kind in kinds if counts[kind] <= MIN_SEEN]
 
 
 def report(

@@ -26,7 +26,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 from scripts.contention import DECIDE_WITHIN, NEVER, count_decisions, format_line, make_marker, sign_item
 from scripts.contention_workload import ACCOUNTS, HOT, Item, Shape, compute_ceiling_pct, draw_blocks
 from scripts.split_network import ASSET, SplitNetwork, get_address, make_balance_key
-from sequencer.execution import automaton
+from sequencer.execution.atomicity import coordinator
 from sequencer.types.bundle import AccessMode, AtLeast, Leg, Operation
 from sequencer.types.item import SignedBundle
 from sequencer.types.primitives import Digest, RollupId
@@ -81,7 +81,7 @@ def run_dead_rollup(heights: int, random: Random, is_cured: bool) -> tuple[dict[
 @contextmanager
 def without_suspension() -> Iterator[None]:
     """Let no TIMEOUT suspend a rollup. # A13"""
-    with patch.object(automaton, "list_suspended", lambda entry, height, grace_heights: []):
+    with patch.object(coordinator, "list_rollups_to_suspend", lambda entry, height, grace_heights: []):
         yield
 
 

@@ -29,10 +29,17 @@ from typing import Any
 ROOT = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT))
 
-from sequencer.codec import encode  # noqa: E402 - found below the root
+from sequencer.codec import encode
 from sequencer.crypto.signatures import SCHEME, Ed25519Signer  # noqa: E402
-from sequencer.execution.executor import Executor  # noqa: E402
+from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.simulation.reference import ReferenceInterpreter  # noqa: E402
+from sequencer.types.attestation import (
+    AncestorOutcome,
+    ExecutorCertificate,
+    Verdict,
+    VerdictAttestation,
+    compute_assumption,
+)
 from sequencer.types.block import BlockHeader  # noqa: E402
 from sequencer.types.bundle import AccessMode, AtLeast, Bundle, Leg, Operation  # noqa: E402
 from sequencer.types.genesis import (  # noqa: E402
@@ -47,13 +54,6 @@ from sequencer.types.item import CheckedItem, SignedBundle  # noqa: E402
 from sequencer.types.outcome import ItemResult, Status  # noqa: E402
 from sequencer.types.parameters import Parameters  # noqa: E402
 from sequencer.types.primitives import Digest, RollupId  # noqa: E402
-from sequencer.types.verdict import (  # noqa: E402
-    ExecutorCertificate,
-    Link,
-    Verdict,
-    VerdictStatement,
-    compute_assumption,
-)
 
 ROLLUPS = (1, 2, 3)
 PAYERS = 64
@@ -66,8 +66,8 @@ JOINT_SHARE = 0.25
 REFUSED_SHARE = 1 / 30
 """Legs that their rollup refuses."""
 COLD_KEYS = 5_000
-RATE_MIN = 4_000
-SCALING_MIN = 0.5
+MIN_RATE = 4_000
+MIN_SCALING = 0.5
 NEVER = "kv/never"
 """A key that nobody writes."""
 
@@ -86,7 +86,7 @@ def main() -> int:
     sizes = [int(size) for size in arguments.items_per_height.split(",")]
     runs = [measure(size, max(2, arguments.items // size), arguments.repeats, arguments.seed) for size in sizes]
     rates = {run["items_per_height"]: run["items_per_cpu_second"] for run in runs}
-    is_fast = rates.get(1_000, RATE_MIN) >= max(RATE_MIN, SCALING_MIN * rates.get(100, 0))
+    is_fast = rates.get(1_000, MIN_RATE) >= max(MIN_RATE, MIN_SCALING * rates.get(100, 0))
     is_right = all(run["equals_reference"] and not run["undecided"] for run in runs)
     told = {"ok": is_fast and is_right, "items_per_cpu_second": rates, "runs": runs}
     print(json.dumps(told) if arguments.json else "\n".join(f"{run}" for run in runs))
@@ -98,7 +98,7 @@ def measure(items_per_height: int, heights: int, repeats: int, seed: int) -> dic
     log = LogWriter(Random(seed)).write(items_per_height, heights)
     seconds, digests, undecided = [], set[str](), 0
     for _ in range(repeats):
-        executor, outcomes = Executor(GENESIS), Outcomes()
+        executor, outcomes = ExecutionEngine(GENESIS), Outcomes()
         fresh = [(header, [(item, forget(checked)) for item, checked in items]) for header, items in log]
         started = time.process_time()
         for header, items in fresh:
@@ -154,7 +154,7 @@ class Outcomes:
         return self._hash.hexdigest()[:16]
 
 
-def execute(executor: Executor, header: BlockHeader, items: Items, outcomes: Outcomes) -> None:
+def execute(executor: ExecutionEngine, header: BlockHeader, items: Items, outcomes: Outcomes) -> None:
     """Execute one block."""
     executor.begin(header, items)
     while not executor.step(256):
@@ -184,7 +184,7 @@ class LogWriter:
     def write(self, items_per_height: int, heights: int) -> list[tuple[BlockHeader, Items]]:
         """Return headers and items; the last block holds certificates alone."""
         self._sequences = [0] * (PAYERS * CHANNELS)
-        executor, log = Executor(GENESIS), []
+        executor, log = ExecutionEngine(GENESIS), []
         for height in range(1, heights + 2):
             items = list(self._certify(executor))
             if height <= heights:
@@ -212,13 +212,13 @@ class LogWriter:
         access = ((key, AccessMode.WRITE), *(((NEVER, AccessMode.READ),) if is_refused else ()))
         return Leg(rollup, ACCOUNTS[0], conditions, (Operation("add", (key, 1)),), tuple(sorted(access)))
 
-    def _certify(self, executor: Executor) -> Iterator[tuple[bytes, CheckedItem]]:
+    def _certify(self, executor: ExecutionEngine) -> Iterator[tuple[bytes, CheckedItem]]:
         """Yield the certificates by which everything undecided is decided, one after the other."""
-        links: dict[tuple[Digest, RollupId], Link] = {}
+        links: dict[tuple[Digest, RollupId], AncestorOutcome] = {}
         for entry in executor.pending:
             assert entry.bundle is not None  # there are no deliveries here
             refused = [leg.rollup for leg in entry.bundle.legs if leg.conditions]
-            for place in entry.places:
+            for place in entry.participants:
                 assumption = compute_assumption([links[a.id, place.rollup] for a in place.ancestors], ())
                 status = Status.ABORT if refused else Status.COMMIT
                 links[entry.id, place.rollup] = (entry.id, status, assumption)
@@ -232,7 +232,7 @@ def make_verdict(bundle: Bundle, rollup: RollupId, is_refused: bool, assumption:
         index = next(index for index, leg in enumerate(bundle.legs) if leg.rollup == rollup)
         verdict, reason = Verdict.NO, f"TOO_LOW@legs[{index}].conditions[0]"
     certificate = ExecutorCertificate(
-        VerdictStatement(rollup, bundle.id, verdict, reason, (), assumption), (0, 1), (bytes(64), bytes(64))
+        VerdictAttestation(rollup, bundle.id, verdict, reason, (), assumption), (0, 1), (bytes(64), bytes(64))
     )
     return certificate.item_bytes, certificate
 
@@ -259,7 +259,7 @@ def make_genesis() -> Genesis:
         1_000_000,
         SCHEME,
         tuple(GenesisValidator(f"val{index}", key, 1, host, host, host) for index, key in enumerate(keys[:4])),
-        tuple(Rollup(r, f"r{r}", "key_value", RollupKind.SPLIT, (), executors[r - 1]) for r in ROLLUPS),
+        tuple(Rollup(r, f"r{r}", "key_value", RollupKind.EXTERNAL, (), executors[r - 1]) for r in ROLLUPS),
         tuple(sorted((account, DEPOSIT) for account in ACCOUNTS)),
         Parameters(),
     )

@@ -16,7 +16,7 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from sequencer.simulation.floods.registry import FLOODS, FloodReport, run_floods
-from sequencer.types.primitives import Bounds
+from sequencer.types.primitives import TableBounds
 
 
 def main() -> int:
@@ -39,7 +39,7 @@ def main() -> int:
     return 1 if report.violations or report.not_filled else 0
 
 
-def tell(name: str, seen: Bounds) -> None:
+def tell(name: str, seen: TableBounds) -> None:
     """Tell people what one flood reached."""
     reached = ", ".join(f"{table} {size} of {bound}" for table, (size, bound) in seen.items())
     print(f"{name:<42}{reached}", file=sys.stderr, flush=True)

@@ -48,7 +48,7 @@ MIX = (
     SimulationOptions(10, byzantine=3),
 )
 """Options of one line after the other, over and over."""
-COMPARED = ("heights", "median_heights", "transactions_final", "fired", "seeds_on", "violations", "trace_hash")
+COMPARED = ("heights", "median_heights", "transactions_final", "fired", "seeds_enabled", "violations", "trace_hash")
 """What a second run of a line must give again."""
 
 

@@ -37,7 +37,7 @@ SAMPLE_SECONDS = 0.002
 """CPU time between two samples."""
 COUNTED_SEEDS = 5
 """Seeds whose calls are counted; counting takes many times as long as running."""
-HEIGHTS_MIN, TRANSACTIONS_MIN = 30, 100
+MIN_HEIGHTS, MIN_TRANSACTIONS = 30, 100
 """Medians below which the seeds do too little."""
 CHECKERS = "simulation/checkers"
 
@@ -56,7 +56,7 @@ def main() -> int:
     else:
         for name, value in told.items():
             print(f"{name:24}{value}")
-    is_enough = told["median_heights"] >= HEIGHTS_MIN and told["median_transactions"] >= TRANSACTIONS_MIN
+    is_enough = told["median_heights"] >= MIN_HEIGHTS and told["median_transactions"] >= MIN_TRANSACTIONS
     return 0 if is_enough and not told["violations"] else 1
 
 

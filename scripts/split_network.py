@@ -12,12 +12,13 @@ from dataclasses import dataclass, field
 from itertools import count
 
 from sequencer.crypto.signatures import SCHEME
-from sequencer.execution.executor import Executor
-from sequencer.execution.speculation import Heard
-from sequencer.replica.configuration import ExecutorIdentity
-from sequencer.replica.executor_duties import ExecutorDuties
-from sequencer.replica.verdict_pool import VerdictPool
-from sequencer.simulation.tokens import TokenScheme
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.interop.attestation_pool import AttestationPool
+from sequencer.interop.attester import Attester
+from sequencer.interop.speculation import CertifiedVerdicts
+from sequencer.replica.config import ExecutorIdentity
+from sequencer.simulation.runtime.signatures import SimulatedScheme
+from sequencer.types.attestation import ExecutorVote, VerdictAttestation
 from sequencer.types.block import BlockHeader
 from sequencer.types.bundle import Bundle, Leg
 from sequencer.types.executed import Decision, ExecutedBlock
@@ -26,7 +27,6 @@ from sequencer.types.item import CheckedItem, SignedBundle, check_item
 from sequencer.types.outcome import ItemResult, Status
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Digest, RollupId, StateValue
-from sequencer.types.verdict import ExecutorVote, VerdictStatement
 
 ASSET = "USD"
 BALANCE = 1_000_000
@@ -35,11 +35,11 @@ EXECUTORS = 3
 SPEAKING = 2
 """Executors per rollup that vote: as many as a certificate needs. The third one might as well be dead, or lie."""
 BLOCK_MS = 100
-ROUNDS_MAX = 64
+MAX_ROUNDS = 64
 """Times that votes go round within one height."""
 
 Item = tuple[bytes, CheckedItem]
-SCHEME_TOKENS = TokenScheme()
+SCHEME_TOKENS = SimulatedScheme()
 VERIFY = SCHEME_TOKENS.make_verifier()
 
 
@@ -69,10 +69,10 @@ def make_split_genesis(rollups: int, accounts: int) -> Genesis:
         scheme=SCHEME,
         validators=tuple(GenesisValidator(f"v{i}", key, 1, host, host, host) for i, key in enumerate(validators)),
         rollups=tuple(
-            Rollup(rollup, f"r{rollup}", "transfer", RollupKind.SPLIT, tuple(state), _make_executors(rollup))
+            Rollup(rollup, f"r{rollup}", "transfer", RollupKind.EXTERNAL, tuple(state), _make_executors(rollup))
             for rollup in range(1, rollups + 1)
         ),
-        deposits=tuple(sorted((get_address(number), 10**9) for number in range(accounts))),
+        fee_balances=tuple(sorted((get_address(number), 10**9) for number in range(accounts))),
         parameters=Parameters(),
     )
 
@@ -85,7 +85,7 @@ def _make_executors(rollup: RollupId) -> tuple[GenesisExecutor, ...]:
 class Deaf:
     """Hears nothing of other rollups but what the log says."""
 
-    def get_statements(self, bundle_id: Digest, rollup: RollupId) -> Sequence[VerdictStatement]:
+    def get_verdicts(self, bundle_id: Digest, rollup: RollupId) -> Sequence[VerdictAttestation]:
         """Return nothing."""
         return ()
 
@@ -94,9 +94,9 @@ class Deaf:
 class ExecutorGroup:
     """The executors of one rollup: they have seen the same, so they share what they computed."""
 
-    executor: Executor
-    duties: list[ExecutorDuties]
-    pool: VerdictPool
+    executor: ExecutionEngine
+    duties: list[Attester]
+    pool: AttestationPool
     waiting: list[tuple[BlockHeader, Sequence[Item]]] = field(default_factory=list)
     """Blocks that are final and not processed here yet."""
 
@@ -111,9 +111,9 @@ class ExecutorGroup:
 
     def take_votes(self, is_deaf: bool) -> list[ExecutorVote]:
         """Return what they have to say now."""
-        heard: Heard = Deaf() if is_deaf else self.pool
-        is_told = self.pool.take_telling()
-        return [vote for duties in self.duties for vote in duties.take_votes(heard, is_told)]
+        heard: CertifiedVerdicts = Deaf() if is_deaf else self.pool
+        is_told = self.pool.pop_prediction_changed()
+        return [vote for duties in self.duties for vote in duties.sign_due_votes(heard, is_told)]
 
 
 class SplitNetwork:
@@ -124,8 +124,8 @@ class SplitNetwork:
     ) -> None:
         """Executors of `dead` rollups never say anything; deaf ones hear each other through the log alone."""
         self.genesis = make_split_genesis(rollups, accounts)
-        self.validator = Executor(self.genesis)
-        self.pool = VerdictPool(self.genesis, VERIFY, self.validator, None, has_lane=True)
+        self.validator = ExecutionEngine(self.genesis)
+        self.pool = AttestationPool(self.genesis, VERIFY, self.validator, None, has_lane=True)
         self.groups = {rollup.id: self._make_group(rollup.id, dead) for rollup in self.genesis.rollups}
         self.decisions: dict[Digest, tuple[int, Decision]] = {}
         """Height of the decision, and the decision, by bundle."""
@@ -137,11 +137,11 @@ class SplitNetwork:
         self._numbers = count()
 
     def _make_group(self, rollup: RollupId, dead: Iterable[RollupId]) -> ExecutorGroup:
-        executor = Executor(self.genesis, frozenset({rollup}))
+        executor = ExecutionEngine(self.genesis, frozenset({rollup}))
         signers = [SCHEME_TOKENS.make_signer(f"executor {rollup} {index}") for index in range(SPEAKING)]
         identities = [ExecutorIdentity(rollup, index, signer) for index, signer in enumerate(signers)]
-        duties = [ExecutorDuties(identity, self.genesis, executor) for identity in identities]
-        pool = VerdictPool(self.genesis, VERIFY, executor, rollup, has_lane=False)
+        duties = [Attester(identity, self.genesis, executor) for identity in identities]
+        pool = AttestationPool(self.genesis, VERIFY, executor, rollup, has_lane=False)
         return ExecutorGroup(executor, [] if rollup in dead else duties, pool)
 
     @property
@@ -163,7 +163,7 @@ class SplitNetwork:
 
     def run_block(self, bundles: Iterable[SignedBundle]) -> None:
         """Order the certificates that are complete and then the bundles; execute; let executors vote."""
-        items = [wanted.item for wanted in self.pool.get_wanted()] + [bundle.item_bytes for bundle in bundles]
+        items = [wanted.item for wanted in self.pool.get_candidates()] + [bundle.item_bytes for bundle in bundles]
         checked = [(item, check_item(item, self.genesis.item_rules, VERIFY)) for item in items]
         header = make_child(self.validator.header)
         executed = execute(self.validator, header, checked)
@@ -178,7 +178,7 @@ class SplitNetwork:
 
     def _talk(self) -> None:
         """Let votes go round until nobody has anything new to say."""
-        for _ in range(ROUNDS_MAX):
+        for _ in range(MAX_ROUNDS):
             votes = [vote for group in self.groups.values() for vote in group.take_votes(self._is_deaf)]
             if not votes:
                 return
@@ -186,9 +186,9 @@ class SplitNetwork:
             for group in self.groups.values():
                 group.pool.on_votes(votes)
 
-    def run_empty(self, count_max: int) -> None:
+    def run_empty(self, max_count: int) -> None:
         """Run blocks of certificates alone until nothing is undecided, and let those who lag catch up."""
-        for _ in range(count_max):
+        for _ in range(max_count):
             if not self.validator.pending:
                 break
             self.run_block(())
@@ -222,7 +222,7 @@ class SplitNetwork:
                 broken.append(f"{rollup.name}: balances add up to {total}")
         system = dict(self.validator.get_state(0).get_entries())
         fees = sum(v for k, v in system.items() if k.startswith(("deposit/", "burned", "held")) and isinstance(v, int))
-        if fees != sum(amount for _, amount in self.genesis.deposits):
+        if fees != sum(amount for _, amount in self.genesis.fee_balances):
             broken.append(f"deposits: with held and burned they add up to {fees}")
         return broken
 
@@ -235,7 +235,7 @@ def make_child(parent: BlockHeader) -> BlockHeader:
     )
 
 
-def execute(executor: Executor, header: BlockHeader, items: Sequence[Item]) -> ExecutedBlock:
+def execute(executor: ExecutionEngine, header: BlockHeader, items: Sequence[Item]) -> ExecutedBlock:
     """Execute one block."""
     executor.begin(header, items)
     while not executor.step(max(1, len(items))):

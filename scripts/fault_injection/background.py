@@ -16,7 +16,7 @@ WORKERS = 4
 """With the two above: at most 100 transfers per second, unless the caller asks for other numbers."""
 LAST_TRIES = 4
 """After the end, for items that were refused: a gap would hold up all that follows in their channels."""
-STOP_SECONDS_MAX = 30.0
+MAX_STOP_SECONDS = 30.0
 
 
 class BackgroundLoad:
@@ -46,7 +46,7 @@ class BackgroundLoad:
     ) -> None:
         self._ended.set()
         for thread in self._threads:
-            thread.join(STOP_SECONDS_MAX)
+            thread.join(MAX_STOP_SECONDS)
         self.seconds = time.monotonic() - self._started_at
 
     def _run(self, turn: int) -> None:

@@ -20,7 +20,7 @@ from scripts.fault_injection.report import CANNOT_RUN, Report, find_obstacle, ru
 
 INSIDE = "SEQUENCER_SCRIPT_NAMESPACE"
 CUT_SECONDS = 8.0
-AGAIN_SECONDS_MAX = 10.0
+MAX_AGAIN_SECONDS = 10.0
 TABLE = "sequencer_script"
 
 
@@ -56,7 +56,7 @@ def block(report: Report) -> None:
         seconds = wait_until(
             lambda: min(cluster.get_height(name) for name in cluster.names) > max(during), 30, "height grows"
         )
-        report.claim(seconds <= AGAIN_SECONDS_MAX, f"unblocked: every height grew within {seconds:.1f} s")
+        report.claim(seconds <= MAX_AGAIN_SECONDS, f"unblocked: every height grew within {seconds:.1f} s")
     report.claim(cluster.exit_status == 0, f"the devnet ended with status {cluster.exit_status}")
 
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from scripts.fault_injection.cluster import Cluster
 from scripts.fault_injection.wallet import VALID_UNTIL, Wallet
-from sequencer.sdk.building import Account, BundleBuilder, operation, sign_bundle
+from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.types.bundle import (
     AccessMode,
     AccessSet,
@@ -93,7 +93,7 @@ class CaseMaker:
             index = 1
         builder.add_leg(draft.rollup, payer, draft.operations, draft.conditions, draft.access)
         for dep in draft.deps:
-            builder.after(dep)
+            builder.add_dependency(dep)
         sequence = self._sequences[payer.address]
         self._sequences[payer.address] = sequence + 1
         signed = sign_bundle(builder.build(payer, sequence, 0, valid_until=VALID_UNTIL), [payer])

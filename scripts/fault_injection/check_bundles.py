@@ -22,7 +22,7 @@ from scripts.fault_injection.cluster import Cluster, wait_until
 from scripts.fault_injection.report import Report, run
 from scripts.fault_injection.wallet import Wallet
 
-FINAL_SECONDS_MAX = 60.0
+MAX_FINAL_SECONDS = 60.0
 ROUND = 10
 """Bundles that are foretold together, then sent together; they touch nothing in common."""
 ENDS = {"commit": "committed", "abort": "aborted", "inadmissible": "inadmissible"}
@@ -64,7 +64,7 @@ def play_round(cluster: Cluster, cases: Sequence[Case]) -> list[dict[str, Any]]:
     def is_final() -> bool:
         return all(one["is_final"] for one in cluster.call_many("val0", "seq_getBundleReceipt", questions))
 
-    wait_until(is_final, FINAL_SECONDS_MAX, f"{len(cases)} bundles are final")
+    wait_until(is_final, MAX_FINAL_SECONDS, f"{len(cases)} bundles are final")
     receipts = cluster.call_many("val0", "seq_getBundleReceipt", questions)
     others = cluster.call_many("val1", "seq_getBundleReceipt", questions)
     return [

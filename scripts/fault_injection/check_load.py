@@ -22,13 +22,13 @@ from scripts.fault_injection.cluster import Cluster, wait_until
 from scripts.fault_injection.report import Report, run
 
 BUNDLE_SHARE = 0.1
-P50_MS_MAX = 1_000
-DUPLICATES_PCT_MAX = 10
+MAX_P50_MS = 1_000
+MAX_DUPLICATES_PCT = 10
 WITNESS = "val2"
 """The validator whose blocks are counted."""
 KILLED = ("val2", "val3")
 BROKEN_RUN_SECONDS = 8
-CATCH_UP_SECONDS_MAX = 10.0
+MAX_CATCH_UP_SECONDS = 10.0
 
 
 @dataclass(frozen=True)
@@ -60,7 +60,7 @@ def check(report: Report, options: argparse.Namespace) -> None:
         report.note(f"load --rate {options.rate} --seconds {options.seconds}: {json.dumps(told)}")
         check_figures(report, status, told, errors, options.rate * options.seconds)
         end = max(cluster.get_height(name) for name in cluster.names) + 1
-        wait_until(lambda: cluster.get_height(WITNESS) + 1 >= end, CATCH_UP_SECONDS_MAX, "the witness has all blocks")
+        wait_until(lambda: cluster.get_height(WITNESS) + 1 >= end, MAX_CATCH_UP_SECONDS, "the witness has all blocks")
         check_count(report, told, count_blocks(cluster.get_blocks(WITNESS, first, end)))
         timer = threading.Timer(BROKEN_RUN_SECONDS / 2, kill_some, [cluster])
         timer.start()
@@ -104,8 +104,8 @@ def check_figures(report: Report, status: int, told: Mapping[str, Any], errors: 
     )
     is_clean = status == 0 and told["bundles_partial"] == 0 and not errors
     report.claim(is_clean, f"each as it had to be, {told['bundles_partial']} partial, exit {status} {errors[:200]}")
-    report.claim(told["p50_ms"] <= P50_MS_MAX, f"p50 {told['p50_ms']} ms, p99 {told['p99_ms']} ms")
-    report.claim(told["duplicates_pct"] <= DUPLICATES_PCT_MAX, f"{told['duplicates_pct']} % duplicates ordered")
+    report.claim(told["p50_ms"] <= MAX_P50_MS, f"p50 {told['p50_ms']} ms, p99 {told['p99_ms']} ms")
+    report.claim(told["duplicates_pct"] <= MAX_DUPLICATES_PCT, f"{told['duplicates_pct']} % duplicates ordered")
 
 
 def check_count(report: Report, told: Mapping[str, Any], count: Count) -> None:

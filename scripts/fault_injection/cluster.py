@@ -21,9 +21,9 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
-READY_SECONDS_MAX = 60.0
+MAX_READY_SECONDS = 60.0
 """A devnet that is not ready by then has failed."""
-STOP_SECONDS_MAX = 15.0
+MAX_STOP_SECONDS = 15.0
 """A process that has not ended by then after SIGINT is killed, and the script fails."""
 
 
@@ -91,28 +91,28 @@ class Cluster:
 
     # --- asking -------------------------------------------------------------------------
 
-    def call(self, name: str, method: str, seconds_max: float = 5.0, **parameters: object) -> Any:
+    def call(self, name: str, method: str, max_seconds: float = 5.0, **parameters: object) -> Any:
         """Return the result of one JSON-RPC call; raises `OSError` if the node does not answer."""
-        return self.call_many(name, method, [parameters], seconds_max)[0]
+        return self.call_many(name, method, [parameters], max_seconds)[0]
 
     def call_many(
-        self, name: str, method: str, parameters: Sequence[Mapping[str, object]], seconds_max: float = 5.0
+        self, name: str, method: str, parameters: Sequence[Mapping[str, object]], max_seconds: float = 5.0
     ) -> list[Any]:
         """Return the results of up to 100 calls in one request; raises `OSError`, or `RuntimeError` for an error."""
         calls = [
             {"jsonrpc": "2.0", "id": number, "method": method, "params": one} for number, one in enumerate(parameters)
         ]
-        replies = self._post(name, calls, seconds_max)
+        replies = self._post(name, calls, max_seconds)
         for reply in replies:
             if "error" in reply:
                 raise RuntimeError(f"{method} on {name}: {reply['error']}")
         return [reply["result"] for reply in sorted(replies, key=lambda reply: int(reply["id"]))]
 
-    def _post(self, name: str, calls: list[dict[str, object]], seconds_max: float) -> list[dict[str, Any]]:
+    def _post(self, name: str, calls: list[dict[str, object]], max_seconds: float) -> list[dict[str, Any]]:
         body = json.dumps(calls).encode()
         request = urllib.request.Request(self.get_url(name), body, {"content-type": "application/json"}, method="POST")
         try:
-            with urllib.request.urlopen(request, timeout=seconds_max) as answer:
+            with urllib.request.urlopen(request, timeout=max_seconds) as answer:
                 replies = json.load(answer)
         except urllib.error.HTTPError as error:
             replies = json.load(error)
@@ -136,17 +136,17 @@ class Cluster:
     def is_answering(self, name: str) -> bool:
         """Tell whether the validator answers."""
         try:
-            self.call(name, "seq_status", seconds_max=1.0)
+            self.call(name, "seq_status", max_seconds=1.0)
         except OSError:
             return False
         return True
 
-    def is_in_step(self, name: str, others: Sequence[str], lag_max: int = 3) -> bool:
-        """Tell whether the validator is at most `lag_max` heights behind the others and computes what they do."""
+    def is_in_step(self, name: str, others: Sequence[str], max_lag: int = 3) -> bool:
+        """Tell whether the validator is at most `max_lag` heights behind the others and computes what they do."""
         if not self.is_answering(name):
             return False
         heights = {validator: self.get_height(validator) for validator in (name, *others)}
-        if heights[name] + lag_max < max(heights.values()):
+        if heights[name] + max_lag < max(heights.values()):
             return False
         return len({self.get_commitment(validator, min(heights.values())) for validator in heights}) == 1
 
@@ -180,10 +180,10 @@ class Cluster:
         os.kill(pid, number)
         process = self._restarted.get(name)
         if number is signal.SIGKILL and process is not None:
-            process.wait(STOP_SECONDS_MAX)
+            process.wait(MAX_STOP_SECONDS)
             del self._restarted[name]
         elif number is signal.SIGKILL:
-            wait_until(lambda: not is_running(pid), STOP_SECONDS_MAX, f"{name} is gone")
+            wait_until(lambda: not is_running(pid), MAX_STOP_SECONDS, f"{name} is gone")
 
     def restart(self, name: str, prefix: Sequence[str] = ()) -> subprocess.Popen[bytes]:
         """Start the node of a killed validator again; it does not wait until it answers."""
@@ -220,7 +220,7 @@ class Cluster:
             [*self._prefix, *command], stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
         )
         log.close()
-        wait_until(lambda: ready_file.exists() or self._has_ended(), READY_SECONDS_MAX, "the devnet is ready")
+        wait_until(lambda: ready_file.exists() or self._has_ended(), MAX_READY_SECONDS, "the devnet is ready")
         if not ready_file.exists():
             raise RuntimeError(f"the devnet did not start:\n{(self.folder / 'devnet.log').read_text()[-2000:]}")
         self.ready = json.loads(ready_file.read_text())
@@ -240,7 +240,7 @@ def _end(process: subprocess.Popen[bytes]) -> int:
     if process.poll() is None:
         process.send_signal(signal.SIGINT)
     try:
-        return process.wait(STOP_SECONDS_MAX)
+        return process.wait(MAX_STOP_SECONDS)
     except subprocess.TimeoutExpired:
         process.kill()
         process.wait()
@@ -256,11 +256,11 @@ def is_running(pid: int) -> bool:
     return state != "Z"
 
 
-def wait_until(condition: Callable[[], bool], seconds_max: float, what: str) -> float:
+def wait_until(condition: Callable[[], bool], max_seconds: float, what: str) -> float:
     """Wait for a condition and return how many seconds it took; raises `TimeoutError` naming it."""
     started = time.monotonic()
     while not condition():
-        if time.monotonic() - started > seconds_max:
-            raise TimeoutError(f"not within {seconds_max} s: {what}")
+        if time.monotonic() - started > max_seconds:
+            raise TimeoutError(f"not within {max_seconds} s: {what}")
         time.sleep(0.05)
     return time.monotonic() - started

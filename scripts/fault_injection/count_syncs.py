@@ -20,8 +20,8 @@ from scripts.fault_injection.wallet import Wallet
 VICTIM = "val3"
 HEIGHTS = 20
 """Heights over which syncs are counted."""
-START_SECONDS_MAX = 60.0
-GROWTH_SECONDS_MAX = 60.0
+MAX_START_SECONDS = 60.0
+MAX_GROWTH_SECONDS = 60.0
 FAILING_SYNC = 15
 """The sync that fails, and all after it, counted per thread."""
 VOTE_LOG_SYNC = re.compile(r"fdatasync\(\d+<[^>]*/votes/[0-9]+\.log>\)\s+= 0")
@@ -51,10 +51,10 @@ def count(cluster: Cluster, durability: str) -> tuple[int, int]:
     cluster.kill(VICTIM)
     cluster.change_settings(VICTIM, durability=durability)
     cluster.restart(VICTIM, [*STRACE, "-e", "trace=fdatasync", "-o", str(file)])
-    wait_until(partial(cluster.is_in_step, VICTIM, cluster.names[:3]), START_SECONDS_MAX, f"{VICTIM} in step")
+    wait_until(partial(cluster.is_in_step, VICTIM, cluster.names[:3]), MAX_START_SECONDS, f"{VICTIM} in step")
     first = cluster.get_height(VICTIM)
     before = count_lines(file)
-    wait_until(lambda: cluster.get_height(VICTIM) >= first + HEIGHTS, GROWTH_SECONDS_MAX, f"{HEIGHTS} heights")
+    wait_until(lambda: cluster.get_height(VICTIM) >= first + HEIGHTS, MAX_GROWTH_SECONDS, f"{HEIGHTS} heights")
     after = count_lines(file)
     return cluster.get_height(VICTIM) - first, after - before
 
@@ -70,7 +70,7 @@ def inject(cluster: Cluster, report: Report) -> None:
     cluster.change_settings(VICTIM, durability="fsync")
     fault = f"inject=fdatasync:error=EIO:when={FAILING_SYNC}+"
     process = cluster.restart(VICTIM, [*STRACE, "-e", "trace=fdatasync", "-e", fault, "-o", "/dev/null"])
-    wait_until(lambda: process.poll() is not None, START_SECONDS_MAX, f"{VICTIM} has stopped")
+    wait_until(lambda: process.poll() is not None, MAX_START_SECONDS, f"{VICTIM} has stopped")
     line = (cluster.folder / f"{VICTIM}-restarted.log").read_text().strip().splitlines()[-1]
     line = line.replace(str(cluster.get_home(VICTIM)), "HOME")
     is_clear = "stopped: cannot sync" in line and "Input/output error" in line
@@ -78,7 +78,7 @@ def inject(cluster: Cluster, report: Report) -> None:
     others = cluster.names[:3]
     start = max(cluster.get_height(name) for name in others)
     seconds = wait_until(
-        lambda: min(cluster.get_height(name) for name in others) >= start + 5, GROWTH_SECONDS_MAX, "the others go on"
+        lambda: min(cluster.get_height(name) for name in others) >= start + 5, MAX_GROWTH_SECONDS, "the others go on"
     )
     report.claim(True, f"the other three gained 5 heights within {seconds:.1f} s")
 

@@ -55,8 +55,8 @@ class DecisionLog:
             self.decided.setdefault(outcome["id"], told)
         self._add_beats(block)
         for entry in block["rollups"]:
-            if entry["settled_height"] is not None:
-                self.settled.setdefault(entry["rollup"], []).append(entry["settled_height"])
+            if entry["resolved_height"] is not None:
+                self.settled.setdefault(entry["rollup"], []).append(entry["resolved_height"])
 
     def _add_beats(self, block: dict[str, Any]) -> None:
         """Find the items whose envelope (an array that begins with the kind) is of a beat, and that took effect."""

@@ -23,11 +23,11 @@ from scripts.fault_injection.report import Report, run
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.node.home import Home, read_home
-from sequencer.node.identity import make_network_configuration
+from sequencer.node.identity import make_network_config
 from sequencer.node.node import make_libp2p_network
 from sequencer.types.batch import Batch, BatchHeader, compute_payload_hash, encode_payload
-from sequencer.types.evidence import Statement, find_contradiction
-from sequencer.types.messages import Accusation, Message, encode_message, get_channel
+from sequencer.types.evidence import SignedDigest, find_equivocation
+from sequencer.types.peer_messages import EvidenceMessage, PeerMessage, encode_message, get_channel
 from sequencer.types.primitives import Digest
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from sequencer.types.vote import Vote, VoteKind
@@ -36,7 +36,7 @@ LIAR, INDEX = "val3", 3
 HONEST = ("val0", "val1", "val2")
 VIEW_AHEAD = 10
 """The votes are for a view that is not finalized when they come."""
-SECONDS_MAX = 30.0
+MAX_SECONDS = 30.0
 EXPECTED = [("X1", LIAR), ("X3", LIAR), ("X5", LIAR)]
 
 
@@ -53,16 +53,16 @@ def play(report: Report) -> None:
         view = int(cluster.call("val0", "seq_status")["view"]) + VIEW_AHEAD
         trio.run(join, home, make_lies(home, view))
         report.note(f"{LIAR} was killed; its place was taken by a program with its keys")
-        wait_until(lambda: all(get_proven(cluster, name) == EXPECTED for name in names), SECONDS_MAX, "all prove it")
+        wait_until(lambda: all(get_proven(cluster, name) == EXPECTED for name in names), MAX_SECONDS, "all prove it")
         for name in names:
             report.claim(True, f"{name} serves {', '.join(rule for rule, _ in EXPECTED)} against {LIAR}")
         check_files(cluster, report)
         check_false_accusation(cluster, home, report)
         cluster.kill("val0")
         cluster.restart("val0")
-        wait_until(partial(cluster.is_answering, "val0"), SECONDS_MAX, "val0 answers again")
+        wait_until(partial(cluster.is_answering, "val0"), MAX_SECONDS, "val0 answers again")
         report.claim(get_proven(cluster, "val0") == EXPECTED, "val0 still proves it after kill -9")
-        wait_until(partial(cluster.is_in_step, "val0", HONEST[1:]), SECONDS_MAX, "val0 is in step")
+        wait_until(partial(cluster.is_in_step, "val0", HONEST[1:]), MAX_SECONDS, "val0 is in step")
         report.claim(True, "the three go on, and compute the same")
 
 
@@ -74,7 +74,7 @@ def get_proven(cluster: Cluster, name: str) -> list[tuple[str, str]]:
 # --- the faulty validator -----------------------------------------------------------------
 
 
-def make_lies(home: Home, view: int) -> list[tuple[str, Message]]:
+def make_lies(home: Home, view: int) -> list[tuple[str, PeerMessage]]:
     """Return what is said to whom: no honest validator hears two batches, one hears all votes."""
     a, b = bytes(31) + b"a", bytes(31) + b"b"
     votes = [(VoteKind.NOTARIZE, a), (VoteKind.NOTARIZE, b), (VoteKind.NULLIFY, ZERO_DIGEST), (VoteKind.FINALIZE, a)]
@@ -104,11 +104,11 @@ def make_batch(home: Home, item: bytes) -> Batch:
     return Batch(header, sign(home, SignatureKind.BATCH_HEADER, 1, header.digest), payload)
 
 
-async def join(home: Home, lies: Sequence[tuple[str, Message]], *, is_ban_awaited: bool = False) -> None:
+async def join(home: Home, lies: Sequence[tuple[str, PeerMessage]], *, is_ban_awaited: bool = False) -> None:
     """Connect as the validator, say everything, stay for a second; or until the one who was told last hangs up."""
-    network = make_libp2p_network(make_network_configuration(home, INDEX))
+    network = make_libp2p_network(make_network_config(home, INDEX))
     up, down = trio.Event(), trio.Event()
-    with trio.fail_after(SECONDS_MAX):
+    with trio.fail_after(MAX_SECONDS):
         async with trio.open_nursery() as nursery:
             await nursery.start(network.run)
             nursery.start_soon(watch, network, lies[-1][0], up, down)
@@ -167,12 +167,12 @@ def check_false_accusation(cluster: Cluster, home: Home, report: Report) -> None
     """Evidence against val1 that val1 did not sign: nobody keeps it, and its sender is cut off."""
     signatures = (sign(home, SignatureKind.NOTARIZE, 5, bytes(32)), bytes(64))
     statements = [
-        Statement(SignatureKind.NOTARIZE, 0, 1, 5, bytes(31) + bytes([number]), signature)
+        SignedDigest(SignatureKind.NOTARIZE, 0, 1, 5, bytes(31) + bytes([number]), signature)
         for number, signature in enumerate(signatures)
     ]
-    false = find_contradiction(*statements)
+    false = find_equivocation(*statements)
     assert false is not None
-    trio.run(partial(join, home, [("val0", Accusation(false))], is_ban_awaited=True))
+    trio.run(partial(join, home, [("val0", EvidenceMessage(false))], is_ban_awaited=True))
     text = (cluster.get_home("val0") / "events.jsonl").read_text()
     report.claim("sent false evidence" in text, "val0 bans whoever accuses val1 falsely")
     accused = {name for node in HONEST for _, name in get_proven(cluster, node)}

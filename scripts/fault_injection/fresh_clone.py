@@ -25,11 +25,11 @@ from pathlib import Path
 from scripts.fault_injection.cluster import is_running, wait_until
 from scripts.fault_injection.report import CannotRun, Report, run
 
-SECOND_READY_SECONDS_MAX = 5.0
-INSTALL_SECONDS_MAX = 300.0
+MAX_SECOND_READY_SECONDS = 5.0
+MAX_INSTALL_SECONDS = 300.0
 """First start, downloads included."""
-STOP_SECONDS_MAX = 15.0
-PYTEST_SECONDS_MAX = 300.0
+MAX_STOP_SECONDS = 15.0
+MAX_PYTEST_SECONDS = 300.0
 COMPILERS = ("cc", "gcc", "g++", "c++", "clang", "rustc", "cargo", "make")
 KEPT = re.compile(r"PIP_.*|UV_(?!CACHE_DIR|PROJECT).*|SSL_CERT_.*|(https?|no)_proxy|LANG", re.IGNORECASE)
 
@@ -62,7 +62,7 @@ class Stranger:
         for name, program in programs.items():
             (self.folder / "tools" / name).symlink_to(Path(program).resolve())
 
-    def run(self, *command: str, seconds_max: float) -> subprocess.CompletedProcess[str]:
+    def run(self, *command: str, max_seconds: float) -> subprocess.CompletedProcess[str]:
         """Run a command in the clone to its end."""
         return subprocess.run(
             command,
@@ -72,7 +72,7 @@ class Stranger:
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
-            timeout=seconds_max,
+            timeout=max_seconds,
             check=False,
         )
 
@@ -112,24 +112,24 @@ def try_everything(report: Report, *, is_tested: bool) -> None:
         stranger = Stranger(Path(name))
         stranger.prepare()
         install(stranger, report)
-        start(stranger, report, "first start, caches empty", INSTALL_SECONDS_MAX)
-        start(stranger, report, "second start", SECOND_READY_SECONDS_MAX)
+        start(stranger, report, "first start, caches empty", MAX_INSTALL_SECONDS)
+        start(stranger, report, "second start", MAX_SECOND_READY_SECONDS)
         if is_tested:
             test(stranger, report)
-        changed = stranger.run("git", "status", "--porcelain", seconds_max=30).stdout
+        changed = stranger.run("git", "status", "--porcelain", max_seconds=30).stdout
         report.claim(not changed, f"git status --porcelain: {changed.splitlines()[:5] or 'empty'}")
 
 
 def install(stranger: Stranger, report: Report) -> None:
     """Clone HEAD and install uv in the way that the README names for systems whose pip refuses."""
     source = subprocess.run(["git", "rev-parse", "--show-toplevel"], capture_output=True, text=True, check=True)
-    cloned = stranger.run("git", "clone", "-q", "--no-hardlinks", source.stdout.strip(), "clone", seconds_max=60)
+    cloned = stranger.run("git", "clone", "-q", "--no-hardlinks", source.stdout.strip(), "clone", max_seconds=60)
     report.claim(cloned.returncode == 0, f"git clone into an empty folder: exit {cloned.returncode}")
     found = [name for name in COMPILERS if shutil.which(name, path=stranger.environment["PATH"])]
     report.claim(not found, f"on PATH: git, python3, sh; compilers: {found or 'none'}")
     tools = str(stranger.folder / "home/.uv")
     for command in (["python3", "-m", "venv", tools], [f"{tools}/bin/pip", "install", "-q", "uv"]):
-        done = stranger.run(*find_program(stranger, command), seconds_max=INSTALL_SECONDS_MAX)
+        done = stranger.run(*find_program(stranger, command), max_seconds=MAX_INSTALL_SECONDS)
         if done.returncode:
             raise CannotRun(f"uv cannot be installed: {done.stdout.strip()[-300:]}")
 
@@ -139,18 +139,18 @@ def find_program(stranger: Stranger, command: Sequence[str]) -> list[str]:
     return [shutil.which(command[0], path=stranger.environment["PATH"]) or command[0], *command[1:]]
 
 
-def start(stranger: Stranger, report: Report, name: str, seconds_max: float) -> None:
+def start(stranger: Stranger, report: Report, name: str, max_seconds: float) -> None:
     """Run `uv run sequencer devnet` until it is ready, then press Ctrl-C."""
     log = stranger.folder / "devnet.log"
     started = time.monotonic()
     with stranger.begin("uv", "run", "sequencer", "devnet", log=log) as devnet:
-        wait_until(lambda: "ready in" in log.read_text() or devnet.poll() is not None, INSTALL_SECONDS_MAX, "ready")
+        wait_until(lambda: "ready in" in log.read_text() or devnet.poll() is not None, MAX_INSTALL_SECONDS, "ready")
         seconds = time.monotonic() - started
         pids = [int(pid) for pid in re.findall(r"  pid (\d+)", log.read_text())]
-        is_ready = len(pids) == 4 and seconds <= seconds_max
+        is_ready = len(pids) == 4 and seconds <= max_seconds
         report.claim(is_ready, f"uv run sequencer devnet, {name}: ready after {seconds:.1f} s, {len(pids)} processes")
         os.killpg(devnet.pid, signal.SIGINT)  # as a terminal does
-        status = devnet.wait(STOP_SECONDS_MAX)
+        status = devnet.wait(MAX_STOP_SECONDS)
     left = [pid for pid in pids if is_running(pid)]
     is_clean = status == 0 and not left and "Traceback" not in log.read_text()
     report.claim(is_clean, f"Ctrl-C: exit {status}, {len(left)} orphans, {log.read_text().strip().splitlines()[-1]!r}")
@@ -161,11 +161,11 @@ def test(stranger: Stranger, report: Report) -> None:
     log = stranger.folder / "pytest.log"
     started = time.monotonic()
     with stranger.begin("uv", "run", "pytest", log=log) as tests, contextlib.suppress(subprocess.TimeoutExpired):
-        tests.wait(2 * PYTEST_SECONDS_MAX)
+        tests.wait(2 * MAX_PYTEST_SECONDS)
     seconds = time.monotonic() - started
     lines = log.read_text().strip().splitlines() or ["no output"]
     text = f"uv run pytest: exit {tests.returncode} after {seconds:.0f} s: {lines[-1].strip()}"
-    report.claim(tests.returncode == 0 and seconds <= PYTEST_SECONDS_MAX, text)
+    report.claim(tests.returncode == 0 and seconds <= MAX_PYTEST_SECONDS, text)
     for line in [line for line in lines if line.startswith(("FAILED", "ERROR"))][:5]:
         report.note(line[:150])
 

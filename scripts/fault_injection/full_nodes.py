@@ -21,13 +21,13 @@ from scripts.fault_injection.report import Report, run
 from scripts.fault_injection.wallet import Wallet
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import VerificationError
-from sequencer.light import ReceiptView, StateProofView, verify_file
-from sequencer.state.claim import StateProof
+from sequencer.light import VerifiedReceipt, VerifiedState, verify_file
+from sequencer.state.state_proof import StateProof
 from sequencer.types.genesis import Genesis
 
 TRANSACTIONS = 60
-FINAL_SECONDS_MAX = 30.0
-STEP_SECONDS_MAX = 20.0
+MAX_FINAL_SECONDS = 30.0
+MAX_STEP_SECONDS = 20.0
 """A full node is in step again within this time after it, or the validator that it follows, was killed."""
 PENDING_SECONDS = 12.0
 """How long transactions are watched that nothing carries."""
@@ -69,7 +69,7 @@ def carry(cluster: Cluster, wallet: Wallet, report: Report, figures: dict[str, o
     ids = [one for name in cluster.full_names for one in submit(cluster, wallet, report, name, TRANSACTIONS // 2)]
     started = time.monotonic()
     for name in (*cluster.names, *cluster.full_names):
-        wait_until(partial(wallet.is_all_final, name, ids), FINAL_SECONDS_MAX, f"all final at {name}")
+        wait_until(partial(wallet.is_all_final, name, ids), MAX_FINAL_SECONDS, f"all final at {name}")
     figures["seconds_until_final"] = round(time.monotonic() - started, 1)
     report.claim(True, f"{len(ids)} of {len(ids)} final at all six nodes after {figures['seconds_until_final']} s")
     after = {name: get_gossip(cluster, name) for name in before}
@@ -105,7 +105,7 @@ def read_stream(cluster: Cluster, name: str, count: int) -> list[dict[str, Any]]
     """Return the first blocks of a node's event stream."""
     blocks: list[dict[str, Any]] = []
     event = ""
-    with urllib.request.urlopen(f"{cluster.get_url(name)}/events?from=1", timeout=FINAL_SECONDS_MAX) as stream:
+    with urllib.request.urlopen(f"{cluster.get_url(name)}/events?from=1", timeout=MAX_FINAL_SECONDS) as stream:
         while len(blocks) < count:
             member, _, value = stream.readline().decode().partition(": ")
             event = value.strip() if member == "event" else event
@@ -128,18 +128,18 @@ def ask_receipts(cluster: Cluster, name: str, ids: list[str]) -> list[tuple[obje
 def prove(cluster: Cluster, wallet: Wallet, item_id: str, report: Report) -> None:
     """Proofs of a full node need the genesis only; a changed one is refused."""
     full = cluster.full_names[0]
-    wait_until(lambda: bool(wallet.get_receipt(full, item_id)["is_final"]), FINAL_SECONDS_MAX, "a certificate")
+    wait_until(lambda: bool(wallet.get_receipt(full, item_id)["is_final"]), MAX_FINAL_SECONDS, "a certificate")
     receipt = ask_proof(cluster, full, kind="outcome", id=item_id)
     view = verify_file(receipt, wallet.genesis, verify_ed25519)
-    report.claim(isinstance(view, ReceiptView), f"receipt of {full}: verified offline, {len(receipt)} bytes")
+    report.claim(isinstance(view, VerifiedReceipt), f"receipt of {full}: verified offline, {len(receipt)} bytes")
     key = f"balance/gold/{wallet.accounts['dave'].address.hex()}"
     data = ask_proof(cluster, full, kind="state", rollup="alpha", key=key)
     proof = verify_file(data, wallet.genesis, verify_ed25519)
-    is_proven = isinstance(proof, StateProofView) and isinstance(proof.value, int)
+    is_proven = isinstance(proof, VerifiedState) and isinstance(proof.value, int)
     report.claim(is_proven, f"state proof of {full}: verified offline, {len(data)} bytes")
     claim = StateProof.from_bytes(data)
-    assert isinstance(claim.claim.value, int)
-    forged = replace(claim, claim=replace(claim.claim, value=claim.claim.value + 1)).to_bytes()
+    assert isinstance(claim.key_proof.value, int)
+    forged = replace(claim, key_proof=replace(claim.key_proof, value=claim.key_proof.value + 1)).to_bytes()
     report.claim(is_refused(forged, wallet.genesis), "control: the same proof of one coin more is refused")
 
 
@@ -162,34 +162,34 @@ def kill_full_node(cluster: Cluster, wallet: Wallet, report: Report, figures: di
     victim = cluster.full_names[0]
     cluster.kill(victim)
     ids = submit(cluster, wallet, report, cluster.full_names[1], 10)
-    wait_until(partial(wallet.is_all_final, "val0", ids), FINAL_SECONDS_MAX, "final without it")
+    wait_until(partial(wallet.is_all_final, "val0", ids), MAX_FINAL_SECONDS, "final without it")
     report.claim(True, f"kill -9 of {victim}: what the other one carries becomes final")
     cluster.restart(victim)
-    seconds = wait_until(partial(cluster.is_in_step, victim, cluster.names), STEP_SECONDS_MAX, f"{victim} in step")
+    seconds = wait_until(partial(cluster.is_in_step, victim, cluster.names), MAX_STEP_SECONDS, f"{victim} in step")
     figures["full_node_back_seconds"] = round(seconds, 1)
     # In step leaves room for the newest heights, and the transfers may lie in one of them.
-    wait_until(partial(wallet.is_all_final, victim, ids), STEP_SECONDS_MAX, f"{victim} knows what it missed")
+    wait_until(partial(wallet.is_all_final, victim, ids), MAX_STEP_SECONDS, f"{victim} knows what it missed")
     report.claim(True, f"started again: in step after {seconds:.1f} s, and knows all of it")
 
 
 def kill_followed(cluster: Cluster, wallet: Wallet, report: Report, figures: dict[str, object]) -> None:
     """Kill -9 of the validator that a full node follows: it follows another one, and still carries transactions."""
     full = cluster.full_names[0]
-    wait_until(lambda: get_followed(cluster, full) is not None, STEP_SECONDS_MAX, f"{full} follows")
+    wait_until(lambda: get_followed(cluster, full) is not None, MAX_STEP_SECONDS, f"{full} follows")
     followed = str(get_followed(cluster, full))
     others = [name for name in cluster.names if name != followed]
     cluster.kill(followed)
     ids = submit(cluster, wallet, report, full, 10)
-    seconds = wait_until(partial(wallet.is_all_final, full, ids), FINAL_SECONDS_MAX, f"final at {full}")
+    seconds = wait_until(partial(wallet.is_all_final, full, ids), MAX_FINAL_SECONDS, f"final at {full}")
     figures["without_followed_seconds"] = round(seconds, 1)
     report.claim(
         get_followed(cluster, full) != followed,
         f"kill -9 of {followed}, which {full} followed: it follows another, 10 transfers final after {seconds:.1f} s",
     )
-    is_same = wait_until(partial(cluster.is_in_step, full, others), STEP_SECONDS_MAX, f"{full} in step") >= 0
+    is_same = wait_until(partial(cluster.is_in_step, full, others), MAX_STEP_SECONDS, f"{full} in step") >= 0
     report.claim(is_same, f"{full} is in step with {', '.join(others)}, with the same commitments")
     cluster.restart(followed)
-    wait_until(partial(cluster.is_in_step, followed, [*others, full]), STEP_SECONDS_MAX, f"{followed} in step")
+    wait_until(partial(cluster.is_in_step, followed, [*others, full]), MAX_STEP_SECONDS, f"{followed} in step")
     report.claim(True, f"{followed} started again: all in step")
 
 
@@ -205,7 +205,7 @@ def hold(cluster: Cluster, report: Report) -> None:
     ids = submit(cluster, wallet, report, full, 10)
     others = [wallet.sign_transfer() for _ in range(10)]
     wallet.send("val0", others)
-    wait_until(partial(wallet.is_all_final, full, [one for one, _ in others]), FINAL_SECONDS_MAX, "val0's final")
+    wait_until(partial(wallet.is_all_final, full, [one for one, _ in others]), MAX_FINAL_SECONDS, "val0's final")
     time.sleep(PENDING_SECONDS)
     pending = wallet.find_pending(full, ids)
     text = f"control, gossip off: {len(pending)} of {len(ids)} pending after {PENDING_SECONDS:.0f} s"

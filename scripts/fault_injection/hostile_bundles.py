@@ -21,7 +21,7 @@ from typing import Any
 from scripts.fault_injection.cluster import Cluster, wait_until
 from scripts.fault_injection.markers import Marker, MarkerWallet
 from scripts.fault_injection.report import Report, run
-from sequencer.sdk.building import Account, BundleBuilder, operation, sign_bundle
+from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.types.bundle import AccessMode, Bundle, Leg, Operation
 from sequencer.types.item import SignedBundle
 from sequencer.types.parameters import Parameters
@@ -32,9 +32,9 @@ VALID_UNTIL = 100_000
 DECIDE_WITHIN = 64
 LONG = 256
 """Heights to the timeout of what fills the table: it must still be open when one more comes."""
-ORDERED_SECONDS_MAX = 60.0
-ASK_SECONDS_MAX = 30.0
-TRIES_MAX = 10
+MAX_ORDERED_SECONDS = 60.0
+MAX_ASK_SECONDS = 30.0
+MAX_TRIES = 10
 """Pairs of bundles of one sequence that are sent until both are on their way."""
 REFUSED = -32003
 NOTHING = (0, 0)
@@ -83,7 +83,7 @@ class Scene:
             access = tuple((one, AccessMode.WRITE) for one in sorted(keys))
             builder.add_leg(rollup, self.payer, done, (), access)
         for dep in deps:
-            builder.after(dep)
+            builder.add_dependency(dep)
         return builder.build(self.payer, sequence, 0, valid_until=VALID_UNTIL, decide_within=decide_within)
 
     def sign(self, bundle: Bundle) -> SignedBundle:
@@ -114,7 +114,7 @@ class Scene:
             receipt = self.get_receipt(signed, name)
             return receipt["ordered_at"] is not None and receipt["status"] != "pending"
 
-        wait_until(is_done, ORDERED_SECONDS_MAX, f"{signed.id.hex()[:8]} is ordered and decided")
+        wait_until(is_done, MAX_ORDERED_SECONDS, f"{signed.id.hex()[:8]} is ordered and decided")
         return self.get_receipt(signed, name)
 
     # --- judging ------------------------------------------------------------------------
@@ -188,7 +188,7 @@ def make_refused(scene: Scene) -> Iterator[tuple[str, str, SignedBundle]]:
 
 def send_rivals(scene: Scene) -> tuple[Standing, tuple[tuple[SignedBundle, str], ...]]:
     """Hand two bundles of one sequence to two validators at once, until both are taken in before one is executed."""
-    for _ in range(TRIES_MAX):
+    for _ in range(MAX_TRIES):
         before = scene.look()
         rivals = [scene.sign(scene.build((rollup,), before.sequence)) for rollup in ("alpha", "beta")]
         held_by = tuple(zip(rivals, ("val0", "val1"), strict=True))
@@ -196,8 +196,8 @@ def send_rivals(scene: Scene) -> tuple[Standing, tuple[tuple[SignedBundle, str],
             codes = [code for code, _ in pool.map(lambda pair: scene.send(*pair), held_by)]
         if not any(codes):
             return before, held_by
-        wait_until(partial(has_moved, scene, before), ORDERED_SECONDS_MAX, "one of two rivals is executed")
-    raise RuntimeError(f"of {TRIES_MAX} pairs of rivals none was taken in together")
+        wait_until(partial(has_moved, scene, before), MAX_ORDERED_SECONDS, "one of two rivals is executed")
+    raise RuntimeError(f"of {MAX_TRIES} pairs of rivals none was taken in together")
 
 
 def has_moved(scene: Scene, before: Standing) -> bool:
@@ -215,7 +215,7 @@ def use_sequence_twice(scene: Scene) -> None:
 
     wait_until(
         lambda: not {"pending", "unknown"} & {one["status"] for one in get_receipts()},
-        ORDERED_SECONDS_MAX,
+        MAX_ORDERED_SECONDS,
         "both rivals are over",
     )
     receipts = get_receipts()
@@ -250,12 +250,12 @@ def fill_the_table(scene: Scene) -> None:
 
     Of the places of alpha those that wait for one and the same split rollup get three quarters, rounded up. # A3
     """
-    cap = -(-3 * scene.parameters.pending_per_rollup_max // 4)
+    cap = -(-3 * scene.parameters.max_joint_bundles_per_rollup // 4)
     for name in scene.cluster.executor_names:
         scene.cluster.kill(name, signal.SIGSTOP)
     filling = [scene.markers.sign(("alpha", SPLIT), decide_within=LONG) for _ in range(cap)]
     scene.markers.send(filling)
-    wait_until(partial(is_all_open, scene, filling), ORDERED_SECONDS_MAX, f"{cap} bundles are open")
+    wait_until(partial(is_all_open, scene, filling), MAX_ORDERED_SECONDS, f"{cap} bundles are open")
     before = scene.look()
     extra = scene.sign(scene.build(("alpha", SPLIT), before.sequence, LONG))
     scene.send(extra)
@@ -266,7 +266,7 @@ def fill_the_table(scene: Scene) -> None:
     scene.play_next("one too many")
     for name in scene.cluster.executor_names:
         scene.cluster.kill(name, signal.SIGCONT)
-    wait_until(partial(is_all_committed, scene, filling), ORDERED_SECONDS_MAX, f"all {cap} are committed")
+    wait_until(partial(is_all_committed, scene, filling), MAX_ORDERED_SECONDS, f"all {cap} are committed")
     scene.report.claim(True, f"the executors go on: all {cap} commit")
     late = scene.sign(scene.build(("alpha", SPLIT), scene.look().sequence, DECIDE_WITHIN))
     scene.send(late)
@@ -277,7 +277,7 @@ def fill_the_table(scene: Scene) -> None:
 def ask_all(scene: Scene, markers: Sequence[Marker]) -> list[dict[str, Any]]:
     """Return what val0 says of each."""
     pages = [[{"id": one.id} for one in markers[start : start + 100]] for start in range(0, len(markers), 100)]
-    answers = (scene.cluster.call_many("val0", "seq_getTransactionReceipt", page, ASK_SECONDS_MAX) for page in pages)
+    answers = (scene.cluster.call_many("val0", "seq_getTransactionReceipt", page, MAX_ASK_SECONDS) for page in pages)
     return [one for answer in answers for one in answer]
 
 

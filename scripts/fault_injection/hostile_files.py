@@ -6,10 +6,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from sequencer.state.claim import StateProof
+from sequencer.state.state_proof import StateProof
+from sequencer.types.attestation import Verdict, VerdictAttestation
 from sequencer.types.leaves import encode_leg_leaf
 from sequencer.types.outcome import Status
-from sequencer.types.proof_files import (
+from sequencer.types.proofs import (
     AbsenceProof,
     InclusionProof,
     ListProof,
@@ -18,7 +19,6 @@ from sequencer.types.proof_files import (
     encode_certificate_file,
 )
 from sequencer.types.receipt import Receipt
-from sequencer.types.verdict import Verdict, VerdictStatement
 
 
 class Alteration(NamedTuple):
@@ -88,13 +88,15 @@ def swap_legs(data: bytes) -> bytes:
 def change_value(data: bytes) -> bytes:
     """Claim another value of the key."""
     proof = StateProof.from_bytes(data)
-    return replace(proof, claim=replace(proof.claim, value=10**9)).to_bytes()
+    return replace(proof, key_proof=replace(proof.key_proof, value=10**9)).to_bytes()
 
 
 def change_settled_height(data: bytes) -> bytes:
     """Claim that more is settled than the executors certified."""
     proof = StateProof.from_bytes(data)
-    return replace(proof, claim=replace(proof.claim, settled_height=proof.claim.settled_height + 1)).to_bytes()
+    return replace(
+        proof, key_proof=replace(proof.key_proof, resolved_height=proof.key_proof.resolved_height + 1)
+    ).to_bytes()
 
 
 def drop_signer(data: bytes) -> bytes:
@@ -115,8 +117,8 @@ def stand_in_for_another(data: bytes) -> bytes:
 def turn_verdict(data: bytes) -> bytes:
     """Show a YES as a NO, or the reverse."""
     certificate = decode_certificate_file(data)
-    statement = certificate.statement
-    if not isinstance(statement, VerdictStatement):
+    statement = certificate.attestation
+    if not isinstance(statement, VerdictAttestation):
         raise TypeError("the file is about no verdict")
     is_yes = statement.verdict is Verdict.YES
     turned = replace(
@@ -125,7 +127,7 @@ def turn_verdict(data: bytes) -> bytes:
         reason="TOO_LOW@legs[0].conditions[0]" if is_yes else "",
         outputs=(),
     )
-    return encode_certificate_file(replace(certificate, statement=turned))
+    return encode_certificate_file(replace(certificate, attestation=turned))
 
 
 def raise_amount(data: bytes) -> bytes:

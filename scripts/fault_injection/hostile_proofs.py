@@ -24,18 +24,18 @@ from scripts.fault_injection.report import Report, run
 from scripts.fault_injection.verify_receipts import flip
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import VerificationError
-from sequencer.light import FileView, StateProofView, verify_file
-from sequencer.sdk.building import Account, BundleBuilder, operation, sign_bundle
+from sequencer.light import VerifiedFile, VerifiedState, verify_file
+from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
+from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.genesis import Genesis
-from sequencer.types.message import CrossMessage
 
 ROLLUPS = "alpha,beta:transfer,gamma:transfer:split=3"
 DECIDE_WITHIN = 32
 ALONE = 12
 """Bundles on alpha alone, so that some height has several of them."""
-LISTED_MIN = 3
+MIN_LISTED = 3
 ABSENT_KEY = "kv/nobody"
-FINAL_SECONDS_MAX = 60.0
+MAX_FINAL_SECONDS = 60.0
 
 
 def main() -> int:
@@ -67,7 +67,7 @@ def fetch(folder: Path, report: Report) -> tuple[Genesis, str]:
         aborted = wallet.sign(("alpha", "gamma"), decide_within=DECIDE_WITHIN, false_on="gamma")
         wallet.send([*alone, committed, aborted])
         for marker in (*alone, committed, aborted):
-            wait_until(partial(is_final, cluster, marker), FINAL_SECONDS_MAX, f"{marker.id} is final")
+            wait_until(partial(is_final, cluster, marker), MAX_FINAL_SECONDS, f"{marker.id} is final")
         height = find_height(cluster, "alpha", "beta")
         save(cluster, folder, "list", "list", rollup="alpha", height=height)
         save(cluster, folder, "absence", "list", rollup="beta", height=height)
@@ -94,9 +94,9 @@ def find_height(cluster: Cluster, listed: str, missing: str) -> int:
     status = cluster.call("val0", "seq_status")
     for block in cluster.get_blocks("val0", 1, status["certified_height"] + 1):
         counts = {entry["rollup"]: len(entry["leaves"]) for entry in block["rollups"]}
-        if counts.get(listed, 0) >= LISTED_MIN and not counts.get(missing, 0):
+        if counts.get(listed, 0) >= MIN_LISTED and not counts.get(missing, 0):
             return int(block["height"])
-    raise RuntimeError(f"no height has {LISTED_MIN} items of {listed} and none of {missing}")
+    raise RuntimeError(f"no height has {MIN_LISTED} items of {listed} and none of {missing}")
 
 
 def save(cluster: Cluster, folder: Path, name: str, kind: str, node: str = "val0", **question: object) -> None:
@@ -126,7 +126,7 @@ def save_values(cluster: Cluster, folder: Path, marker: Marker) -> None:
             return False
         return answer["value"] is not None
 
-    wait_until(is_certified, FINAL_SECONDS_MAX, "gamma's executors certified a row with the marker")
+    wait_until(is_certified, MAX_FINAL_SECONDS, "gamma's executors certified a row with the marker")
     save(cluster, folder, "state", "state", executor, rollup="gamma", key=marker.key)
     save(cluster, folder, "absent key", "state", executor, rollup="gamma", key=ABSENT_KEY)
 
@@ -140,7 +140,7 @@ def save_message(cluster: Cluster, genesis: Genesis, folder: Path) -> None:
     bundle = BundleBuilder(genesis).add_leg("alpha", alice, [sending]).build(alice, 0, 0, valid_until=VALID_UNTIL)
     signed = sign_bundle(bundle, [alice])
     cluster.call("val0", "seq_sendTransaction", transaction={"item": "0x" + signed.item_bytes.hex()})
-    message = CrossMessage(source, destination, ASSET, alice.address, alice.address, 5, bundle.id, 0, 0)
+    message = CrossRollupMessage(source, destination, ASSET, alice.address, alice.address, 5, bundle.id, 0, 0)
     question: dict[str, Any] = {"rollup": "alpha", "id": "0x" + message.id.hex()}
 
     def is_provable() -> bool:
@@ -150,7 +150,7 @@ def save_message(cluster: Cluster, genesis: Genesis, folder: Path) -> None:
             return False
         return True
 
-    wait_until(is_provable, FINAL_SECONDS_MAX, "the message is provable")
+    wait_until(is_provable, MAX_FINAL_SECONDS, "the message is provable")
     save(cluster, folder, "message", "message", **question)
 
 
@@ -208,7 +208,7 @@ def flip_bytes(folder: Path, genesis: Genesis, report: Report) -> None:
             report.note(f"true all the same, and about another key: absence of {', '.join(others)}")
 
 
-def read_view(data: bytes, genesis: Genesis) -> FileView | None:
+def read_view(data: bytes, genesis: Genesis) -> VerifiedFile | None:
     """Return what a file proves, or None if it is refused."""
     try:
         return verify_file(data, genesis, verify_ed25519)
@@ -216,9 +216,9 @@ def read_view(data: bytes, genesis: Genesis) -> FileView | None:
         return None
 
 
-def is_other_absence(view: FileView) -> TypeGuard[StateProofView]:
+def is_other_absence(view: VerifiedFile) -> TypeGuard[VerifiedState]:
     """A changed key whose place in the tree is the same proven bucket is absent too: nothing false is proven."""
-    return isinstance(view, StateProofView) and view.value is None and view.key != ABSENT_KEY
+    return isinstance(view, VerifiedState) and view.value is None and view.key != ABSENT_KEY
 
 
 if __name__ == "__main__":

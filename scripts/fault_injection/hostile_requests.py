@@ -18,11 +18,11 @@ from urllib.parse import urlsplit
 from scripts.fault_injection.cluster import Cluster, wait_until
 from scripts.fault_injection.report import Report, run
 from scripts.fault_injection.wallet import Wallet
-from sequencer.rpc.forms import make_rollup_namer, transaction_to_json
-from sequencer.sdk.building import Account, BundleBuilder, operation, sign_bundle
+from sequencer.api.transactions import make_rollup_namer, transaction_to_json
+from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.types.item import SignedBundle
 
-FINAL_SECONDS_MAX = 30.0
+MAX_FINAL_SECONDS = 30.0
 LATER_HEIGHTS = 5
 """Heights after the last bad request until the state is looked at again."""
 
@@ -53,7 +53,7 @@ def attack(report: Report) -> None:
         wallet = Wallet(cluster)
         item_id, item = wallet.sign_transfer("alice")
         wallet.send("val0", [(item_id, item)])
-        wait_until(lambda: wallet.is_all_final("val0", [item_id]), FINAL_SECONDS_MAX, "a good one is final")
+        wait_until(lambda: wallet.is_all_final("val0", [item_id]), MAX_FINAL_SECONDS, "a good one is final")
         before = get_state(cluster, wallet)
         for name, bad in {**make_unreadable(), **make_calls(), **make_transactions(wallet)}.items():
             answer = send(cluster.get_url("val0"), bad)
@@ -62,10 +62,10 @@ def attack(report: Report) -> None:
                 f"{name}: HTTP {answer[0]}, {answer[1]} {answer[2]}".rstrip(),
             )
         height = cluster.get_height("val0") + LATER_HEIGHTS
-        wait_until(lambda: cluster.get_height("val0") >= height, FINAL_SECONDS_MAX, "later heights")
+        wait_until(lambda: cluster.get_height("val0") >= height, MAX_FINAL_SECONDS, "later heights")
         report.claim(get_state(cluster, wallet) == before, "all roots, sequences and the deposit are as before")
         wallet.send("val0", [wallet.sign_transfer("alice")])
-        wait_until(lambda: get_state(cluster, wallet) != before, FINAL_SECONDS_MAX, "control")
+        wait_until(lambda: get_state(cluster, wallet) != before, MAX_FINAL_SECONDS, "control")
         report.claim(True, "control: a good transaction changes them")
     report.claim(cluster.exit_status == 0, f"the devnet ended with status {cluster.exit_status}")
 

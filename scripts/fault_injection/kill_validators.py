@@ -21,13 +21,13 @@ from scripts.fault_injection.cluster import Cluster, wait_until
 from scripts.fault_injection.report import Report, run
 from scripts.fault_injection.vote_logs import Said, Transcript, find_contradictions, is_signed
 from scripts.fault_injection.wallet import Wallet
-from sequencer.types.records import RecordKind
+from sequencer.types.recovery import RecordKind
 
-BACK_SECONDS_MAX = 15.0
+MAX_BACK_SECONDS = 15.0
 """A restarted validator is in step again within this time."""
 NEW_HEIGHTS = 3
 """Heights that a restarted validator must have gained with the others: standing still together is not in step."""
-FINAL_SECONDS_MAX = 30.0
+MAX_FINAL_SECONDS = 30.0
 SILENT_SECONDS = 5.0
 """How long two of four are watched for not deciding anything."""
 
@@ -64,7 +64,7 @@ def restart_one(cluster: Cluster, victim: str) -> float:
     cluster.change_settings(victim, is_wire_recorded=True)
     cluster.restart(victim)
     height = max(map(cluster.get_height, others)) + NEW_HEIGHTS
-    return wait_until(partial(takes_part, cluster, victim, others, height), BACK_SECONDS_MAX, f"{victim} in step")
+    return wait_until(partial(takes_part, cluster, victim, others, height), MAX_BACK_SECONDS, f"{victim} in step")
 
 
 def takes_part(cluster: Cluster, victim: str, others: Sequence[str], height: int) -> bool:
@@ -93,7 +93,7 @@ def kill_one_by_one(cluster: Cluster, wallet: Wallet, report: Report, rounds: in
             try:
                 seconds.append(restart_one(cluster, victim))
             except TimeoutError:
-                report.claim(False, f"round {number}: {victim} was not in step within {BACK_SECONDS_MAX} s")
+                report.claim(False, f"round {number}: {victim} was not in step within {MAX_BACK_SECONDS} s")
                 report.note(cluster.describe(victim))
     text = f"{rounds} x kill -9 of one validator under load: {len(seconds)} back in step"
     report.claim(len(seconds) == rounds, f"{text}, the slowest after {max(seconds, default=0):.1f} s")
@@ -106,7 +106,7 @@ def kill_one_by_one(cluster: Cluster, wallet: Wallet, report: Report, rounds: in
 def check_acknowledged(cluster: Cluster, wallet: Wallet, report: Report) -> None:
     """Every acknowledged transfer becomes final."""
     ids = sorted(wallet.acknowledged)
-    deadline = time.monotonic() + FINAL_SECONDS_MAX
+    deadline = time.monotonic() + MAX_FINAL_SECONDS
     pending = wallet.find_pending(cluster.names[0], ids)
     while pending and time.monotonic() < deadline:
         pending = wallet.find_pending(cluster.names[0], pending)
@@ -125,9 +125,9 @@ def kill_all(cluster: Cluster, wallet: Wallet, report: Report, transcript: Trans
     for name in cluster.names:
         cluster.restart(name)
     for name in cluster.names:
-        wait_until(partial(cluster.is_answering, name), BACK_SECONDS_MAX, f"{name} answers")
+        wait_until(partial(cluster.is_answering, name), MAX_BACK_SECONDS, f"{name} answers")
     wait_until(
-        lambda: min(cluster.get_height(name) for name in cluster.names) > height + 3, BACK_SECONDS_MAX, "new heights"
+        lambda: min(cluster.get_height(name) for name in cluster.names) > height + 3, MAX_BACK_SECONDS, "new heights"
     )
     after = {name: cluster.get_commitment(name, height) for name in cluster.names}
     is_same = before == after and len(set(after.values())) == 1
@@ -152,7 +152,7 @@ def kill_two(cluster: Cluster, wallet: Wallet, report: Report, transcript: Trans
     for name in dead:
         cluster.restart(name)
     seconds = wait_until(
-        lambda: not wallet.find_pending(living[0], [item_id for item_id, _ in items]), FINAL_SECONDS_MAX, "final"
+        lambda: not wallet.find_pending(living[0], [item_id for item_id, _ in items]), MAX_FINAL_SECONDS, "final"
     )
     report.claim(True, f"both started again: what was pending became final after {seconds:.1f} s")
 
@@ -185,7 +185,7 @@ def delete_vote_log(cluster: Cluster, report: Report) -> None:
     cluster.kill(victim)
     shutil.rmtree(cluster.get_home(victim) / "votes")
     cluster.restart(victim)
-    wait_until(lambda: cluster.is_answering(victim), BACK_SECONDS_MAX, f"{victim} answers")
+    wait_until(lambda: cluster.is_answering(victim), MAX_BACK_SECONDS, f"{victim} answers")
     status = cluster.call(victim, "seq_status")
     report.claim(status["role"] == "observer", f"deleted vote log: role {status['role']}, {status['observer_reason']}")
 

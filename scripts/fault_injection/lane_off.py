@@ -16,7 +16,7 @@ from scripts.fault_injection.wallet import Wallet
 
 VICTIM = "val3"
 TRANSACTIONS = 20
-FINAL_SECONDS_MAX = 30.0
+MAX_FINAL_SECONDS = 30.0
 PENDING_SECONDS = 12.0
 """How long they are watched without gossip."""
 
@@ -49,7 +49,7 @@ def carry(cluster: Cluster, report: Report) -> None:
     """With gossip they become final, and the counters say by which way."""
     before = {name: get_gossip(cluster, name) for name in cluster.names}
     wallet, ids = submit(cluster, report)
-    seconds = wait_until(lambda: wallet.is_all_final(VICTIM, ids), FINAL_SECONDS_MAX, "all final by gossip")
+    seconds = wait_until(lambda: wallet.is_all_final(VICTIM, ids), MAX_FINAL_SECONDS, "all final by gossip")
     report.claim(True, f"gossip on: {len(ids)} of {len(ids)} final after {seconds:.1f} s")
     after = {name: get_gossip(cluster, name) for name in cluster.names}
     grown = {name: {key: after[name][key] - before[name][key] for key in after[name]} for name in after}

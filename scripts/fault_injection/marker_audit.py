@@ -38,7 +38,7 @@ from scripts.fault_injection.marker_picture import (
     read_markers,
 )
 
-READY_SECONDS_MAX = 120.0
+MAX_READY_SECONDS = 120.0
 PAUSE_SECONDS = 0.5
 """Between two rounds."""
 DECISIONS_LOOKED_AT = 8
@@ -109,7 +109,7 @@ class Audit:
     deposits: int | None = None
     first_height: int = 0
     last_height: int = 0
-    in_flight_max: int = 0
+    max_in_flight: int = 0
     """Messages between rollups that were seen in flight at once, at most."""
     markers: list[Marker] = field(default_factory=list)
     picture: Picture | None = None
@@ -153,7 +153,7 @@ def audit_round(audit: Audit, reader: Reader, blocks: Blocks, markers_file: Path
     audit.whole_rounds += is_whole
     audit.first_height = audit.first_height or picture.height
     audit.last_height = max(audit.last_height, picture.height)
-    audit.in_flight_max = max(audit.in_flight_max, count_in_flight(picture))
+    audit.max_in_flight = max(audit.max_in_flight, count_in_flight(picture))
     audit.picture = picture if is_whole else audit.picture
 
 
@@ -218,7 +218,7 @@ def watch(folder: Path, is_over: Callable[[], bool]) -> tuple[Audit, Blocks]:
     """Audit the network that is described in the folder until it is over."""
     started = time.monotonic()
     while not (folder / "ready.json").exists():
-        if is_over() or time.monotonic() - started > READY_SECONDS_MAX:
+        if is_over() or time.monotonic() - started > MAX_READY_SECONDS:
             raise Silent("no network became ready")
         time.sleep(PAUSE_SECONDS)
     audit, blocks = Audit(), Blocks()
@@ -239,7 +239,7 @@ def make_result(audit: Audit, blocks: Blocks, unnoticed: list[str]) -> dict[str,
         "markers": len(audit.markers),
         "committed": outcomes["COMMIT"],
         "aborted": outcomes["ABORT"],
-        "messages_in_flight_max": audit.in_flight_max,
+        "max_messages_in_flight": audit.max_in_flight,
         "violations": len(audit.violations),
         "assets": dict(sorted((audit.assets or {}).items())),
         "deposits_held_burned": audit.deposits,

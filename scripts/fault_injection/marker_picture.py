@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-CALL_SECONDS_MAX = 5.0
+MAX_CALL_SECONDS = 5.0
 BLOCKS_PER_CALL = 50
 SAMPLE = 5
 """Markers per rollup and picture that are asked for one by one, too."""
@@ -67,7 +67,7 @@ def call_many(url: str, calls: list[tuple[str, dict[str, object]]]) -> list[Any]
     ]
     request = urllib.request.Request(url, json.dumps(body).encode(), {"content-type": "application/json"})
     try:
-        with urllib.request.urlopen(request, timeout=CALL_SECONDS_MAX) as answer:
+        with urllib.request.urlopen(request, timeout=MAX_CALL_SECONDS) as answer:
             replies = json.load(answer)
     except (OSError, ValueError, http.client.HTTPException) as error:
         raise Silent(f"{url}: {error}") from None

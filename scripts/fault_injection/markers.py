@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from scripts.fault_injection.cluster import Cluster
-from sequencer.sdk.building import Account, BundleBuilder, operation, sign_bundle
+from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.types.bundle import AccessMode, AccessSet, Equals, Operation
 from sequencer.types.genesis import Genesis
 
@@ -108,7 +108,7 @@ class MarkerWallet:
         statuses: Counter[str] = Counter()
         for start in range(0, len(markers), ITEMS_PER_CALL):
             page = [{"item": marker.item} for marker in markers[start : start + ITEMS_PER_CALL]]
-            told = self._cluster.call(name, "seq_sendTransactions", seconds_max=10.0, transactions=page)
+            told = self._cluster.call(name, "seq_sendTransactions", max_seconds=10.0, transactions=page)
             statuses.update(result["status"] for result in told["results"])
         return statuses
 

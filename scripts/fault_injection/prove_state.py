@@ -17,14 +17,14 @@ from scripts.fault_injection.report import Report, run
 from scripts.fault_injection.wallet import Wallet
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import VerificationError
-from sequencer.light import ReceiptView, verify_file, verify_state_proof
-from sequencer.state.claim import StateProof
+from sequencer.light import VerifiedReceipt, verify_file, verify_state_proof
+from sequencer.state.state_proof import StateProof
 from sequencer.types.bundle import AtLeast
 from sequencer.types.genesis import Genesis
 from sequencer.types.outcome import Status
 from sequencer.types.receipt import Receipt
 
-FINAL_SECONDS_MAX = 30.0
+MAX_FINAL_SECONDS = 30.0
 
 
 def main() -> int:
@@ -56,7 +56,7 @@ def send_and_wait(cluster: Cluster, wallet: Wallet, item: tuple[str, str]) -> di
     """Hand one item in and return its receipt once a certificate covers it."""
     wallet.send("val0", [item])
     what = f"{item[0][:10]} is final"
-    wait_until(lambda: bool(wallet.get_receipt("val0", item[0])["is_final"]), FINAL_SECONDS_MAX, what)
+    wait_until(lambda: bool(wallet.get_receipt("val0", item[0])["is_final"]), MAX_FINAL_SECONDS, what)
     return wallet.get_receipt("val0", item[0])
 
 
@@ -91,12 +91,12 @@ def check_value(
 
 def forge_value(proof: StateProof, step: int) -> Iterator[bytes]:
     """Yield the proof with another value: in the claim only, and in the claim and the tree."""
-    claim = proof.claim
+    claim = proof.key_proof
     assert isinstance(claim.value, int)
     value = claim.value + step
     entries = tuple((key, value if key == claim.key else held) for key, held in claim.tree.entries)
-    yield replace(proof, claim=replace(claim, value=value)).to_bytes()
-    yield replace(proof, claim=replace(claim, value=value, tree=replace(claim.tree, entries=entries))).to_bytes()
+    yield replace(proof, key_proof=replace(claim, value=value)).to_bytes()
+    yield replace(proof, key_proof=replace(claim, value=value, tree=replace(claim.tree, entries=entries))).to_bytes()
 
 
 def check_outcome(cluster: Cluster, wallet: Wallet, report: Report) -> None:
@@ -106,7 +106,7 @@ def check_outcome(cluster: Cluster, wallet: Wallet, report: Report) -> None:
     send_and_wait(cluster, wallet, item)
     data = bytes.fromhex(cluster.call("val3", "seq_getProof", kind="outcome", id=item[0])["proof"][2:])
     view = verify_file(data, wallet.genesis, verify_ed25519)
-    is_right = isinstance(view, ReceiptView) and view.status is Status.ABORT and view.bundle_id.hex() == item[0][2:]
+    is_right = isinstance(view, VerifiedReceipt) and view.status is Status.ABORT and view.bundle_id.hex() == item[0][2:]
     report.claim(is_right, f"aborted bundle: proven, {getattr(view, 'reason', '')}")
     receipt = Receipt.from_bytes(data)
     forged = [
@@ -117,7 +117,7 @@ def check_outcome(cluster: Cluster, wallet: Wallet, report: Report) -> None:
             receipt,
             envelope=replace(
                 receipt.envelope,
-                position=replace(receipt.envelope.position, index=receipt.envelope.position.index + 1),
+                leaf_path=replace(receipt.envelope.leaf_path, index=receipt.envelope.leaf_path.index + 1),
             ),
         ),
     ]

@@ -19,7 +19,7 @@ from scripts.fault_injection.report import Report, run
 from scripts.fault_injection.wallet import Wallet
 
 TRANSACTIONS = 200
-FINAL_SECONDS_MAX = 60.0
+MAX_FINAL_SECONDS = 60.0
 QUIET_HEIGHTS = 10
 """Heights watched after the last effect, for copies that come late."""
 Place = tuple[int, int]
@@ -42,9 +42,9 @@ def send(report: Report) -> None:
             answers = list(pool.map(lambda name: Counter(wallet.send(name, items)), cluster.names))
         report.note(f"answers: {', '.join(str(dict(answer)) for answer in answers)}")
         for name in cluster.names:
-            wait_until(partial(wallet.is_all_final, name, ids), FINAL_SECONDS_MAX, f"all final at {name}")
+            wait_until(partial(wallet.is_all_final, name, ids), MAX_FINAL_SECONDS, f"all final at {name}")
         height = cluster.get_height("val0") + QUIET_HEIGHTS
-        wait_until(lambda: min(map(cluster.get_height, cluster.names)) >= height, FINAL_SECONDS_MAX, "later heights")
+        wait_until(lambda: min(map(cluster.get_height, cluster.names)) >= height, MAX_FINAL_SECONDS, "later heights")
         check_places(cluster, ids, report, height)
         check_balances(cluster, wallet, report, before)
     report.claim(cluster.exit_status == 0, f"the devnet ended with status {cluster.exit_status}")

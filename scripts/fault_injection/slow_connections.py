@@ -22,9 +22,9 @@ from scripts.fault_injection.report import Report, run
 CONNECTIONS = 500
 HOLD_SECONDS = (8.0, 4.0, 4.0)
 """While all are open; until the node has closed them, for they never sent a header; under a second wave."""
-CLOSED_SECONDS_MAX = 15.0
-ANSWER_SECONDS_MAX = 1.0
-GROWTH_BYTES_MAX = 50 << 20
+MAX_CLOSED_SECONDS = 15.0
+MAX_ANSWER_SECONDS = 1.0
+MAX_GROWTH_BYTES = 50 << 20
 ASK_SECONDS = 0.05
 """Pause between two questions."""
 VICTIM = "val0"
@@ -56,13 +56,13 @@ def hold(report: Report) -> None:
                 stack.enter_context(socket.create_connection(address, 5))
             slowest = max(slowest, measure(cluster, HOLD_SECONDS[2]))
             grown = read_memory(cluster.get_pid(VICTIM)) - memory
-        drip.thread.join(CLOSED_SECONDS_MAX)
+        drip.thread.join(MAX_CLOSED_SECONDS)
         report.note(f"slowest answer without them: {quiet * 1000:.0f} ms")
         text = f"{open_count} idle connections for {HOLD_SECONDS[0]:.0f} s, {closed_count} closed after 4 s more"
         report.claim(open_count == closed_count == CONNECTIONS, f"{text}, then {CONNECTIONS} new ones")
-        report.claim(slowest <= ANSWER_SECONDS_MAX, f"slowest answer meanwhile: {slowest * 1000:.0f} ms")
-        report.claim(grown < GROWTH_BYTES_MAX, f"the node's memory grew by {grown / (1 << 20):.1f} MiB")
-        is_cut = drip.closed_after is not None and drip.closed_after <= CLOSED_SECONDS_MAX
+        report.claim(slowest <= MAX_ANSWER_SECONDS, f"slowest answer meanwhile: {slowest * 1000:.0f} ms")
+        report.claim(grown < MAX_GROWTH_BYTES, f"the node's memory grew by {grown / (1 << 20):.1f} MiB")
+        is_cut = drip.closed_after is not None and drip.closed_after <= MAX_CLOSED_SECONDS
         report.claim(is_cut, f"a header at 1 byte per second was cut off after {drip.closed_after} s")
         report.claim(cluster.get_height(VICTIM) > height, "the height grew meanwhile")
     report.claim(cluster.exit_status == 0, f"the devnet ended with status {cluster.exit_status}")
@@ -93,7 +93,7 @@ def measure(cluster: Cluster, seconds: float) -> float:
     slowest, deadline = 0.0, time.monotonic() + seconds
     while time.monotonic() < deadline:
         started = time.monotonic()
-        cluster.call(VICTIM, "seq_status", seconds_max=10.0)
+        cluster.call(VICTIM, "seq_status", max_seconds=10.0)
         slowest = max(slowest, time.monotonic() - started)
         time.sleep(ASK_SECONDS)
     return slowest

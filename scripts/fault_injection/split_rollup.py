@@ -22,16 +22,16 @@ from scripts.fault_injection.decisions import compute_percentile
 from scripts.fault_injection.report import Report, run
 from scripts.fault_injection.split_scene import (
     DECIDE_WITHIN,
-    DECIDED_SECONDS_MAX,
+    MAX_DECIDED_SECONDS,
+    MAX_STEP_SECONDS,
     ROLLUPS,
     SPLIT,
-    STEP_SECONDS_MAX,
     Scene,
 )
 
 WITH_SPLIT = ("alpha", SPLIT)
 WITHOUT_SPLIT = ("alpha", "beta")
-DECIDE_WITHIN_MAX = 256
+MAX_DECIDE_WITHIN = 256
 BUNDLES_IN_FLIGHT = 160
 """Of each sort, when all executors are killed; 192 find a place on alpha. # A3"""
 BUNDLES_QUIET = 60
@@ -40,9 +40,9 @@ BUNDLES_SENDING = 5
 BUNDLES_WITH_TWO = 100
 HEIGHTS_STOPPED = 12
 """Heights for which all executors are stopped."""
-LATENCY_HEIGHTS_MAX = 8
-COMMITTED_SHARE_MIN = 0.95
-BACK_SECONDS_MAX = 20.0
+MAX_LATENCY_HEIGHTS = 8
+MIN_COMMITTED_SHARE = 0.95
+MAX_BACK_SECONDS = 20.0
 """From the start of the executors until a bundle of their rollup commits."""
 LIAR = 1
 """Which executor lies."""
@@ -145,22 +145,22 @@ def stop_all(scene: Scene) -> None:
     report, log = scene.report, scene.log
     scene.signal_all(signal.SIGSTOP)
     try:
-        waiting = scene.sign(WITH_SPLIT, 5, decide_within=DECIDE_WITHIN_MAX)
+        waiting = scene.sign(WITH_SPLIT, 5, decide_within=MAX_DECIDE_WITHIN)
         scene.wallet.send(waiting)
         ids = [marker.id for marker in waiting]
-        wait_until(partial(scene.is_all_open, ids), STEP_SECONDS_MAX, "5 bundles wait")
+        wait_until(partial(scene.is_all_open, ids), MAX_STEP_SECONDS, "5 bundles wait")
         height, settled = log.height, scene.get_settled()
         native = scene.send_and_wait(scene.sign(WITHOUT_SPLIT, 20))
-        wait_until(lambda: is_above(scene, height + HEIGHTS_STOPPED), STEP_SECONDS_MAX, "new heights")
+        wait_until(lambda: is_above(scene, height + HEIGHTS_STOPPED), MAX_STEP_SECONDS, "new heights")
         grown, moved = log.height - height, scene.get_settled() - settled
         text = f"SIGSTOP of all executors: {grown} heights more, {SPLIT}'s settled height {settled} moved by {moved}"
         report.claim(grown >= HEIGHTS_STOPPED and moved == 0 and scene.is_all_open(ids), text)
         report.claim(log.count(native) == {"COMMIT": 20}, f"20 bundles over native rollups: {log.count(native)}")
     finally:
         scene.signal_all(signal.SIGCONT)
-    seconds = wait_until(partial(scene.is_decided, ids), DECIDED_SECONDS_MAX, "what waited is decided")
+    seconds = wait_until(partial(scene.is_decided, ids), MAX_DECIDED_SECONDS, "what waited is decided")
     report.claim(log.count(ids) == {"COMMIT": 5}, f"SIGCONT: what waited came to {log.count(ids)} in {seconds:.1f} s")
-    wait_until(lambda: scene.get_settled() > settled, STEP_SECONDS_MAX, f"{SPLIT} settles")
+    wait_until(lambda: scene.get_settled() > settled, MAX_STEP_SECONDS, f"{SPLIT} settles")
     report.claim(True, f"and {SPLIT}'s settled height goes on: {scene.get_settled()}")
     scene.figures["resumed_seconds"] = round(seconds, 1)
 
@@ -182,11 +182,11 @@ def stop_one(scene: Scene) -> None:
     latencies = scene.log.get_latencies(ids)
     p95 = compute_percentile(latencies, 95)
     text = f"SIGSTOP of {victim}: {scene.log.count(ids)}, decided after {p95} heights (p95), {latencies[-1]} at most"
-    is_right = scene.log.count(ids) == {"COMMIT": BUNDLES_WITH_TWO} and p95 <= LATENCY_HEIGHTS_MAX
+    is_right = scene.log.count(ids) == {"COMMIT": BUNDLES_WITH_TWO} and p95 <= MAX_LATENCY_HEIGHTS
     scene.report.claim(is_right, text)
     scene.figures["latency_heights_p95_with_two"] = p95
     in_step = partial(scene.cluster.is_in_step, victim, scene.cluster.names)
-    wait_until(in_step, STEP_SECONDS_MAX, f"{victim} in step")
+    wait_until(in_step, MAX_STEP_SECONDS, f"{victim} in step")
 
 
 def kill_all(scene: Scene) -> None:
@@ -198,7 +198,7 @@ def kill_all(scene: Scene) -> None:
     scene.wallet.send(mixed)
     scene.signal_all(signal.SIGKILL)
     ids, native_ids = [marker.id for marker in split], [marker.id for marker in native]
-    wait_until(partial(scene.is_decided, ids + native_ids), DECIDED_SECONDS_MAX, "all in flight are decided")
+    wait_until(partial(scene.is_decided, ids + native_ids), MAX_DECIDED_SECONDS, "all in flight are decided")
     counts, latest = log.count(ids), max(log.get_latencies(ids))
     open_ones = counts.get(f"TIMEOUT:{SPLIT}", 0) + counts.get(f"SUSPENDED:{SPLIT}", 0)
     text = f"kill -9 of all executors: {counts} of alpha+{SPLIT}, the last decided {latest} heights after its order"
@@ -206,7 +206,7 @@ def kill_all(scene: Scene) -> None:
     report.claim(is_timely and counts.get(f"TIMEOUT:{SPLIT}", 0) > 0, text)
     committed = log.count(native_ids).get("COMMIT", 0)
     text = f"{committed} of {BUNDLES_IN_FLIGHT} bundles over alpha+beta committed: {log.count(native_ids)}"
-    report.claim(committed >= COMMITTED_SHARE_MIN * BUNDLES_IN_FLIGHT, text)
+    report.claim(committed >= MIN_COMMITTED_SHARE * BUNDLES_IN_FLIGHT, text)
     scene.figures.update({"timed_out": counts.get(f"TIMEOUT:{SPLIT}", 0), "native_committed": committed})
     refuse_new(scene)
     come_back(scene)
@@ -232,12 +232,12 @@ def come_back(scene: Scene) -> None:
     for name in scene.cluster.executor_names:
         scene.cluster.restart(name)
     committed, tries = False, 0
-    while not committed and time.monotonic() - started < BACK_SECONDS_MAX:
+    while not committed and time.monotonic() - started < MAX_BACK_SECONDS:
         ids = scene.send_and_wait(scene.sign(WITH_SPLIT, 1))
         committed, tries = scene.log.count(ids) == {"COMMIT": 1}, tries + 1
     seconds = time.monotonic() - started
     text = f"all executors started again: the {tries}. bundle of {SPLIT} committed after {seconds:.1f} s"
-    scene.report.claim(committed and seconds <= BACK_SECONDS_MAX, text)
+    scene.report.claim(committed and seconds <= MAX_BACK_SECONDS, text)
     scene.figures["back_seconds"] = round(seconds, 1)
     is_lifted = not any(row["is_suspended"] for row in get_split_rows(scene.cluster, scene.cluster.names[0]))
     text = f"a beat at height {scene.log.beats[-1:]} lifted the suspension"

@@ -16,8 +16,8 @@ SPLIT = "gamma"
 ROLLUPS = "alpha,beta:transfer,gamma:transfer:split=3"
 DECIDE_WITHIN = 20
 """Heights to the timeout: F + 5 = 6 is the least; an idle network makes two heights a second."""
-DECIDED_SECONDS_MAX = 60.0
-STEP_SECONDS_MAX = 30.0
+MAX_DECIDED_SECONDS = 60.0
+MAX_STEP_SECONDS = 30.0
 
 
 class Scene:
@@ -70,7 +70,7 @@ class Scene:
         """Hand the bundles in and return their ids once all are decided."""
         self.wallet.send(markers)
         ids = [marker.id for marker in markers]
-        wait_until(partial(self.is_decided, ids), DECIDED_SECONDS_MAX, f"{len(ids)} bundles are decided")
+        wait_until(partial(self.is_decided, ids), MAX_DECIDED_SECONDS, f"{len(ids)} bundles are decided")
         return ids
 
     def signal_all(self, number: signal.Signals) -> None:
@@ -84,4 +84,4 @@ class Scene:
             self.cluster.restart(name)
         for name in names:
             in_step = partial(self.cluster.is_in_step, name, self.cluster.names)
-            wait_until(in_step, STEP_SECONDS_MAX, f"{name} in step")
+            wait_until(in_step, MAX_STEP_SECONDS, f"{name} in step")

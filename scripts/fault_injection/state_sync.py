@@ -23,11 +23,11 @@ from scripts.fault_injection.bit_rot import BitRot
 from scripts.fault_injection.cluster import Cluster, wait_until
 from scripts.fault_injection.report import Report, run
 from scripts.fault_injection.wallet import Wallet
-from sequencer.cli.cluster.ports import find_free_ports
 from sequencer.crypto.signatures import verify_ed25519
-from sequencer.light import StateProofView, verify_file
+from sequencer.devnet.ports import find_free_ports
+from sequencer.light import VerifiedState, verify_file
 from sequencer.node.home import compute_peer_ids, read_home
-from sequencer.sdk.building import BundleBuilder, operation, sign_bundle
+from sequencer.sdk.builder import BundleBuilder, operation, sign_bundle
 
 RETAIN = 200
 AWAY_HEIGHTS = 320
@@ -39,11 +39,11 @@ VALUES, VALUE_BYTES, VALUES_PER_BUNDLE = 1_200, 1_000, 60
 """State that makes the snapshot large enough for every peer to be asked for a chunk of it."""
 BUNDLES_PER_CALL = 5
 """About 300 KB in one request."""
-HEIGHT_SECONDS_MAX = 900.0
-JOIN_SECONDS_MAX = 90.0
+MAX_HEIGHT_SECONDS = 900.0
+MAX_JOIN_SECONDS = 90.0
 REFUSE_SECONDS = 30.0
 """How long a node that can join nowhere is watched."""
-FORGIVE_SECONDS_MAX = 150.0
+MAX_FORGIVE_SECONDS = 150.0
 """It asks those who served something wrong again after a minute, if nobody else is left."""
 
 
@@ -89,7 +89,7 @@ def fill_state(cluster: Cluster, wallet: Wallet, report: Report) -> None:
         ]
         wallet.send("val0", items)
         ids = [item_id for item_id, _ in items]
-        wait_until(partial(wallet.is_all_final, "val0", ids), JOIN_SECONDS_MAX, "the state is filled")
+        wait_until(partial(wallet.is_all_final, "val0", ids), MAX_JOIN_SECONDS, "the state is filled")
     report.note(f"state filled with {len(bundles)} bundles of {VALUES_PER_BUNDLE - 1} values of {VALUE_BYTES} bytes")
 
 
@@ -111,20 +111,20 @@ def grow(cluster: Cluster, report: Report, height: int, figures: dict[str, objec
 
 def wait_for_height(cluster: Cluster, name: str, height: int) -> None:
     """Return when the node has reached a height."""
-    wait_until(lambda: cluster.get_height(name) >= height, HEIGHT_SECONDS_MAX, f"{name} at height {height}")
+    wait_until(lambda: cluster.get_height(name) >= height, MAX_HEIGHT_SECONDS, f"{name} at height {height}")
 
 
 def start_joiner(cluster: Cluster, name: str) -> None:
     """Start an empty full node that knows the genesis and nothing else."""
     cluster.add_full_node(name, find_free_ports(1, hash(name))[0])
-    wait_until(partial(cluster.is_answering, name), JOIN_SECONDS_MAX, f"{name} answers")
+    wait_until(partial(cluster.is_answering, name), MAX_JOIN_SECONDS, f"{name} answers")
 
 
 def join_empty(cluster: Cluster, wallet: Wallet, report: Report, figures: dict[str, object]) -> None:
     """An empty full node stands where the validators stand, and asked for no block below its snapshot."""
     name, others = "joiner", [other for other in cluster.names if other != VICTIM]
     start_joiner(cluster, name)
-    seconds = wait_until(partial(cluster.is_in_step, name, others), JOIN_SECONDS_MAX, f"{name} in step")
+    seconds = wait_until(partial(cluster.is_in_step, name, others), MAX_JOIN_SECONDS, f"{name} in step")
     status = cluster.call(name, "seq_status")
     snapshot = int(status["oldest_height"]) - 1
     figures.update(snapshot_height=snapshot, join_seconds=round(seconds, 1))
@@ -172,14 +172,14 @@ def check_state(cluster: Cluster, wallet: Wallet, report: Report, name: str) -> 
     report.claim(values[0] == values[1] is not None, "a value of the first heights is the same there as at val0")
     data = bytes.fromhex(cluster.call(name, "seq_getProof", kind="state", **question)["proof"][2:])
     view = verify_file(data, wallet.genesis, verify_ed25519)
-    report.claim(isinstance(view, StateProofView), f"its proof verifies offline, {len(data)} bytes")
+    report.claim(isinstance(view, VerifiedState), f"its proof verifies offline, {len(data)} bytes")
 
 
 def come_back(cluster: Cluster, report: Report, figures: dict[str, object]) -> None:
     """A validator that was away for longer than blocks are kept signs again."""
     others = [name for name in cluster.names if name != VICTIM]
     cluster.restart(VICTIM)
-    seconds = wait_until(partial(cluster.is_in_step, VICTIM, others), JOIN_SECONDS_MAX, f"{VICTIM} in step")
+    seconds = wait_until(partial(cluster.is_in_step, VICTIM, others), MAX_JOIN_SECONDS, f"{VICTIM} in step")
     status = cluster.call(VICTIM, "seq_status")
     figures["back_seconds"] = round(seconds, 1)
     text = f"{VICTIM}, away since {figures['away_since']}, is in step after {seconds:.1f} s"
@@ -187,7 +187,7 @@ def come_back(cluster: Cluster, report: Report, figures: dict[str, object]) -> N
         status["role"] == "validator", f"{text}: role {status['role']}, oldest block {status['oldest_height']}"
     )
     certified = int(status["certified_height"])
-    wait_until(lambda: find_signed(cluster, others[0], certified + 1) > 0, JOIN_SECONDS_MAX, "it signs")
+    wait_until(lambda: find_signed(cluster, others[0], certified + 1) > 0, MAX_JOIN_SECONDS, "it signs")
     report.claim(True, "and it signs commitments again")
 
 
@@ -206,7 +206,7 @@ def join_beside_rot(cluster: Cluster, report: Report, figures: dict[str, object]
     name = "beside-rot"
     with BitRot([cluster.get_home(ROTTEN)]) as rot:
         start_joiner(cluster, name)
-        seconds = wait_until(partial(cluster.is_in_step, name, cluster.names), JOIN_SECONDS_MAX, f"{name} in step")
+        seconds = wait_until(partial(cluster.is_in_step, name, cluster.names), MAX_JOIN_SECONDS, f"{name} in step")
         liars = cluster.call(name, "seq_status")["liars"]
     figures["join_beside_rot_seconds"] = round(seconds, 1)
     report.note(f"altered: {rot.describe()}")
@@ -236,7 +236,7 @@ def refuse_rot(cluster: Cluster, report: Report, figures: dict[str, object]) -> 
     heights = [cluster.get_height(validator) for validator in cluster.names]
     report.claim(min(heights) > 0, f"the validators go on: heights {heights}")
     figures["refused_seconds"] = REFUSE_SECONDS
-    seconds = wait_until(partial(cluster.is_in_step, name, cluster.names), FORGIVE_SECONDS_MAX, f"{name} in step")
+    seconds = wait_until(partial(cluster.is_in_step, name, cluster.names), MAX_FORGIVE_SECONDS, f"{name} in step")
     report.claim(True, f"control: the bytes put back, the same node is in step after {seconds:.1f} s")
 
 

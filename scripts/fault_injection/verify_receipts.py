@@ -21,15 +21,15 @@ from scripts.fault_injection.cluster import Cluster, is_running, wait_until
 from scripts.fault_injection.offline import make_offline_command
 from scripts.fault_injection.report import Report, run
 from scripts.fault_injection.wallet import Wallet
-from sequencer.cli.cluster.blueprint import Wish, draw
 from sequencer.crypto.signatures import verify_ed25519
+from sequencer.devnet.network import DevnetConfig, generate_network
 from sequencer.errors import VerificationError
 from sequencer.light import verify_file
 from sequencer.types.bundle import AtLeast
 from sequencer.types.genesis import Genesis
 from sequencer.types.receipt import Receipt
 
-FINAL_SECONDS_MAX = 30.0
+MAX_FINAL_SECONDS = 30.0
 FLIPS = (0x01, 0x80, 0xFF)
 """Bits that are turned over in each byte."""
 SAMPLE = 40
@@ -65,7 +65,7 @@ def fetch(report: Report) -> tuple[Genesis, dict[str, bytes]]:
         wallet.send("val0", items)
         receipts = {}
         for item_id, _ in items:
-            wait_until(partial(is_final, wallet, item_id), FINAL_SECONDS_MAX, "final")
+            wait_until(partial(is_final, wallet, item_id), MAX_FINAL_SECONDS, "final")
             receipt = wallet.get_receipt("val0", item_id)
             receipts[receipt["status"]] = bytes.fromhex(receipt["proof"][2:])
         pids = [cluster.get_pid(name) for name in cluster.names]
@@ -110,7 +110,9 @@ def check_flips(folder: Path, status: str, data: bytes, genesis: Genesis, report
 
 def check_strangers(folder: Path, report: Report) -> None:
     """Under the genesis of another network with the same shape the receipt proves nothing."""
-    (folder / "other.bin").write_bytes(draw(Wish(4, "alpha,beta,gamma", None, None)).genesis.to_bytes())
+    (folder / "other.bin").write_bytes(
+        generate_network(DevnetConfig(4, "alpha,beta,gamma", None, None)).genesis.to_bytes()
+    )
     verified, refused, exit_status = run_command(folder, ["committed"], "other.bin")
     report.claim(
         (verified, refused, exit_status) == (0, 1, 1), f"another network's genesis: refused, exit {exit_status}"

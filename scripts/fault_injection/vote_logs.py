@@ -10,7 +10,7 @@ from typing import NamedTuple
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import StoreError
 from sequencer.types.genesis import Genesis
-from sequencer.types.records import RecordKind
+from sequencer.types.recovery import RecordKind
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 
 _ONE_PER_NUMBER = (

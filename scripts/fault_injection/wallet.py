@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from scripts.fault_injection.cluster import Cluster
-from sequencer.sdk.building import Account, BundleBuilder, operation, sign_bundle
+from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.types.bundle import Condition
 from sequencer.types.genesis import Genesis
 

@@ -6,14 +6,14 @@ import argparse
 from collections.abc import Mapping
 from typing import Any
 
-from sequencer.cli.command import RPC_DEFAULT
+from sequencer.cli.common import DEFAULT_RPC_URL
 
 
 def get_url(options: argparse.Namespace) -> str:
     """Return --rpc, else the newest devnet of this user, else the usual address."""
-    from sequencer.cli.cluster.ready import read_published
+    from sequencer.devnet.ready import read_published
 
-    return str(options.rpc or (read_published() or {}).get("rpc") or RPC_DEFAULT)
+    return str(options.rpc or (read_published() or {}).get("rpc") or DEFAULT_RPC_URL)
 
 
 def ask(options: argparse.Namespace, method: str, parameters: Mapping[str, object]) -> Any:

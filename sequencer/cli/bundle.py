@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import Any
 
 from sequencer.cli.ask import ask
-from sequencer.cli.bundle_story import explain, tell_failure, tell_path
-from sequencer.cli.command import CommandError, ExitStatus, add_rpc
+from sequencer.cli.bundle_trace import explain, format_failure, format_steps
+from sequencer.cli.common import CommandError, ExitCode, add_rpc
 from sequencer.cli.output import print_json, print_result
 from sequencer.cli.sending import add_wait, check_draft, send_draft
 
-FILE_BYTES_MAX = 1 << 20
+MAX_FILE_BYTES = 1 << 20
 EXAMPLE = """the least that FILE may hold (chain, sequence, window and so on are filled in):
 {"payer": "alice", "legs": [
   {"rollup": "alpha", "signer": "alice",
@@ -80,12 +80,12 @@ def check_file(options: argparse.Namespace) -> int:
     answer: dict[str, Any] = trio.run(check_draft, options, read_draft(options.file), tuple(options.key))
     if options.json:
         print_json(answer)
-        return ExitStatus.OK
+        return ExitCode.OK
     failures = answer.pop("failures")
     print_result(answer, is_json=False)
     for failure in failures:
-        print(f"  {tell_failure(failure)}")
-    return ExitStatus.OK
+        print(f"  {format_failure(failure)}")
+    return ExitCode.OK
 
 
 def cancel_bundle(options: argparse.Namespace) -> int:
@@ -114,25 +114,25 @@ def tell_why(options: argparse.Namespace) -> int:
     answer = ask(options, "seq_getBundleReceipt", {"id": options.id})
     if answer["status"] == "unknown":
         raise CommandError(f"{options.id} is unknown to this node", "unknown")
-    path = tell_path(answer)
+    path = format_steps(answer)
     if options.json:
         print_json({**answer, "because": explain(answer), "path": path})
-        return ExitStatus.OK
+        return ExitCode.OK
     print_result({name: answer[name] for name in ("id", "status", "reason", "fee", "is_final")}, is_json=False)
     for step in path:
         print(f"  {step}")
-    return ExitStatus.OK
+    return ExitCode.OK
 
 
 def read_draft(path: Path) -> dict[str, Any]:
     """Read a JSON object; raises `CommandError` if the file holds none."""
     try:
         with path.open("rb") as file:
-            draft = json.loads(file.read(FILE_BYTES_MAX))
+            draft = json.loads(file.read(MAX_FILE_BYTES))
     except OSError as error:
         raise CommandError(f"{path} cannot be read: {error.strerror}") from None
     except (ValueError, RecursionError) as error:
-        raise CommandError(f"{path} holds no JSON of at most {FILE_BYTES_MAX} bytes: {error}") from None
+        raise CommandError(f"{path} holds no JSON of at most {MAX_FILE_BYTES} bytes: {error}") from None
     if not isinstance(draft, dict):
         raise CommandError(f"{path} holds no JSON object")
     return draft

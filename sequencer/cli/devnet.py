@@ -7,12 +7,12 @@ import shutil
 import time
 from pathlib import Path
 
-from sequencer.cli.cluster.temporary import lend_directory
-from sequencer.cli.command import ExitStatus, add_json, find_cause
-from sequencer.cli.signals import Remembered, remember_signals, run_until_signal
+from sequencer.cli.common import ExitCode, add_json, find_cause
+from sequencer.devnet.signals import StopFlag, defer_signals, run_until_signal
+from sequencer.devnet.temporary import temporary_directory
 from sequencer.errors import LocalError
 
-STARTS_MAX = 3
+MAX_STARTS = 3
 """Starts with other ports when somebody takes one between our choice and the node's bind."""
 
 
@@ -43,26 +43,26 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> int:
     """Run until Ctrl-C or SIGTERM; both are the normal end."""
     started_at = time.monotonic()
-    with remember_signals() as signals:
+    with defer_signals() as signals:
         if options.home is not None:
             _run_in(options.home.absolute(), options, started_at, signals)
-            return ExitStatus.OK
-        with lend_directory() as directory:
+            return ExitCode.OK
+        with temporary_directory() as directory:
             _run_in(directory, options, started_at, signals)
-    return ExitStatus.OK
+    return ExitCode.OK
 
 
-def _run_in(directory: Path, options: argparse.Namespace, started_at: float, signals: Remembered) -> None:
+def _run_in(directory: Path, options: argparse.Namespace, started_at: float, signals: StopFlag) -> None:
     """Run the devnet of this directory; a new one is drawn again when a port that it chose was taken meanwhile."""
-    from sequencer.cli.cluster.directory import is_devnet
+    from sequencer.devnet.directory import is_devnet
 
     is_new = not is_devnet(directory)
-    for start in range(1, STARTS_MAX + 1):
+    for start in range(1, MAX_STARTS + 1):
         try:
             _run_once(directory, options, started_at, signals)
         except (LocalError, ExceptionGroup) as error:
             is_port_taken = getattr(find_cause(error), "reason", "") == "port_busy"
-            if start == STARTS_MAX or not (is_new and is_port_taken and not options.port):
+            if start == MAX_STARTS or not (is_new and is_port_taken and not options.port):
                 raise
             for entry in directory.iterdir():
                 shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
@@ -70,17 +70,17 @@ def _run_in(directory: Path, options: argparse.Namespace, started_at: float, sig
             return
 
 
-def _run_once(directory: Path, options: argparse.Namespace, started_at: float, signals: Remembered) -> None:
+def _run_once(directory: Path, options: argparse.Namespace, started_at: float, signals: StopFlag) -> None:
     import trio
 
-    from sequencer.cli.cluster.blueprint import Wish
-    from sequencer.cli.cluster.children import fork_child
-    from sequencer.cli.cluster.directory import Running, create, is_devnet, resume
-    from sequencer.cli.cluster.supervisor import Devnet
-    from sequencer.cli.cluster.teller import PersonTeller, ProgramTeller
+    from sequencer.cli.reporters import JsonReporter, TextReporter
+    from sequencer.devnet.directory import RunOptions, create, is_devnet, resume
+    from sequencer.devnet.network import DevnetConfig
+    from sequencer.devnet.process import fork_node
+    from sequencer.devnet.supervisor import Supervisor
     from sequencer.node.process import preload
 
-    running = Running(
+    running = RunOptions(
         options.port,
         options.durability,
         options.gossip == "on",
@@ -89,14 +89,14 @@ def _run_once(directory: Path, options: argparse.Namespace, started_at: float, s
         options.full_nodes,
         tuple(options.behave),
     )
-    wish = Wish(options.validators, options.rollups, options.seed, options.retain)
+    wish = DevnetConfig(options.validators, options.rollups, options.seed, options.retain)
     is_resumed = is_devnet(directory)
     homes = resume(directory, running) if is_resumed else create(directory, wish, running)
     origin = "resumed" if is_resumed else "fresh keys" if options.seed is None else f"seed {options.seed}"
-    teller = ProgramTeller() if options.json else PersonTeller(str(directory), origin)
+    teller = JsonReporter() if options.json else TextReporter(str(directory), origin)
     preload()  # once here instead of once in each child
     if signals.is_set:
         return
-    children = [fork_child(home.settings.name, home.path) for home in homes]
-    devnet = Devnet(directory, homes, children, teller, options.ready_file, started_at, is_resumed)
+    children = [fork_node(home.settings.name, home.path) for home in homes]
+    devnet = Supervisor(directory, homes, children, teller, options.ready_file, started_at, is_resumed)
     trio.run(run_until_signal, devnet.run, devnet.kill, signals)

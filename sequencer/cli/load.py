@@ -5,11 +5,11 @@ from __future__ import annotations
 import argparse
 from typing import TYPE_CHECKING
 
-from sequencer.cli.command import RPC_DEFAULT, ExitStatus, add_json
+from sequencer.cli.common import DEFAULT_RPC_URL, ExitCode, add_json
 from sequencer.cli.output import print_result, print_text
 
 if TYPE_CHECKING:
-    from sequencer.cli.workload.report import Report
+    from sequencer.devnet.load.tracker import LoadReport
 
 MISMATCHES_SHOWN = 10
 
@@ -33,28 +33,28 @@ def run(options: argparse.Namespace) -> int:
     """Run; exit 1 if anything is unknown, partial or other than it had to be."""
     import trio
 
-    from sequencer.cli.workload.run import Load
+    from sequencer.devnet.load.runner import LoadTest
 
     on_second = _ignore if options.json else _tell_second
-    load = Load(options.rpc or find_ends(), options.rate, options.seconds, options.bundles, on_second)
+    load = LoadTest(options.rpc or find_ends(), options.rate, options.seconds, options.bundles, on_second)
     report = trio.run(load.run)
     for mismatch in report.mismatches[:MISMATCHES_SHOWN]:
         print_text(f"wrong outcome: {mismatch}")
     print_result(report.to_json(), options.json)
-    return ExitStatus.OK if report.is_clean else ExitStatus.BROKEN
+    return ExitCode.OK if report.is_clean else ExitCode.CHECK_FAILED
 
 
 def find_ends() -> list[str]:
     """Return the RPC ends of the newest devnet of this user, or the usual address."""
-    from sequencer.cli.cluster.ready import read_published
+    from sequencer.devnet.ready import read_published
 
     validators = (read_published() or {}).get("validators")
-    return [validator["rpc"] for validator in validators] if isinstance(validators, list) else [RPC_DEFAULT]
+    return [validator["rpc"] for validator in validators] if isinstance(validators, list) else [DEFAULT_RPC_URL]
 
 
-def _tell_second(second: int, report: Report) -> None:
+def _tell_second(second: int, report: LoadReport) -> None:
     print_text(f"{second:>4} s   sent {report.sent}   final {report.final}")
 
 
-def _ignore(second: int, report: Report) -> None:
+def _ignore(second: int, report: LoadReport) -> None:
     """Programs read the last line only."""

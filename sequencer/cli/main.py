@@ -15,7 +15,7 @@ from types import ModuleType
 from typing import NoReturn
 
 from sequencer import __version__
-from sequencer.cli.command import CommandError, ExitStatus, find_cause, get_reason, get_status, get_text
+from sequencer.cli.common import CommandError, ExitCode, find_cause, get_reason, get_status, get_text
 from sequencer.cli.output import print_json, print_text
 
 COMMANDS = {
@@ -56,7 +56,7 @@ def run_command(arguments: Sequence[str]) -> int:
     options = build_parser(command, module).parse_args(arguments)
     if module is None:
         build_parser(None, None).print_help(sys.stderr)
-        return ExitStatus.FAILED
+        return ExitCode.ERROR
     return int(module.run(options))
 
 
@@ -92,7 +92,7 @@ def report_error(error: BaseException, is_json: bool) -> int:
     cause = find_cause(error)
     if isinstance(cause, BrokenPipeError):
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # whoever read our output went away
-        return ExitStatus.FAILED
+        return ExitCode.ERROR
     status = get_status(cause)
     if status is None:
         raise error

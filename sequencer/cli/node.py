@@ -6,7 +6,7 @@ import argparse
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from sequencer.cli.command import CommandError, add_json
+from sequencer.cli.common import CommandError, add_json
 from sequencer.cli.output import print_json, print_text
 
 if TYPE_CHECKING:
@@ -42,7 +42,7 @@ def run(options: argparse.Namespace) -> int:
 
 def require_rpc_port(home: Home) -> None:
     """Raise `CommandError` naming who uses the RPC port, if somebody does."""
-    from sequencer.cli.cluster.ports import describe_owner, is_port_free
+    from sequencer.devnet.ports import describe_owner, is_port_free
 
     port = int(home.settings.rpc.rpartition(":")[2])
     if port and not is_port_free(port):

@@ -6,7 +6,7 @@ import argparse
 from pathlib import Path
 
 from sequencer.cli.ask import ask
-from sequencer.cli.command import CommandError, ExitStatus, add_rpc
+from sequencer.cli.common import CommandError, ExitCode, add_rpc
 from sequencer.cli.output import print_result
 
 QUESTIONS: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
@@ -42,7 +42,7 @@ def run(options: argparse.Namespace) -> int:
     options.out.write_bytes(data)
     fields = {name: value for name, value in answer.items() if name != "proof"}
     print_result({"kind": options.kind, **fields, "file": str(options.out), "bytes": len(data)}, options.json)
-    return ExitStatus.OK
+    return ExitCode.OK
 
 
 def read_question(options: argparse.Namespace) -> dict[str, object]:

@@ -6,7 +6,7 @@ import argparse
 from pathlib import Path
 
 from sequencer.cli.ask import ask
-from sequencer.cli.command import CommandError, ExitStatus, add_rpc
+from sequencer.cli.common import CommandError, ExitCode, add_rpc
 from sequencer.cli.output import print_result
 
 
@@ -26,4 +26,4 @@ def run(options: argparse.Namespace) -> int:
     options.out.write_bytes(data)
     fields = {name: answer[name] for name in ("id", "status", "height", "index", "reason")}
     print_result({**fields, "file": str(options.out), "bytes": len(data)}, options.json)
-    return ExitStatus.OK
+    return ExitCode.OK

@@ -7,7 +7,7 @@ import json
 from typing import Any
 
 from sequencer.cli.ask import ask
-from sequencer.cli.command import CommandError, ExitStatus, add_rpc
+from sequencer.cli.common import CommandError, ExitCode, add_rpc
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -21,7 +21,7 @@ def run(options: argparse.Namespace) -> int:
     """Call and print the result as JSON: indented for people, one line with --json."""
     result = ask(options, options.method, parse_parameters(options.parameters))
     print(json.dumps(result, separators=(",", ":")) if options.json else json.dumps(result, indent=1))
-    return ExitStatus.OK
+    return ExitCode.OK
 
 
 def parse_parameters(text: str) -> Any:

@@ -7,14 +7,14 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from sequencer.cli.ask import get_url
-from sequencer.cli.command import ExitStatus
+from sequencer.cli.common import ExitCode
 from sequencer.cli.output import print_result
 
 if TYPE_CHECKING:
-    from sequencer.cli.drafts import Desk
+    from sequencer.cli.wallet import Wallet
     from sequencer.sdk.transport import Endpoint
 
-WAIT_MS_MAX = 9_000
+MAX_WAIT_MS = 9_000
 SHOWN = ("id", "status", "height", "index", "reason", "fee")
 
 
@@ -28,12 +28,12 @@ def send_draft(options: argparse.Namespace, draft: Mapping[str, Any], key_names:
     import trio
 
     print_result(trio.run(_send, options, draft, key_names), options.json)
-    return ExitStatus.OK
+    return ExitCode.OK
 
 
 async def _send(options: argparse.Namespace, draft: Mapping[str, Any], key_names: tuple[str, ...]) -> dict[str, Any]:
-    from sequencer.cli.drafts import sign_draft
-    from sequencer.rpc.json_values import to_hex
+    from sequencer.api.encoding import to_hex
+    from sequencer.cli.wallet import sign_draft
     from sequencer.sdk.transport import Endpoint
 
     async with Endpoint(get_url(options)) as node:
@@ -41,7 +41,7 @@ async def _send(options: argparse.Namespace, draft: Mapping[str, Any], key_names
         if not is_signed(draft):
             desk = await _open_desk(node, key_names)
             transaction = {"item": to_hex((await sign_draft(desk, draft)).item_bytes)}
-        wait = {} if options.no_wait else {"wait_ms": WAIT_MS_MAX}
+        wait = {} if options.no_wait else {"wait_ms": MAX_WAIT_MS}
         check = {"check": True} if getattr(options, "check", False) else {}  # only `bundle send` has the option
         answer: Any = await node.call("seq_sendTransaction", {"transaction": transaction, **wait, **check})
     return {name: answer[name] for name in SHOWN if name in answer}
@@ -51,7 +51,7 @@ async def check_draft(
     options: argparse.Namespace, draft: Mapping[str, Any], key_names: tuple[str, ...]
 ) -> dict[str, Any]:
     """Return what a draft, or a signed transaction, would come to."""
-    from sequencer.cli.drafts import fill_in
+    from sequencer.cli.wallet import fill_in
     from sequencer.sdk.transport import Endpoint
 
     async with Endpoint(get_url(options)) as node:
@@ -67,10 +67,10 @@ def is_signed(draft: Mapping[str, Any]) -> bool:
     return "signatures" in draft or "item" in draft
 
 
-async def _open_desk(node: Endpoint, key_names: tuple[str, ...]) -> Desk:
-    from sequencer.cli.drafts import open_desk
+async def _open_desk(node: Endpoint, key_names: tuple[str, ...]) -> Wallet:
+    from sequencer.cli.wallet import open_wallet
 
-    desk = await open_desk(node)
+    desk = await open_wallet(node)
     for name in key_names:
         desk.add_key_file(name)
     return desk

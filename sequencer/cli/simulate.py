@@ -14,7 +14,7 @@ from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from sequencer.cli.command import CommandError, ExitStatus, add_json
+from sequencer.cli.common import CommandError, ExitCode, add_json
 from sequencer.cli.output import print_result, print_text
 from sequencer.cli.simulate_latency import add_latency_arguments, run_latency
 from sequencer.cli.simulate_progress import Progress
@@ -30,7 +30,7 @@ SEEDS_DEFAULT = "0:20"
 VALIDATORS_DEFAULT = 4
 NETWORK = ("validators", "powers", "faults", "byzantine", "behaviours")
 """Options that say what a seed consists of."""
-FAILURES_SHOWN_MAX = 3
+MAX_FAILURES_SHOWN = 3
 """Failed seeds that are told in full."""
 REPLAY_FOLDER = Path(".sequencer") / "replays"
 """Where replays of failed seeds are written, below the current directory."""
@@ -83,23 +83,23 @@ def _run_campaign(arguments: argparse.Namespace, bug: Mutant | None) -> int:
     progress = Progress(end - first)
     result = simulate(Campaign(first, end, options, read_workers(arguments.workers)), progress.on_seed)
     progress.close()
-    for place, failure in enumerate(result.failures[:FAILURES_SHOWN_MAX]):
+    for place, failure in enumerate(result.failures[:MAX_FAILURES_SHOWN]):
         _tell_failure(failure, options, arguments.planted, is_minimised=place == 0)
     _tell_dead(result)
     print_result(result.to_json(), arguments.json)
-    return ExitStatus.BROKEN if result.violations or result.get_dead() else ExitStatus.OK
+    return ExitCode.CHECK_FAILED if result.violations or result.get_ineffective() else ExitCode.OK
 
 
 def _run_play(bug: Mutant, is_json: bool) -> int:
     """Perform the directed play that shows the bug: no seed does."""
-    from tests.simulation.directed import perform
+    from sequencer.simulation.directed import perform
 
     assert bug.scenario is not None
     outcome = perform(bug.scenario, bug.apply)
     rule = outcome.rules[0] if outcome.rules else None
     print_text(f"{bug.scenario.__name__}: {outcome.detail or 'the protocol does not come through'}")
     print_result({"play": bug.scenario.__name__, "rule": rule, "is_through": outcome.is_through}, is_json)
-    return ExitStatus.OK if rule is None and outcome.is_through else ExitStatus.BROKEN
+    return ExitCode.OK if rule is None and outcome.is_through else ExitCode.CHECK_FAILED
 
 
 def _tell_failure(failure: SeedResult, options: SimulationOptions, planted: str | None, *, is_minimised: bool) -> None:
@@ -127,8 +127,8 @@ def _tell_failure(failure: SeedResult, options: SimulationOptions, planted: str 
 
 
 def _tell_dead(result: CampaignResult) -> None:
-    for kind in result.get_dead():
-        felt, seeds = result.seeds_fired[kind], result.seeds_on[kind]
+    for kind in result.get_ineffective():
+        felt, seeds = result.seeds_fired[kind], result.seeds_enabled[kind]
         print_text(f"{kind} was on in {seeds} seeds and felt in {felt} only: it tests too little")
 
 
@@ -139,7 +139,7 @@ def _run_replay(path: Path, is_json: bool) -> int:
     from sequencer.simulation.runner import run_seed
 
     replay = read_replay(path)
-    with nullcontext() if replay.planted is None else find_planted(replay.planted).apply():
+    with nullcontext() if replay.mutant is None else find_planted(replay.mutant).apply():
         result = run_seed(replay.seed, replay.options)
     for line in format_failure(result, replay.options) if result.violations else ():
         print_text(line)
@@ -153,7 +153,7 @@ def _run_replay(path: Path, is_json: bool) -> int:
         "is_same_trace": result.trace_hash == replay.trace_hash,
     }
     print_result(value, is_json)
-    return ExitStatus.BROKEN if result.violations else ExitStatus.OK
+    return ExitCode.CHECK_FAILED if result.violations else ExitCode.OK
 
 
 def compare_replay(replay: Replay, result: SeedResult) -> list[str]:
@@ -202,7 +202,7 @@ def refuse_idle_faults(options: SimulationOptions) -> None:
     from sequencer.simulation.faults.disk import DAMAGES
 
     idle = [name for name in options.faults if name in DAMAGES]
-    if idle and not options.has_fragile():
+    if idle and not options.allows_unreliable():
         reason = "hits only validators whose power fits into F beside the Byzantine ones, and there is none"
         raise CommandError(f"--faults: {idle[0]} {reason}", "usage")
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 
-from sequencer.cli.command import CommandError, ExitStatus
+from sequencer.cli.common import CommandError, ExitCode
 from sequencer.cli.output import print_result
 
 DELAY_MS_DEFAULT = 100
@@ -39,7 +39,7 @@ def run_latency(arguments: argparse.Namespace, seed: int) -> int:
         seed=seed,
     )
     print_result(measure_latency(options).to_json(), arguments.json)
-    return ExitStatus.OK
+    return ExitCode.OK
 
 
 def parse_delay(text: str) -> int | None:

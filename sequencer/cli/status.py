@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from sequencer.cli.ask import ask
-from sequencer.cli.command import ExitStatus, add_rpc
+from sequencer.cli.common import ExitCode, add_rpc
 from sequencer.cli.output import print_result
 
 
@@ -30,7 +30,7 @@ def describe_rollup(row: Mapping[str, Any]) -> str:
     if row["is_frozen"]:
         place = "frozen: the log says COMMIT where this executor found NO"
     elif row["is_executed"]:
-        place = f"settled at {row['settled_height']}"
+        place = f"settled at {row['resolved_height']}"
     else:
         place = f"not executed here, settled at {row['certified_settled_height']} as certified"
     return ", ".join([row["kind"], place, *(["suspended"] if row["is_suspended"] else [])])
@@ -41,7 +41,7 @@ def run(options: argparse.Namespace) -> int:
     if options.height is None:
         status = ask(options, "seq_status", {})
         print_result(status if options.json else describe(status), options.json)
-        return ExitStatus.OK
+        return ExitCode.OK
     block = ask(options, "seq_getBlock", {"height": options.height})
     print_result({"height": block["height"], "commitment": block["commitment"]["digest"]}, options.json)
-    return ExitStatus.OK
+    return ExitCode.OK

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 
-from sequencer.cli.command import CommandError, add_rpc
+from sequencer.cli.common import CommandError, add_rpc
 from sequencer.cli.sending import add_wait, send_draft
 
 

@@ -7,19 +7,19 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from sequencer.cli.command import CommandError, ExitStatus, add_json
+from sequencer.cli.common import CommandError, ExitCode, add_json
 from sequencer.cli.output import print_json, print_text
-from sequencer.cli.proven import view_to_json
+from sequencer.cli.verification import view_to_json
 from sequencer.errors import DecodeError, VerificationError
 
 if TYPE_CHECKING:
-    from sequencer.light import FileView
+    from sequencer.light import VerifiedFile
     from sequencer.types.genesis import Genesis
     from sequencer.types.primitives import Digest
 
-FILE_BYTES_MAX = 16 << 20
+MAX_FILE_BYTES = 16 << 20
 """Bytes of one file."""
-EVIDENCE_PER_FILE_MAX = 4_096
+MAX_EVIDENCE_PER_FILE = 4_096
 """Pieces of evidence in one JSON file."""
 
 
@@ -46,12 +46,12 @@ def run(options: argparse.Namespace) -> int:
             print_text("\n".join(describe(answer)))
     if options.json:
         print_json({"verified": len(answers) - refused, "refused": refused})
-    return ExitStatus.BROKEN if refused else ExitStatus.OK
+    return ExitCode.CHECK_FAILED if refused else ExitCode.OK
 
 
 def read_id(text: str) -> Digest:
     """Read 0x and 64 hex digits; raises `CommandError`."""
-    from sequencer.rpc.json_values import read_hex
+    from sequencer.api.encoding import read_hex
 
     try:
         return read_hex(text, "--absent", 32, 32)
@@ -61,10 +61,10 @@ def read_id(text: str) -> Digest:
 
 def read_genesis(path: Path) -> Genesis:
     """Read a genesis file; raises `CommandError` if it is none."""
-    from sequencer.types.genesis import GENESIS_BYTES_MAX, Genesis
+    from sequencer.types.genesis import MAX_GENESIS_BYTES, Genesis
 
     try:
-        return Genesis.from_bytes(read_bytes(path, GENESIS_BYTES_MAX))
+        return Genesis.from_bytes(read_bytes(path, MAX_GENESIS_BYTES))
     except DecodeError as error:
         raise CommandError(f"{path} is no genesis: {error}") from None
 
@@ -83,7 +83,7 @@ def read_bytes(path: Path, largest: int) -> bytes:
 
 def verify(path: Path, genesis: Genesis, absent: Digest | None = None) -> Iterator[dict[str, object]]:
     """Yield what the file proves, or why it proves nothing; a JSON list of evidence gives one answer for each."""
-    data = read_bytes(path, FILE_BYTES_MAX)
+    data = read_bytes(path, MAX_FILE_BYTES)
     if data.lstrip()[:1] not in (b"[", b"{"):
         yield verify_bytes(str(path), data, genesis, absent)
         return
@@ -101,18 +101,18 @@ def read_json_evidence(data: bytes) -> list[tuple[str, bytes]]:
 
     Raises `DecodeError` naming the field if it is neither. Only the member `bytes` counts.
     """
-    from sequencer.rpc.json_values import Members, parse_json, read_array, read_hex
-    from sequencer.types.evidence import EVIDENCE_BYTES_MAX
+    from sequencer.api.encoding import Members, parse_json, read_array, read_hex
+    from sequencer.types.evidence import MAX_EVIDENCE_BYTES
 
     def read_one(value: object, path: str) -> bytes:
-        return Members(value, path).read("bytes", lambda text, at: read_hex(text, at, EVIDENCE_BYTES_MAX))
+        return Members(value, path).read("bytes", lambda text, at: read_hex(text, at, MAX_EVIDENCE_BYTES))
 
     value = parse_json(data, "file")
     if isinstance(value, dict) and "result" in value:
         value = value["result"]
     if isinstance(value, dict):
         return [("", read_one(value, "file"))]
-    entries = read_array(value, "file", EVIDENCE_PER_FILE_MAX, 1)
+    entries = read_array(value, "file", MAX_EVIDENCE_PER_FILE, 1)
     return [(f"[{index}]", read_one(entry, f"file[{index}]")) for index, entry in enumerate(entries)]
 
 
@@ -129,15 +129,15 @@ def verify_bytes(name: str, data: bytes, genesis: Genesis, absent: Digest | None
     return {"file": name, "valid": True, **view_to_json(view, genesis)}
 
 
-def verify_question(view: FileView, absent: Digest | None) -> None:
+def verify_question(view: VerifiedFile, absent: Digest | None) -> None:
     """Raise `VerificationError` unless a verified list, or proven absence, leaves the id out; if one is asked for."""
-    from sequencer.light import AbsenceView, ListView, verify_unlisted
+    from sequencer.light import VerifiedAbsence, VerifiedList, verify_not_listed
 
-    if absent is None or isinstance(view, AbsenceView):
+    if absent is None or isinstance(view, VerifiedAbsence):
         return
-    if not isinstance(view, ListView):
+    if not isinstance(view, VerifiedList):
         raise VerificationError("absent: only a whole list shows that an id is not in it")
-    verify_unlisted(view, absent)
+    verify_not_listed(view, absent)
 
 
 def describe(answer: Mapping[str, object]) -> Iterator[str]:

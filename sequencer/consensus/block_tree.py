@@ -13,9 +13,9 @@ from sequencer.errors import InvariantViolation
 from sequencer.types.block import BlockHeader
 from sequencer.types.primitives import Digest, View
 
-FINALIZED_HEADERS_MAX = 1_024
+MAX_FINALIZED_HEADERS = 1_024
 """Finalized headers kept in memory."""
-OPEN_HEADERS_MAX = 4_096
+MAX_UNFINALIZED_HEADERS = 4_096
 """Headers above the finalized one that are kept; the one that came longest ago goes first."""
 
 
@@ -24,41 +24,41 @@ class BlockTree:
 
     def __init__(self, head: BlockHeader, retain_heights: int | None = None) -> None:
         """`retain_heights`: of how many finalized blocks the headers are kept at most; None sets no such limit. # L7"""
-        self._finalized_max = min(retain_heights or FINALIZED_HEADERS_MAX, FINALIZED_HEADERS_MAX)
+        self._max_finalized = min(retain_heights or MAX_FINALIZED_HEADERS, MAX_FINALIZED_HEADERS)
         self.head = head
         """Newest header that came out as finalized with all its ancestors."""
         self._finalized: OrderedDict[Digest, BlockHeader] = OrderedDict({head.digest: head})
-        self._open: OrderedDict[Digest, BlockHeader] = OrderedDict()
-        self._notarized: dict[Digest, BlockHeader | None] = {}
+        self._unfinalized: OrderedDict[Digest, BlockHeader] = OrderedDict()
+        self._pinned: dict[Digest, BlockHeader | None] = {}
         """Headers that may become final at any time, None until they come; they are never pushed out."""
 
     @property
     def sizes(self) -> tuple[int, int]:
         """Return how many headers are held above the finalized chain, and of it."""
-        return len(self._open), len(self._finalized)
+        return len(self._unfinalized), len(self._finalized)
 
     def add(self, header: BlockHeader) -> None:
         """Keep a header; its digest names it, so it needs no other proof."""
         if header.digest in self._finalized:
             return
-        if header.digest in self._notarized:
-            self._notarized[header.digest] = header
+        if header.digest in self._pinned:
+            self._pinned[header.digest] = header
             return
-        self._open[header.digest] = header
-        self._open.move_to_end(header.digest)  # else the rest of a catch-up answer could push it out
-        if len(self._open) > OPEN_HEADERS_MAX:
-            self._open.popitem(last=False)
+        self._unfinalized[header.digest] = header
+        self._unfinalized.move_to_end(header.digest)  # else the rest of a catch-up answer could push it out
+        if len(self._unfinalized) > MAX_UNFINALIZED_HEADERS:
+            self._unfinalized.popitem(last=False)
 
-    def keep(self, digest: Digest) -> None:
+    def pin(self, digest: Digest) -> None:
         """A block was notarized above the finalized view: once it is final, somebody must still hold its header."""
-        if digest not in self._finalized and digest not in self._notarized:
-            self._notarized[digest] = self._open.pop(digest, None)
+        if digest not in self._finalized and digest not in self._pinned:
+            self._pinned[digest] = self._unfinalized.pop(digest, None)
 
     def get(self, digest: Digest) -> BlockHeader | None:
         """Return the header named `digest`, if it is held."""
-        return self._open.get(digest) or self._notarized.get(digest) or self._finalized.get(digest)
+        return self._unfinalized.get(digest) or self._pinned.get(digest) or self._finalized.get(digest)
 
-    def collect_down(self, digest: Digest, count: int) -> tuple[BlockHeader, ...]:
+    def get_ancestors(self, digest: Digest, count: int) -> tuple[BlockHeader, ...]:
         """Return up to `count` held headers from `digest` downwards."""
         headers: list[BlockHeader] = []
         header = self.get(digest)
@@ -100,10 +100,10 @@ class BlockTree:
             )
         chain.reverse()
         for newer in chain:
-            self._open.pop(newer.digest, None)
-            self._notarized.pop(newer.digest, None)
+            self._unfinalized.pop(newer.digest, None)
+            self._pinned.pop(newer.digest, None)
             self._finalized[newer.digest] = newer
-        while len(self._finalized) > self._finalized_max:
+        while len(self._finalized) > self._max_finalized:
             self._finalized.popitem(last=False)
         self.head = chain[-1]
         return tuple(chain)
@@ -120,16 +120,16 @@ class BlockTree:
         """
         if self.head.view < finalized_view:
             return
-        for digest in [digest for digest, header in self._open.items() if header.view <= finalized_view]:
-            del self._open[digest]
-        self._notarized = {
+        for digest in [digest for digest, header in self._unfinalized.items() if header.view <= finalized_view]:
+            del self._unfinalized[digest]
+        self._pinned = {
             digest: header
-            for digest, header in self._notarized.items()
+            for digest, header in self._pinned.items()
             if header is not None and header.view > finalized_view
         }
 
 
-def take_linked(headers: tuple[BlockHeader, ...]) -> tuple[BlockHeader, ...]:
+def get_linked_prefix(headers: tuple[BlockHeader, ...]) -> tuple[BlockHeader, ...]:
     """Return the headers from the first on as far as each is the parent of the one before."""
     linked = [headers[0]]
     for header in headers[1:]:

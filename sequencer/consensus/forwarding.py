@@ -7,43 +7,43 @@ from collections.abc import Mapping
 from itertools import islice
 
 from sequencer.consensus.view_record import ViewRecord
-from sequencer.types.messages import HELLO_CERTIFICATES_MAX
+from sequencer.types.peer_messages import MAX_HELLO_CERTIFICATES
 from sequencer.types.primitives import ValidatorIndex, View
 from sequencer.types.vote import Certificate, VoteKind
 
-ANSWERS_REMEMBERED_MAX = 1_024
+MAX_TRACKED_RESPONSES = 1_024
 """(peer, view) pairs whose last answer is remembered; the oldest goes first."""
 ALL_VIEWS: View = -1
 """Stands for the view in the memory of answers to GET_CERTS."""
 
 
-class Forwarding:
+class PeerTracker:
     """What is known of the peers' views, and when each was answered last."""
 
     def __init__(self) -> None:
         self._peer_views: dict[ValidatorIndex, View] = {}
-        self._answers: OrderedDict[tuple[ValidatorIndex, View], int] = OrderedDict()
-        self._asked_ms: dict[ValidatorIndex, int] = {}
+        self._responded_ms: OrderedDict[tuple[ValidatorIndex, View], int] = OrderedDict()
+        self._requested_ms: dict[ValidatorIndex, int] = {}
 
     @property
-    def peers_known(self) -> int:
+    def peer_count(self) -> int:
         """Return of how many peers a view is remembered."""
         return len(self._peer_views)
 
     @property
-    def answers_remembered(self) -> int:
+    def responses_tracked(self) -> int:
         """Return how many answers are remembered."""
-        return len(self._answers)
+        return len(self._responded_ms)
 
-    def may_ask(self, peer: ValidatorIndex, now_ms: int, retry_ms: int) -> bool:
+    def allow_request(self, peer: ValidatorIndex, now_ms: int, retry_ms: int) -> bool:
         """Tell whether the peer may be asked for certificates now: once per T_RETRY; if so, remember it."""
-        last_ms = self._asked_ms.get(peer)
+        last_ms = self._requested_ms.get(peer)
         if last_ms is not None and now_ms - last_ms < retry_ms:
             return False
-        self._asked_ms[peer] = now_ms
+        self._requested_ms[peer] = now_ms
         return True
 
-    def note_view(self, peer: ValidatorIndex, view: View) -> None:
+    def record_view(self, peer: ValidatorIndex, view: View) -> None:
         """A message shows that the peer has reached `view`."""
         if view > self._peer_views.get(peer, 0):
             self._peer_views[peer] = view
@@ -52,34 +52,34 @@ class Forwarding:
         """Return the highest view that the peer is known to have reached."""
         return self._peer_views.get(peer, 0)
 
-    def forget_peer(self, peer: ValidatorIndex) -> None:
+    def remove_peer(self, peer: ValidatorIndex) -> None:
         """The connection broke: the peer may have lost what it knew."""
         self._peer_views.pop(peer, None)
-        self._asked_ms.pop(peer, None)
-        for key in [key for key in self._answers if key[0] == peer]:
-            del self._answers[key]
+        self._requested_ms.pop(peer, None)
+        for key in [key for key in self._responded_ms if key[0] == peer]:
+            del self._responded_ms[key]
 
-    def may_answer(self, peer: ValidatorIndex, view: View, now_ms: int, retry_ms: int) -> bool:
+    def allow_response(self, peer: ValidatorIndex, view: View, now_ms: int, retry_ms: int) -> bool:
         """Tell whether the peer may be answered for `view` now: once per T_RETRY; if so, remember it. # F4"""
-        last_ms = self._answers.get((peer, view))
+        last_ms = self._responded_ms.get((peer, view))
         if last_ms is not None and now_ms - last_ms < retry_ms:
             return False
-        self._answers[(peer, view)] = now_ms
-        self._answers.move_to_end((peer, view))
-        if len(self._answers) > ANSWERS_REMEMBERED_MAX:
-            self._answers.popitem(last=False)
+        self._responded_ms[(peer, view)] = now_ms
+        self._responded_ms.move_to_end((peer, view))
+        if len(self._responded_ms) > MAX_TRACKED_RESPONSES:
+            self._responded_ms.popitem(last=False)
         return True
 
 
 def collect_certificates(
-    records: Mapping[View, ViewRecord], low: View, high: View, count_max: int
+    records: Mapping[View, ViewRecord], low: View, high: View, max_count: int
 ) -> tuple[Certificate, ...]:
     """Return the lowest N and Z held of the views from `low` to `high`, ascending."""
     held = (records[view] for view in range(low, high + 1) if view in records)
-    return tuple(islice((certificate for record in held for certificate in _get_grounds(record)), count_max))
+    return tuple(islice((certificate for record in held for certificate in _get_justification(record)), max_count))
 
 
-def _get_grounds(record: ViewRecord) -> tuple[Certificate, ...]:
+def _get_justification(record: ViewRecord) -> tuple[Certificate, ...]:
     """Return Z and N of a view, as far as they are held."""
     held = (record.get_certificate(kind) for kind in (VoteKind.NULLIFY, VoteKind.NOTARIZE))
     return tuple(certificate for certificate in held if certificate is not None)
@@ -91,15 +91,15 @@ def collect_hello_certificates(
     """Return F of the finalized view, then the newest N and Z above it, ascending. # F5"""
     above: tuple[Certificate, ...] = ()
     for view in sorted((view for view in records if view > finalized_view), reverse=True):
-        above = (*_get_grounds(records[view]), *above)
-        if len(above) >= HELLO_CERTIFICATES_MAX:  # while nothing becomes final, views pile up
+        above = (*_get_justification(records[view]), *above)
+        if len(above) >= MAX_HELLO_CERTIFICATES:  # while nothing becomes final, views pile up
             break
     anchor = () if finalization is None else (finalization,)
     # mutant: no_certificate_forwarding.3
-    return (*anchor, *above[-(HELLO_CERTIFICATES_MAX - 1) :])
+    return (*anchor, *above[-(MAX_HELLO_CERTIFICATES - 1) :])
 
 
-def find_way_out(
+def find_exit_certificate(
     records: Mapping[View, ViewRecord], view: View, finalized_view: View, finalization: Certificate | None
 ) -> Certificate | None:
     """Return the certificate that leads out of an old view, if one is held. # F4"""

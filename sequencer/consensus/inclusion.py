@@ -8,49 +8,49 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Mapping
 
-from sequencer.types.primitives import Cut, Supported, ValidatorIndex, View
+from sequencer.types.primitives import Cut, SupportedPosition, ValidatorIndex, View
 
-REST_ROUNDS = 64
+SUSPENSION_ROUNDS = 64
 """Rounds of n views for which a validator asks for nothing after asking has cost a view.
 
 So all validators together cost at most one view in so many, whoever deceives them.
 """
 
-SupportedTips = Mapping[ValidatorIndex, Supported]
+SupportedTips = Mapping[ValidatorIndex, SupportedPosition]
 
 
-class InclusionFloor:
+class InclusionRule:
     """What leaders must include by now; empty where the rule is switched off."""
 
     def __init__(self, inclusion_views: int, validators: int) -> None:
         self._inclusion_views = inclusion_views
-        self._rest_views = REST_ROUNDS * validators
-        self._rests_until: View = 0
-        self._seen: deque[tuple[View, SupportedTips]] = deque(maxlen=inclusion_views + 1)
+        self._suspension_views = SUSPENSION_ROUNDS * validators
+        self._suspended_until: View = 0
+        self._history: deque[tuple[View, SupportedTips]] = deque(maxlen=inclusion_views + 1)
 
     @property
-    def is_on(self) -> bool:
+    def is_enabled(self) -> bool:
         """Tell whether the rule is applied."""
         return self._inclusion_views > 0
 
-    def on_entered(self, view: View, supported: SupportedTips) -> None:
+    def on_view_entered(self, view: View, supported: SupportedTips) -> None:
         """A view was entered; these tips are supported now."""
-        self._seen.append((view, supported))
+        self._history.append((view, supported))
 
-    def on_lost(self, view: View) -> None:
+    def suspend(self, view: View) -> None:
         """Asking cost this view or held it up: the leader censors, or was not told what this validator was told."""
-        self._rests_until = view + self._rest_views
+        self._suspended_until = view + self._suspension_views
 
-    def find_omitted(
+    def find_omitted_lane(
         self, view: View, leader: ValidatorIndex, cut: Cut, parent: Cut, now: SupportedTips
     ) -> ValidatorIndex | None:
         """Return a lane that `cut` leaves where it is below a tip supported, and held by the leader, T_INCL views ago.
 
         One batch is asked for, for more may be forbidden (L9); none of a lane that is no longer supported: it forked.
         """
-        if view < self._rests_until:
+        if view < self._suspended_until:
             return None
-        long_ago = [seen for entered, seen in self._seen if entered + self._inclusion_views <= view]
+        long_ago = [seen for entered, seen in self._history if entered + self._inclusion_views <= view]
         for lane, tip in long_ago[-1].items() if long_ago else ():
             wanted = min(tip.position, parent[lane].position + 1)
             is_still = lane in now and now[lane].position >= wanted

@@ -17,7 +17,7 @@ from sequencer.types.block import BlockHeader
 from sequencer.types.committee import Committee
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Cut, Digest, Instant, LaneLimits, Tip, ValidatorIndex, View
-from sequencer.types.records import RecordKind
+from sequencer.types.recovery import RecordKind
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from sequencer.types.vote import Proposal, VoteKind
 
@@ -32,20 +32,20 @@ class Wait:
     """Something is missing now; test again on every input."""
 
     missing: str
-    retest_ms: int | None = None
+    recheck_ms: int | None = None
     """Monotonic time at which the passing of time alone makes a difference."""
     missing_batches: tuple[tuple[ValidatorIndex, Tip], ...] = ()
     """Lanes whose batches are missing, each with the parent's tip. # V6"""
 
 
 @dataclass(frozen=True, slots=True)
-class Refuse:
+class Reject:
     """The proposal breaks a rule for ever: nullify."""
 
     rule: str
 
 
-Verdict = Accept | Wait | Refuse
+RuleResult = Accept | Wait | Reject
 
 
 def verify_proposal(proposal: Proposal, chain_id: Digest, committee: Committee, verifier: Verifier) -> None:
@@ -66,8 +66,8 @@ def may_propose(record: ViewRecord, highest_logged_view: View) -> bool:
     return (
         record.proposal is None
         and record.view >= highest_logged_view
-        and RecordKind.PROPOSAL not in record.own
-        and RecordKind.NULLIFY not in record.own
+        and RecordKind.PROPOSAL not in record.signed
+        and RecordKind.NULLIFY not in record.signed
     )
 
 
@@ -78,8 +78,8 @@ def may_notarize(record: ViewRecord, current_view: View, finalized_view: View, h
         record.view == current_view
         and record.view > finalized_view
         and record.view >= highest_logged_view
-        and RecordKind.NOTARIZE not in record.own
-        and RecordKind.NULLIFY not in record.own
+        and RecordKind.NOTARIZE not in record.signed
+        and RecordKind.NULLIFY not in record.signed
     )
 
 
@@ -90,8 +90,8 @@ def may_nullify(record: ViewRecord, current_view: View, finalized_view: View, hi
         record.view == current_view
         and record.view > finalized_view
         and record.view >= highest_logged_view
-        and RecordKind.FINALIZE not in record.own
-        and RecordKind.NULLIFY not in record.own
+        and RecordKind.FINALIZE not in record.signed
+        and RecordKind.NULLIFY not in record.signed
     )
 
 
@@ -102,8 +102,8 @@ def may_finalize(record: ViewRecord, current_view: View, finalized_view: View, h
         current_view <= record.view
         and record.view > finalized_view
         and record.view >= highest_logged_view
-        and RecordKind.NULLIFY not in record.own
-        and RecordKind.FINALIZE not in record.own
+        and RecordKind.NULLIFY not in record.signed
+        and RecordKind.FINALIZE not in record.signed
         and VoteKind.NULLIFY not in record.certificates
     )
 
@@ -113,16 +113,16 @@ def check_parent_certified(
     finalized_view: View,
     finalized_digest: Digest,
     get_record: Callable[[View], ViewRecord | None],
-) -> Verdict:
+) -> RuleResult:
     """V3: the parent is notarized or finalized, and every skipped view is nullified. # V3 V9"""
     # mutant: unknown_flags
     if header.flags:
-        return Refuse("V9")
+        return Reject("V9")
     if not finalized_view <= header.parent_view < header.view:
-        return Refuse("V3")
+        return Reject("V3")
     if header.parent_view == finalized_view:
         if header.parent_digest != finalized_digest:
-            return Refuse("V3")
+            return Reject("V3")
     else:
         record = get_record(header.parent_view)
         notarization = record.get_certificate(VoteKind.NOTARIZE) if record else None
@@ -136,20 +136,20 @@ def check_parent_certified(
     return Accept()
 
 
-def check_cut(cut: Cut, parent: Cut, advance_max: int) -> Verdict:
+def check_cut(cut: Cut, parent: Cut, max_advance: int) -> RuleResult:
     """V5: no lane goes back, forks in place, or advances too far. # V5"""
     if len(cut) != len(parent):
-        return Refuse("V2")
+        return Reject("V2")
     for tip, before in zip(cut, parent, strict=True):
         # mutant: lane_advance_unbounded.2
-        if not before.position <= tip.position <= before.position + advance_max:
-            return Refuse("V5")
+        if not before.position <= tip.position <= before.position + max_advance:
+            return Reject("V5")
         if tip.position == before.position and tip.digest != before.digest:
-            return Refuse("V5")
+            return Reject("V5")
     return Accept()
 
 
-def check_lane_limits(cut: Cut, parent: Cut, limits: LaneLimits) -> Verdict:
+def check_lane_limits(cut: Cut, parent: Cut, limits: LaneLimits) -> RuleResult:
     """L9: no lane that was filled with what is inadmissible advances by more than it may. # L9"""
     steps = [tip.position - before.position for tip, before in zip(cut, parent, strict=True)]
     if max(steps) <= 1:
@@ -157,13 +157,13 @@ def check_lane_limits(cut: Cut, parent: Cut, limits: LaneLimits) -> Verdict:
     if limits.voting is None:
         return Wait("execution of the blocks that the limits of lanes rest on")
     is_within = all(step <= limit for step, limit in zip(steps, limits.voting, strict=True))
-    return Accept() if is_within else Refuse("L9")
+    return Accept() if is_within else Reject("L9")
 
 
-def check_time(header: BlockHeader, parent: BlockHeader, drift_ms: int, now: Instant) -> Verdict:
+def check_time(header: BlockHeader, parent: BlockHeader, drift_ms: int, now: Instant) -> RuleResult:
     """V7: later than the parent, and not too far ahead of the wall clock, or as early as it can be. # V7"""
     if header.time_ms <= parent.time_ms:
-        return Refuse("V7")
+        return Reject("V7")
     if header.time_ms == parent.time_ms + 1:
         return Accept()  # all clocks may have been set back: the network would else wait until they come here again
     early_ms = header.time_ms - (now.wall_ms + drift_ms)
@@ -173,7 +173,7 @@ def check_time(header: BlockHeader, parent: BlockHeader, drift_ms: int, now: Ins
     return Accept()
 
 
-def check_availability(cut: Cut, parent: Cut, availability: Availability) -> Verdict:
+def check_availability(cut: Cut, parent: Cut, availability: Availability) -> RuleResult:
     """V6: of every advanced lane the chain is held, or weak power of others has it. # V6"""
     missing = tuple(
         (lane, before)
@@ -186,19 +186,19 @@ def check_availability(cut: Cut, parent: Cut, availability: Availability) -> Ver
 
 def check_against_parent(
     header: BlockHeader, parent: BlockHeader, parameters: Parameters, availability: Availability, now: Instant
-) -> Verdict:
+) -> RuleResult:
     """V4-V7 L9: apply each rule that needs the parent's header; the first that does not accept decides."""
     # mutant: height_skipped.1
     if header.height != parent.height + 1:
-        return Refuse("V4")
+        return Reject("V4")
     verdicts = _apply_in_order(header, parent, parameters, availability, now)
     return next((verdict for verdict in verdicts if not isinstance(verdict, Accept)), Accept())
 
 
 def _apply_in_order(
     header: BlockHeader, parent: BlockHeader, parameters: Parameters, availability: Availability, now: Instant
-) -> Iterator[Verdict]:
-    yield check_cut(header.cut, parent.cut, parameters.lane_advance_max)
+) -> Iterator[RuleResult]:
+    yield check_cut(header.cut, parent.cut, parameters.max_lane_advance)
     yield check_lane_limits(header.cut, parent.cut, availability.get_lane_limits(parent.height))
-    yield check_time(header, parent, parameters.clock_drift_ms_max, now)
+    yield check_time(header, parent, parameters.max_clock_drift_ms, now)
     yield check_availability(header.cut, parent.cut, availability)

@@ -28,7 +28,7 @@ class Tag(bytes, enum.Enum):
     COMMITMENT = b"ssq-cmmt"
     VALIDATORS = b"ssq-vals"
     EVIDENCE = b"ssq-evid"
-    STATEMENT = b"ssq-stmt"
+    ATTESTATION = b"ssq-stmt"
     ASSUMPTION = b"ssq-asmp"
     MESSAGE = b"ssq-mesg"
     PENDING = b"ssq-pend"

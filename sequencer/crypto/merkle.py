@@ -13,7 +13,7 @@ from sequencer.crypto.hashing import ZERO_DIGEST, Tag
 
 _LEAF, _NODE, _ROOT = bytes(Tag.MERKLE_LEAF), bytes(Tag.MERKLE_NODE), bytes(Tag.MERKLE_ROOT)
 
-PATH_LENGTH_MAX = 40
+MAX_PATH_LENGTH = 40
 """Longest path that a verifier looks at: lists of up to 2^40 elements."""
 
 
@@ -34,10 +34,10 @@ def compute_root(elements: Sequence[bytes]) -> bytes:
 
 def compute_path(elements: Sequence[bytes], index: int) -> tuple[bytes, ...]:
     """Return the sibling digests from the leaf at `index` up to the top."""
-    return ListTree(elements).get_path(index)
+    return MerkleTree(elements).get_path(index)
 
 
-class ListTree:
+class MerkleTree:
     """The whole tree of a list: hashed once, it gives the paths of all its elements."""
 
     __slots__ = ("_levels",)
@@ -55,7 +55,7 @@ class ListTree:
 
 def compute_root_from_path(element: bytes, index: int, count: int, path: Sequence[bytes]) -> bytes | None:
     """Return the root that `path` leads to, or None if its length does not fit `index` and `count`."""
-    if not 0 <= index < count or len(path) > PATH_LENGTH_MAX:
+    if not 0 <= index < count or len(path) > MAX_PATH_LENGTH:
         return None
     node, width, used = compute_leaf(element), count, 0
     while width > 1:

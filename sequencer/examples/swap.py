@@ -13,16 +13,16 @@ import sys
 from collections.abc import Mapping
 from dataclasses import asdict, astuple, dataclass
 
-from sequencer.examples.stage import Stage, play, play_alone
-from sequencer.execution.conditions import make_nonce_key
-from sequencer.execution.machines.transfer import make_balance_key
-from sequencer.light import ReceiptView
-from sequencer.sdk.building import BundleBuilder, operation
+from sequencer.examples.session import ExampleSession, run_as_script, run_example
+from sequencer.execution.vm.builtin.conditions import make_nonce_key
+from sequencer.execution.vm.builtin.transfer import make_balance_key
+from sequencer.light import VerifiedReceipt
+from sequencer.sdk.builder import BundleBuilder, operation
 from sequencer.types.bundle import AtLeast, NonceIs
 from sequencer.types.outcome import Status
 
 GOLD, SILVER = 100, 250
-FALSE_MINIMUM = 10**15
+IMPOSSIBLE_MINIMUM = 10**15
 """More silver than Bob has: the condition that does not hold."""
 
 
@@ -52,22 +52,22 @@ class Holdings:
 class Exchange:
     """Alice, Bob, and two rollups with balances."""
 
-    stage: Stage
-    golden: str
+    session: ExampleSession
+    gold_rollup: str
     """Where gold changes hands; alpha on a devnet that was not told otherwise."""
-    silvery: str
+    silver_rollup: str
     """Where silver does; beta."""
 
     async def make_bundle(self, silver_minimum: int) -> BundleBuilder:
         """Return the two legs; the second demands that Bob has at least `silver_minimum`."""
-        alice, bob = self.stage.alice, self.stage.bob
+        alice, bob = self.session.alice, self.session.bob
         nonce = (await self.get_holdings()).alice_nonce
-        builder = self.stage.make_builder()
+        builder = self.session.make_builder()
         builder.add_leg(
-            self.golden, alice, [operation("transfer", "gold", bob.address, GOLD)], [NonceIs(alice.address, nonce)]
+            self.gold_rollup, alice, [operation("transfer", "gold", bob.address, GOLD)], [NonceIs(alice.address, nonce)]
         )
         builder.add_leg(
-            self.silvery,
+            self.silver_rollup,
             bob,
             [operation("transfer", "silver", alice.address, SILVER)],
             [AtLeast(make_balance_key("silver", bob.address), silver_minimum)],
@@ -76,13 +76,13 @@ class Exchange:
 
     async def get_holdings(self) -> Holdings:
         """Return what both have on both rollups."""
-        stage = self.stage
+        stage = self.session
         return Holdings(
-            await stage.get_balance(self.golden, "gold", stage.alice),
-            await stage.get_balance(self.silvery, "silver", stage.alice),
-            await stage.get_balance(self.golden, "gold", stage.bob),
-            await stage.get_balance(self.silvery, "silver", stage.bob),
-            await stage.get(self.golden, make_nonce_key(stage.alice.address)),
+            await stage.get_balance(self.gold_rollup, "gold", stage.alice),
+            await stage.get_balance(self.silver_rollup, "silver", stage.alice),
+            await stage.get_balance(self.gold_rollup, "gold", stage.bob),
+            await stage.get_balance(self.silver_rollup, "silver", stage.bob),
+            await stage.get_amount(self.gold_rollup, make_nonce_key(stage.alice.address)),
         )
 
 
@@ -90,7 +90,7 @@ class Exchange:
 class Attempt:
     """One bundle from before to after, with its verified receipt."""
 
-    receipt: ReceiptView
+    receipt: VerifiedReceipt
     failures: tuple[str, ...]
     """What each rollup that refused expected and found, as the node says it."""
     before: Holdings
@@ -101,7 +101,7 @@ class Attempt:
 
 async def attempt(exchange: Exchange, silver_minimum: int) -> Attempt:
     """Send one bundle, wait for its verified receipt, and look at everything before and after."""
-    stage = exchange.stage
+    stage = exchange.session
     before, account_before = await exchange.get_holdings(), await stage.client.get_account(stage.alice.address)
     sent = await stage.send(await exchange.make_bundle(silver_minimum), [stage.bob])
     after, account_after = await exchange.get_holdings(), await stage.client.get_account(stage.alice.address)
@@ -110,7 +110,7 @@ async def attempt(exchange: Exchange, silver_minimum: int) -> Attempt:
         sent.failures,
         before,
         after,
-        account_before.deposit - account_after.deposit,
+        account_before.fee_balance - account_after.fee_balance,
         account_after.sequences[0] - account_before.sequences[0],
     )
 
@@ -127,23 +127,23 @@ def is_untouched(made: Attempt) -> bool:
 
 def main(url: str, is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
     """Run the example; return 1 if the network did not keep its promise."""
-    return play(run, url, is_json, executors)
+    return run_example(run, url, is_json, executors)
 
 
-async def run(stage: Stage) -> dict[str, object]:
+async def run(stage: ExampleSession) -> dict[str, object]:
     """Exchange, then fail to exchange; both must go as they must."""
     golden = stage.find_rollup("transfer")
     silvery = stage.find_rollup("transfer", besides=(golden,))
     exchange = Exchange(stage, golden, silvery)
-    stage.say(f"Alice gives {GOLD} gold on {golden}, Bob gives {SILVER} silver on {silvery}: one bundle, both sign.\n")
+    stage.log(f"Alice gives {GOLD} gold on {golden}, Bob gives {SILVER} silver on {silvery}: one bundle, both sign.\n")
     swapped = await attempt(exchange, SILVER)
-    stage.say(describe(swapped))
-    stage.say(f"\nThe same bundle, on the condition that Bob has {FALSE_MINIMUM:,} silver. He has not.\n")
-    refused = await attempt(exchange, FALSE_MINIMUM)
-    stage.say(describe(refused))
+    stage.log(describe(swapped))
+    stage.log(f"\nThe same bundle, on the condition that Bob has {IMPOSSIBLE_MINIMUM:,} silver. He has not.\n")
+    refused = await attempt(exchange, IMPOSSIBLE_MINIMUM)
+    stage.log(describe(refused))
     is_kept = is_swapped(swapped) and is_untouched(refused)
-    stage.say(f"\nBalances and nonces did not move; the fee ({refused.fee}) and one sequence are spent.")
-    stage.say(f"All or nothing: {'kept' if is_kept else 'BROKEN'}.")
+    stage.log(f"\nBalances and nonces did not move; the fee ({refused.fee}) and one sequence are spent.")
+    stage.log(f"All or nothing: {'kept' if is_kept else 'BROKEN'}.")
     return {"kept": is_kept, "swapped": to_json(swapped), "refused": to_json(refused)}
 
 
@@ -183,4 +183,4 @@ def to_json(made: Attempt) -> dict[str, object]:
 
 
 if __name__ == "__main__":
-    sys.exit(play_alone(run))
+    sys.exit(run_as_script(run))

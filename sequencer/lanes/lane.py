@@ -11,20 +11,20 @@ from collections import OrderedDict
 from collections.abc import Iterable, Mapping
 
 from sequencer.types.batch import Batch
-from sequencer.types.parameters import BATCH_OVERHEAD_BYTES, LANES_MEMORY_BYTES_MAX
+from sequencer.types.parameters import BATCH_OVERHEAD_BYTES, MAX_LANES_MEMORY_BYTES
 from sequencer.types.primitives import Digest, Position, Tip
 
-REORDER_MAX = 4
+MAX_REORDER_BATCHES = 4
 """Early batches kept per lane until their parent comes. # L3"""
-FORK_BATCHES_MAX = 96
+MAX_FORK_BATCHES = 96
 """Batches held per lane above the floor that are not on the chain: fetched, not yet complete, or forks."""
 
 
 class Lane:
     """Batches of one lane as this node holds them."""
 
-    def __init__(self, floor: Tip, memory_bytes_max: int = LANES_MEMORY_BYTES_MAX) -> None:
-        self._memory_bytes_max = memory_bytes_max
+    def __init__(self, floor: Tip, max_memory_bytes: int = MAX_LANES_MEMORY_BYTES) -> None:
+        self._max_memory_bytes = max_memory_bytes
         self.floor = floor
         """Finalized tip; what is at or below it is decided."""
         self.chain: dict[Position, Digest] = {}
@@ -35,13 +35,13 @@ class Lane:
         self.restored_position = floor.position
         """How far the chain reached at the start, with what the store held. # I11"""
         self._added_ms: dict[Position, int] = {}
-        self.early: OrderedDict[Digest, Batch] = OrderedDict()
+        self.reorder_buffer: OrderedDict[Digest, Batch] = OrderedDict()
         self._batches: OrderedDict[Digest, Batch] = OrderedDict()
         self._retained: OrderedDict[Digest, Batch] = OrderedDict()
         self._retained_bytes = 0
         self._first: dict[Position, Digest] = {}
         """The digest that was kept first at each position above the floor."""
-        self._contested: set[Position] = set()
+        self._forked: set[Position] = set()
         """Positions above the floor at which more than one digest was kept."""
         self._chosen: dict[Position, Digest] = {}
         """What alone may stand on the chain at a position: what was chosen, or was there at the start. # L4"""
@@ -77,26 +77,26 @@ class Lane:
         # At the first position above the floor any parent will do: position decides. # O2
         return not self.chain or header.parent == self.top.digest
 
-    def has_room(self, batch: Batch, reserve_bytes: int = 0) -> bool:
+    def has_capacity(self, batch: Batch, reserve_bytes: int = 0) -> bool:
         """Tell whether another pushed batch fits the lane's share of memory, and leaves so much of it free. # L3"""
-        return self.pushed_bytes + _compute_size(batch) + reserve_bytes <= self._memory_bytes_max
+        return self.pushed_bytes + _compute_size(batch) + reserve_bytes <= self._max_memory_bytes
 
-    def hold_early(self, batch: Batch) -> None:
+    def buffer(self, batch: Batch) -> None:
         """Keep a pushed batch until its parent comes; the caller asked for room. # L3"""
-        self.early[batch.digest] = batch
-        self.note_pushed(batch)
+        self.reorder_buffer[batch.digest] = batch
+        self.count_pushed(batch)
 
-    def note_pushed(self, batch: Batch) -> None:
+    def count_pushed(self, batch: Batch) -> None:
         """Count a pushed batch until it is delivered or passed over."""
         self._pushed[batch.digest] = batch.header.position, _compute_size(batch)
         self.pushed_bytes += _compute_size(batch)
 
-    def keep(self, batch: Batch) -> None:
+    def store(self, batch: Batch) -> None:
         """Keep a batch by its digest, without vouching for it; `extend` follows, and drops what is too much."""
         position = batch.header.position
         self._batches[batch.digest] = batch
         if self._first.setdefault(position, batch.digest) != batch.digest and position > self.floor.position:
-            self._contested.add(position)
+            self._forked.add(position)
 
     def restore(self, batches: Iterable[Batch], choices: Mapping[Position, Digest]) -> list[Batch]:
         """Keep batches that were durable before the start; return those that complete the chain.
@@ -106,7 +106,7 @@ class Lane:
         that finality took, and that this start knows nothing of. # R1
         """
         for batch in batches:
-            self.keep(batch)
+            self.store(batch)
         # mutant: have_choice_not_restored
         self._chosen = {**self._first, **choices}
         self._logged = set(choices)
@@ -125,7 +125,7 @@ class Lane:
         while following is not None:
             self.chain[following.header.position] = following.digest
             self._added_ms[following.header.position] = now_ms
-            self._note_change()
+            self._update_top()
             added.append(following)
             following = self._find_next()
         self._evict_forks()
@@ -134,7 +134,7 @@ class Lane:
     def choose(self, position: Position) -> Digest | None:
         """Return what alone may stand on the chain at a contested position, once: it must be logged. # L4"""
         digest = self._chosen.get(position) or self.chain.get(position)
-        if digest is None or position not in self._contested or position in self._logged:
+        if digest is None or position not in self._forked or position in self._logged:
             return None
         self._chosen[position] = digest
         self._logged.add(position)
@@ -182,13 +182,15 @@ class Lane:
         self.chain = {position: digest for position, digest in self.chain.items() if position > tip.position}
         self._added_ms = {position: at_ms for position, at_ms in self._added_ms.items() if position > tip.position}
         self._first = {position: digest for position, digest in self._first.items() if position > tip.position}
-        self._contested = {position for position in self._contested if position > tip.position}
+        self._forked = {position for position in self._forked if position > tip.position}
         self._chosen = {position: digest for position, digest in self._chosen.items() if position > tip.position}
         self._logged = {position for position in self._logged if position > tip.position}
         self.floor = tip
-        self._note_change()
-        for digest in [digest for digest, batch in self.early.items() if batch.header.position <= tip.position]:
-            del self.early[digest]
+        self._update_top()
+        for digest in [
+            digest for digest, batch in self.reorder_buffer.items() if batch.header.position <= tip.position
+        ]:
+            del self.reorder_buffer[digest]
 
     def release(self, delivered: Position) -> list[Digest]:
         """Move delivered batches, and forks beside them, to the bounded part that only answers fetches. # L7"""
@@ -197,7 +199,7 @@ class Lane:
             batch = self._batches.pop(digest)
             self._retained[digest] = batch
             self._retained_bytes += _compute_size(batch)
-        while self._retained_bytes > self._memory_bytes_max:
+        while self._retained_bytes > self._max_memory_bytes:
             _, oldest = self._retained.popitem(last=False)
             self._retained_bytes -= _compute_size(oldest)
         for digest in [digest for digest, (position, _) in self._pushed.items() if position <= delivered]:
@@ -210,7 +212,7 @@ class Lane:
         above = sum(batch.header.position > self.floor.position for batch in self._batches.values())
         return above - len(self.chain), self._retained_bytes
 
-    def _note_change(self) -> None:
+    def _update_top(self) -> None:
         # mutant: have_with_gap.3
         position = self.floor.position + len(self.chain)
         self.top = Tip(position, self.chain[position]) if self.chain else self.floor
@@ -223,8 +225,8 @@ class Lane:
         return None
 
     def _evict_forks(self) -> None:
-        """Keep at most FORK_BATCHES_MAX above the floor that are not on the chain; the oldest goes first."""
-        if len(self._batches) <= len(self.chain) + FORK_BATCHES_MAX:
+        """Keep at most MAX_FORK_BATCHES above the floor that are not on the chain; the oldest goes first."""
+        if len(self._batches) <= len(self.chain) + MAX_FORK_BATCHES:
             return
         vouched = set(self.chain.values())
         forks = [
@@ -232,7 +234,7 @@ class Lane:
             for digest, batch in self._batches.items()
             if batch.header.position > self.floor.position and digest not in vouched
         ]
-        for digest in forks[: max(0, len(forks) - FORK_BATCHES_MAX)]:
+        for digest in forks[: max(0, len(forks) - MAX_FORK_BATCHES)]:
             del self._batches[digest]
             self.forks_evicted += 1
 

@@ -7,22 +7,22 @@ from dataclasses import dataclass
 from sequencer.crypto.signatures import Signer
 from sequencer.errors import LocalError
 from sequencer.types.batch import Batch, BatchHeader, compute_payload_hash, encode_payload
-from sequencer.types.parameters import BATCH_ITEMS_MAX, Parameters
+from sequencer.types.parameters import MAX_BATCH_ITEMS, Parameters
 from sequencer.types.primitives import Digest, Epoch, Position, Tip, ValidatorIndex
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 
-WAITING_BYTES_MAX = 4 << 20
+MAX_WAITING_BYTES = 4 << 20
 """Bytes of items that wait for a batch; beyond it the mempool keeps them."""
-REPUSH_BACKOFF_MAX = 5
+MAX_REPUSH_EXPONENT = 5
 """Repeated pushes to a peer that makes no progress are at most 2^5 fetch intervals apart."""
-REPUSH_BATCHES_MAX = 5
+MAX_REPUSH_BATCHES = 5
 """Batches pushed again at once to a peer without progress: it keeps no more early ones anyway."""
 ITEM_OVERHEAD_BYTES = 5
 """Bytes that msgpack adds to an item, at most."""
 
 
 @dataclass(slots=True)
-class _Receiver:
+class _PeerProgress:
     """What one peer has of the own lane."""
 
     delivered: Position = 0
@@ -32,7 +32,7 @@ class _Receiver:
     pushed: Position = 0
     """Sent on the present connection."""
     progress_ms: int = 0
-    tries: int = 0
+    attempts: int = 0
 
 
 class OwnLane:
@@ -54,7 +54,7 @@ class OwnLane:
         self._parameters = parameters
         self.top = top
         """Newest batch signed; the next one is right above it. # L1"""
-        self.advance_max = parameters.lane_advance_max
+        self.max_advance = parameters.max_lane_advance
         """Batches that the next blocks may take of this lane. # L9"""
         self._waiting: list[tuple[Digest, bytes]] = []
         self._waiting_bytes = 0
@@ -62,8 +62,8 @@ class OwnLane:
         """Items at the head of `_waiting` that came by `add_urgent`."""
         self._urgent_bytes = 0
         self._waiting_since_ms: int | None = None
-        self._receivers: dict[ValidatorIndex, _Receiver] = {}
-        self._touched: dict[ValidatorIndex, None] = {}
+        self._receivers: dict[ValidatorIndex, _PeerProgress] = {}
+        self._dirty: dict[ValidatorIndex, None] = {}
         """Receivers to whom something happened since the last look at what they lack."""
         self.repush_ms: int | None = None
         """When a receiver without progress is pushed to again, as of the last `take_pushes`."""
@@ -71,9 +71,9 @@ class OwnLane:
     # --- building -----------------------------------------------------------------------
 
     @property
-    def has_room(self) -> bool:
+    def has_capacity(self) -> bool:
         """Tell whether more items may wait for a batch."""
-        return self._waiting_bytes < WAITING_BYTES_MAX
+        return self._waiting_bytes < MAX_WAITING_BYTES
 
     @property
     def waiting_bytes(self) -> int:
@@ -87,7 +87,7 @@ class OwnLane:
 
     def add(self, item_id: Digest, item: bytes, now_ms: int) -> None:
         """Let an item wait for the next batch; the caller asked `has_room`."""
-        if not self.has_room:
+        if not self.has_capacity:
             raise LocalError("the own lane has no room")
         self._waiting.append((item_id, item))
         self._waiting_bytes += len(item) + ITEM_OVERHEAD_BYTES
@@ -97,7 +97,7 @@ class OwnLane:
     def add_urgent(self, item_id: Digest, item: bytes, now_ms: int) -> bool:
         """Let an item wait before all that are not urgent; False if half a batch of urgent ones waits already."""
         size = len(item) + ITEM_OVERHEAD_BYTES
-        if self._urgent_bytes + size > self._parameters.batch_bytes_max // 2:
+        if self._urgent_bytes + size > self._parameters.max_batch_bytes // 2:
             return False
         self._waiting.insert(self._urgent, (item_id, item))
         self._waiting_bytes += size
@@ -118,8 +118,8 @@ class OwnLane:
             return None
         if self._waiting_bytes >= self._parameters.batch_target_bytes:
             return self._waiting_since_ms
-        blocks = -((floor - self.top.position) // self.advance_max)
-        return self._waiting_since_ms + max(1, blocks) * self._parameters.batch_delay_ms_max
+        blocks = -((floor - self.top.position) // self.max_advance)
+        return self._waiting_since_ms + max(1, blocks) * self._parameters.max_batch_delay_ms
 
     def build(self, now_ms: int) -> tuple[Batch, tuple[Digest, ...]]:
         """Sign the next batch of what waits; return it with the ids of its items.
@@ -127,7 +127,7 @@ class OwnLane:
         The caller makes it durable before it is sent. # L1
         """
         # mutant: accepted_item_lost.1
-        taken = self._take_items()
+        taken = self._pop_items()
         payload = encode_payload([item for _, item in taken])
         header = BatchHeader(
             self._epoch,
@@ -142,18 +142,18 @@ class OwnLane:
             self._chain_id, self._epoch, SignatureKind.BATCH_HEADER, header.position, header.digest
         )
         self.top = Tip(header.position, header.digest)
-        self._touched = dict.fromkeys(self._receivers)
+        self._dirty = dict.fromkeys(self._receivers)
         self._waiting_since_ms = now_ms if self._waiting else None
         batch = Batch(header, self._signer.sign(signing_bytes), payload)
         # mutant: accepted_item_lost.2
         return batch, tuple(item_id for item_id, _ in taken)
 
-    def _take_items(self) -> list[tuple[Digest, bytes]]:
+    def _pop_items(self) -> list[tuple[Digest, bytes]]:
         taken: list[tuple[Digest, bytes]] = []
         size = ITEM_OVERHEAD_BYTES
-        for item_id, item in self._waiting[:BATCH_ITEMS_MAX]:
+        for item_id, item in self._waiting[:MAX_BATCH_ITEMS]:
             size += len(item) + ITEM_OVERHEAD_BYTES
-            if taken and size > self._parameters.batch_bytes_max:
+            if taken and size > self._parameters.max_batch_bytes:
                 break
             taken.append((item_id, item))
         del self._waiting[: len(taken)]
@@ -173,13 +173,13 @@ class OwnLane:
             self.on_have(peer, delivered, held, now_ms)
             return
         # mutant: no_repush.1
-        self._receivers[peer] = _Receiver(delivered, max(held, delivered), max(held, delivered), now_ms)
-        self._touched[peer] = None
+        self._receivers[peer] = _PeerProgress(delivered, max(held, delivered), max(held, delivered), now_ms)
+        self._dirty[peer] = None
 
     def on_disconnected(self, peer: ValidatorIndex) -> None:
         """Nothing is pushed to a peer that is not there."""
         self._receivers.pop(peer, None)
-        self._touched.pop(peer, None)
+        self._dirty.pop(peer, None)
         self.repush_ms = self._compute_next_repush()
 
     def on_have(self, peer: ValidatorIndex, delivered: Position, held: Position | None, now_ms: int) -> None:
@@ -191,33 +191,33 @@ class OwnLane:
         receiver.delivered = max(receiver.delivered, delivered)
         receiver.held = max(receiver.held, min(max(delivered, held or 0), self.top.position))
         if receiver.held > before[0]:
-            receiver.progress_ms, receiver.tries = now_ms, 0
+            receiver.progress_ms, receiver.attempts = now_ms, 0
         if (receiver.held, receiver.delivered) != before:
-            self._touched[peer] = None
+            self._dirty[peer] = None
 
-    def take_pushes(self, now_ms: int) -> list[tuple[ValidatorIndex, Position]]:
+    def poll_pushes(self, now_ms: int) -> list[tuple[ValidatorIndex, Position]]:
         """Return which positions to send to whom now, in order, within each receiver's window. # L2 L2b L3"""
         is_late = self.repush_ms is not None and now_ms >= self.repush_ms
-        if not self._touched and not is_late:
+        if not self._dirty and not is_late:
             return []
         pushes: list[tuple[ValidatorIndex, Position]] = []
-        for peer in sorted(self._receivers if is_late else self._touched):
+        for peer in sorted(self._receivers if is_late else self._dirty):
             receiver = self._receivers[peer]
             if self._is_stalled(receiver, now_ms):
                 receiver.pushed = receiver.held
-                receiver.tries += 1
+                receiver.attempts += 1
                 receiver.progress_ms = now_ms
             receiver.pushed = max(receiver.pushed, receiver.held)  # what it got elsewhere it needs no more
             # mutant: lane_window_ignored.2
             last = min(self.top.position, receiver.delivered + self._parameters.lane_window)
-            if receiver.tries:
-                last = min(last, receiver.held + REPUSH_BATCHES_MAX)
+            if receiver.attempts:
+                last = min(last, receiver.held + MAX_REPUSH_BATCHES)
             if last > receiver.pushed and receiver.pushed == receiver.held:
                 receiver.progress_ms = now_ms
             # mutant: pushed_newest_first
             pushes.extend((peer, position) for position in range(receiver.pushed + 1, last + 1))
             receiver.pushed = max(receiver.pushed, last)
-        self._touched.clear()
+        self._dirty.clear()
         self.repush_ms = self._compute_next_repush()
         return pushes
 
@@ -225,9 +225,9 @@ class OwnLane:
         waiting = [receiver for receiver in self._receivers.values() if receiver.pushed > receiver.held]
         return min(map(self._compute_repush_ms, waiting), default=None)
 
-    def _is_stalled(self, receiver: _Receiver, now_ms: int) -> bool:
+    def _is_stalled(self, receiver: _PeerProgress, now_ms: int) -> bool:
         return receiver.pushed > receiver.held and now_ms >= self._compute_repush_ms(receiver)
 
-    def _compute_repush_ms(self, receiver: _Receiver) -> int:
+    def _compute_repush_ms(self, receiver: _PeerProgress) -> int:
         # mutant: no_repush.2
-        return receiver.progress_ms + (self._parameters.fetch_retry_ms << min(receiver.tries, REPUSH_BACKOFF_MAX))
+        return receiver.progress_ms + (self._parameters.fetch_retry_ms << min(receiver.attempts, MAX_REPUSH_EXPONENT))

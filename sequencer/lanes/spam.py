@@ -20,36 +20,36 @@ WINDOW_BLOCKS = 64
 """Blocks whose items are looked at."""
 SPAM_DIVISOR = 10
 """A lane of whose items in the window more than one in so many was useless is slowed down."""
-LATE_PER_SHARED = 2
+DUPLICATES_PER_RELAYED = 2
 """Late copies that a lane may bring per certificate or delivery that took effect in any lane: a bundle that one of its
 rollups refuses leaves the certificates of the others without effect, though nobody did wrong."""
-SLOW_ADVANCE = 1
+THROTTLED_ADVANCE = 1
 """Batches that one block may add to a slow lane."""
 
 
-class ItemMark(enum.IntEnum):
+class ItemClass(enum.IntEnum):
     """What an ordered item tells of the lane that brought it."""
 
-    FINE = 0
-    REFUSED = 1
+    ADMITTED = 0
+    REJECTED = 1
     """It had no effect, and cost its owner nothing."""
-    SHARED = 2
+    RELAYED = 2
     """A certificate or delivery that took effect: any lane may have brought it."""
-    LATE = 3
+    DUPLICATE = 3
     """A certificate or delivery of what another item had done before it."""
 
 
 class SpamWindow:
     """Items per lane of the newest executed blocks, and what follows from them for a block's cut."""
 
-    def __init__(self, base: Height, lag: int, advance_max: int, lanes: int) -> None:
+    def __init__(self, base: Height, lag: int, max_advance: int, lanes: int) -> None:
         """`base` is the newest block of whose items nothing is known; `lag` blocks below the parent the window ends."""
         self._lag = lag
-        self._advance_max = advance_max
+        self._max_advance = max_advance
         self._lanes = lanes
         self._base = base
         self._computed: tuple[Height, tuple[int, ...]] | None = None
-        self._blocks: deque[Counter[tuple[ValidatorIndex, ItemMark]]] = deque()
+        self._blocks: deque[Counter[tuple[ValidatorIndex, ItemClass]]] = deque()
 
     @property
     def executed(self) -> Height:
@@ -62,14 +62,14 @@ class SpamWindow:
         return len(self._blocks)
 
     @property
-    def size_max(self) -> int:
+    def max_size(self) -> int:
         """Return how many blocks are remembered at most: a parent may be the newest executed block itself."""
         return WINDOW_BLOCKS + self._lag
 
-    def on_executed(self, items: Iterable[tuple[ValidatorIndex, ItemMark]]) -> None:
+    def on_executed(self, items: Iterable[tuple[ValidatorIndex, ItemClass]]) -> None:
         """The next block was executed; each item is given as its lane and what it tells of it."""
         self._blocks.append(Counter(items))
-        if len(self._blocks) > self.size_max:
+        if len(self._blocks) > self.max_size:
             self._blocks.popleft()
             self._base += 1
 
@@ -77,8 +77,8 @@ class SpamWindow:
         """Return how far a block on a parent of this height may lead into each lane. # L9"""
         last = parent - self._lag
         first = max(1, last - WINDOW_BLOCKS + 1)
-        slow = (SLOW_ADVANCE,) * self._lanes
-        fast = (self._advance_max,) * self._lanes
+        slow = (THROTTLED_ADVANCE,) * self._lanes
+        fast = (self._max_advance,) * self._lanes
         if last < 1:
             return LaneLimits(fast, fast)
         if last > self.executed:
@@ -90,21 +90,23 @@ class SpamWindow:
         return LaneLimits(self._computed[1], self._computed[1])
 
     def _compute_limits(self, first: Height, last: Height) -> tuple[int, ...]:
-        counts: Counter[tuple[ValidatorIndex, ItemMark]] = Counter()
+        counts: Counter[tuple[ValidatorIndex, ItemClass]] = Counter()
         for height in range(first, last + 1):
             counts.update(self._blocks[height - self._base - 1])
-        shared = sum(counts[lane, ItemMark.SHARED] for lane in range(self._lanes))
+        shared = sum(counts[lane, ItemClass.RELAYED] for lane in range(self._lanes))
         return tuple(
-            SLOW_ADVANCE if _is_spam(counts, lane, shared) else self._advance_max for lane in range(self._lanes)
+            THROTTLED_ADVANCE if _is_spam(counts, lane, shared) else self._max_advance for lane in range(self._lanes)
         )
 
 
-def _is_spam(counts: Counter[tuple[ValidatorIndex, ItemMark]], lane: ValidatorIndex, shared: int) -> bool:
-    total = sum(counts[lane, mark] for mark in ItemMark)
-    useless = counts[lane, ItemMark.REFUSED] + max(0, counts[lane, ItemMark.LATE] - LATE_PER_SHARED * shared)
+def _is_spam(counts: Counter[tuple[ValidatorIndex, ItemClass]], lane: ValidatorIndex, shared: int) -> bool:
+    total = sum(counts[lane, mark] for mark in ItemClass)
+    useless = counts[lane, ItemClass.REJECTED] + max(
+        0, counts[lane, ItemClass.DUPLICATE] - DUPLICATES_PER_RELAYED * shared
+    )
     return SPAM_DIVISOR * useless > total
 
 
 def make_spam_window(base: Height, parameters: Parameters, lanes: int) -> SpamWindow:
     """Return the window of a node that knows nothing of the blocks up to `base`."""
-    return SpamWindow(base, parameters.delivery_lag_max, parameters.lane_advance_max, lanes)
+    return SpamWindow(base, parameters.max_delivery_lag, parameters.max_lane_advance, lanes)

@@ -17,35 +17,27 @@ from typing import TypeAlias
 
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import VerificationError
-from sequencer.light.certificates import CertificateView, verify_certificate
-from sequencer.light.evidence import EvidenceView, describe_evidence, verify_evidence
-from sequencer.light.inclusion import InclusionView, verify_inclusion
-from sequencer.light.lists import AbsenceView, ListView, verify_absence, verify_list, verify_unlisted
-from sequencer.light.messages import MessageView, verify_message
-from sequencer.light.proofs import StateProofView, verify_state_proof
-from sequencer.light.receipts import ReceiptView, verify_receipt
-from sequencer.state.claim import STATE_PROOF_FORMAT
+from sequencer.light.certificates import VerifiedCertificate, verify_certificate
+from sequencer.light.evidence import EvidenceSummary, describe_evidence, verify_evidence
+from sequencer.light.lists import VerifiedAbsence, VerifiedList, verify_absence, verify_list, verify_not_listed
+from sequencer.light.receipts import VerifiedInclusion, VerifiedReceipt, verify_inclusion, verify_receipt
+from sequencer.light.state import VerifiedMessage, VerifiedState, verify_message, verify_state_proof
+from sequencer.state.state_proof import STATE_PROOF_FORMAT
 from sequencer.types.evidence import EVIDENCE_FORMAT
 from sequencer.types.genesis import Genesis
-from sequencer.types.proof_files import (
-    ABSENCE_FORMAT,
-    CERTIFICATE_FORMAT,
-    INCLUSION_FORMAT,
-    LIST_FORMAT,
-    MESSAGE_FORMAT,
-)
+from sequencer.types.proofs import ABSENCE_FORMAT, CERTIFICATE_FORMAT, INCLUSION_FORMAT, LIST_FORMAT, MESSAGE_FORMAT
 from sequencer.types.receipt import RECEIPT_FORMAT
 
 __all__ = [
-    "AbsenceView",
-    "CertificateView",
-    "EvidenceView",
-    "FileView",
-    "InclusionView",
-    "ListView",
-    "MessageView",
-    "ReceiptView",
-    "StateProofView",
+    "EvidenceSummary",
+    "VerifiedAbsence",
+    "VerifiedCertificate",
+    "VerifiedFile",
+    "VerifiedInclusion",
+    "VerifiedList",
+    "VerifiedMessage",
+    "VerifiedReceipt",
+    "VerifiedState",
     "describe_evidence",
     "verify_absence",
     "verify_certificate",
@@ -54,17 +46,24 @@ __all__ = [
     "verify_inclusion",
     "verify_list",
     "verify_message",
+    "verify_not_listed",
     "verify_receipt",
     "verify_state_proof",
-    "verify_unlisted",
 ]
 
-FileView: TypeAlias = (
-    ReceiptView | InclusionView | ListView | AbsenceView | StateProofView | MessageView | CertificateView | EvidenceView
+VerifiedFile: TypeAlias = (
+    VerifiedReceipt
+    | VerifiedInclusion
+    | VerifiedList
+    | VerifiedAbsence
+    | VerifiedState
+    | VerifiedMessage
+    | VerifiedCertificate
+    | EvidenceSummary
 )
 """What one verified file proves."""
 
-_VERIFIERS: dict[str, Callable[[bytes, Genesis, Verifier], FileView]] = {
+_VERIFIERS: dict[str, Callable[[bytes, Genesis, Verifier], VerifiedFile]] = {
     RECEIPT_FORMAT: verify_receipt,
     INCLUSION_FORMAT: verify_inclusion,
     LIST_FORMAT: verify_list,
@@ -77,7 +76,7 @@ _VERIFIERS: dict[str, Callable[[bytes, Genesis, Verifier], FileView]] = {
 """By the text with which the array begins."""
 
 
-def verify_file(data: bytes, genesis: Genesis, verifier: Verifier) -> FileView:
+def verify_file(data: bytes, genesis: Genesis, verifier: Verifier) -> VerifiedFile:
     """Verify a proof file or evidence, whichever the bytes say they are; raises `VerificationError`."""
     for file_format, verify in _VERIFIERS.items():
         # The format is the first field of the array: one byte for the array, one for the text, the text.

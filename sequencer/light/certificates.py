@@ -9,22 +9,22 @@ from dataclasses import dataclass
 
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError, VerificationError
+from sequencer.types.attestation import Attestation
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import check_certificate
-from sequencer.types.proof_files import decode_certificate_file, encode_certificate_file
-from sequencer.types.verdict import ExecutorStatement
+from sequencer.types.proofs import decode_certificate_file, encode_certificate_file
 
 
 @dataclass(frozen=True, slots=True)
-class CertificateView:
+class VerifiedCertificate:
     """What a verified certificate proves: at least one correct executor states this, if at most f_r lie."""
 
-    statement: ExecutorStatement
+    attestation: Attestation
     executors: tuple[str, ...]
     """Names of those who signed."""
 
 
-def verify_certificate(data: bytes, genesis: Genesis, verifier: Verifier) -> CertificateView:
+def verify_certificate(data: bytes, genesis: Genesis, verifier: Verifier) -> VerifiedCertificate:
     """Return what is attested; raises `VerificationError` naming the step that failed."""
     try:
         certificate = decode_certificate_file(data)
@@ -35,5 +35,5 @@ def verify_certificate(data: bytes, genesis: Genesis, verifier: Verifier) -> Cer
     rejection = check_certificate(certificate, genesis.item_rules, verifier)
     if rejection is not None:
         raise VerificationError(f"certificate: {rejection.path.removeprefix('item.')} {rejection.detail}")
-    executors = genesis.get_rollup(certificate.statement.rollup).executors
-    return CertificateView(certificate.statement, tuple(executors[index].name for index in certificate.signers))
+    executors = genesis.get_rollup(certificate.attestation.rollup).executors
+    return VerifiedCertificate(certificate.attestation, tuple(executors[index].name for index in certificate.signers))

@@ -7,11 +7,11 @@ from dataclasses import dataclass
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError, VerificationError
 from sequencer.types.evidence import (
-    Contradiction,
+    Equivocation,
     Evidence,
     EvidenceKind,
-    FalseBatch,
-    FalseProposal,
+    InvalidBatch,
+    InvalidProposal,
     compute_evidence_id,
     decode_evidence,
 )
@@ -20,7 +20,7 @@ from sequencer.types.primitives import Digest, Epoch, ValidatorIndex
 
 
 @dataclass(frozen=True, slots=True)
-class EvidenceView:
+class EvidenceSummary:
     """What verified evidence proves."""
 
     evidence_id: Digest
@@ -33,7 +33,7 @@ class EvidenceView:
     name: str
     """Its name in the genesis."""
     epoch: Epoch
-    place: str
+    number_kind: str
     """What `number` counts: view, position or height."""
     number: int
     digests: tuple[Digest, ...]
@@ -41,16 +41,16 @@ class EvidenceView:
 
 
 _OFFENCES = {
-    EvidenceKind.TWO_NOTARIZES: ("view", "notarized two blocks in one view"),
-    EvidenceKind.TWO_FINALIZES: ("view", "finalized two blocks in one view"),
+    EvidenceKind.DOUBLE_NOTARIZE: ("view", "notarized two blocks in one view"),
+    EvidenceKind.DOUBLE_FINALIZE: ("view", "finalized two blocks in one view"),
     EvidenceKind.NULLIFY_AND_FINALIZE: ("view", "nullified and finalized one view"),
-    EvidenceKind.TWO_PROPOSALS: ("view", "proposed two blocks in one view"),
-    EvidenceKind.TWO_BATCHES: ("position", "signed two batches for one position of its lane"),
-    EvidenceKind.TWO_COMMITMENTS: ("height", "signed two commitments of one height"),
+    EvidenceKind.DOUBLE_PROPOSAL: ("view", "proposed two blocks in one view"),
+    EvidenceKind.DOUBLE_BATCH: ("position", "signed two batches for one position of its lane"),
+    EvidenceKind.DOUBLE_COMMITMENT: ("height", "signed two commitments of one height"),
 }
 
 
-def verify_evidence(data: bytes, genesis: Genesis, verifier: Verifier) -> EvidenceView:
+def verify_evidence(data: bytes, genesis: Genesis, verifier: Verifier) -> EvidenceSummary:
     """Return what the evidence proves; raises `VerificationError` naming the step that failed."""
     try:
         evidence = decode_evidence(data)
@@ -60,10 +60,10 @@ def verify_evidence(data: bytes, genesis: Genesis, verifier: Verifier) -> Eviden
     return describe_evidence(evidence, genesis)
 
 
-def describe_evidence(evidence: Evidence, genesis: Genesis) -> EvidenceView:
+def describe_evidence(evidence: Evidence, genesis: Genesis) -> EvidenceSummary:
     """Say what evidence claims, verified or not; its signer must be in the committee."""
     place, offence = _describe_offence(evidence)
-    return EvidenceView(
+    return EvidenceSummary(
         compute_evidence_id(evidence),
         evidence.kind.rule,
         offence,
@@ -78,9 +78,9 @@ def describe_evidence(evidence: Evidence, genesis: Genesis) -> EvidenceView:
 
 def _describe_offence(evidence: Evidence) -> tuple[str, str]:
     match evidence:
-        case Contradiction():
+        case Equivocation():
             return _OFFENCES[evidence.kind]
-        case FalseProposal():
+        case InvalidProposal():
             return "view", "proposed a cut that its parent does not allow"
-        case FalseBatch():
+        case InvalidBatch():
             return "position", "signed a batch header with a false size"

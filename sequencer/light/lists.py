@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from sequencer.codec import Fields, decode
+from sequencer.codec import Fields, decode_untyped
 from sequencer.crypto.merkle import compute_root
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError, VerificationError
@@ -13,11 +13,11 @@ from sequencer.types.commitment import Commitment
 from sequencer.types.genesis import Genesis
 from sequencer.types.leaves import decode_leg_leaf
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId, ValidatorIndex
-from sequencer.types.proof_files import AbsenceProof, ListProof, NamespaceRow
+from sequencer.types.proofs import AbsenceProof, ListProof, NamespaceEntryProof
 
 
 @dataclass(frozen=True, slots=True)
-class ListView:
+class VerifiedList:
     """What a verified list proves: this is all, in this order."""
 
     namespace: RollupId
@@ -32,7 +32,7 @@ class ListView:
 
 
 @dataclass(frozen=True, slots=True)
-class AbsenceView:
+class VerifiedAbsence:
     """What a verified absence proves: the height holds nothing for these."""
 
     namespaces: tuple[RollupId, ...]
@@ -43,7 +43,7 @@ class AbsenceView:
     signers: tuple[ValidatorIndex, ...]
 
 
-def verify_list(data: bytes, genesis: Genesis, verifier: Verifier) -> ListView:
+def verify_list(data: bytes, genesis: Genesis, verifier: Verifier) -> VerifiedList:
     """Return the whole list; raises `VerificationError` naming the step that failed."""
     try:
         proof = ListProof.from_bytes(data)
@@ -57,10 +57,12 @@ def verify_list(data: bytes, genesis: Genesis, verifier: Verifier) -> ListView:
         raise VerificationError(f"list: {detail} under the batch root of height {commitment.height}")
     item_ids = tuple(_read_item_id(leaf, proof.namespace) for leaf in proof.leaves)
     height, time_ms, certificate = commitment.height, commitment.time_ms, proof.chain.certificate
-    return ListView(proof.namespace, height, time_ms, item_ids, proof.leaves, certificate.height, certificate.signers)
+    return VerifiedList(
+        proof.namespace, height, time_ms, item_ids, proof.leaves, certificate.height, certificate.signers
+    )
 
 
-def verify_unlisted(view: ListView, item_id: Digest) -> None:
+def verify_not_listed(view: VerifiedList, item_id: Digest) -> None:
     """Raise `VerificationError` if the whole list, verified before, names the id."""
     if item_id in view.item_ids:
         place = f"index {view.item_ids.index(item_id)} of namespace {view.namespace} at height {view.height}"
@@ -72,7 +74,7 @@ def _read_item_id(leaf: bytes, namespace: RollupId) -> Digest:
     try:
         if namespace != SYSTEM_NAMESPACE:
             return decode_leg_leaf(leaf)[0]
-        read = Fields(decode(leaf, "leaf"), "leaf")
+        read = Fields(decode_untyped(leaf, "leaf"), "leaf")
         read.uint("kind")
         item_id = read.digest("item_id")
         read.finish()
@@ -81,7 +83,7 @@ def _read_item_id(leaf: bytes, namespace: RollupId) -> Digest:
     return item_id
 
 
-def verify_absence(data: bytes, genesis: Genesis, verifier: Verifier) -> AbsenceView:
+def verify_absence(data: bytes, genesis: Genesis, verifier: Verifier) -> VerifiedAbsence:
     """Return where nothing is; raises `VerificationError` naming the step that failed."""
     try:
         proof = AbsenceProof.from_bytes(data)
@@ -98,7 +100,7 @@ def verify_absence(data: bytes, genesis: Genesis, verifier: Verifier) -> Absence
     if not absent:
         raise VerificationError("absence: no rollup of this network lies between the rows that are shown")
     certificate = proof.chain.certificate
-    return AbsenceView(absent, commitment.height, commitment.time_ms, certificate.height, certificate.signers)
+    return VerifiedAbsence(absent, commitment.height, commitment.time_ms, certificate.height, certificate.signers)
 
 
 def _list_namespaces(genesis: Genesis) -> tuple[RollupId, ...]:
@@ -120,12 +122,12 @@ def _verify_neighbours(proof: AbsenceProof, commitment: Commitment) -> None:
         raise VerificationError("absence: rows stand between those that are shown")
 
 
-def _get_end(before: NamespaceRow | None) -> int:
+def _get_end(before: NamespaceEntryProof | None) -> int:
     """Return the place after the row before the gap."""
     return 0 if before is None else before.path.index + 1
 
 
-def _get_start(before: NamespaceRow | None, after: NamespaceRow | None) -> int:
+def _get_start(before: NamespaceEntryProof | None, after: NamespaceEntryProof | None) -> int:
     """Return the place of the row after the gap; without one, the end of the table."""
     if after is not None:
         return after.path.index

@@ -16,39 +16,39 @@ from secrets import choice
 import trio
 
 from p2p.network import Network
-from p2p.protocols import GOSSIP_BYTES_MAX, TopicName
-from sequencer.codec import Fields, decode, encode
+from p2p.protocols import MAX_GOSSIP_BYTES, TopicName
+from sequencer.codec import Fields, decode_untyped, encode
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import DecodeError
+from sequencer.types.genesis import ItemRules
 from sequencer.types.item import check_item
-from sequencer.types.item_rules import ItemRules
 from sequencer.types.outcome import Rejection
-from sequencer.types.parameters import ITEM_BYTES_MAX
+from sequencer.types.parameters import MAX_ITEM_BYTES
 
-ENVELOPE_SECONDS_MAX = 0.25
+ITEM_LINGER_SECONDS = 0.25
 """Longest time that an item waits for its envelope to fill."""
-VERDICT_SECONDS_MAX = 0.02
+VERDICT_LINGER_SECONDS = 0.02
 """The same for a vote of an executor: bundles wait for it, and one block's votes come at once."""
-ENVELOPE_ITEMS_MAX = 4_096
+MAX_ENVELOPE_ITEMS = 4_096
 ITEM_OVERHEAD_BYTES = 5
 """Most that the encoding adds to one item, and to the envelope."""
 TIME_BYTES = 8
-HEAD_BYTES_MAX = 16
+MAX_HEADER_BYTES = 16
 """What stands before the entries, encoded."""
-ENTRIES_BYTES_MAX = GOSSIP_BYTES_MAX - ITEM_OVERHEAD_BYTES - HEAD_BYTES_MAX
+MAX_ENTRIES_BYTES = MAX_GOSSIP_BYTES - ITEM_OVERHEAD_BYTES - MAX_HEADER_BYTES
 """Entries of one envelope, encoded."""
-WAITING_BYTES_MAX = 1 << 20
+MAX_WAITING_BYTES = 1 << 20
 """Items that wait for an envelope; a further one is dropped and counted."""
 
 
-class Gossip:
+class GossipBatcher:
     """The node's side of one gossip topic."""
 
     def __init__(
         self,
         network: Network,
         topic: TopicName = "items",
-        envelope_seconds_max: float = ENVELOPE_SECONDS_MAX,
+        linger_seconds: float = ITEM_LINGER_SECONDS,
         get_time: Callable[[], int] = lambda: int(time.time()),
         is_sound: Callable[[bytes], bool] | None = None,
     ) -> None:
@@ -60,7 +60,7 @@ class Gossip:
         self.counters: Counter[str] = Counter()
         self._network = network
         self._topic = topic
-        self._envelope_seconds_max = envelope_seconds_max
+        self._linger_seconds = linger_seconds
         self._get_time = get_time
         self._is_sound = is_sound
         self._waiting: list[bytes] = []
@@ -71,7 +71,7 @@ class Gossip:
         """Take items for the next envelopes; never blocks."""
         for item in items:
             size = len(item) + ITEM_OVERHEAD_BYTES
-            if size > ENTRIES_BYTES_MAX or self._waiting_bytes + size > WAITING_BYTES_MAX:
+            if size > MAX_ENTRIES_BYTES or self._waiting_bytes + size > MAX_WAITING_BYTES:
                 self.counters[f"gossip_{self._topic}_dropped"] += 1
                 continue
             self._waiting.append(item)
@@ -84,24 +84,24 @@ class Gossip:
         while True:
             while not self._waiting:
                 await self._filled.park()
-            if self._waiting_bytes < GOSSIP_BYTES_MAX:
-                await trio.sleep(self._envelope_seconds_max)
+            if self._waiting_bytes < MAX_GOSSIP_BYTES:
+                await trio.sleep(self._linger_seconds)
             self._send_envelope()
             await trio.lowlevel.checkpoint()
 
     def _send_envelope(self) -> None:
-        items = self._take_items()
+        items = self._pop_entries()
         if self._network.publish(encode((self._get_time().to_bytes(TIME_BYTES, "big"), *items)), self._topic):
             self.counters[f"gossip_{self._topic}_published"] += len(items)
             self.counters["gossip_envelopes_published"] += 1
         else:
             self.counters[f"gossip_{self._topic}_refused"] += len(items)
 
-    def _take_items(self) -> tuple[bytes, ...]:
+    def _pop_entries(self) -> tuple[bytes, ...]:
         """Take as many of the oldest items as one envelope holds."""
         size, count = 0, 0
-        for item in self._waiting[: ENVELOPE_ITEMS_MAX - 1]:
-            if size + len(item) + ITEM_OVERHEAD_BYTES > ENTRIES_BYTES_MAX:
+        for item in self._waiting[: MAX_ENVELOPE_ITEMS - 1]:
+            if size + len(item) + ITEM_OVERHEAD_BYTES > MAX_ENTRIES_BYTES:
                 break
             size += len(item) + ITEM_OVERHEAD_BYTES
             count += 1
@@ -120,26 +120,28 @@ class Gossip:
                 raise DecodeError("envelope", "holds an item that nobody takes in")
         except DecodeError:
             self.counters["gossip_envelopes_bad"] += 1
-            self._network.report_bad_item(peer_id)
+            self._network.report_misbehaviour(peer_id)
             return ()
         self.counters[f"gossip_{self._topic}_received"] += len(items)
         return items
 
 
-def make_item_judge(rules: ItemRules) -> Callable[[bytes], bool]:
+def make_item_validator(rules: ItemRules) -> Callable[[bytes], bool]:
     """Return what tells whether an item passes every check that needs no state, as all do that honest nodes publish."""
     return lambda item: not isinstance(check_item(item, rules, verify_ed25519), Rejection)
 
 
 def decode_envelope(data: bytes) -> tuple[bytes, ...]:
     """Return the entries of an envelope, one at least; raises `DecodeError`."""
-    if len(data) > GOSSIP_BYTES_MAX:
-        raise DecodeError("envelope", f"has {len(data)} bytes, at most {GOSSIP_BYTES_MAX} are allowed")
-    said, *entries = Fields((decode(data, "envelope"),), "envelope").array("items", ENVELOPE_ITEMS_MAX, _read_item, 1)
+    if len(data) > MAX_GOSSIP_BYTES:
+        raise DecodeError("envelope", f"has {len(data)} bytes, at most {MAX_GOSSIP_BYTES} are allowed")
+    said, *entries = Fields((decode_untyped(data, "envelope"),), "envelope").array(
+        "items", MAX_ENVELOPE_ITEMS, _read_item, 1
+    )
     if len(said) != TIME_BYTES or not entries:
         raise DecodeError("envelope", f"must be a time of {TIME_BYTES} bytes and at least one entry")
     return tuple(entries)
 
 
 def _read_item(value: object, path: str) -> bytes:
-    return Fields((value,), path).blob("bytes", ITEM_BYTES_MAX, 1)
+    return Fields((value,), path).blob("bytes", MAX_ITEM_BYTES, 1)

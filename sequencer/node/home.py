@@ -19,10 +19,10 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from p2p.identity import compute_peer_id, is_peer_id
+from p2p.addresses import compute_peer_id, is_peer_id
 from sequencer.crypto.signatures import SEED_BYTES, Ed25519Signer
 from sequencer.errors import DecodeError, LocalError
-from sequencer.rpc.queries import DevelopmentAccount
+from sequencer.rpc.backend import DevAccount
 from sequencer.store.disk import Disk
 from sequencer.store.node_store import initialize_store
 from sequencer.types.genesis import Genesis
@@ -30,14 +30,14 @@ from sequencer.types.genesis import Genesis
 SETTINGS_FILE = "node.json"
 GENESIS_FILE = "genesis.bin"
 ACCOUNTS_FILE = "accounts.json"
-KEY_FOLDER = "keys"
+KEY_DIRECTORY = "keys"
 KEY_NAMES = ("vote", "votes", "data", "open", "executor")
 BEHAVIOURS = ("lying-executor",)
 """What `behaviour` may be, beside empty."""
-FILE_BYTES_MAX = 32 << 20
+MAX_FILE_BYTES = 32 << 20
 """Bytes of any one file of the home that is read here."""
 PORT = re.compile(r"[0-9]{1,5}")
-PORT_MAX = 65_535
+MAX_PORT = 65_535
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +54,7 @@ class NodeSettings:
     """Whether transactions are gossiped and taken from gossip."""
     is_lane_enabled: bool = True
     """Whether this validator puts transactions into its own lane."""
-    peer_ids_allowed: tuple[str, ...] = ()
+    allowed_peer_ids: tuple[str, ...] = ()
     """Peer ids that the open host always serves."""
     is_wire_recorded: bool = False
     """Whether what other validators say is written to `wire.jsonl`, for whoever judges them later."""
@@ -87,7 +87,7 @@ class Home:
     settings: NodeSettings
     keys: NodeKeys
     genesis: Genesis
-    accounts: tuple[DevelopmentAccount, ...] | None
+    accounts: tuple[DevAccount, ...] | None
     """None on anything but a devnet."""
 
 
@@ -96,16 +96,16 @@ def write_home(
     settings: NodeSettings,
     keys: NodeKeys,
     genesis: Genesis,
-    accounts: Sequence[DevelopmentAccount] | None = None,
+    accounts: Sequence[DevAccount] | None = None,
 ) -> None:
     """Create the directory with its files, readable by this user only; raises `LocalError` if it is a home already."""
     if (path / SETTINGS_FILE).exists():
         raise LocalError(f"{path} is the home of a node already")
-    (path / KEY_FOLDER).mkdir(mode=0o700, parents=True, exist_ok=True)
+    (path / KEY_DIRECTORY).mkdir(mode=0o700, parents=True, exist_ok=True)
     path.chmod(0o700)
     for name, seed in _name_keys(keys):
         if seed is not None:
-            _write_secret(path / KEY_FOLDER / f"{name}.key", seed.hex() + "\n")
+            _write_secret(path / KEY_DIRECTORY / f"{name}.key", seed.hex() + "\n")
     (path / GENESIS_FILE).write_bytes(genesis.to_bytes())
     if accounts is not None:
         entries = [{"name": account.name, "seed": account.seed.hex()} for account in accounts]
@@ -126,9 +126,9 @@ def read_home(path: Path) -> Home:
         raise LocalError(f"{path} is no home of a node: {SETTINGS_FILE} is missing (`sequencer init` writes one)")
     settings = _read_settings(path / SETTINGS_FILE)
     genesis = read_genesis(path / GENESIS_FILE)
-    seeds = {name: _read_key(path / KEY_FOLDER / f"{name}.key") for name in KEY_NAMES}
+    seeds = {name: _read_key(path / KEY_DIRECTORY / f"{name}.key") for name in KEY_NAMES}
     if seeds["open"] is None:
-        raise LocalError(f"{path / KEY_FOLDER}: open.key is missing")
+        raise LocalError(f"{path / KEY_DIRECTORY}: open.key is missing")
     keys = NodeKeys(seeds["vote"], seeds["votes"], seeds["data"], seeds["open"], seeds["executor"])
     home = Home(path, settings, keys, genesis, _read_accounts(path / ACCOUNTS_FILE))
     if settings.behaviour and home.accounts is None:
@@ -167,8 +167,8 @@ def _write_secret(path: Path, text: str) -> None:
 
 def _read(path: Path) -> bytes:
     try:
-        if path.stat().st_size > FILE_BYTES_MAX:
-            raise LocalError(f"{path} has more than {FILE_BYTES_MAX} bytes")
+        if path.stat().st_size > MAX_FILE_BYTES:
+            raise LocalError(f"{path} has more than {MAX_FILE_BYTES} bytes")
         return path.read_bytes()
     except OSError as error:
         raise LocalError(f"{path} cannot be read: {error.strerror}") from None
@@ -185,7 +185,7 @@ def read_genesis(path: Path) -> Genesis:
 def _read_settings(path: Path) -> NodeSettings:
     try:
         members = json.loads(_read(path))
-        lists = {name: tuple(members.get(name, ())) for name in ("peer_ids_allowed", "peers")}
+        lists = {name: tuple(members.get(name, ())) for name in ("allowed_peer_ids", "peers")}
         settings = NodeSettings(**{**members, **lists})
     except (ValueError, TypeError, AttributeError) as error:
         raise LocalError(f"{path} is not the settings of a node: {error}") from None
@@ -203,7 +203,7 @@ def find_wrong_setting(settings: NodeSettings) -> str | None:
         return f"durability must be fsync or os, is {settings.durability!r}"
     for name in ("rpc", "open"):
         if not is_host_and_port(getattr(settings, name)):
-            return f"{name} must be HOST:PORT with a port of 0..{PORT_MAX}, is {getattr(settings, name)!r}"
+            return f"{name} must be HOST:PORT with a port of 0..{MAX_PORT}, is {getattr(settings, name)!r}"
     for peer in settings.peers:
         if not isinstance(peer, str) or ("=" in peer and not is_host_and_port(peer.partition("=")[2])):
             return f"peers: must be NAME or NAME=HOST:PORT, is {peer!r}"
@@ -214,14 +214,14 @@ def find_wrong_setting(settings: NodeSettings) -> str | None:
         return f"behaviour must be empty, or on an executor one of {BEHAVIOURS}, is {settings.behaviour!r}"
     if not isinstance(settings.executes, str):
         return f"executes must be the name of a rollup, is {settings.executes!r}"
-    wrong = find_wrong_peer_id(settings.peer_ids_allowed)
-    return None if wrong is None else f"peer_ids_allowed: {wrong!r} is no peer id (12D3Koo…, Qm…)"
+    wrong = find_wrong_peer_id(settings.allowed_peer_ids)
+    return None if wrong is None else f"allowed_peer_ids: {wrong!r} is no peer id (12D3Koo…, Qm…)"
 
 
 def is_host_and_port(text: object) -> bool:
     """Tell whether `text` reads as HOST:PORT."""
     host, _, port = str(text).rpartition(":")
-    return bool(host) and PORT.fullmatch(port) is not None and int(port) <= PORT_MAX
+    return bool(host) and PORT.fullmatch(port) is not None and int(port) <= MAX_PORT
 
 
 def _read_key(path: Path) -> bytes | None:
@@ -236,11 +236,11 @@ def _read_key(path: Path) -> bytes | None:
     return seed
 
 
-def _read_accounts(path: Path) -> tuple[DevelopmentAccount, ...] | None:
+def _read_accounts(path: Path) -> tuple[DevAccount, ...] | None:
     if not path.exists():
         return None
     try:
         entries = [(entry["name"], bytes.fromhex(entry["seed"])) for entry in json.loads(_read(path))]
     except (ValueError, TypeError, KeyError) as error:
         raise LocalError(f"{path} is no list of accounts: {error}") from None
-    return tuple(DevelopmentAccount(name, Ed25519Signer(seed).public_key, seed) for name, seed in entries)
+    return tuple(DevAccount(name, Ed25519Signer(seed).public_key, seed) for name, seed in entries)

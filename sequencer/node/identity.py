@@ -8,16 +8,16 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
-from p2p.network import HostPeer, LocalHost, NetworkConfiguration, RemotePeer
+from p2p.network import LocalHost, NetworkConfig, RemoteHost, RemotePeer
 from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.errors import LocalError
 from sequencer.node.home import Home, compute_peer_ids
-from sequencer.replica.configuration import ExecutorIdentity
+from sequencer.replica.config import ExecutorIdentity
 from sequencer.types.genesis import Genesis, GenesisValidator, HostAddress
 from sequencer.types.primitives import ValidatorIndex
 
 
-def find_own_index(home: Home) -> ValidatorIndex | None:
+def find_validator_index(home: Home) -> ValidatorIndex | None:
     """Return our place in the committee, None for a full node; raises `LocalError` if keys and genesis disagree."""
     if home.keys.vote is None:
         if any(validator.name == home.settings.name for validator in home.genesis.validators):
@@ -36,7 +36,7 @@ def find_own_index(home: Home) -> ValidatorIndex | None:
     return index
 
 
-def find_own_executor(home: Home) -> ExecutorIdentity | None:
+def find_executor_identity(home: Home) -> ExecutorIdentity | None:
     """Return which executor this node is, None if it is none; raises `LocalError` if key and genesis disagree. # A9"""
     settings, seed = home.settings, home.keys.executor
     if seed is None or not settings.executes:
@@ -53,29 +53,29 @@ def find_own_executor(home: Home) -> ExecutorIdentity | None:
     raise LocalError(f"{home.path}: keys/executor.key is of no executor that the genesis names for {rollup.name}")
 
 
-def make_network_configuration(
+def make_network_config(
     home: Home, index: ValidatorIndex | None, is_verdict_message: Callable[[bytes], bool] | None = None
-) -> NetworkConfiguration:
+) -> NetworkConfig:
     """Return what the network must know: who we are, and the hosts of all other validators.
 
     `is_verdict_message` judges gossip on the topic of verdicts, which nobody carries without split rollups.
     """
     genesis, keys, settings = home.genesis, home.keys, home.settings
     own = None if index is None else genesis.validators[index]
-    return NetworkConfiguration(
+    return NetworkConfig(
         name=settings.name,
         network_id=genesis.chain_id,
         open=LocalHost(keys.open, _make_address(settings.open) if own is None else own.open.address),
         votes=None if own is None or keys.votes is None else LocalHost(keys.votes, own.votes.address),
         data=None if own is None or keys.data is None else LocalHost(keys.data, own.data.address),
-        peers=choose_peers(genesis, index, settings.peers),
-        open_peer_ids_allowed=frozenset(settings.peer_ids_allowed),
+        peers=select_peers(genesis, index, settings.peers),
+        allowed_peer_ids=frozenset(settings.allowed_peer_ids),
         is_gossip_enabled=settings.is_gossip_enabled,
-        is_verdict_message=is_verdict_message if any(rollup.executors for rollup in genesis.rollups) else None,
+        validate_verdicts=is_verdict_message if any(rollup.executors for rollup in genesis.rollups) else None,
     )
 
 
-def choose_peers(genesis: Genesis, index: int | None, wanted: tuple[str, ...]) -> tuple[RemotePeer, ...]:
+def select_peers(genesis: Genesis, index: int | None, wanted: tuple[str, ...]) -> tuple[RemotePeer, ...]:
     """Return whom this node knows: all other validators, or for a full node those that it wants, where it wants them.
 
     Raises `LocalError` for a name that the genesis does not have.
@@ -101,5 +101,5 @@ def _make_peer(validator: GenesisValidator) -> RemotePeer:
     )
 
 
-def _make_host(host: HostAddress) -> HostPeer:
-    return HostPeer(host.peer_id, host.address)
+def _make_host(host: HostAddress) -> RemoteHost:
+    return RemoteHost(host.peer_id, host.address)

@@ -6,10 +6,10 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from p2p.network import Network
 from sequencer.node.driver import Driver
-from sequencer.node.followers import Followers
-from sequencer.node.rollup_status import describe_rollups
+from sequencer.node.follower_server import FollowerServer
+from sequencer.node.rpc_backend import describe_rollups
 from sequencer.replica.replica import Replica
-from sequencer.rpc.queries import Metric
+from sequencer.rpc.backend import Metric
 from sequencer.store.node_store import NodeStore
 from sequencer.types.genesis import Genesis
 
@@ -24,7 +24,7 @@ class MetricsCollector:
         driver: Driver,
         store: NodeStore,
         network: Network,
-        followers: Followers,
+        followers: FollowerServer,
         counters: Sequence[Mapping[str, int]],
     ) -> None:
         self._genesis = genesis
@@ -54,17 +54,17 @@ class MetricsCollector:
         yield Metric("sequencer_certified_height", "gauge", "Highest certified height.", statistics.certified_height)
         yield Metric("sequencer_mempool_items", "gauge", "Items held and not executed.", statistics.mempool_size)
         yield Metric("sequencer_peers", "gauge", "Validators connected.", len(statistics.peers))
-        yield Metric("sequencer_followers", "gauge", "Open connections of strangers.", network.strangers)
+        yield Metric("sequencer_followers", "gauge", "Open connections of strangers.", network.untrusted_peers)
         is_signing = statistics.role == "validator" and statistics.alarm is None
         yield Metric("sequencer_is_signing", "gauge", "1 while this node signs.", float(is_signing))
 
     def _collect_rollups(self) -> Iterator[Metric]:
-        statuses = describe_rollups(self._genesis, self._replica.executor, self._replica.executor.height)
+        statuses = describe_rollups(self._genesis, self._replica.engine, self._replica.engine.height)
         labelled = [(status, {"rollup": self._genesis.get_rollup(status.rollup).name}) for status in statuses]
         settled = "Highest height at or below which nothing of the rollup is undecided, where it is executed."
         for status, labels in labelled:
-            if status.settled_height is not None:
-                yield Metric("sequencer_settled_height", "gauge", settled, status.settled_height, labels)
+            if status.resolved_height is not None:
+                yield Metric("sequencer_settled_height", "gauge", settled, status.resolved_height, labels)
         for status, labels in labelled:
             yield Metric(
                 "sequencer_suspended", "gauge", "1 while a rollup is suspended.", float(status.is_suspended), labels
@@ -75,19 +75,19 @@ class MetricsCollector:
             )
 
     def _collect_store(self) -> Iterator[Metric]:
-        store, outbox = self._store.get_statistics(), self._driver.outbox
+        store, outbox = self._store.get_statistics(), self._driver.group_commit
         yield Metric("sequencer_store_syncs_total", "counter", "Syncs of file data.", store.sync_count)
         yield Metric("sequencer_store_groups_total", "counter", "Groups of effects written.", outbox.groups)
         yield Metric("sequencer_store_segments", "gauge", "Block segments on disk.", store.block_segments)
         yield Metric(
-            "sequencer_store_group_seconds_max", "gauge", "Longest time of one group.", outbox.sync_seconds_max
+            "sequencer_store_group_seconds_max", "gauge", "Longest time of one group.", outbox.max_sync_seconds
         )
         yield Metric("sequencer_inbox_waits_total", "counter", "Times a source waited.", self._driver.inbox.waits)
         yield Metric("sequencer_outbox_waits_total", "counter", "Times the disk held the core up.", outbox.waits)
 
     def _collect_followers(self) -> Iterator[Metric]:
         help_text = "Lowest height whose block a connected follower asked for, by peer id."
-        for peer_id, height in sorted(self._followers.lowest_asked.items()):
+        for peer_id, height in sorted(self._followers.lowest_requested.items()):
             yield Metric("sequencer_follower_lowest_height_asked", "gauge", help_text, height, {"peer": peer_id})
 
     def _collect_events(self) -> Iterator[Metric]:

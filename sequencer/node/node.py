@@ -15,26 +15,23 @@ from typing import TYPE_CHECKING, TypeAlias
 import trio
 
 from p2p.errors import ListenError
-from p2p.network import Network, NetworkConfiguration
+from p2p.network import Network, NetworkConfig
 from p2p.protocols import ChannelName
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.errors import InvariantViolation, LocalError, StoreError
-from sequencer.node.border import Border
-from sequencer.node.clock import SystemClock
-from sequencer.node.driver import Driver
-from sequencer.node.event_log import EventLog
-from sequencer.node.followers import Followers
-from sequencer.node.gossip import Gossip, make_item_judge
+from sequencer.node.driver import Driver, SystemClock, run_abandonable
+from sequencer.node.faulty_executor import falsify_votes
+from sequencer.node.follower_server import FollowerServer
+from sequencer.node.gossip import GossipBatcher, make_item_validator
 from sequencer.node.home import Home
-from sequencer.node.identity import find_own_executor, find_own_index, make_network_configuration
-from sequencer.node.lying import make_lies
+from sequencer.node.identity import find_executor_identity, find_validator_index, make_network_config
+from sequencer.node.logs import WIRE_LOG_FILE, EventLog, WireRecorder
 from sequencer.node.metrics import MetricsCollector
-from sequencer.node.queries import NodeQueries
-from sequencer.node.reports import Reports
-from sequencer.node.threads import run_abandonable
-from sequencer.node.verdicts import VerdictGossip, make_judge
-from sequencer.node.wire_record import WIRE_RECORD_FILE, WireRecorder
-from sequencer.replica.configuration import ReplicaConfig
+from sequencer.node.publisher import Publisher
+from sequencer.node.router import MessageRouter
+from sequencer.node.rpc_backend import NodeBackend
+from sequencer.node.verdict_gossip import VerdictGossip, make_verdict_validator
+from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
 from sequencer.rpc.server import RpcAddress, serve_rpc
 from sequencer.store.disk import Disk, Durability, SyncFile, sync_data
@@ -43,7 +40,7 @@ from sequencer.store.node_store import NodeStore, StoreOptions
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # the type stubs of trio that libp2p brings lack trio.TaskStatus
 
-MakeNetwork: TypeAlias = Callable[[NetworkConfiguration], Network]
+NetworkFactory: TypeAlias = Callable[[NetworkConfig], Network]
 
 EVENT_LOG_FILE = "events.jsonl"
 
@@ -67,7 +64,7 @@ class PortBusyError(LocalError):
     """For programs that would try another port."""
 
 
-def make_libp2p_network(configuration: NetworkConfiguration) -> Network:
+def make_libp2p_network(configuration: NetworkConfig) -> Network:
     """Return the network of a real node; imports libp2p, which takes a second."""
     from p2p.libp2p_network import Libp2pNetwork
 
@@ -77,7 +74,7 @@ def make_libp2p_network(configuration: NetworkConfiguration) -> Network:
 async def run_node(
     home: Home,
     *,
-    make_network: MakeNetwork = make_libp2p_network,
+    make_network: NetworkFactory = make_libp2p_network,
     sync_file: SyncFile = sync_data,
     task_status: TaskStatus[NodeAddresses] = trio.TASK_STATUS_IGNORED,
 ) -> None:
@@ -86,16 +83,16 @@ async def run_node(
     Raises `LocalError` if the home is in use, belongs to another network or a port is taken,
     `StoreError` or `InvariantViolation` if the node had to stop.
     """
-    index = find_own_index(home)
+    index = find_validator_index(home)
     store = await trio.to_thread.run_sync(partial(_open_store, home, sync_file, is_validator=index is not None))
     event_log = EventLog(home.path / EVENT_LOG_FILE)
-    wire_log = EventLog(home.path / WIRE_RECORD_FILE if home.settings.is_wire_recorded else None)
+    wire_log = EventLog(home.path / WIRE_LOG_FILE if home.settings.is_wire_recorded else None)
     try:
         replica = await _load_replica(home, index, store)
-        network = make_network(make_network_configuration(home, index, make_judge(home.genesis)))
-        await _run_parts(home, store, replica, network, event_log, wire_log, task_status)
+        network = make_network(make_network_config(home, index, make_verdict_validator(home.genesis)))
+        await _run_services(home, store, replica, network, event_log, wire_log, task_status)
     except* (StoreError, InvariantViolation) as failures:
-        event_log.write("stopped", {"text": str(find_first(failures))})
+        event_log.write("stopped", {"text": str(unwrap_exception_group(failures))})
         raise
     finally:
         wire_log.close()
@@ -103,7 +100,7 @@ async def run_node(
         store.close()
 
 
-def find_first(error: BaseException) -> BaseException:
+def unwrap_exception_group(error: BaseException) -> BaseException:
     """Return the first error inside nested groups: what a person is told."""
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
@@ -118,10 +115,10 @@ def _open_store(home: Home, sync_file: SyncFile, *, is_validator: bool) -> NodeS
 
 def make_verdict_gossip(home: Home, network: Network) -> VerdictGossip:
     """Return where votes of executors leave and arrive; what a liar of a devnet says is made up here."""
-    identity = find_own_executor(home)
+    identity = find_executor_identity(home)
     if identity is None or not home.settings.behaviour:
         return VerdictGossip(network)
-    return VerdictGossip(network, partial(make_lies, home.genesis.chain_id, identity))
+    return VerdictGossip(network, partial(falsify_votes, home.genesis.chain_id, identity))
 
 
 async def _load_replica(home: Home, index: int | None, store: NodeStore) -> Replica:
@@ -133,12 +130,12 @@ async def _load_replica(home: Home, index: int | None, store: NodeStore) -> Repl
         verify_ed25519,
         home.settings.is_lane_enabled,
         home.settings.is_gossip_enabled,
-        executor=find_own_executor(home),
+        executor=find_executor_identity(home),
     )
     return await run_abandonable(lambda: Replica(config, store.load()))
 
 
-async def _run_parts(
+async def _run_services(
     home: Home,
     store: NodeStore,
     replica: Replica,
@@ -147,12 +144,12 @@ async def _run_parts(
     wire_log: EventLog,
     task_status: TaskStatus[NodeAddresses],
 ) -> None:
-    genesis, settings, identity = home.genesis, home.settings, find_own_executor(home)
-    followers = Followers(network, store, replica.get_evidence, frozenset(settings.peer_ids_allowed))
-    gossip = Gossip(network, is_sound=make_item_judge(genesis.item_rules))
+    genesis, settings, identity = home.genesis, home.settings, find_executor_identity(home)
+    followers = FollowerServer(network, store, replica.get_evidence, frozenset(settings.allowed_peer_ids))
+    gossip = GossipBatcher(network, is_sound=make_item_validator(genesis.item_rules))
     verdicts = make_verdict_gossip(home, network)
     is_validator = home.keys.vote is not None
-    border = Border(
+    border = MessageRouter(
         network,
         genesis,
         is_validator=is_validator,
@@ -162,11 +159,11 @@ async def _run_parts(
         event_log=event_log,
         recorder=WireRecorder(wire_log, [validator.name for validator in genesis.validators]),
     )
-    reports = Reports(border, gossip, verdicts, event_log, replica.executor.commitment)
+    reports = Publisher(border, gossip, verdicts, event_log, replica.engine.commitment)
     driver = Driver(replica, store, reports, SystemClock(), genesis.item_rules, verify_ed25519)
     counters = (border.counters, gossip.counters, verdicts.counters)
     metrics = MetricsCollector(genesis, replica, driver, store, network, followers, counters)
-    queries = NodeQueries(
+    queries = NodeBackend(
         settings.name,
         genesis,
         replica,
@@ -183,7 +180,7 @@ async def _run_parts(
         await _start_network(nursery, network)
         rpc_port = await nursery.start(partial(serve_rpc, queries, RpcAddress(host, int(port))))
         for task in (
-            partial(border.read, driver.inbox),
+            partial(border.run, driver.inbox),
             gossip.run,
             verdicts.run,
             partial(followers.run, reports),

@@ -19,14 +19,14 @@ import trio
 
 from sequencer.errors import InvariantViolation, StoreError
 from sequencer.node.home import Home
-from sequencer.node.node import MakeNetwork, NodeAddresses, find_first, make_libp2p_network, run_node
+from sequencer.node.node import NetworkFactory, NodeAddresses, make_libp2p_network, run_node, unwrap_exception_group
 
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-COLLECTOR_THRESHOLDS = (100_000, 50, 1_000)
+GC_THRESHOLDS = (100_000, 50, 1_000)
 """The state is a large tree of small objects that live long; the defaults would walk it all the time."""
-SWITCH_SECONDS = 0.000_5
+GIL_SWITCH_SECONDS = 0.000_5
 """A worker thread gives the interpreter back to the loop after this long, not 5 ms: a vote must not wait for it."""
-DESCRIPTORS = 8_192
+DESCRIPTOR_LIMIT = 8_192
 """Open files and sockets that a node asks the system for; many systems give 1,024 or 256 to who does not ask."""
 
 
@@ -35,10 +35,10 @@ def preload() -> None:
     import_module("p2p.libp2p_network")
 
 
-def allow_descriptors() -> None:
+def raise_descriptor_limit() -> None:
     """Take as many as the system lets us: connections of strangers and clients must leave some to the store."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = DESCRIPTORS if hard == resource.RLIM_INFINITY else min(DESCRIPTORS, hard)
+    wanted = DESCRIPTOR_LIMIT if hard == resource.RLIM_INFINITY else min(DESCRIPTOR_LIMIT, hard)
     if soft != resource.RLIM_INFINITY and soft < wanted:
         resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
 
@@ -48,19 +48,21 @@ def run_process(
     announce: Callable[[NodeAddresses], None],
     *,
     is_stdin_watched: bool,
-    make_network: MakeNetwork = make_libp2p_network,
+    make_network: NetworkFactory = make_libp2p_network,
 ) -> int:
     """Run until told to stop and return the exit status; `announce` is called once the node listens.
 
     Raises `LocalError` if the node cannot start.
     """
-    allow_descriptors()
-    gc.set_threshold(*COLLECTOR_THRESHOLDS)
-    sys.setswitchinterval(SWITCH_SECONDS)
+    raise_descriptor_limit()
+    gc.set_threshold(*GC_THRESHOLDS)
+    sys.setswitchinterval(GIL_SWITCH_SECONDS)
     try:
         trio.run(_run, partial(run_node, home, make_network=make_network), announce, is_stdin_watched)
     except* (StoreError, InvariantViolation) as failures:
-        print(f"sequencer: {home.settings.name} stopped: {find_first(failures)}", file=sys.stderr, flush=True)
+        print(
+            f"sequencer: {home.settings.name} stopped: {unwrap_exception_group(failures)}", file=sys.stderr, flush=True
+        )
         return_code = 1
     else:
         return_code = 0

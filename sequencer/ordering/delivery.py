@@ -16,7 +16,7 @@ from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.primitives import Cut, Digest, Height, Instant, Position, Tip, ValidatorIndex
 from sequencer.types.vote import Certificate
 
-BLOCKS_AHEAD_MAX = 8
+MAX_PREFETCH_BLOCKS = 8
 """Blocks behind one that lacks batches whose own missing ones are asked for already; else the delays would add up."""
 
 
@@ -32,7 +32,7 @@ class BatchSource(Protocol):
         """Ask `sources` for (floor, tip]."""
 
 
-class Delivery:
+class DeliveryQueue:
     """The queue between finality and execution."""
 
     def __init__(self, epoch_seed: Digest, head: BlockHeader, source: BatchSource) -> None:
@@ -42,7 +42,7 @@ class Delivery:
         self._waiting: deque[tuple[BlockHeader, Certificate | None]] = deque()
         self.blocked_since_ms: int | None = None
         """Since when the next block lacks batches; None if it does not."""
-        self._asked_ahead: Height = head.height
+        self._prefetched_height: Height = head.height
         """Up to where missing batches were asked for once."""
 
     @property
@@ -54,7 +54,7 @@ class Delivery:
         """Queue the next finalized header."""
         self._waiting.append((header, finalization))
 
-    def take(self, sources: Sequence[ValidatorIndex], now: Instant) -> FinalizedBlock | None:
+    def pop_ready(self, sources: Sequence[ValidatorIndex], now: Instant) -> FinalizedBlock | None:
         """Return the next block if all its batches are held; else fetch what is missing from `sources`. # O1 L6"""
         if not self._waiting:
             self.blocked_since_ms = None
@@ -87,12 +87,12 @@ class Delivery:
         for lane, batches in enumerate(lanes):
             if batches is None:
                 self._source.fetch_for_delivery(lane, header.cut[lane], self._cut[lane].position, sources, now.mono_ms)
-        for (before, _), (later, _) in pairwise(islice(self._waiting, BLOCKS_AHEAD_MAX + 1)):
-            if later.height > self._asked_ahead:
-                self._asked_ahead = later.height
-                self._fetch_ahead(before.cut, later.cut, sources, now)
+        for (before, _), (later, _) in pairwise(islice(self._waiting, MAX_PREFETCH_BLOCKS + 1)):
+            if later.height > self._prefetched_height:
+                self._prefetched_height = later.height
+                self._prefetch(before.cut, later.cut, sources, now)
 
-    def _fetch_ahead(self, before: Cut, cut: Cut, sources: Sequence[ValidatorIndex], now: Instant) -> None:
+    def _prefetch(self, before: Cut, cut: Cut, sources: Sequence[ValidatorIndex], now: Instant) -> None:
         for lane, (floor, tip) in enumerate(zip(before, cut, strict=True)):
             if tip != floor and self._source.get_chain(lane, tip, floor.position) is None:
                 self._source.fetch_for_delivery(lane, tip, floor.position, sources, now.mono_ms)

@@ -8,13 +8,13 @@ from typing import TypeAlias
 from sequencer.types.batch import Batch, decode_payload
 from sequencer.types.effects import CheckItems
 from sequencer.types.item import CheckedItem
-from sequencer.types.primitives import Bounds, Digest
+from sequencer.types.primitives import Digest, TableBounds
 
-SUBMISSIONS_MAX = 1_024
+MAX_SUBMISSION_CHECKS = 1_024
 """Client requests whose items are being checked at once; a further one is refused."""
-BATCHES_MAX = 16_384
+MAX_CHECKED_BATCHES = 16_384
 """Batches whose checks are remembered; the oldest goes first and is checked again if it is needed."""
-GOSSIP_MAX = 256
+MAX_GOSSIP_CHECKS = 256
 """Gossip envelopes being checked at once; a further one is dropped."""
 
 
@@ -54,19 +54,19 @@ class ItemChecks:
         self._counts: dict[type, int] = {}
         self._batches: dict[Digest, CheckedBatch | None] = {}
 
-    def get_bounds(self) -> Bounds:
+    def get_bounds(self) -> TableBounds:
         """Return (size, bound) of every table. # I11"""
         return {
-            "submissions_checked": (self._counts.get(SubmissionCheck, 0), SUBMISSIONS_MAX),
-            "gossip_checked": (self._counts.get(GossipCheck, 0), GOSSIP_MAX),
-            "batches_checked": (len(self._batches), BATCHES_MAX),
+            "submissions_checked": (self._counts.get(SubmissionCheck, 0), MAX_SUBMISSION_CHECKS),
+            "gossip_checked": (self._counts.get(GossipCheck, 0), MAX_GOSSIP_CHECKS),
+            "batches_checked": (len(self._batches), MAX_CHECKED_BATCHES),
         }
 
     def check_batch(self, batch: Batch) -> CheckItems | None:
         """Start to check a batch, unless that is done or under way."""
         if batch.digest in self._batches:
             return None
-        if len(self._batches) >= BATCHES_MAX:
+        if len(self._batches) >= MAX_CHECKED_BATCHES:
             del self._batches[next(iter(self._batches))]
         items = decode_payload(batch.payload)
         if not items:
@@ -77,13 +77,13 @@ class ItemChecks:
 
     def check_submission(self, request: int, items: tuple[bytes, ...]) -> CheckItems | None:
         """Start to check a client's items; None if too many requests are being checked."""
-        if self._counts.get(SubmissionCheck, 0) >= SUBMISSIONS_MAX:
+        if self._counts.get(SubmissionCheck, 0) >= MAX_SUBMISSION_CHECKS:
             return None
         return self._start(SubmissionCheck(request, items))
 
     def check_gossip(self, items: tuple[bytes, ...]) -> CheckItems | None:
         """Start to check an envelope; None if too many are being checked."""
-        if self._counts.get(GossipCheck, 0) >= GOSSIP_MAX:
+        if self._counts.get(GossipCheck, 0) >= MAX_GOSSIP_CHECKS:
             return None
         return self._start(GossipCheck(items))
 

@@ -2,30 +2,74 @@
 
 Promises: blocks are executed strictly by height; one call does the work of 256 small items, so
 that a large block never delays a vote; what a finished block gives comes out once.
+
+Tell of each item of an executed block whose lane it came by, and what its admission means for others. # L9 A6
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from typing import TypeAlias
 
-from sequencer.execution.executor import Executor
-from sequencer.ordering.delivery import Delivery
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.lanes.spam import ItemClass
+from sequencer.ordering.delivery import DeliveryQueue
 from sequencer.replica.item_checks import CheckedBatch, ItemChecks
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.effects import CheckItems
 from sequencer.types.executed import ExecutedBlock
-from sequencer.types.item import get_work
-from sequencer.types.primitives import Instant, ValidatorIndex
+from sequencer.types.item import INVALID_ITEM_KIND, CheckedItem, ItemKind, SignedBundle, get_work
+from sequencer.types.leaves import get_envelope_kind
+from sequencer.types.outcome import ItemResult, Reason, Status
+from sequencer.types.primitives import Address, Digest, Instant, ValidatorIndex
 
-WORK_PER_SLICE_MAX = 256
+SequenceKey: TypeAlias = tuple[tuple[Address, int], int]
+"""A payer's channel, and a sequence of it."""
+
+_LATE = (Reason.DUPLICATE.value, Reason.STALE.value, Reason.DELIVERED.value)
+_FULL = (Reason.PENDING_FULL.value, Reason.OUTBOX_FULL.value)
+
+
+def classify_items(
+    batches: Iterable[tuple[ValidatorIndex, int]], executed: ExecutedBlock
+) -> list[tuple[ValidatorIndex, ItemClass]]:
+    """Return (lane, mark) per item; `batches` are lane and number of items of each, in delivery order."""
+    lanes = [lane for lane, count in batches for _ in range(count)]
+    kinds = [get_envelope_kind(leaf) for leaf in executed.namespaces[0].leaves] if executed.results else []
+    return [(lanes[result.index], _mark(result, kinds[result.index])) for result in executed.results]
+
+
+def _mark(result: ItemResult, kind: int) -> ItemClass:
+    """Bundles are their payers' affair; certificates and deliveries anybody may bring."""
+    is_shared = kind not in (INVALID_ITEM_KIND, ItemKind.BUNDLE)
+    if result.status is not Status.INADMISSIBLE:
+        return ItemClass.RELAYED if is_shared else ItemClass.ADMITTED
+    return ItemClass.DUPLICATE if is_shared and result.reason in _LATE else ItemClass.REJECTED
+
+
+def map_consumed_sequences(items: Sequence[CheckedItem], executed: ExecutedBlock) -> dict[SequenceKey, Digest]:
+    """Return by which bundle each sequence was consumed in the block."""
+    return {
+        ((checked.bundle.payer, checked.bundle.channel), checked.bundle.sequence): checked.id
+        for checked, result in zip(items, executed.results, strict=True)
+        if isinstance(checked, SignedBundle) and result.status is not Status.INADMISSIBLE
+    }
+
+
+def find_capacity_rejections(executed: ExecutedBlock) -> frozenset[Digest]:
+    """Return the bundles for which there was no room: in a lane again they would only be refused again."""
+    return frozenset(result.item_id for result in executed.results if result.reason in _FULL)
+
+
+MAX_WORK_PER_SLICE = 256
 """Work done in one call (`get_work`): so many small bundles, or one of a thousand operations."""
-BLOCKS_PER_SLICE_MAX = 8
+MAX_BLOCKS_PER_SLICE = 8
 """Blocks finished in one call."""
 
 
 @dataclass(frozen=True, slots=True)
-class Finished:
+class FinishedBlock:
     """A block, the checked items of its batches, and what executing it gave."""
 
     block: FinalizedBlock
@@ -33,10 +77,10 @@ class Finished:
     executed: ExecutedBlock
 
 
-class Pipeline:
+class ExecutionPipeline:
     """Delivery → checked items → executor."""
 
-    def __init__(self, executor: Executor, delivery: Delivery, checks: ItemChecks) -> None:
+    def __init__(self, executor: ExecutionEngine, delivery: DeliveryQueue, checks: ItemChecks) -> None:
         self._executor = executor
         self._delivery = delivery
         self._checks = checks
@@ -55,17 +99,17 @@ class Pipeline:
         """Return how many finalized blocks are not executed."""
         return self._delivery.lag + (self._block is not None)
 
-    def advance(self, sources: Sequence[ValidatorIndex], now: Instant) -> Iterator[Finished]:
+    def advance(self, sources: Sequence[ValidatorIndex], now: Instant) -> Iterator[FinishedBlock]:
         """Execute up to one slice; yields each finished block while the executor stands at its very height."""
         self.has_more = False
         finished = 0
-        budget = WORK_PER_SLICE_MAX
+        budget = MAX_WORK_PER_SLICE
         while self._begin(sources, now):
-            if budget <= 0 or finished == BLOCKS_PER_SLICE_MAX:
+            if budget <= 0 or finished == MAX_BLOCKS_PER_SLICE:
                 self.has_more = True
                 break
             budget -= self._work
-            if not self._executor.step(WORK_PER_SLICE_MAX):
+            if not self._executor.step(MAX_WORK_PER_SLICE):
                 self.has_more = True
                 break
             finished += 1
@@ -79,7 +123,7 @@ class Pipeline:
     def _begin(self, sources: Sequence[ValidatorIndex], now: Instant) -> bool:
         """Have a block under execution; False if none is ready."""
         if self._block is None:
-            self._block = self._delivery.take(sources, now)
+            self._block = self._delivery.pop_ready(sources, now)
             if self._block is None:
                 return False
             self.delivered = self._block.header
@@ -96,9 +140,9 @@ class Pipeline:
         self._executor.begin(self._block.header, [item for batch in whole for item in batch])
         return True
 
-    def _finish(self) -> Finished:
+    def _finish(self) -> FinishedBlock:
         assert self._block is not None  # `_begin` said so
         block, self._block = self._block, None
         for batch in block.batches:
             self._checks.release(batch.digest)
-        return Finished(block, self._checked, self._executor.finish())
+        return FinishedBlock(block, self._checked, self._executor.finish())

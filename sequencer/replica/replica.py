@@ -11,67 +11,69 @@ from __future__ import annotations
 from sequencer.consensus.finality import FinalizedHeader
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.errors import LocalError, PeerError
-from sequencer.execution.executor import Executor
-from sequencer.mempool.departures import Departure
-from sequencer.replica.bounds import collect_bounds
-from sequencer.replica.configuration import ReplicaConfig
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.mempool.tables import DroppedTx
+from sequencer.replica.components import Components
+from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.item_checks import BatchCheck, GossipCheck, SubmissionCheck
-from sequencer.replica.parts import Parts
-from sequencer.replica.settling import Settling
-from sequencer.replica.statistics import ReplicaStatistics, collect_statistics
+from sequencer.replica.statistics import ReplicaStatistics, collect_bounds, collect_statistics
+from sequencer.replica.step_loop import StepLoop
 from sequencer.types import effects as out
 from sequencer.types import events
 from sequencer.types.batch import Batch
 from sequencer.types.commitment import CommitmentCertificate, CommitmentVote
-from sequencer.types.evidence import Evidence, Statement
+from sequencer.types.evidence import Evidence, SignedDigest
 from sequencer.types.item import CheckedItem, SignedBundle
-from sequencer.types.messages import (
+from sequencer.types.outcome import Reason, Rejection
+from sequencer.types.peer_messages import (
     PROTOCOL_VERSION,
-    Accusation,
     Batches,
     BlockHeaders,
+    EvidenceMessage,
     GetBatches,
-    GetBlocks,
+    GetBlockHeaders,
     GetCertificates,
+    GetSnapshot,
+    GetSnapshotChunk,
     Have,
     Hello,
-    Message,
-    Sync,
-    SyncBlocks,
+    PeerMessage,
+    SnapshotChunk,
+    SnapshotOffer,
+    SyncRequest,
+    SyncResponse,
 )
-from sequencer.types.outcome import Reason, Rejection
-from sequencer.types.primitives import Bounds, Digest, Instant, ValidatorIndex, get_earliest
-from sequencer.types.records import EMPTY_RECOVERY, Recovery
-from sequencer.types.snapshot_messages import GetSnapshot, GetSnapshotChunk, SnapshotChunk, SnapshotOffer
+from sequencer.types.primitives import Digest, Instant, TableBounds, ValidatorIndex, get_earliest
+from sequencer.types.recovery import EMPTY_RECOVERY, RecoveredState
 from sequencer.types.vote import Certificate, Proposal, Vote
 
 
 class Replica:
     """One validator, observer or full node."""
 
-    def __init__(self, config: ReplicaConfig, recovery: Recovery = EMPTY_RECOVERY) -> None:
+    def __init__(self, config: ReplicaConfig, recovery: RecoveredState = EMPTY_RECOVERY) -> None:
         """Take up what the store kept; executes stored blocks above the snapshot again."""
         self._config = config
         self._is_started = False
         self._timer_ms: int | None = None
         self._submissions_refused = 0
         self._bans = 0
-        self._stand_on(Parts(config, recovery))
+        self._stand_on(Components(config, recovery))
 
-    def _stand_on(self, parts: Parts) -> None:
+    def _stand_on(self, parts: Components) -> None:
         """Work with these parts from now on."""
         self._parts = parts
         self.observer_reason = parts.recovered.observer_reason
-        self.executor: Executor = parts.executor
+        self.engine: ExecutionEngine = parts.engine
         """Read-only for callers."""
         self._consensus = parts.consensus
         self._lanes = parts.lanes
         self._mempool = parts.mempool
-        self._commitments = parts.commitments
+        self._commitments = parts.certifier
         self._checks = parts.checks
-        self._catch_up = parts.catch_up
-        self._server = parts.server
-        self._settling = Settling(parts)
+        self._catch_up = parts.block_sync
+        self._server = parts.block_server
+        self._settling = StepLoop(parts)
 
     # --- the contract -------------------------------------------------------------------
 
@@ -90,7 +92,7 @@ class Replica:
         effects.extend(out.StoreExecution(executed) for executed in self._parts.recovered.replayed)
         self._lanes.restore(self._parts.restored_batches, self._parts.restored_votes)
         self._commitments.start()
-        self._parts.heed_alarm()
+        self._parts.stop_signing_on_alarm()
         self._consensus.start(now)
 
     def handle(self, event: events.Event, now: Instant) -> tuple[out.Effect, ...]:
@@ -99,8 +101,8 @@ class Replica:
             raise LocalError("the replica was not started")
         if isinstance(event, events.SnapshotInstalled):
             return self._on_snapshot_installed(event, now)
-        if self._parts.adoption.is_running:
-            self._parts.adoption.defer(event)
+        if self._parts.installer.is_running:
+            self._parts.installer.defer(event)
             return ()
         effects: list[out.Effect] = []
         is_moved = True
@@ -119,8 +121,8 @@ class Replica:
     def _on_snapshot_installed(self, event: events.SnapshotInstalled, now: Instant) -> tuple[out.Effect, ...]:
         """Stand on the snapshot that is durable now, as after a restart, and go on with what waited. # R1 R2"""
         earlier = self._parts
-        restored, waiting = earlier.adoption.end()
-        self._stand_on(Parts(self._config, event.recovery, earlier, restored))
+        restored, waiting = earlier.installer.end()
+        self._stand_on(Components(self._config, event.recovery, earlier, restored))
         effects: list[out.Effect] = []
         self._begin(effects, now)
         # mutant: state_sync_drops_certificates
@@ -130,8 +132,8 @@ class Replica:
             if have is not None:
                 self._lanes.on_hello(peer, have, now)
         self._lanes.announce()
-        self._mempool.on_moved(now)
-        self._catch_up.on_jumped()
+        self._mempool.on_snapshot_installed(now)
+        self._catch_up.on_snapshot_installed()
         self._parts.state_sync.on_installed(now)
         self._settle(effects, now)
         for late in waiting:
@@ -144,30 +146,30 @@ class Replica:
 
     def _settle(self, effects: list[out.Effect], now: Instant) -> None:
         """Bring all parts to rest, and note when the passing of time alone moves one of them."""
-        self._settling.settle(effects, now)
-        if self._parts.adoption.is_running:
+        self._settling.run(effects, now)
+        if self._parts.installer.is_running:
             self._timer_ms = None
             return
         self._timer_ms = get_earliest(
             self._consensus.get_timer(),
             self._lanes.get_timer(),
             self._mempool.get_timer(),
-            self._settling.get_catch_up_timer(),
+            self._settling.get_sync_timer(),
         )
 
     # --- queries ------------------------------------------------------------------------
 
     def get_held(self, bundle_id: Digest) -> SignedBundle | None:
         """Return a transaction that this node holds."""
-        return self._mempool.get_held(bundle_id)
+        return self._mempool.get(bundle_id)
 
-    def get_departure(self, bundle_id: Digest) -> Departure | None:
+    def get_dropped(self, bundle_id: Digest) -> DroppedTx | None:
         """Return how a transaction left this node without having been ordered."""
-        return self._mempool.departures.get(bundle_id)
+        return self._mempool.dropped.get(bundle_id)
 
     def is_pending(self, bundle_id: Digest) -> bool:
         """Tell whether this node holds the bundle and has not executed it."""
-        return self._mempool.holds(bundle_id)
+        return self._mempool.contains(bundle_id)
 
     def get_statistics(self) -> ReplicaStatistics:
         """Return what can be counted, frozen."""
@@ -177,7 +179,7 @@ class Replica:
         """Return what proves validators faulty, oldest first; a piece never changes its place. # X1-X7"""
         return self._parts.evidence.held
 
-    def get_bounds(self, now: Instant) -> Bounds:
+    def get_bounds(self, now: Instant) -> TableBounds:
         """Return the size and the bound of every table, by name; changes nothing. # I11"""
         return collect_bounds(self._parts, now.mono_ms)
 
@@ -198,8 +200,8 @@ class Replica:
                 self._on_items_submitted(request, items, effects)
             case events.ItemsGossiped(items):
                 self._on_items_gossiped(items, effects)
-            case events.VotesReceived(votes):
-                self._parts.verdicts.on_votes(votes)
+            case events.ExecutorVotesReceived(votes):
+                self._parts.attestations.on_votes(votes)
             case events.BlocksLoaded():
                 _append(effects, self._server.on_loaded(event))
             case events.BatchesLoaded():
@@ -214,7 +216,7 @@ class Replica:
                 self._on_peer_disconnected(peer)
         return True
 
-    def _on_message(self, peer: ValidatorIndex, message: Message, effects: list[out.Effect], now: Instant) -> bool:
+    def _on_message(self, peer: ValidatorIndex, message: PeerMessage, effects: list[out.Effect], now: Instant) -> bool:
         """Hand a message to the part that it concerns; of the frequent kinds few change anything."""
         match message:
             case Vote():
@@ -234,7 +236,7 @@ class Replica:
                     _append(effects, self._server.on_fetch(peer, message))
             case Batches():
                 self._lanes.on_batches(message, now)
-            case GetBlocks():
+            case GetBlockHeaders():
                 self._consensus.on_get_blocks(peer, message)
             case GetCertificates():
                 self._consensus.on_get_certificates(peer, message, now)
@@ -244,15 +246,15 @@ class Replica:
                 self._commitments.on_certificate(message)
             case Hello():
                 self._on_hello(peer, message, now)
-            case Sync():
-                _append(effects, self._server.on_sync(peer, message, self.executor.height))
-            case SyncBlocks():
+            case SyncRequest():
+                _append(effects, self._server.on_sync(peer, message, self.engine.height))
+            case SyncResponse():
                 self._on_sync_blocks(peer, message, now)
-            case Accusation():
+            case EvidenceMessage():
                 effects.extend(self._parts.evidence.on_accusation(peer, message))
-            case Statement():
-                rivals = self._parts.find_rivals(message)
-                effects.extend(self._parts.evidence.on_statement(peer, message, rivals))
+            case SignedDigest():
+                rivals = self._parts.find_conflicts(message)
+                effects.extend(self._parts.evidence.on_signed_digest(peer, message, rivals))
             case GetSnapshot():
                 _append(effects, self._parts.snapshot_server.on_get_snapshot(peer, message))
             case SnapshotOffer():
@@ -283,15 +285,15 @@ class Replica:
             self._consensus.finalized_digest,
             self._consensus.get_hello_certificates(),
             self._consensus.get_hello_votes(),
-            self._lanes.make_snapshot(),
+            self._lanes.make_full_have(),
         )
         effects.append(out.Send(peer, hello))
         proposal = self._consensus.get_own_proposal()
         if proposal is not None:
             effects.append(out.Send(peer, proposal))
         self._commitments.send_recent(peer)
-        self._parts.verdicts.on_connected()
-        effects.extend(self._parts.evidence.collect_for(peer))
+        self._parts.attestations.on_connected()
+        effects.extend(self._parts.evidence.on_connected(peer))
 
     def _on_peer_disconnected(self, peer: ValidatorIndex) -> None:
         self._parts.peers.pop(peer, None)
@@ -312,14 +314,14 @@ class Replica:
         self._lanes.on_hello(peer, hello.have, now)
         self._parts.peers[peer] = hello.have  # only now is it known to be right, as a jump relies on
 
-    def _on_sync_blocks(self, peer: ValidatorIndex, answer: SyncBlocks, now: Instant) -> None:
+    def _on_sync_blocks(self, peer: ValidatorIndex, answer: SyncResponse, now: Instant) -> None:
         """Take proven blocks in as if they had come the ordinary way. # R2"""
-        blocks = self._catch_up.verify_answer(peer, answer, self._parts.pipeline.delivered)
+        blocks = self._catch_up.verify_response(peer, answer, self._parts.pipeline.delivered)
         if answer.commitment is not None:
             self._commitments.on_certificate(answer.commitment)
         if not blocks:
             return
-        self._lanes.add_vouched((batch for block in blocks for batch in block.batches), now)
+        self._lanes.add_verified((batch for block in blocks for batch in block.batches), now)
         self._consensus.add_headers(tuple(block.header for block in blocks), now)
         for block in blocks:
             if block.finalization is not None and block.finalization.digest == block.header.digest:
@@ -334,10 +336,10 @@ class Replica:
         self._submissions_refused += 1
         rejection = Rejection(Reason.QUEUE_FULL, "item", "too many requests are being checked")
         effects.append(
-            out.Answer(
+            out.RespondToSubmission(
                 request,
                 tuple(
-                    out.Submission(out.SubmissionStatus.REJECTED, hash_tagged(Tag.ITEM, item), rejection)
+                    out.SubmissionResult(out.SubmissionStatus.REJECTED, hash_tagged(Tag.ITEM, item), rejection)
                     for item in items
                 ),
             )
@@ -356,7 +358,7 @@ class Replica:
                 self._mempool.on_gossiped(results, now)
                 self._parts.relay.on_gossiped(results)
             case BatchCheck():
-                self._parts.verdicts.on_batch(results)
+                self._parts.attestations.on_batch(results)
                 return self._parts.pipeline.lag > 0 or self._consensus.is_due(now)  # a block may have waited for it
             case None:
                 pass

@@ -12,33 +12,33 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 from starlette.routing import Route
 
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.rpc.backend import Metric, NodeStatus, RpcBackend, UnavailableError
 from sequencer.rpc.connections import EVENTS_PATH
-from sequencer.rpc.dispatch import Dispatcher, encode_error
-from sequencer.rpc.errors import Code, RpcError
-from sequencer.rpc.events import EventStream, read_start
-from sequencer.rpc.guard import Guard, RefusedError
-from sequencer.rpc.limits import Budget, RateLimiter, RpcLimits
+from sequencer.rpc.dispatch import RpcDispatcher, encode_error
+from sequencer.rpc.events import EventStream, read_start_height
+from sequencer.rpc.guard import HttpError, RequestGuard
+from sequencer.rpc.limits import CapacityCounter, RateLimiter, RpcLimits
 from sequencer.rpc.metrics import render_metrics
-from sequencer.rpc.queries import Metric, NodeStatus, Queries, UnavailableError
 
-Endpoint = Callable[[Request], Awaitable[Response]]
+RouteHandler = Callable[[Request], Awaitable[Response]]
 
 STALE_BLOCKS = 1
 """`/health` says 503 below this height."""
 
 
-class Application:
+class RpcApplication:
     """The routes of one node; `get_own_metrics` tells what was refused."""
 
-    def __init__(self, queries: Queries, dispatcher: Dispatcher, guard: Guard, limits: RpcLimits) -> None:
+    def __init__(self, queries: RpcBackend, dispatcher: RpcDispatcher, guard: RequestGuard, limits: RpcLimits) -> None:
         self._queries = queries
         self._dispatcher = dispatcher
         self._guard = guard
         self._limits = limits
         self._rates = RateLimiter(limits.rate_per_second, limits.rate_burst)
-        self._bodies = Budget(limits.body_budget_bytes)
-        self._requests = Budget(limits.requests_max)
-        self._streams = Budget(limits.streams_max)
+        self._bodies = CapacityCounter(limits.body_budget_bytes)
+        self._requests = CapacityCounter(limits.max_requests)
+        self._streams = CapacityCounter(limits.max_streams)
         self._refused: dict[int, int] = {}
         self.get_connection_metrics: Callable[[], tuple[Metric, ...]] = tuple
         self.asgi = Starlette(
@@ -51,21 +51,21 @@ class Application:
             exception_handlers={HTTPException: self._answer_http_error},
         )
 
-    def _guarded(self, endpoint: Endpoint) -> Endpoint:
+    def _guarded(self, endpoint: RouteHandler) -> RouteHandler:
         """Return the endpoint behind the guard, with its refusals as answers."""
 
         async def answer(request: Request) -> Response:
             try:
                 self._guard.check(request)
                 return await endpoint(request)
-            except RefusedError as error:
+            except HttpError as error:
                 return self._refuse(error)
             except ClientDisconnect:
                 return Response(status_code=400)
 
         return answer
 
-    def _refuse(self, error: RefusedError) -> Response:
+    def _refuse(self, error: HttpError) -> Response:
         self._refused[error.http_status] = self._refused.get(error.http_status, 0) + 1
         # The body may not have been read: the connection cannot serve another request.
         headers = {"connection": "close"}
@@ -76,19 +76,21 @@ class Application:
     async def _answer_http_error(self, request: Request, error: Exception) -> Response:
         status = error.status_code if isinstance(error, HTTPException) else 500
         text = "POST / takes JSON-RPC; GET /events, /health and /metrics exist"
-        return self._refuse(RefusedError(status, text))
+        return self._refuse(HttpError(status, text))
 
     async def _answer_rpc(self, request: Request) -> Response:
         address = request.client.host if request.client else ""
         self._charge_http(address, 1)
         body = await self._read_body(request)
         self._charge_http(address, len(body) // 1024)
-        if not self._requests.take():
-            raise RefusedError(503, "too many requests are being answered", Code.UNAVAILABLE, {"limit": "requests_max"})
+        if not self._requests.try_acquire():
+            raise HttpError(
+                503, "too many requests are being answered", ErrorCode.UNAVAILABLE, {"limit": "max_requests"}
+            )
         try:
-            answer = await self._dispatcher.answer(body, lambda units: self._charge(address, units))
+            answer = await self._dispatcher.handle(body, lambda units: self._charge(address, units))
         finally:
-            self._requests.give_back()
+            self._requests.release()
         return Response(status_code=204) if answer is None else Response(answer, media_type="application/json")
 
     def _charge_http(self, address: str, units: int) -> None:
@@ -96,49 +98,49 @@ class Application:
         wait = self._rates.take(address, units, trio.current_time())
         if wait > 0:
             data: dict[str, object] = {"limit": "rate", "retry_after_seconds": math.ceil(wait)}
-            raise RefusedError(429, "too many requests from this address", Code.LIMIT, data)
+            raise HttpError(429, "too many requests from this address", ErrorCode.LIMIT_EXCEEDED, data)
 
     def _charge(self, address: str, units: int) -> None:
         wait = self._rates.take(address, units, trio.current_time())
         if wait > 0:
             data = {"limit": "rate", "retry_after_seconds": math.ceil(wait)}
-            raise RpcError(Code.LIMIT, f"rate limit: {units} units are not granted now", data)
+            raise RpcError(ErrorCode.LIMIT_EXCEEDED, f"rate limit: {units} units are not granted now", data)
 
     async def _read_body(self, request: Request) -> bytes:
         """Return the body within its bounds of size, memory and time; raises `RefusedError`."""
         chunks: list[bytes] = []
         size = reserved = 0
         try:
-            with trio.fail_after(self._limits.request_seconds_max):
+            with trio.fail_after(self._limits.max_request_seconds):
                 is_last = False
                 while not is_last:
                     chunk, is_last = await _receive(request)
                     size += len(chunk)
-                    if size > self._limits.body_bytes_max:
-                        raise RefusedError(413, f"the body has more than {self._limits.body_bytes_max} bytes")
+                    if size > self._limits.max_body_bytes:
+                        raise HttpError(413, f"the body has more than {self._limits.max_body_bytes} bytes")
                     if size > max(self._limits.large_body_bytes, reserved):
                         reserved = self._reserve(size, reserved)
                     chunks.append(chunk)
         except trio.TooSlowError:
-            raise RefusedError(408, f"the body took more than {self._limits.request_seconds_max:g} s") from None
+            raise HttpError(408, f"the body took more than {self._limits.max_request_seconds:g} s") from None
         finally:
-            self._bodies.give_back(reserved)
+            self._bodies.release(reserved)
         return b"".join(chunks)
 
     def _reserve(self, size: int, reserved: int) -> int:
         """Take the share for a body that has grown to `size`; returns what is reserved now."""
-        if not self._bodies.take(size - reserved):
-            raise RefusedError(503, "too many large bodies at once", Code.UNAVAILABLE, {"limit": "body_budget_bytes"})
+        if not self._bodies.try_acquire(size - reserved):
+            raise HttpError(503, "too many large bodies at once", ErrorCode.UNAVAILABLE, {"limit": "body_budget_bytes"})
         return size
 
     async def _answer_events(self, request: Request) -> Response:
         self._charge_http(request.client.host if request.client else "", 1)
         if request.method == "HEAD":  # without a body nothing would slow the stream down, or show that its client left
-            raise RefusedError(405, "the event stream has no end to be told of")
-        start = read_start(request)
-        if not self._streams.take():
-            raise RefusedError(503, "too many event streams", Code.UNAVAILABLE, {"limit": "streams_max"})
-        return EventStream(self._queries, start, self._streams.give_back)
+            raise HttpError(405, "the event stream has no end to be told of")
+        start = read_start_height(request)
+        if not self._streams.try_acquire():
+            raise HttpError(503, "too many event streams", ErrorCode.UNAVAILABLE, {"limit": "max_streams"})
+        return EventStream(self._queries, start, self._streams.release)
 
     async def _answer_health(self, request: Request) -> Response:
         """Answer 200 while the node follows the chain, 503 with the reason otherwise."""

@@ -23,8 +23,8 @@ from hypercorn.trio.worker_context import WorkerContext
 from hypercorn.typing import ASGIFramework
 from starlette.types import ASGIApp, Receive, Scope, Send
 
+from sequencer.rpc.backend import Metric
 from sequencer.rpc.limits import RpcLimits
-from sequencer.rpc.queries import Metric
 
 _LOG = logging.getLogger(__name__)
 
@@ -34,12 +34,12 @@ EVENTS_PATH = "/events"
 ClientAddress: TypeAlias = tuple[str, int]
 
 
-class BoundedStream:
+class WriteTimeoutStream:
     """A socket stream whose writes end in time; what hypercorn's `TCPServer` asks of a stream."""
 
-    def __init__(self, stream: trio.SocketStream, write_seconds_max: float) -> None:
+    def __init__(self, stream: trio.SocketStream, max_write_seconds: float) -> None:
         self._stream = stream
-        self._write_seconds_max = write_seconds_max
+        self._max_write_seconds = max_write_seconds
         self.socket = stream.socket
 
     async def receive_some(self, max_bytes: int) -> bytes:
@@ -48,7 +48,7 @@ class BoundedStream:
 
     async def send_all(self, data: bytes) -> None:
         """Send all, or close and raise `BrokenResourceError` when the client does not read in time."""
-        with trio.move_on_after(self._write_seconds_max):
+        with trio.move_on_after(self._max_write_seconds):
             await self._stream.send_all(data)
             return
         self.close()
@@ -81,10 +81,10 @@ class Http1Server(TCPServer):
         self._protocol = cast(H11Protocol, wrapper.protocol)
 
 
-class Connection:
+class HttpConnection:
     """One open connection: its socket, and the time at which it ends unless something happens."""
 
-    def __init__(self, stream: BoundedStream, seconds: float) -> None:
+    def __init__(self, stream: WriteTimeoutStream, seconds: float) -> None:
         self.stream = stream
         self.scope = trio.CancelScope()
         self.extend(seconds)
@@ -94,7 +94,7 @@ class Connection:
         self.scope.deadline = trio.current_time() + seconds
 
 
-class Connections:
+class ConnectionManager:
     """The open connections, those that were idle longest first."""
 
     def __init__(self, app: ASGIApp, limits: RpcLimits) -> None:
@@ -103,8 +103,8 @@ class Connections:
         self._limits = limits
         self._config = make_config(limits)
         self._context = WorkerContext(None)
-        self._idle: OrderedDict[ClientAddress, Connection] = OrderedDict()
-        self._busy: dict[ClientAddress, Connection] = {}
+        self._idle: OrderedDict[ClientAddress, HttpConnection] = OrderedDict()
+        self._busy: dict[ClientAddress, HttpConnection] = {}
         self.dropped = 0
         """Connections closed or refused because the table was full, or because they asked for HTTP/2."""
         self.broken = 0
@@ -129,12 +129,12 @@ class Connections:
         await trio.serve_listeners(self._handle, listeners)
 
     async def _handle(self, raw: trio.SocketStream) -> None:
-        stream = BoundedStream(raw, self._limits.write_seconds_max)
+        stream = WriteTimeoutStream(raw, self._limits.max_write_seconds)
         client = _get_client(raw)
         if client is None or not self._make_room():
             stream.close()
             return
-        connection = self._idle[client] = Connection(stream, self._limits.idle_seconds_max)
+        connection = self._idle[client] = HttpConnection(stream, self._limits.max_idle_seconds)
         try:
             with connection.scope:
                 await self._speak_http1(stream)
@@ -146,7 +146,7 @@ class Connections:
             self._busy.pop(client, None)
             stream.close()
 
-    async def _speak_http1(self, stream: BoundedStream) -> None:
+    async def _speak_http1(self, stream: WriteTimeoutStream) -> None:
         try:
             await Http1Server(self._app, self._config, self._context, {}, stream)  # type: ignore[arg-type] # duck-typed
         except* (H2CProtocolRequiredError, H2ProtocolAssumedError):
@@ -154,7 +154,7 @@ class Connections:
 
     def _make_room(self) -> bool:
         """End the connection that was idle longest if the table is full; tell whether there is room."""
-        if len(self) < self._limits.connections_max:
+        if len(self) < self._limits.max_connections:
             return True
         self.dropped += 1
         if not self._idle:
@@ -174,7 +174,7 @@ class Connections:
         try:
             await self._inner(scope, receive, send)
         finally:
-            connection.extend(self._limits.idle_seconds_max)
+            connection.extend(self._limits.max_idle_seconds)
             if self._busy.pop(client, None) is not None:
                 self._idle[client] = connection
 
@@ -182,7 +182,7 @@ class Connections:
         """Return the most that a request may take: its body, its answer, writing it; a stream has no end."""
         if scope.get("path") == EVENTS_PATH:
             return math.inf
-        return 2 * self._limits.request_seconds_max + 2 * self._limits.write_seconds_max
+        return 2 * self._limits.max_request_seconds + 2 * self._limits.max_write_seconds
 
 
 def make_config(limits: RpcLimits) -> Config:
@@ -193,9 +193,9 @@ def make_config(limits: RpcLimits) -> Config:
     config.include_server_header = False
     config.keep_alive_timeout = math.inf
     config.keep_alive_max_requests = 1_000_000
-    config.h11_max_incomplete_size = limits.header_bytes_max
+    config.h11_max_incomplete_size = limits.max_header_bytes
     config.max_app_queue_size = 2
-    config.wsgi_max_body_size = limits.body_bytes_max
+    config.wsgi_max_body_size = limits.max_body_bytes
     return config
 
 

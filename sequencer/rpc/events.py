@@ -14,11 +14,11 @@ from starlette.requests import Request
 from starlette.responses import StreamingResponse
 from starlette.types import Receive, Scope, Send
 
+from sequencer.api.errors import ErrorCode
+from sequencer.api.transactions import make_rollup_namer
 from sequencer.codec import U64_MAX
-from sequencer.rpc.errors import Code
-from sequencer.rpc.forms import make_rollup_namer
-from sequencer.rpc.guard import RefusedError
-from sequencer.rpc.queries import Queries, UnavailableError
+from sequencer.rpc.backend import RpcBackend, UnavailableError
+from sequencer.rpc.guard import HttpError
 from sequencer.rpc.views import block_to_json, certificate_to_json
 from sequencer.types.primitives import Height
 
@@ -30,8 +30,8 @@ BLOCKS_PER_READ = 10
 class EventStream(StreamingResponse):
     """An endless answer; gives its place back when it ends, however it ends."""
 
-    def __init__(self, queries: Queries, start: Height, give_back: Callable[[], None]) -> None:
-        self._events = make_events(queries, start)
+    def __init__(self, queries: RpcBackend, start: Height, give_back: Callable[[], None]) -> None:
+        self._events = generate_events(queries, start)
         super().__init__(self._events, media_type="text/event-stream")
         self.headers["cache-control"] = "no-store"
         self._give_back = give_back
@@ -44,16 +44,16 @@ class EventStream(StreamingResponse):
             await self._events.aclose()
 
 
-def read_start(request: Request) -> Height:
+def read_start_height(request: Request) -> Height:
     """Return the first height wanted: after `Last-Event-ID` if the client resumes, else `from` (default 1)."""
     seen = request.headers.get("last-event-id")
     text = request.query_params.get("from", "1") if seen is None else seen
     if not (text.isascii() and text.isdigit() and len(text) < 20):
-        raise RefusedError(400, "from: must be a height", Code.PARAMETERS, {"path": "$.from"})
+        raise HttpError(400, "from: must be a height", ErrorCode.INVALID_PARAMS, {"path": "$.from"})
     return min(int(text) + (seen is not None), U64_MAX)
 
 
-async def make_events(queries: Queries, start: Height) -> AsyncGenerator[str, None]:
+async def generate_events(queries: RpcBackend, start: Height) -> AsyncGenerator[str, None]:
     """Yield `block` events from `start` on, `certificate` events, comments; `pruned` where a gap cannot be helped."""
     name_rollup = make_rollup_namer(queries.genesis)
     height, certified, seen = max(start, 1), 0, 0
@@ -81,11 +81,11 @@ async def make_events(queries: Queries, start: Height) -> AsyncGenerator[str, No
                 seen = news
 
 
-async def _wait_for_news(queries: Queries, seen: int) -> int | None:
+async def _wait_for_news(queries: RpcBackend, seen: int) -> int | None:
     """Return the count of news once it is above `seen`, or None when it is time for a sign of life."""
     with trio.move_on_after(KEEP_ALIVE_SECONDS):
         try:
-            return await queries.wait_for_news(seen)
+            return await queries.wait_for_update(seen)
         except UnavailableError:
             await trio.sleep_forever()
     return None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from sequencer.rpc.queries import Metric
+from sequencer.rpc.backend import Metric
 
 
 def render_metrics(metrics: Iterable[Metric]) -> str:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from sequencer.api.encoding import to_hex
 from sequencer.codec import encode
-from sequencer.execution.evaluation import Failure
-from sequencer.light import EvidenceView
-from sequencer.rpc.json_values import to_hex
-from sequencer.rpc.queries import BlockRecord, NodeStatus, RollupStatus, TransactionRecord
+from sequencer.execution.vm.evaluation import LegFailure
+from sequencer.light import EvidenceSummary
+from sequencer.rpc.backend import BlockRecord, NodeStatus, RollupStatus, TransactionRecord
 from sequencer.types.commitment import Commitment, CommitmentCertificate
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.genesis import Genesis, GenesisValidator, HostAddress, Rollup
@@ -76,7 +76,7 @@ def block_to_json(record: BlockRecord, name_rollup: NameRollup) -> dict[str, obj
         "time_ms": header.time_ms,
         "header": to_hex(encode(header.to_value())),
         "commitment": commitment_to_json(block.commitment),
-        "is_scheduled": block.is_scheduled,
+        "is_scheduled": block.is_checkpoint,
         "certificate": certificate_to_json(record.certificate),
         "rollups": _namespaces_to_json(block, name_rollup),
         "results": [result_to_json(result) for result in block.results],
@@ -90,7 +90,7 @@ def block_to_json(record: BlockRecord, name_rollup: NameRollup) -> dict[str, obj
 def _namespaces_to_json(block: ExecutedBlock, name_rollup: NameRollup) -> list[dict[str, object]]:
     """Return one entry per namespace with items or with an execution row, ascending by id."""
     leaves = {entry.namespace: entry.leaves for entry in block.namespaces}
-    rows = {row.namespace: row for row in block.rows}
+    rows = {row.namespace: row for row in block.exec_entries}
     entries = []
     for namespace in sorted(leaves.keys() | rows.keys()):
         row = rows.get(namespace)
@@ -99,7 +99,7 @@ def _namespaces_to_json(block: ExecutedBlock, name_rollup: NameRollup) -> list[d
                 "id": namespace,
                 "rollup": name_rollup(namespace),
                 "leaves": [to_hex(leaf) for leaf in leaves.get(namespace, ())],
-                "settled_height": None if row is None else row.settled_height,
+                "resolved_height": None if row is None else row.resolved_height,
                 "state_root": None if row is None else to_hex(row.state_root),
                 "receipt_root": None if row is None else to_hex(row.receipt_root),
                 "outbox_root": None if row is None else to_hex(row.outbox_root),
@@ -108,7 +108,7 @@ def _namespaces_to_json(block: ExecutedBlock, name_rollup: NameRollup) -> list[d
     return entries
 
 
-def evidence_to_json(index: int, view: EvidenceView, data: bytes) -> dict[str, object]:
+def evidence_to_json(index: int, view: EvidenceSummary, data: bytes) -> dict[str, object]:
     """Return who did what, where, with the bytes that prove it; `index` is the place among the node's evidence."""
     return {
         "index": index,
@@ -118,7 +118,7 @@ def evidence_to_json(index: int, view: EvidenceView, data: bytes) -> dict[str, o
         "validator": view.name,
         "signer": view.signer,
         "epoch": view.epoch,
-        view.place: view.number,
+        view.number_kind: view.number,
         "digests": [to_hex(digest) for digest in view.digests],
         "bytes": to_hex(data),
     }
@@ -150,14 +150,14 @@ def record_to_json(record: TransactionRecord) -> dict[str, object]:
     }
 
 
-def failure_to_json(failure: Failure, name_rollup: NameRollup) -> dict[str, object]:
+def failure_to_json(failure: LegFailure, name_rollup: NameRollup) -> dict[str, object]:
     """Return why a rollup said NO; `expected` and `found` are for people and not proven."""
     return {
         "rollup": name_rollup(failure.rollup),
         "code": failure.code,
         "path": f"$.{failure.path}",
         "expected": failure.expected,
-        "found": failure.found,
+        "found": failure.actual,
     }
 
 
@@ -181,7 +181,7 @@ def status_to_json(status: NodeStatus, genesis: Genesis) -> dict[str, object]:
         "connected": [validators[index].name for index in status.connected],
         "following": None if status.following is None else validators[status.following].name,
         "sync": status.sync_state,
-        "liars": {validators[index].name: reason for index, reason in status.snapshot_liars.items()},
+        "liars": {validators[index].name: reason for index, reason in status.faulty_snapshot_peers.items()},
         "executes": None if status.executes is None else genesis.get_rollup(status.executes).name,
         "rollups": [_rollup_status_to_json(one, genesis.get_rollup(one.rollup)) for one in status.rollups],
         "durability": status.durability,
@@ -198,8 +198,8 @@ def _rollup_status_to_json(status: RollupStatus, rollup: Rollup) -> dict[str, ob
         "name": rollup.name,
         "kind": rollup.kind.value,
         "is_executed": status.is_executed,
-        "settled_height": status.settled_height,
-        "certified_settled_height": status.certified_settled_height,
+        "resolved_height": status.resolved_height,
+        "certified_settled_height": status.certified_resolved_height,
         "is_suspended": status.is_suspended,
         "is_frozen": status.is_frozen,
     }

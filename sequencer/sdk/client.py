@@ -8,48 +8,48 @@ from typing import Any
 
 import trio
 
+from sequencer.api.encoding import Members, read_hex, to_hex
+from sequencer.api.errors import ErrorCode
+from sequencer.api.results import (
+    MAX_EVIDENCE_PER_ANSWER,
+    AccountResponse,
+    BlocksResponse,
+    DevelopmentAccountAnswer,
+    ReceiptResponse,
+    SimulationResponse,
+    StatusResponse,
+    SubmissionResponse,
+    read_evidence_bytes,
+)
+from sequencer.api.transactions import bundle_to_json, make_rollup_namer
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import DecodeError, LocalError, VerificationError
 from sequencer.light import (
-    EvidenceView,
-    FileView,
-    ReceiptView,
-    StateProofView,
+    EvidenceSummary,
+    VerifiedFile,
+    VerifiedReceipt,
+    VerifiedState,
     verify_evidence,
     verify_file,
     verify_receipt,
     verify_state_proof,
 )
-from sequencer.rpc.errors import Code
-from sequencer.rpc.forms import bundle_to_json, make_rollup_namer
-from sequencer.rpc.json_values import Members, read_hex, to_hex
-from sequencer.sdk.errors import AnswerError, NotFinalError, RejectedError, UnreachableError
+from sequencer.sdk.errors import NotFinalError, RejectedError, ResponseError, UnreachableError
 from sequencer.sdk.finality import FinalBlock, FinalityTracker
-from sequencer.sdk.results import (
-    EVIDENCE_PER_ANSWER_MAX,
-    AccountAnswer,
-    BlocksAnswer,
-    CheckAnswer,
-    DevelopmentAccountAnswer,
-    ReceiptAnswer,
-    StatusAnswer,
-    SubmissionAnswer,
-    read_evidence_bytes,
-)
 from sequencer.sdk.transport import Endpoint
 from sequencer.types.bundle import Bundle
-from sequencer.types.genesis import GENESIS_BYTES_MAX, Genesis
+from sequencer.types.genesis import MAX_GENESIS_BYTES, Genesis
 from sequencer.types.item import SignedBundle
 from sequencer.types.primitives import Address, Digest, Height
-from sequencer.types.receipt import PROOF_FILE_BYTES_MAX
+from sequencer.types.receipt import MAX_PROOF_FILE_BYTES
 
 RESEND_SECONDS = 3.0
 """A transaction that is not final this long after it was sent goes to the next node, the same bytes."""
 POLL_SECONDS = 0.05
 """Between two questions whether something is final."""
-WAIT_SECONDS_MAX = 30.0
+DEFAULT_WAIT_SECONDS = 30.0
 """How long `send_and_wait` waits unless told otherwise."""
-_BUSY = (Code.UNAVAILABLE, Code.LIMIT)
+_BUSY = (ErrorCode.UNAVAILABLE, ErrorCode.LIMIT_EXCEEDED)
 """Refusals that another moment or another node may not repeat."""
 
 
@@ -95,7 +95,7 @@ class Client:
         Raises `VerificationError` if it is not the network of `chain_id`.
         """
         read = Members(await self.call("seq_genesis", {}), "$")
-        genesis = Genesis.from_bytes(read.read("genesis", lambda text, at: read_hex(text, at, GENESIS_BYTES_MAX)))
+        genesis = Genesis.from_bytes(read.read("genesis", lambda text, at: read_hex(text, at, MAX_GENESIS_BYTES)))
         if chain_id is not None and genesis.chain_id != chain_id:
             raise VerificationError(f"genesis: is of chain {genesis.chain_id.hex()}, not {chain_id.hex()}")
         self._genesis = genesis
@@ -113,82 +113,82 @@ class Client:
                 return await self._endpoints[self._current].call(method, parameters)
             except UnreachableError as error:
                 failure = error
-                self.switch()
+                self.switch_endpoint()
         raise failure
 
-    def switch(self) -> None:
+    def switch_endpoint(self) -> None:
         """Use the next node from now on."""
         self._current = (self._current + 1) % len(self._endpoints)
 
-    async def get_status(self) -> StatusAnswer:
+    async def get_status(self) -> StatusResponse:
         """Return how the node stands."""
-        return StatusAnswer.from_json(await self.call("seq_status", {}))
+        return StatusResponse.from_json(await self.call("seq_status", {}))
 
-    async def get_account(self, address: Address) -> AccountAnswer:
+    async def get_account(self, address: Address) -> AccountResponse:
         """Return deposit and next sequences, as the node says."""
-        return AccountAnswer.from_json(await self.call("seq_getAccount", {"address": to_hex(address)}))
+        return AccountResponse.from_json(await self.call("seq_getAccount", {"address": to_hex(address)}))
 
-    async def get_development_accounts(self) -> tuple[DevelopmentAccountAnswer, ...]:
+    async def get_dev_accounts(self) -> tuple[DevelopmentAccountAnswer, ...]:
         """Return the accounts of a devnet; raises `AnswerError` on any other network."""
         answer = {"accounts": await self.call("dev_accounts", {})}
         return Members(answer, "$").array("accounts", 1_024, DevelopmentAccountAnswer.from_json)
 
-    async def check(self, bundle: Bundle) -> CheckAnswer:
+    async def simulate(self, bundle: Bundle) -> SimulationResponse:
         """Return what the node foretells of a bundle, signed or not; nothing is sent."""
         draft = bundle_to_json(bundle, make_rollup_namer(self.genesis))
-        return CheckAnswer.from_json(await self.call("seq_checkBundle", {"transaction": draft}))
+        return SimulationResponse.from_json(await self.call("seq_checkBundle", {"transaction": draft}))
 
-    async def send(self, signed: SignedBundle) -> SubmissionAnswer:
+    async def send(self, signed: SignedBundle) -> SubmissionResponse:
         """Hand a transaction in; raises `RejectedError` if it is not taken."""
         item = {"item": to_hex(signed.item_bytes)}
-        return SubmissionAnswer.from_json(await self.call("seq_sendTransaction", {"transaction": item}))
+        return SubmissionResponse.from_json(await self.call("seq_sendTransaction", {"transaction": item}))
 
-    async def send_many(self, transactions: Sequence[SignedBundle]) -> tuple[SubmissionAnswer, ...]:
+    async def send_many(self, transactions: Sequence[SignedBundle]) -> tuple[SubmissionResponse, ...]:
         """Hand up to 1,000 transactions in; one answer each, in order."""
         items = [{"item": to_hex(signed.item_bytes)} for signed in transactions]
         read = Members(await self.call("seq_sendTransactions", {"transactions": items}), "$")
-        return read.array("results", len(items), SubmissionAnswer.from_json, len(items))
+        return read.array("results", len(items), SubmissionResponse.from_json, len(items))
 
-    async def get_receipt(self, bundle_id: Digest) -> ReceiptAnswer:
+    async def get_receipt(self, bundle_id: Digest) -> ReceiptResponse:
         """Return what the node says about a transaction; its `proof` is not checked here."""
         answer = await self.call("seq_getTransactionReceipt", {"id": to_hex(bundle_id)})
-        return ReceiptAnswer.from_json(answer)
+        return ReceiptResponse.from_json(answer)
 
-    def verify_receipt(self, proof: bytes, bundle_id: Digest) -> ReceiptView:
+    def verify_receipt(self, proof: bytes, bundle_id: Digest) -> VerifiedReceipt:
         """Return what a receipt proves about this bundle; raises `VerificationError`."""
         view = verify_receipt(proof, self.genesis, verify_ed25519)
         if view.bundle_id != bundle_id:
             raise VerificationError(f"receipt: is about {view.bundle_id.hex()}, not {bundle_id.hex()}")
         return view
 
-    async def get_proof(self, kind: str, **parameters: object) -> StateProofView:
+    async def get_state_proof(self, kind: str, **parameters: object) -> VerifiedState:
         """Return what a proof of `state`, `sequence` or `deposit` says, verified; raises `VerificationError`.
 
         The caller compares namespace and key with what it asked for.
         """
         read = Members(await self.call("seq_getProof", {"kind": kind, **parameters}), "$")
-        proof = read.read("proof", lambda text, at: read_hex(text, at, PROOF_FILE_BYTES_MAX))
+        proof = read.read("proof", lambda text, at: read_hex(text, at, MAX_PROOF_FILE_BYTES))
         return verify_state_proof(proof, self.genesis, verify_ed25519)
 
-    async def get_file(self, kind: str, **parameters: object) -> FileView:
+    async def get_proof_file(self, kind: str, **parameters: object) -> VerifiedFile:
         """Return what a proof of any kind proves (`inclusion`, `list`, …), verified; raises `VerificationError`.
 
         The caller compares what it is about with what it asked for.
         """
         read = Members(await self.call("seq_getProof", {"kind": kind, **parameters}), "$")
-        proof = read.read("proof", lambda text, at: read_hex(text, at, PROOF_FILE_BYTES_MAX))
+        proof = read.read("proof", lambda text, at: read_hex(text, at, MAX_PROOF_FILE_BYTES))
         return verify_file(proof, self.genesis, verify_ed25519)
 
-    async def get_evidence(self, start: int = 0) -> tuple[EvidenceView, ...]:
+    async def get_evidence(self, start: int = 0) -> tuple[EvidenceSummary, ...]:
         """Return what a node holds against validators from a place on, verified; at most 100 pieces, empty at the end.
 
         Raises `VerificationError` if a piece proves nothing.
         """
         answer = {"evidence": await self.call("seq_getEvidence", {"from": start})}
-        pieces = Members(answer, "$").array("evidence", EVIDENCE_PER_ANSWER_MAX, read_evidence_bytes)
+        pieces = Members(answer, "$").array("evidence", MAX_EVIDENCE_PER_ANSWER, read_evidence_bytes)
         return tuple(verify_evidence(piece, self.genesis, verify_ed25519) for piece in pieces)
 
-    async def send_and_wait(self, signed: SignedBundle, seconds: float = WAIT_SECONDS_MAX) -> ReceiptView:
+    async def send_and_wait(self, signed: SignedBundle, seconds: float = DEFAULT_WAIT_SECONDS) -> VerifiedReceipt:
         """Send until it is final and return the verified outcome, COMMIT or ABORT.
 
         Not final after 3 s, the same bytes go to the next node, and so on. Raises
@@ -201,7 +201,7 @@ class Client:
                 with trio.move_on_after(RESEND_SECONDS):
                     is_sent = await self._send_once(signed, is_sent)
                     return await self._poll_receipt(signed.id)
-                self.switch()
+                self.switch_endpoint()
         raise NotFinalError(signed.id, seconds)
 
     async def _send_once(self, signed: SignedBundle, is_sent: bool) -> bool:
@@ -215,43 +215,43 @@ class Client:
         except UnreachableError:
             if not is_sent:
                 raise
-        except AnswerError as error:
+        except ResponseError as error:
             if error.code not in _BUSY:
                 raise
-            self.switch()
-            return is_sent or error.code != Code.LIMIT
+            self.switch_endpoint()
+            return is_sent or error.code != ErrorCode.LIMIT_EXCEEDED
         return True
 
-    async def wait_for_final(self, bundle_id: Digest, seconds: float = WAIT_SECONDS_MAX) -> ReceiptView:
+    async def wait_for_final(self, bundle_id: Digest, seconds: float = DEFAULT_WAIT_SECONDS) -> VerifiedReceipt:
         """Return the verified outcome of what was sent before; raises `NotFinalError` after `seconds`."""
         with trio.move_on_after(seconds):
             while True:
                 with trio.move_on_after(RESEND_SECONDS):
                     return await self._poll_receipt(bundle_id)
-                self.switch()
+                self.switch_endpoint()
         raise NotFinalError(bundle_id, seconds)
 
-    async def _poll_receipt(self, bundle_id: Digest) -> ReceiptView:
+    async def _poll_receipt(self, bundle_id: Digest) -> VerifiedReceipt:
         """Ask until there is a proof; a node that lies, refuses or does not answer is left for the next."""
         while True:
             try:
                 receipt = await self.get_receipt(bundle_id)
                 if receipt.proof is not None:
                     return self.verify_receipt(receipt.proof, bundle_id)
-            except (VerificationError, DecodeError, UnreachableError, AnswerError):
-                self.switch()
+            except (VerificationError, DecodeError, UnreachableError, ResponseError):
+                self.switch_endpoint()
             await trio.sleep(POLL_SECONDS)
 
-    async def get_blocks(self, start: Height) -> BlocksAnswer:
+    async def get_blocks(self, start: Height) -> BlocksResponse:
         """Return blocks from `start` on, at most 100, with the newest certificate; nothing is checked here."""
-        return BlocksAnswer.from_json(await self.call("seq_getBlocks", {"from": start}))
+        return BlocksResponse.from_json(await self.call("seq_getBlocks", {"from": start}))
 
     async def follow_final(self, start: Height, poll_seconds: float = POLL_SECONDS) -> AsyncGenerator[FinalBlock, None]:
         """Yield every block from `start` on once it is proven final, without end; close it after use.
 
         Raises `AnswerError` if blocks are pruned, `VerificationError` if each node in turn fails to verify.
         """
-        follower = Follower(self, start)
+        follower = BlockFollower(self, start)
         while True:
             final = await follower.poll()
             for block in final:
@@ -260,7 +260,7 @@ class Client:
                 await trio.sleep(poll_seconds)
 
 
-class Follower:
+class BlockFollower:
     """Asks for the next blocks and proves them; leaves a node that does not help."""
 
     def __init__(self, client: Client, start: Height) -> None:
@@ -277,8 +277,8 @@ class Follower:
         """
         try:
             final = await self._read()
-        except (UnreachableError, AnswerError) as error:
-            if isinstance(error, AnswerError) and error.code not in _BUSY:
+        except (UnreachableError, ResponseError) as error:
+            if isinstance(error, ResponseError) and error.code not in _BUSY:
                 raise
             self._leave()
             return ()
@@ -296,7 +296,7 @@ class Follower:
 
     def _leave(self) -> None:
         self._tracker.reset()
-        self._client.switch()
+        self._client.switch_endpoint()
         self._deadline = trio.current_time() + RESEND_SECONDS
 
     async def _read(self) -> tuple[FinalBlock, ...]:

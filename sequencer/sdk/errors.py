@@ -16,7 +16,7 @@ class UnreachableError(ClientError):
     """No endpoint answered: refused, closed, too slow, or not with JSON-RPC."""
 
 
-class AnswerError(ClientError):
+class ResponseError(ClientError):
     """A node answered with a JSON-RPC error."""
 
     def __init__(self, code: int, message: str, data: Mapping[str, object]) -> None:
@@ -26,7 +26,7 @@ class AnswerError(ClientError):
         self.data = data
 
 
-class RejectedError(AnswerError):
+class RejectedError(ResponseError):
     """The transaction was not taken in; `reason` is one of `types.outcome.Reason`, `path` the wrong field."""
 
     @property

@@ -11,23 +11,23 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import dataclass
 
-from sequencer.codec import Fields, decode
+from sequencer.api.results import BlockResponse
+from sequencer.codec import Fields, decode_untyped
 from sequencer.crypto.merkle import compute_root
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError, PeerError, VerificationError
-from sequencer.sdk.results import BlockAnswer
 from sequencer.types.commitment import Commitment, CommitmentCertificate
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import ItemKind
-from sequencer.types.leaves import encode_namespace_row
+from sequencer.types.leaves import encode_namespace_entry
 from sequencer.types.outcome import OutcomeLeaf, Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height
 
 _UNDECIDED = {"pending": Status.PENDING, "inadmissible": Status.INADMISSIBLE}
 """What RPC says of an item that has no outcome in its block."""
-_WITHOUT_OUTCOME = (ItemKind.VERDICTS, ItemKind.BEAT, ItemKind.ROOT)
+_WITHOUT_OUTCOME = (ItemKind.VERDICTS, ItemKind.HEARTBEAT, ItemKind.ROOT)
 """Kinds of items that take effect without an outcome of their own."""
-UNPROVEN_BLOCKS_MAX = 4_096
+MAX_UNCERTIFIED_BLOCKS = 4_096
 """Blocks that wait for a certificate; a node that lists more without one is refused."""
 
 
@@ -80,13 +80,13 @@ class FinalityTracker:
         self._unproven.clear()
         self._parent = self._proven
 
-    def add_block(self, block: BlockAnswer) -> None:
+    def add_block(self, block: BlockResponse) -> None:
         """Take the block of `next_height`; raises `VerificationError` if it contradicts itself or its parent."""
         commitment = _read_commitment(block.commitment)
         self._verify_place(commitment)
         _verify_roots(block, commitment)
-        if len(self._unproven) >= UNPROVEN_BLOCKS_MAX:
-            raise VerificationError(f"finality: {UNPROVEN_BLOCKS_MAX} blocks without a certificate")
+        if len(self._unproven) >= MAX_UNCERTIFIED_BLOCKS:
+            raise VerificationError(f"finality: {MAX_UNCERTIFIED_BLOCKS} blocks without a certificate")
         self._unproven.append(_Unproven(commitment, _list_transactions(block, commitment.height)))
         self._parent = commitment
         self.next_height += 1
@@ -122,21 +122,21 @@ class FinalityTracker:
 
 def _read_commitment(data: bytes) -> Commitment:
     try:
-        return Commitment.from_value(decode(data, "commitment"), "commitment")
+        return Commitment.from_value(decode_untyped(data, "commitment"), "commitment")
     except DecodeError as error:
         raise VerificationError(f"chain: {error}") from None
 
 
 def _read_certificate(data: bytes) -> CommitmentCertificate:
     try:
-        return CommitmentCertificate.from_value(decode(data, "certificate"), "certificate")
+        return CommitmentCertificate.from_value(decode_untyped(data, "certificate"), "certificate")
     except DecodeError as error:
         raise VerificationError(f"certificate: {error}") from None
 
 
-def _verify_roots(block: BlockAnswer, commitment: Commitment) -> None:
+def _verify_roots(block: BlockResponse, commitment: Commitment) -> None:
     """Recompute batch root and outcome root from what is listed."""
-    rows = [encode_namespace_row(namespace, len(leaves), compute_root(leaves)) for namespace, leaves in block.leaves]
+    rows = [encode_namespace_entry(namespace, len(leaves), compute_root(leaves)) for namespace, leaves in block.leaves]
     if compute_root(rows) != commitment.batch_root:
         raise VerificationError(f"batch: the leaves of height {commitment.height} do not give its batch root")
     try:
@@ -147,7 +147,7 @@ def _verify_roots(block: BlockAnswer, commitment: Commitment) -> None:
         raise VerificationError(f"outcome: the outcomes of height {commitment.height} do not give its outcome root")
 
 
-def _list_transactions(block: BlockAnswer, height: Height) -> tuple[FinalTransaction, ...]:
+def _list_transactions(block: BlockResponse, height: Height) -> tuple[FinalTransaction, ...]:
     """Join the envelopes, which fix the order, with the outcomes; the results only say which copy was taken in."""
     envelopes = dict(block.leaves).get(SYSTEM_NAMESPACE, ())
     if len(envelopes) != len(block.results):
@@ -174,7 +174,7 @@ def _list_transactions(block: BlockAnswer, height: Height) -> tuple[FinalTransac
 def _read_envelope(leaf: bytes) -> tuple[int, Digest]:
     """Return the item's kind and id."""
     try:
-        read = Fields(decode(leaf, "envelope"), "envelope")
+        read = Fields(decode_untyped(leaf, "envelope"), "envelope")
         return read.uint("kind"), read.digest("item_id")
     except DecodeError as error:
         raise VerificationError(f"batch: {error}") from None

@@ -9,13 +9,13 @@ from types import TracebackType
 import httpx
 import trio
 
-from sequencer.rpc.errors import Code
-from sequencer.sdk.errors import AnswerError, RejectedError, UnreachableError
+from sequencer.api.errors import ErrorCode
+from sequencer.sdk.errors import RejectedError, ResponseError, UnreachableError
 
-CONNECT_SECONDS_MAX = 2.0
-ANSWER_SECONDS_MAX = 12.0
+CONNECT_TIMEOUT_SECONDS = 2.0
+RESPONSE_TIMEOUT_SECONDS = 12.0
 """A little more than a node's own deadline of 10 s."""
-CONNECTIONS_MAX = 16
+MAX_CONNECTIONS = 16
 """Connections to one endpoint."""
 
 
@@ -43,8 +43,8 @@ class Endpoint:
         self.url = url.rstrip("/") + "/"
         self._next_id = 0
         self._http = httpx.AsyncClient(
-            timeout=httpx.Timeout(ANSWER_SECONDS_MAX, connect=CONNECT_SECONDS_MAX),
-            limits=httpx.Limits(max_connections=CONNECTIONS_MAX, keepalive_expiry=5.0),
+            timeout=httpx.Timeout(RESPONSE_TIMEOUT_SECONDS, connect=CONNECT_TIMEOUT_SECONDS),
+            limits=httpx.Limits(max_connections=MAX_CONNECTIONS, keepalive_expiry=5.0),
             headers={"content-type": "application/json"},
             trust_env=False,
         )
@@ -85,5 +85,5 @@ def _make_error(url: str, error: object) -> Exception:
     if not isinstance(error, dict) or type(error.get("code")) is not int:
         return UnreachableError(f"{url}: the answer is not JSON-RPC")
     data = error.get("data")
-    kind = RejectedError if error["code"] == Code.REJECTED else AnswerError
+    kind = RejectedError if error["code"] == ErrorCode.REJECTED else ResponseError
     return kind(error["code"], str(error.get("message")), data if isinstance(data, dict) else {})

@@ -11,9 +11,9 @@ from collections.abc import Callable, Sequence
 
 from sequencer.simulation.checkers.ledger import Ledger
 from sequencer.simulation.faults.fault import HEAL_US
-from sequencer.simulation.node import SimulatedNode
 from sequencer.simulation.reference import ReferenceInterpreter
-from sequencer.simulation.scheduler import MILLISECOND, SECOND, Scheduler
+from sequencer.simulation.runtime.node import SimulatedNode
+from sequencer.simulation.runtime.scheduler import MILLISECOND, SECOND, Scheduler
 from sequencer.simulation.workload import FOREVER, Workload
 from sequencer.types.bundle import Bundle
 from sequencer.types.item import CheckedItem, SignedBundle
@@ -24,17 +24,17 @@ STOP_US = 42 * SECOND
 """Clients create no transactions after this time, so that all of them can become final before the run ends."""
 INTERVAL_US = 2_600 * MILLISECOND
 """The mean time between submissions, before the caps below apply."""
-INTERVAL_US_MAX = 5 * SECOND
-INTERVAL_US_MAX_HEALED = 2_500 * MILLISECOND
+MAX_INTERVAL_US = 5 * SECOND
+MAX_HEALED_INTERVAL_US = 2_500 * MILLISECOND
 """The cap once all faults have ended. The liveness check (I12) expects a block rate that needs traffic."""
-GROUP_MAX = 13
+MAX_SUBMISSION_ITEMS = 13
 """The maximum number of items in a first submission."""
-LAST_IDLE_US = HEAL_US - INTERVAL_US_MAX_HEALED
+LAST_IDLE_US = HEAL_US - MAX_HEALED_INTERVAL_US
 """The time from which the lower cap applies."""
 RETRY_US = 3 * SECOND
-RETRIED_MAX = 64
+MAX_RETRY_ITEMS = 64
 """The maximum number of items in one retry request."""
-TWICE_SHARE = 0.15
+DUPLICATE_SHARE = 0.15
 """The fraction of submissions that are sent twice."""
 
 
@@ -91,11 +91,11 @@ class Clients:
     def _submit_next(self) -> None:
         if self._scheduler.now_us > STOP_US:
             return
-        items = tuple(self._make_item() for _ in range(self._rng.randint(1, GROUP_MAX)))
+        items = tuple(self._make_item() for _ in range(self._rng.randint(1, MAX_SUBMISSION_ITEMS)))
         self._submit(items)
-        if self._rng.random() < TWICE_SHARE:
+        if self._rng.random() < DUPLICATE_SHARE:
             self._submit(items)
-        longest_us = INTERVAL_US_MAX if self._scheduler.now_us < LAST_IDLE_US else INTERVAL_US_MAX_HEALED
+        longest_us = MAX_INTERVAL_US if self._scheduler.now_us < LAST_IDLE_US else MAX_HEALED_INTERVAL_US
         wait_us = min(int(self._rng.expovariate(1.0) * INTERVAL_US) + 1, longest_us)
         self._scheduler.call_after(wait_us, self._submit_next)
 
@@ -122,8 +122,8 @@ class Clients:
             if bundle.sequence >= self._get_next_sequence(bundle)
         }
         items = tuple(item for _, item in self._unconfirmed.values())
-        for start in range(0, len(items), RETRIED_MAX):
-            self._submit(items[start : start + RETRIED_MAX])
+        for start in range(0, len(items), MAX_RETRY_ITEMS):
+            self._submit(items[start : start + MAX_RETRY_ITEMS])
         self._scheduler.call_after(RETRY_US, self._retry)
 
     def _submit(self, items: tuple[bytes, ...]) -> None:

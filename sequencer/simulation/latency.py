@@ -3,6 +3,11 @@
 One client per validator submits transfers at random times. A batch's latency runs from the moment its creator has
 stored it until the last validator has stored a finalized block that contains it. Messages take either a fixed delay or
 half the round-trip time between two cloud regions. `sequencer simulate --latency` prints the result.
+
+Give the message delays of validators that are spread over the world.
+
+Average round trips between ten cloud regions from 27 July to 25 August 2024, as IBM Cloud publishes them in
+its documentation of virtual private clouds ("Inter-region latency"); a message takes half of one.
 """
 
 from __future__ import annotations
@@ -14,23 +19,62 @@ from statistics import mean, median, quantiles
 
 from sequencer.crypto.signatures import SCHEME
 from sequencer.errors import LocalError
-from sequencer.replica.configuration import ReplicaConfig
-from sequencer.simulation.network import DelayProfile, Network
-from sequencer.simulation.node import Machine, Observer, SimulatedNode
-from sequencer.simulation.regions import get_delay_us
-from sequencer.simulation.scheduler import MILLISECOND, SECOND, Scheduler
-from sequencer.simulation.store import StoreRecord
-from sequencer.simulation.tokens import TokenScheme, TokenSigner
+from sequencer.replica.config import ReplicaConfig
+from sequencer.simulation.runtime.network import DelayProfile, SimulatedNetwork
+from sequencer.simulation.runtime.node import Environment, Observer, SimulatedNode
+from sequencer.simulation.runtime.scheduler import MILLISECOND, SECOND, Scheduler
+from sequencer.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
+from sequencer.simulation.runtime.store import StoreRecord
 from sequencer.types.batch import Batch
 from sequencer.types.block import FinalizedBlock
 from sequencer.types.bundle import Bundle, Leg, Operation
 from sequencer.types.genesis import Genesis, GenesisValidator, HostAddress, Rollup, RollupKind
 from sequencer.types.item import CheckedItem, SignedBundle, check_item
-from sequencer.types.messages import Message, encode_message
-from sequencer.types.parameters import COMMITTEE_SIZE_MAX, Parameters
+from sequencer.types.parameters import MAX_COMMITTEE_SIZE, Parameters
+from sequencer.types.peer_messages import PeerMessage, encode_message
 from sequencer.types.primitives import Digest
-from sequencer.types.records import VoteRecord
+from sequencer.types.recovery import VoteRecord
 from sequencer.types.vote import Proposal
+
+REGIONS = (
+    "Dallas",
+    "Toronto",
+    "Washington",
+    "Frankfurt",
+    "London",
+    "Madrid",
+    "Osaka",
+    "Sydney",
+    "Tokyo",
+    "São Paulo",
+)
+
+ROUND_TRIPS_MS = (
+    (34, 31, 123, 113, 119, 150, 186, 143, 146),
+    (19, 93, 82, 108, 168, 215, 162, 129),
+    (91, 75, 87, 172, 214, 164, 118),
+    (13, 29, 232, 250, 233, 198),
+    (27, 244, 261, 243, 188),
+    (257, 275, 258, 209),
+    (122, 9, 293),
+    (115, 328),
+    (284,),
+)
+"""Row i holds the round-trip times from region i to each later region.
+
+The figures are IBM Cloud's published inter-region averages for 27 July to 25 August 2024.
+"""
+
+LOCAL_ROUND_TRIP_MS = 2
+"""The round-trip time within one region."""
+
+
+def get_delay_us(source: int, target: int) -> int:
+    """Return the one-way delay between two validators, which are assigned to regions round-robin."""
+    left, right = sorted((source % len(REGIONS), target % len(REGIONS)))
+    round_trip_ms = LOCAL_ROUND_TRIP_MS if left == right else ROUND_TRIPS_MS[left][right - left - 1]
+    return round_trip_ms * 1_000 // 2
+
 
 GENESIS_TIME_MS = 1_700_000_000_000
 FOREVER = 2**40
@@ -38,7 +82,7 @@ WARM_UP_US = 3 * SECOND
 """The initial period, in which connections open and nothing is measured."""
 DRAIN_US = 5 * SECOND
 """The final period, in which the last batches become final."""
-DEPOSIT = 10**9
+INITIAL_BALANCE = 10**9
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,8 +100,8 @@ class LatencyOptions:
 
     def verify(self) -> None:
         """Raise `LocalError`, naming the option, if an option is out of range."""
-        if not 2 <= self.validators <= COMMITTEE_SIZE_MAX:
-            raise LocalError(f"validators: must be 2..{COMMITTEE_SIZE_MAX}, got {self.validators}")
+        if not 2 <= self.validators <= MAX_COMMITTEE_SIZE:
+            raise LocalError(f"validators: must be 2..{MAX_COMMITTEE_SIZE}, got {self.validators}")
         if self.delay_ms is not None and not 1 <= self.delay_ms <= 10_000:
             raise LocalError(f"delay_ms: must be 1..10000, got {self.delay_ms}")
         if self.seconds < 1:
@@ -69,7 +113,7 @@ class LatencyOptions:
             return Parameters(
                 view_timeout_base_ms=400,
                 pace_ms=0,
-                batch_delay_ms_max=max(20, 2 * self.validators),
+                max_batch_delay_ms=max(20, 2 * self.validators),
                 have_interval_ms=max(10, self.validators),
                 tip_age_ms=20,
             )
@@ -77,7 +121,7 @@ class LatencyOptions:
             view_timeout_base_ms=4 * self.delay_ms,
             pace_ms=0,
             idle_ms=10 * self.delay_ms,
-            batch_delay_ms_max=1,
+            max_batch_delay_ms=1,
             have_interval_ms=1,
         )
 
@@ -114,7 +158,7 @@ class LatencyResult:
             "p99_ms": round(_get_percentile(self.latencies_us, 99) / 1_000, 1),
             "finality_p50_ms": round(median(self.finalities_us) / 1_000, 1),
             "bytes_per_validator_second": round(mean(self.bytes_per_second)),
-            "bytes_per_second_max": round(max(self.bytes_per_second)),
+            "max_bytes_per_second": round(max(self.bytes_per_second)),
         }
         if self.options.delay_ms is not None:
             unit_us = self.options.delay_ms * 1_000
@@ -130,11 +174,11 @@ def measure_latency(options: LatencyOptions) -> LatencyResult:
     """Run the measurement. Raise `LocalError` if the options are invalid or no block became final."""
     options.verify()
     run = _Run(options)
-    run.live()
+    run.run()
     return run.make_result()
 
 
-class Watch(Observer):
+class LatencyRecorder(Observer):
     """Record when batches and blocks are created and when the last validator finalizes them."""
 
     def __init__(self, scheduler: Scheduler, size: int) -> None:
@@ -148,7 +192,7 @@ class Watch(Observer):
         self.blocks_us: list[tuple[int, int]] = []
         """The (proposal time, latency) of each block."""
 
-    def on_sent(self, node: SimulatedNode, peer: int | None, message: Message) -> None:
+    def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
         if isinstance(message, Proposal):
             self.started_us.setdefault(message.header.digest, self._scheduler.now_us)
 
@@ -176,22 +220,24 @@ class _Run:
         self._rng = random.Random(f"{options.seed}/latency")
         self._scheduler = Scheduler()
         self._end_us = WARM_UP_US + options.seconds * SECOND
-        self._recorder = Watch(self._scheduler, options.validators)
-        scheme = TokenScheme()
+        self._recorder = LatencyRecorder(self._scheduler, options.validators)
+        scheme = SimulatedScheme()
         self._payers = [scheme.make_signer(f"account{index}") for index in range(options.validators)]
         self._genesis = _make_genesis(options, scheme, self._payers)
         self._sent_bytes = [0] * options.validators
-        self._last_encoded: tuple[Message | None, int] = (None, 0)
+        self._last_encoded: tuple[PeerMessage | None, int] = (None, 0)
         self._checked: dict[bytes, CheckedItem] = {}
         self._verifier = scheme.make_verifier()
-        network = Network(self._scheduler, f"{options.seed}/network", options.validators, DelayProfile(0, 0, 0))
+        network = SimulatedNetwork(
+            self._scheduler, f"{options.seed}/network", options.validators, DelayProfile(0, 0, 0)
+        )
         network.intercept = self._intercept
         self._network = network
         self._nodes = self._make_nodes(scheme)
 
-    def _make_nodes(self, scheme: TokenScheme) -> list[SimulatedNode]:
+    def _make_nodes(self, scheme: SimulatedScheme) -> list[SimulatedNode]:
         seed, base_ms = f"{self.options.seed}/nodes", self._genesis.time_ms
-        environment = Machine(
+        environment = Environment(
             self._scheduler, seed, self._network, self._recorder, lambda *_: None, base_ms, self._check_item
         )
         nodes = []
@@ -203,7 +249,7 @@ class _Run:
             nodes[-1].sync_us = (0, 0)
         return nodes
 
-    def live(self) -> None:
+    def run(self) -> None:
         """Run the warm-up, measurement and drain periods."""
         for node in self._nodes:
             node.boot()
@@ -222,7 +268,7 @@ class _Run:
         rates = tuple(sent / self.options.seconds for sent in self._sent_bytes)
         return LatencyResult(self.options, tuple(batches), tuple(blocks), waiting, rates)
 
-    def _intercept(self, source: int, target: int, message: Message) -> int:
+    def _intercept(self, source: int, target: int, message: PeerMessage) -> int:
         """Count the message's bytes and return its delay."""
         if WARM_UP_US <= self._scheduler.now_us < self._end_us:
             if self._last_encoded[0] is not message:  # A broadcast passes the same object once per peer.
@@ -252,20 +298,20 @@ class _Run:
         return checked
 
 
-def _make_genesis(options: LatencyOptions, scheme: TokenScheme, payers: Sequence[TokenSigner]) -> Genesis:
+def _make_genesis(options: LatencyOptions, scheme: SimulatedScheme, payers: Sequence[SimulatedSigner]) -> Genesis:
     host = HostAddress("simulated", "/memory/0")
     validators = tuple(
         GenesisValidator(f"val{index}", scheme.make_signer(f"val{index}").public_key, 1, host, host, host)
         for index in range(options.validators)
     )
-    state = tuple(sorted((f"balance/USD/{payer.public_key.hex()}", DEPOSIT) for payer in payers))
+    state = tuple(sorted((f"balance/USD/{payer.public_key.hex()}", INITIAL_BALANCE) for payer in payers))
     return Genesis(
         name=f"latency {options.seed}",
         time_ms=GENESIS_TIME_MS,
         scheme=SCHEME,
         validators=validators,
-        rollups=(Rollup(1, "alpha", "transfer", RollupKind.NATIVE, state),),
-        deposits=tuple(sorted((payer.public_key, DEPOSIT) for payer in payers)),
+        rollups=(Rollup(1, "alpha", "transfer", RollupKind.EMBEDDED, state),),
+        fee_balances=tuple(sorted((payer.public_key, INITIAL_BALANCE) for payer in payers)),
         parameters=options.make_parameters(),
     )
 

@@ -14,7 +14,7 @@ from sequencer.simulation.faults.fault import Fault
 from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.simulator import SeedResult
 
-RUNS_MAX = 400
+MAX_RUNS = 400
 """The search stops after this many runs."""
 
 Run = Callable[[int, SimulationOptions], SeedResult]
@@ -28,7 +28,7 @@ class Minimised:
     """The options, including the reduced plan."""
     result: SeedResult
     is_minimal: bool
-    """Whether every remaining fault is necessary. False if the search reached `RUNS_MAX`."""
+    """Whether every remaining fault is necessary. False if the search reached `MAX_RUNS`."""
     runs: int
 
 
@@ -36,7 +36,7 @@ def minimise(failure: SeedResult, options: SimulationOptions, run: Run) -> Minim
     """Return the smallest plan found for which `run` violates the same rule as `failure`."""
     search = _Search(failure, options, run)
     search.reduce()
-    return Minimised(replace(options, plan=search.plan), search.result, search.runs < RUNS_MAX, search.runs)
+    return Minimised(replace(options, plan=search.plan), search.result, search.runs < MAX_RUNS, search.runs)
 
 
 class _Search:
@@ -51,7 +51,7 @@ class _Search:
         if self._fails(()):
             return
         parts = 2
-        while len(self.plan) > 1 and self.runs < RUNS_MAX:
+        while len(self.plan) > 1 and self.runs < MAX_RUNS:
             if self._drop_one_part(parts):
                 parts = max(2, parts - 1)
             elif parts >= len(self.plan):
@@ -67,7 +67,7 @@ class _Search:
 
     def _fails(self, plan: Sequence[Fault]) -> bool:
         """Run `plan` and adopt it if it violates the original rule. A different rule would indicate a different bug."""
-        if self.runs >= RUNS_MAX:
+        if self.runs >= MAX_RUNS:
             return False
         self.runs += 1
         result = self._run(self.result.seed, replace(self._options, plan=tuple(plan)))

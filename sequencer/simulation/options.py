@@ -10,17 +10,17 @@ from sequencer.errors import LocalError
 from sequencer.simulation.byzantine.registry import BEHAVIOURS
 from sequencer.simulation.faults.fault import Fault
 from sequencer.simulation.faults.plan import ALL_FAULTS, CATALOGUE
-from sequencer.types.parameters import COMMITTEE_SIZE_MAX, Parameters
+from sequencer.types.parameters import MAX_COMMITTEE_SIZE, Parameters
 
 SIMULATED_SECONDS = 60
 """The virtual duration of a run. Faults occur only in the first half."""
 
 SIMULATION_PARAMETERS = Parameters(
     view_timeout_base_ms=400,
-    view_timeout_max_ms=600,
+    max_view_timeout_ms=600,
     pace_ms=600,
     idle_ms=1_200,
-    batch_delay_ms_max=100,
+    max_batch_delay_ms=100,
     have_interval_ms=150,
     snapshot_interval_heights=16,
     commitment_interval_ms=2_000,
@@ -28,23 +28,23 @@ SIMULATION_PARAMETERS = Parameters(
 """Long intervals keep the event count low, and frequent snapshots exercise recovery."""
 
 
-def draw_parameters(rng: random.Random, faulty_max: int = 1) -> Parameters:
+def draw_parameters(rng: random.Random, max_faulty: int = 1) -> Parameters:
     """Draw protocol parameters. Some timeouts are deliberately too short, so that views also fail without faults.
 
-    The liveness check (I12) expects three blocks within ten seconds of the last fault, even after `faulty_max`
-    consecutive faulty leaders. The timeouts therefore shrink as `faulty_max` grows.
+    The liveness check (I12) expects three blocks within ten seconds of the last fault, even after `max_faulty`
+    consecutive faulty leaders. The timeouts therefore shrink as `max_faulty` grows.
     """
-    timeout_max_ms = 1_440 // (2 + faulty_max)
+    timeout_max_ms = 1_440 // (2 + max_faulty)
     timeout_ms = min(rng.choice((80, 250, 400)), timeout_max_ms)
     retain_heights = rng.choice((6, 12, 10_000))  # Short retention forces lagging nodes to use state sync.
     return replace(
         SIMULATION_PARAMETERS,
         view_timeout_base_ms=timeout_ms,
-        view_timeout_max_ms=timeout_max_ms,
+        max_view_timeout_ms=timeout_max_ms,
         # A pace above three timeouts would make every view time out.
         pace_ms=min(rng.choice((400, 800, 1_000)), 2 * timeout_ms),
-        idle_ms=rng.choice((1_300, 1_600, 1_800)) * 3 // (2 + faulty_max),
-        lane_advance_max=rng.choice((4, 8)),
+        idle_ms=rng.choice((1_300, 1_600, 1_800)) * 3 // (2 + max_faulty),
+        max_lane_advance=rng.choice((4, 8)),
         retain_heights=retain_heights,
         snapshot_interval_heights=min(retain_heights, 16),
         lane_window=rng.choice((2, 64, 64, 64)),  # A small window makes lanes wait for finality (L1, L2).
@@ -76,7 +76,7 @@ class SimulationOptions:
         """Return the voting power of each validator."""
         return self.powers or (1,) * self.validators
 
-    def count_faulty_max(self) -> int:
+    def count_tolerated_faulty(self) -> int:
         """Return the largest number of faulty validators that the committee tolerates, or 1 if it tolerates none."""
         powers = self.get_powers()
         left, count = (sum(powers) - 1) // 3, 0
@@ -85,7 +85,7 @@ class SimulationOptions:
             count += left >= 0
         return max(1, count)
 
-    def has_fragile(self) -> bool:
+    def allows_unreliable(self) -> bool:
         """Return whether the committee tolerates a validator with unreliable hardware in addition to the Byzantine
         ones.
         """
@@ -94,8 +94,8 @@ class SimulationOptions:
 
     def verify(self) -> None:
         """Raise `LocalError`, naming the option, if an option is invalid."""
-        if not 2 <= self.validators <= COMMITTEE_SIZE_MAX:
-            raise LocalError(f"validators: must be 2..{COMMITTEE_SIZE_MAX}, got {self.validators}")
+        if not 2 <= self.validators <= MAX_COMMITTEE_SIZE:
+            raise LocalError(f"validators: must be 2..{MAX_COMMITTEE_SIZE}, got {self.validators}")
         if self.powers and len(self.powers) != self.validators:
             raise LocalError(f"powers: must be {self.validators} numbers, got {len(self.powers)}")
         if not all(1 <= power <= U32_MAX for power in self.powers):

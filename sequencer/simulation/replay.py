@@ -17,7 +17,7 @@ from sequencer.simulation.simulator import SeedResult
 from sequencer.types.parameters import Parameters
 
 FORMAT = 1
-BYTES_MAX = 1 << 20
+MAX_BYTES = 1 << 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +32,7 @@ class Replay:
     trace_hash: str
     commit: str
     """The git commit that produced the run, or "unknown"."""
-    planted: str | None = None
+    mutant: str | None = None
     """The name of the mutant that was applied, if any."""
 
 
@@ -50,8 +50,8 @@ def write_replay(replay: Replay, path: Path) -> None:
 
 def read_replay(path: Path) -> Replay:
     """Read a replay file. Raise `LocalError`, naming the field, if it is invalid."""
-    if path.stat().st_size > BYTES_MAX:
-        raise LocalError(f"{path}: is larger than {BYTES_MAX} bytes")
+    if path.stat().st_size > MAX_BYTES:
+        raise LocalError(f"{path}: is larger than {MAX_BYTES} bytes")
     try:
         value = json.loads(path.read_text(encoding="utf-8"))
     except ValueError as error:
@@ -67,7 +67,7 @@ def replay_to_value(replay: Replay) -> dict[str, object]:
         "seed": replay.seed,
         "rule": replay.rule,
         "trace_hash": replay.trace_hash,
-        "planted": replay.planted,
+        "planted": replay.mutant,
         "options": options_to_value(replay.options),
     }
 
@@ -88,7 +88,7 @@ def replay_from_value(value: object, path: str) -> Replay:
     return Replay(
         seed=seed,
         options=options_from_value(fields_.get("options"), f"{path}.options"),
-        planted=mutant if isinstance(mutant, str) else None,
+        mutant=mutant if isinstance(mutant, str) else None,
         **{name: str(text) for name, text in texts.items()},
     )
 

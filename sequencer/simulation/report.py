@@ -9,7 +9,7 @@ from sequencer.simulation.faults.plan import ALL_FAULTS
 from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.simulator import SeedResult
 
-VIOLATIONS_SHOWN_MAX = 5
+MAX_VIOLATIONS_SHOWN = 5
 
 
 def format_failure(result: SeedResult, options: SimulationOptions) -> list[str]:
@@ -23,7 +23,7 @@ def format_violations(result: SeedResult) -> list[str]:
     return [
         f"seed {result.seed} violated {violation.rule} at {violation.number}: validator {violation.node}, "
         f"{violation.time_ms / 1_000:.3f} s: {violation.detail}"
-        for violation in result.violations[:VIOLATIONS_SHOWN_MAX]
+        for violation in result.violations[:MAX_VIOLATIONS_SHOWN]
     ]
 
 

@@ -20,11 +20,11 @@ from sequencer.simulation.checkers.ledger import Violation
 from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.simulator import SeedResult, Simulation
 
-Plant = Callable[[], AbstractContextManager[object]]
+Mutate = Callable[[], AbstractContextManager[object]]
 """A function that returns a context manager in which a mutant is applied."""
 
 
-SEEDS_ON_MIN = 200
+MIN_SEEDS_ENABLED = 200
 """A fault must be enabled in this many seeds before it can be reported as ineffective."""
 
 
@@ -59,7 +59,7 @@ class CampaignResult:
     """CPU time of the seeds themselves, over all workers."""
     violations: list[tuple[int, Violation]] = field(default_factory=list)
     fired: Counter[str] = field(default_factory=Counter)
-    seeds_on: Counter[str] = field(default_factory=Counter)
+    seeds_enabled: Counter[str] = field(default_factory=Counter)
     """For each fault and behaviour, the number of seeds that enabled it."""
     seeds_fired: Counter[str] = field(default_factory=Counter)
     """For each fault and behaviour, the number of seeds in which it affected a correct validator."""
@@ -82,8 +82,8 @@ class CampaignResult:
         self.cpu_seconds += cpu_seconds
         self.violations.extend((result.seed, violation) for violation in result.violations)
         self.fired.update(result.fired)
-        self.seeds_on.update(result.on)
-        self.seeds_fired.update(kind for kind in result.on if result.fired.get(kind))
+        self.seeds_enabled.update(result.enabled)
+        self.seeds_fired.update(kind for kind in result.enabled if result.fired.get(kind))
         self._hashes.append(result.trace_hash)
         if result.violations:
             self.failures.append(result)
@@ -92,12 +92,12 @@ class CampaignResult:
         """Return the hash over all seeds' trace hashes, in the order of seeds."""
         return sha256("".join(self._hashes).encode()).hexdigest()
 
-    def get_dead(self) -> list[str]:
+    def get_ineffective(self) -> list[str]:
         """Return the faults and behaviours that affected a correct validator in fewer than half of their seeds."""
         return [
             kind
-            for kind, count in sorted(self.seeds_on.items())
-            if count >= SEEDS_ON_MIN and 2 * self.seeds_fired[kind] < count
+            for kind, count in sorted(self.seeds_enabled.items())
+            if count >= MIN_SEEDS_ENABLED and 2 * self.seeds_fired[kind] < count
         ]
 
     def to_json(self) -> dict[str, object]:
@@ -120,16 +120,16 @@ class CampaignResult:
                 for seed, violation in self.violations
             ],
             "fired": dict(sorted(self.fired.items())),
-            "seeds_on": dict(sorted(self.seeds_on.items())),
+            "seeds_enabled": dict(sorted(self.seeds_enabled.items())),
             "seeds_fired": dict(sorted(self.seeds_fired.items())),
-            "ineffective": self.get_dead(),
+            "ineffective": self.get_ineffective(),
             "trace_hash": self.get_trace_hash(),
         }
 
 
-def run_seed(seed: int, options: SimulationOptions, mutate: Plant | None = None) -> SeedResult:
+def run_seed(seed: int, options: SimulationOptions, mutate: Mutate | None = None) -> SeedResult:
     """Run one seed, optionally with a mutant applied. An exception is reported as a violation of rule `RAISED`."""
-    with collecting_at_the_end(), mutate() if mutate is not None else nullcontext():
+    with deferred_gc(), mutate() if mutate is not None else nullcontext():
         return _run(Simulation(seed, options))
 
 
@@ -143,7 +143,7 @@ def _run(simulation: Simulation) -> SeedResult:
 
 
 @contextmanager
-def collecting_at_the_end() -> Iterator[None]:
+def deferred_gc() -> Iterator[None]:
     """Disable garbage collection inside the context, and collect only the new objects on exit.
 
     A run frees little memory before it ends, so periodic collections would be wasted. Its event limit bounds its

@@ -13,11 +13,11 @@ from dataclasses import dataclass, replace
 from functools import cache, partial
 
 from sequencer.crypto.signatures import SCHEME
-from sequencer.replica.configuration import ReplicaConfig
+from sequencer.replica.config import ReplicaConfig
+from sequencer.simulation.allocation import ACCOUNTS, GenesisAllocation
 from sequencer.simulation.byzantine.conspiracy import Conspiracy, WatchedSigner, Witness
 from sequencer.simulation.byzantine.node import ByzantineNode
 from sequencer.simulation.byzantine.registry import BEHAVIOURS, draw_behaviours
-from sequencer.simulation.cast import draw_cast
 from sequencer.simulation.checkers.agreement import CertificateChecker, OrderChecker, PrefixChecker
 from sequencer.simulation.checkers.amplification import AmplificationChecker
 from sequencer.simulation.checkers.answers import AnswerChecker
@@ -31,30 +31,30 @@ from sequencer.simulation.checkers.monitors import make_monitors
 from sequencer.simulation.checkers.progress import BanChecker, HonestyChecker, InclusionChecker, ProgressChecker
 from sequencer.simulation.checkers.votes import SignatureChecker, VotingRulesChecker
 from sequencer.simulation.clients import STOP_US, Clients
-from sequencer.simulation.economy import ACCOUNTS, Economy
 from sequencer.simulation.faults.fault import HEAL_US, Fault
 from sequencer.simulation.faults.injector import FaultInjector
 from sequencer.simulation.faults.plan import plan_faults
-from sequencer.simulation.network import DelayProfile, Network
-from sequencer.simulation.node import Machine, SimulatedNode
-from sequencer.simulation.observer import Observers
+from sequencer.simulation.faults.roles import draw_roles
 from sequencer.simulation.options import SIMULATED_SECONDS, SimulationOptions, draw_parameters
 from sequencer.simulation.reference import ReferenceInterpreter
-from sequencer.simulation.scheduler import MILLISECOND, SECOND, Scheduler
-from sequencer.simulation.tokens import TokenScheme, TokenSigner
+from sequencer.simulation.runtime.network import DelayProfile, SimulatedNetwork
+from sequencer.simulation.runtime.node import Environment, SimulatedNode
+from sequencer.simulation.runtime.observers import Observers
+from sequencer.simulation.runtime.scheduler import MILLISECOND, SECOND, Scheduler
+from sequencer.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 from sequencer.simulation.trace import Recorder, Trace
 from sequencer.types.genesis import Genesis, GenesisValidator, HostAddress
 from sequencer.types.item import check_item
 
 PROGRESS_US = 10 * SECOND
 """The network must make progress within this time after the faults end (I12)."""
-LOOK_INTERVAL_US = 3 * SECOND
+BOUNDS_CHECK_INTERVAL_US = 3 * SECOND
 """The interval between checks of one node's table sizes."""
-EVENT_COUNT_MAX = 400_000
+MAX_EVENT_COUNT = 400_000
 """A run with more events than this is assumed to be in a livelock."""
-EVENTS_PER_PAIR_MAX = 5_000
+MAX_EVENTS_PER_PAIR = 5_000
 """The event limit per pair of validators, which applies to large committees. A normal run needs 300 to 500."""
-WALL_OFFSET_MS_MAX = 100
+MAX_WALL_OFFSET_MS = 100
 """Wall clocks of the nodes differ by at most this from true time."""
 GENESIS_TIME_MS = 1_700_000_000_000
 
@@ -87,7 +87,7 @@ class SeedResult:
     trace_hash: str
     faults: tuple[Fault, ...]
     """The faults that were injected."""
-    on: tuple[str, ...]
+    enabled: tuple[str, ...]
     """The sorted names of the enabled faults and behaviours."""
     last_actions: tuple[str, ...]
     """The newest protocol actions; empty unless the seed failed."""
@@ -107,28 +107,28 @@ class Simulation:
         self.options = options
         self.scheduler = Scheduler()
         self._rng = random.Random(f"{seed}/run")
-        scheme = TokenScheme()
+        scheme = SimulatedScheme()
         self._verifier = scheme.make_verifier()
-        economy = Economy(scheme, self.account_count, self.executor_count)
+        economy = GenesisAllocation(scheme, self.account_count, self.executor_count)
         self.genesis = make_genesis(seed, options, scheme, economy)
         self._check_item = cache(partial(check_item, rules=self.genesis.item_rules, verifier=self._verifier))
         """Stateless validation has the same result on every node, so the nodes share a cache."""
         self.trace = Trace(self.scheduler)
-        self.cast = draw_cast(random.Random(f"{seed}/cast"), options.get_powers(), options.byzantine)
-        self.ledger = Ledger(self.scheduler, self.genesis, self.cast.byzantine, self._verifier)
+        self.roles = draw_roles(random.Random(f"{seed}/cast"), options.get_powers(), options.byzantine)
+        self.ledger = Ledger(self.scheduler, self.genesis, self.roles.byzantine, self._verifier)
         self.ledger.on_broken = self.scheduler.stop
         self.behaviours = draw_behaviours(
-            random.Random(f"{seed}/behaviours"), self.genesis.committee, self.cast.byzantine, options.behaviours
+            random.Random(f"{seed}/behaviours"), self.genesis.committee, self.roles.byzantine, options.behaviours
         )
         """The names of each Byzantine validator's behaviours."""
-        self.conspiracy = Conspiracy(self.cast.byzantine)
+        self.conspiracy = Conspiracy(self.roles.byzantine)
         self.observers = Observers()
-        if self.cast.byzantine:
+        if self.roles.byzantine:
             self.observers.add(self.conspiracy)
         self._attach_checkers(economy)
-        self.network = Network(self.scheduler, str(seed), options.validators, self._rng.choice(DELAY_PROFILES))
+        self.network = SimulatedNetwork(self.scheduler, str(seed), options.validators, self._rng.choice(DELAY_PROFILES))
         self.nodes = self._make_nodes(scheme)
-        self.correct = [node for node in self.nodes if node.index not in self.cast.byzantine]
+        self.correct = [node for node in self.nodes if node.index not in self.roles.byzantine]
         """The nodes that are not Byzantine."""
         self.injector = FaultInjector(seed, self.scheduler, self.network, self.nodes, self.ledger.faulty)
         self.plan = self._draw_plan() if options.plan is None else options.plan
@@ -138,10 +138,10 @@ class Simulation:
         return tuple(sorted({*(fault.kind for fault in self.plan), *behaviours}))
 
     def _draw_plan(self) -> tuple[Fault, ...]:
-        size, drift_ms = self.options.validators, self.genesis.parameters.clock_drift_ms_max
-        return plan_faults(self.seed, size, self.cast, drift_ms, self.options.faults)
+        size, drift_ms = self.options.validators, self.genesis.parameters.max_clock_drift_ms
+        return plan_faults(self.seed, size, self.roles, drift_ms, self.options.faults)
 
-    def _attach_checkers(self, economy: Economy) -> None:
+    def _attach_checkers(self, economy: GenesisAllocation) -> None:
         size, ledger = self.options.validators, self.ledger
         self.recorder = Recorder(self.trace)
         self.certificates = CertificateChecker(ledger)
@@ -180,12 +180,12 @@ class Simulation:
             AnswerChecker(ledger, size, self.clients.bundles, self._check_item),
         ):
             self.observers.add(observer)
-        if self.cast.byzantine:
+        if self.roles.byzantine:
             self.observers.add(self.offences)
             self.observers.add(self.bans)
 
-    def _make_nodes(self, scheme: TokenScheme) -> list[SimulatedNode]:
-        environment = Machine(
+    def _make_nodes(self, scheme: SimulatedScheme) -> list[SimulatedNode]:
+        environment = Environment(
             self.scheduler,
             str(self.seed),
             self.network,
@@ -199,10 +199,10 @@ class Simulation:
             for index, validator in enumerate(self.genesis.validators)
         ]
 
-    def _make_node(self, environment: Machine, index: int, signer: TokenSigner) -> SimulatedNode:
-        offset_ms = self._rng.randint(-WALL_OFFSET_MS_MAX, WALL_OFFSET_MS_MAX)
-        config = ReplicaConfig(self.genesis, index, signer, self._verifier, remembered_check=self._check_item)
-        if index not in self.cast.byzantine:
+    def _make_node(self, environment: Environment, index: int, signer: SimulatedSigner) -> SimulatedNode:
+        offset_ms = self._rng.randint(-MAX_WALL_OFFSET_MS, MAX_WALL_OFFSET_MS)
+        config = ReplicaConfig(self.genesis, index, signer, self._verifier, cached_check=self._check_item)
+        if index not in self.roles.byzantine:
             return SimulatedNode(environment, config, index, offset_ms)
         watched = WatchedSigner(signer, index, self.genesis, self.ledger.add_signed)
         environment = replace(environment, observer=Witness(self.ledger, self.recorder))
@@ -237,7 +237,7 @@ class Simulation:
     def _check_bounds(self, turn: int) -> None:
         """Check one correct node's table sizes against their bounds (I11), and schedule the next node's check."""
         self.bounds.check((self.correct[turn % len(self.correct)],))
-        self.scheduler.call_after(LOOK_INTERVAL_US // len(self.correct), self._check_bounds, turn + 1)
+        self.scheduler.call_after(BOUNDS_CHECK_INTERVAL_US // len(self.correct), self._check_bounds, turn + 1)
 
     def start(self) -> None:
         """Boot every node and schedule the opening of all connections."""
@@ -255,11 +255,11 @@ class Simulation:
         return self._make_result()
 
     def _run_until(self, time_us: int) -> None:
-        count_max = compute_event_count_max(self.options.validators)
+        max_count = compute_event_limit(self.options.validators)
         if not self.ledger.is_broken:
-            self.scheduler.run_until(time_us, count_max)
-        if self.scheduler.event_count > count_max and not self.ledger.is_broken:
-            self.ledger.report("STOPPED", 0, -1, f"more than {count_max} events")
+            self.scheduler.run_until(time_us, max_count)
+        if self.scheduler.event_count > max_count and not self.ledger.is_broken:
+            self.ledger.report("STOPPED", 0, -1, f"more than {max_count} events")
 
     def _check_end(self) -> None:
         self.bounds.check(self.correct)
@@ -297,17 +297,17 @@ class Simulation:
             action_count=self.trace.count,
             trace_hash=self.trace.get_hash(),
             faults=self.plan,
-            on=self._get_enabled(),
+            enabled=self._get_enabled(),
             last_actions=tuple(self.trace.format_last()) if self.ledger.violations else (),
         )
 
 
-def compute_event_count_max(validators: int) -> int:
+def compute_event_limit(validators: int) -> int:
     """Return the event count above which a run is assumed to be in a livelock."""
-    return max(EVENT_COUNT_MAX, EVENTS_PER_PAIR_MAX * validators**2)
+    return max(MAX_EVENT_COUNT, MAX_EVENTS_PER_PAIR * validators**2)
 
 
-def make_genesis(seed: int, options: SimulationOptions, scheme: TokenScheme, economy: Economy) -> Genesis:
+def make_genesis(seed: int, options: SimulationOptions, scheme: SimulatedScheme, economy: GenesisAllocation) -> Genesis:
     """Return the genesis for a seed. Each seed has its own chain id and therefore its own leader schedule."""
     host = HostAddress("simulated", "/memory/0")
     validators = tuple(
@@ -320,7 +320,7 @@ def make_genesis(seed: int, options: SimulationOptions, scheme: TokenScheme, eco
         scheme=SCHEME,
         validators=validators,
         rollups=economy.rollups,
-        deposits=economy.deposits,
+        fee_balances=economy.fee_balances,
         parameters=options.parameters
-        or draw_parameters(random.Random(f"{seed}/parameters"), options.count_faulty_max()),
+        or draw_parameters(random.Random(f"{seed}/parameters"), options.count_tolerated_faulty()),
     )

@@ -12,17 +12,17 @@ from collections.abc import Sequence
 from hashlib import sha256
 
 from sequencer.errors import SequencerError
-from sequencer.simulation.node import Observer, SimulatedNode
-from sequencer.simulation.scheduler import Scheduler
-from sequencer.simulation.store import StoreRecord
+from sequencer.simulation.runtime.node import Observer, SimulatedNode
+from sequencer.simulation.runtime.scheduler import Scheduler
+from sequencer.simulation.runtime.store import StoreRecord
 from sequencer.types.batch import Batch
 from sequencer.types.block import FinalizedBlock
 from sequencer.types.commitment import CommitmentCertificate, CommitmentVote
-from sequencer.types.effects import Answer, SubmissionStatus
-from sequencer.types.evidence import Evidence, Statement
+from sequencer.types.effects import RespondToSubmission, SubmissionStatus
+from sequencer.types.evidence import Evidence, SignedDigest
 from sequencer.types.executed import ExecutedBlock
-from sequencer.types.messages import MESSAGE_NUMBERS, Accusation, Hello, Message
-from sequencer.types.records import VoteRecord
+from sequencer.types.peer_messages import MESSAGE_NUMBERS, EvidenceMessage, Hello, PeerMessage
+from sequencer.types.recovery import VoteRecord
 from sequencer.types.vote import Certificate, Proposal, Vote
 
 LAST_ACTIONS = 50
@@ -109,7 +109,7 @@ class Recorder(Observer):
                 header = record.header
                 self._add(node.index, Action.STORE_BATCH, header.position, record.digest, text=f"lane {header.lane}")
 
-    def on_sent(self, node: SimulatedNode, peer: int | None, message: Message) -> None:
+    def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
         codes = [MESSAGE_NUMBERS[type(message)], -1 if peer is None else peer]
         text = f"{type(message).__name__} to {'all' if peer is None else peer}"
         if isinstance(message, Vote | Certificate):
@@ -128,7 +128,7 @@ class Recorder(Observer):
         text = f"{evidence.kind.rule} against {evidence.signer}"
         self._add(node.index, Action.STORE_EVIDENCE, evidence.number, evidence.digests[-1], *codes, text=text)
 
-    def on_response(self, node: SimulatedNode, answer: Answer) -> None:
+    def on_response(self, node: SimulatedNode, answer: RespondToSubmission) -> None:
         for submission in answer.submissions:
             code, text = _STATUS_NUMBERS[submission.status], submission.status.value
             self._add(node.index, Action.RESPOND, answer.request, submission.item_id, code, text=text)
@@ -143,7 +143,7 @@ class Recorder(Observer):
         self._add(node.index, Action.STOP, text=str(error))
 
 
-def _identify(message: Message) -> tuple[int, bytes]:
+def _identify(message: PeerMessage) -> tuple[int, bytes]:
     """Return the view, height or position and the digest of the object that a message concerns."""
     match message:
         case Vote() | Certificate():
@@ -154,9 +154,9 @@ def _identify(message: Message) -> tuple[int, bytes]:
             return message.header.position, message.digest
         case CommitmentVote() | CommitmentCertificate():
             return message.height, message.digest
-        case Accusation():
+        case EvidenceMessage():
             return message.evidence.number, message.evidence.digests[-1]
-        case Statement():
+        case SignedDigest():
             return message.number, message.digest
         case Hello():
             return message.view, message.finalized_digest

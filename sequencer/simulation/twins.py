@@ -22,14 +22,14 @@ from sequencer.simulation.byzantine.behaviour import Behaviour
 from sequencer.simulation.byzantine.node import ByzantineNode
 from sequencer.simulation.byzantine.twins import SecondNode
 from sequencer.simulation.checkers.ledger import Violation
-from sequencer.simulation.network import LOST
 from sequencer.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
-from sequencer.simulation.scheduler import MILLISECOND, SECOND
+from sequencer.simulation.runtime.network import LOST
+from sequencer.simulation.runtime.scheduler import MILLISECOND, SECOND
 from sequencer.simulation.simulator import Simulation
 from sequencer.types.effects import Broadcast, Effect, Send
 from sequencer.types.events import Event, MessageReceived
-from sequencer.types.messages import Message
 from sequencer.types.parameters import Parameters
+from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.primitives import ValidatorIndex
 from sequencer.types.vote import Certificate, Proposal, Vote, VoteKind
 
@@ -39,12 +39,12 @@ SLOT_US = 700 * MILLISECOND
 """Time that the split of one more view lasts: longer than a view whose leader is silent."""
 PROGRESS_US = 10 * SECOND
 """Time after the last split within which every correct validator delivers new heights."""
-HEIGHTS_MIN = 3
+MIN_HEIGHTS = 3
 SCHEDULE_VIEWS = 512
 """Views for which the harness chooses leaders; no scenario gets as far."""
 PARAMETERS = Parameters(
     view_timeout_base_ms=100,
-    view_timeout_max_ms=2_000,
+    max_view_timeout_ms=2_000,
     pace_ms=50,
     idle_ms=100,
     commitment_interval_ms=SIMULATION_PARAMETERS.commitment_interval_ms,
@@ -161,7 +161,7 @@ def run_plan(shape: Shape, plan: Plan, seed: int = 0) -> PlanResult:
 
 def _demand_progress(simulation: Simulation) -> None:
     """Demand new heights of every correct validator; ends as soon as they are there. # I12"""
-    goal = max(simulation.ledger.log, default=0) + HEIGHTS_MIN
+    goal = max(simulation.ledger.log, default=0) + MIN_HEIGHTS
     end_us = simulation.scheduler.now_us + PROGRESS_US
     while simulation.scheduler.now_us < end_us and not simulation.ledger.is_broken:
         simulation.advance(SECOND // 4)
@@ -176,7 +176,7 @@ def _has_contradiction(simulation: Simulation, views: int) -> bool:
     """Tell whether a Byzantine key voted twice with one kind in a view that was split."""
     signed: set[tuple[int, VoteKind, int]] = set()
     for (kind, view, _), signers in simulation.ledger.votes.items():
-        for signer in sorted(signers & simulation.cast.byzantine) if view <= views else ():
+        for signer in sorted(signers & simulation.roles.byzantine) if view <= views else ():
             if (signer, kind, view) in signed:
                 return True
             signed.add((signer, kind, view))
@@ -210,12 +210,12 @@ class _Script:
     def __init__(self, simulation: Simulation, plan: Plan) -> None:
         self._scheduler = simulation.scheduler
         self._plan = plan
-        twins = sorted(simulation.cast.byzantine)
-        correct = [index for index in range(len(simulation.nodes)) if index not in simulation.cast.byzantine]
+        twins = sorted(simulation.roles.byzantine)
+        correct = [index for index in range(len(simulation.nodes)) if index not in simulation.roles.byzantine]
         self._names: list[ValidatorIndex] = [*twins, *correct]
         self._numbers = {index: number for number, index in enumerate(self._names)}
         self._twins = len(twins)
-        self._origins: dict[int, tuple[Message, int]] = {}
+        self._origins: dict[int, tuple[PeerMessage, int]] = {}
         self._fix_leaders(simulation)
 
     def _fix_leaders(self, simulation: Simulation) -> None:
@@ -225,13 +225,13 @@ class _Script:
         leaders = (self._names[0], *led, *later)
         vars(simulation.genesis.committee)["_schedule"] = simulation.ledger.chosen_leaders = leaders
 
-    def note_origin(self, message: Message, side: int) -> Message:
+    def note_origin(self, message: PeerMessage, side: int) -> PeerMessage:
         """Return a copy of a message that remembers which replica of its key sent it."""
         sent = copy.copy(message)
         self._origins[id(sent)] = (sent, side)
         return sent
 
-    def get_sides(self, peer: ValidatorIndex, message: Message) -> int:
+    def get_sides(self, peer: ValidatorIndex, message: PeerMessage) -> int:
         """Return with which replica of a Byzantine key `peer` is, when this message is under way."""
         view = self._find_split(message)
         if view is None:
@@ -241,13 +241,13 @@ class _Script:
             return BOTH if origin is None else origin[1]
         return view.sides[self._numbers[peer] - self._twins]
 
-    def intercept(self, source: ValidatorIndex, target: ValidatorIndex, message: Message) -> int | None:
+    def intercept(self, source: ValidatorIndex, target: ValidatorIndex, message: PeerMessage) -> int | None:
         """Lose what passes between correct validators that are with different replicas."""
         if min(self._numbers[source], self._numbers[target]) < self._twins:
             return None
         return None if self.get_sides(source, message) & self.get_sides(target, message) else LOST
 
-    def _find_split(self, message: Message) -> ViewPlan | None:
+    def _find_split(self, message: PeerMessage) -> ViewPlan | None:
         """Return the plan of the message's view while its split lasts."""
         if isinstance(message, Proposal):
             number = message.header.view
@@ -255,8 +255,8 @@ class _Script:
             number = message.view
         else:
             return None
-        is_split = number <= len(self._plan) and self._scheduler.now_us < number * SLOT_US
-        return self._plan[number - 1] if is_split else None
+        is_external = number <= len(self._plan) and self._scheduler.now_us < number * SLOT_US
+        return self._plan[number - 1] if is_external else None
 
 
 class _ScriptedTwins(Behaviour):
@@ -285,10 +285,10 @@ class _ScriptedTwins(Behaviour):
         message = self.script.note_origin(effect.message, FIRST)
         return tuple(Send(peer, message) for peer in self._filter(peers, message, FIRST))
 
-    def _send_from_second(self, peers: Sequence[ValidatorIndex], message: Message) -> None:
+    def _send_from_second(self, peers: Sequence[ValidatorIndex], message: PeerMessage) -> None:
         sent = self.script.note_origin(message, SECOND_TWIN)
         for peer in self._filter(peers, sent, SECOND_TWIN):
             self.send(peer, sent)
 
-    def _filter(self, peers: Sequence[ValidatorIndex], message: Message, side: int) -> list[ValidatorIndex]:
+    def _filter(self, peers: Sequence[ValidatorIndex], message: PeerMessage, side: int) -> list[ValidatorIndex]:
         return [peer for peer in peers if self.script.get_sides(peer, message) & side]

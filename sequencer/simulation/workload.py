@@ -24,7 +24,7 @@ from sequencer.types.bundle import (
     Leg,
     NonceIs,
     Operation,
-    Reference,
+    OutputReference,
     TimeWindow,
 )
 from sequencer.types.genesis import Genesis, Rollup
@@ -37,7 +37,7 @@ Sign: TypeAlias = Callable[[Address, bytes], Signature]
 FOREVER = 2**40
 ASSETS = ("ETH", "USD")
 """The traded assets. The genesis should hold balances and a pool for both."""
-RECENT_MAX = 64
+MAX_RECENT = 64
 """The number of recent items from which duplicates and dependencies are drawn."""
 
 
@@ -47,7 +47,7 @@ class Mix:
 
     bundles: int = 40
     """The share of items with two or more legs."""
-    broken: int = 10
+    invalid: int = 10
     """The share of items that are malformed, duplicated, unfunded, out of sequence, expired or wrongly signed."""
     aborting: int = 8
     """The share of legs that are built to abort."""
@@ -83,12 +83,12 @@ class Workload:
     _funded: list[Address] = field(init=False)
 
     def __post_init__(self) -> None:
-        deposits = dict(self.genesis.deposits)
+        deposits = dict(self.genesis.fee_balances)
         self._funded = [address for address in self.accounts if deposits.get(address, 0) > 0]
 
     def make_item(self, height: Height) -> bytes:
         """Return the next item, made for inclusion near `height`."""
-        if self._is(self.mix.broken):
+        if self._chance(self.mix.invalid):
             return self._make_invalid_item(height)
         bundle = self.make_bundle(height)
         self.sequences[bundle.payer, bundle.channel] = bundle.sequence + 1
@@ -98,7 +98,7 @@ class Workload:
         """Return an admissible bundle with the next sequence of a random payer; it may abort."""
         payer, channel = self.random.choice(self._funded), self.random.randrange(2)
         sequence = self.sequences.get((payer, channel), 0)
-        count = self.random.randint(2, 4) if self._is(self.mix.bundles) else 1
+        count = self.random.randint(2, 4) if self._chance(self.mix.bundles) else 1
         marker = _make_marker_key(payer, channel, sequence)
         legs = tuple(self._make_leg(index, payer, marker, height) for index in range(count))
         return Bundle(
@@ -112,16 +112,16 @@ class Workload:
 
     def _remember(self, signed: SignedBundle) -> bytes:
         self._recent.append((signed.id, signed.item_bytes))
-        del self._recent[:-RECENT_MAX]
+        del self._recent[:-MAX_RECENT]
         return signed.item_bytes
 
-    def _is(self, percent: int) -> bool:
+    def _chance(self, percent: int) -> bool:
         return self.random.randrange(100) < percent
 
     def _choose_deps(self) -> tuple[Digest, ...]:
-        if not self._recent or not self._is(15):
+        if not self._recent or not self._chance(15):
             return ()
-        return (self.random.randbytes(32) if self._is(20) else self.random.choice(self._recent)[0],)
+        return (self.random.randbytes(32) if self._chance(20) else self.random.choice(self._recent)[0],)
 
     def _make_invalid_item(self, height: Height) -> bytes:
         """Return an item that must change nothing."""
@@ -157,12 +157,12 @@ class Workload:
 
     def _make_leg(self, index: int, payer: Address, marker: str, height: Height) -> Leg:
         rollup = self.random.choice(self.genesis.rollups)
-        signer = payer if self._is(80) else self.random.choice(self.accounts)
-        conditions = [self._make_condition(signer, height)] if self._is(40) else []
+        signer = payer if self._chance(80) else self.random.choice(self.accounts)
+        conditions = [self._make_condition(signer, height)] if self._chance(40) else []
         operations = [Operation("set", (marker, 1)), *self._make_operations(index, rollup)]
-        access = _declare(operations, signer) if self._is(40) else None
+        access = _declare(operations, signer) if self._chance(40) else None
         leg = Leg(rollup.id, signer, tuple(conditions), tuple(operations), access)
-        return self._make_aborting(leg, marker) if self._is(self.mix.aborting) else leg
+        return self._make_aborting(leg, marker) if self._chance(self.mix.aborting) else leg
 
     def _make_condition(self, signer: Address, height: Height) -> Condition:
         """Return a condition that often holds."""
@@ -174,28 +174,28 @@ class Workload:
                 Equals("kv/never", None),
                 HeightWindow(0, height + FOREVER),
                 TimeWindow(0, 2**60),
-                NonceIs(signer, self.random.randrange(3) if self._is(50) else 0),
+                NonceIs(signer, self.random.randrange(3) if self._chance(50) else 0),
             )
         )
 
     def _make_operations(self, index: int, rollup: Rollup) -> list[Operation]:
         operations = [self._make_key_value_operation(index)]
-        if rollup.machine in ("transfer", "amm"):
-            to = self.accounts[0] if self._is(self.mix.hot) else self.random.choice(self.accounts)
+        if rollup.vm in ("transfer", "amm"):
+            to = self.accounts[0] if self._chance(self.mix.hot) else self.random.choice(self.accounts)
             operations.append(Operation("transfer", (self.random.choice(ASSETS), to, self._choose_amount())))
-        if rollup.machine == "amm" and self._is(60):
+        if rollup.vm == "amm" and self._chance(60):
             sold, bought = self.random.sample(ASSETS, 2)
             floor = self.random.choice((0, 1, 1_000))
             operations.append(Operation("swap", (sold, bought, self._choose_amount(), floor)))
-        if rollup.machine == "amm" and self._is(10):
+        if rollup.vm == "amm" and self._chance(10):
             operations.append(Operation("add_liquidity", (*ASSETS, self._choose_amount(), self._choose_amount())))
         return operations
 
     def _make_key_value_operation(self, index: int) -> Operation:
         key = f"kv/{self.random.randrange(20)}"
-        if index > 0 and self._is(30):
+        if index > 0 and self._chance(30):
             producer, name = self.random.randrange(index), self.random.choice(("amount", "out", "value", "nothing"))
-            return Operation("add", (key, Reference(producer, name)))
+            return Operation("add", (key, OutputReference(producer, name)))
         choices: tuple[tuple[str, tuple[Argument, ...]], ...] = (
             ("set", (key, self.random.randrange(5))),
             ("set", (key, self.random.randbytes(self.random.randrange(3)))),

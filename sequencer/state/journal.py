@@ -46,7 +46,7 @@ class Journal:
         self._undo.append((key, self._writes.get(key, _UNWRITTEN)))
         self._writes[key] = value or None
 
-    def mark(self) -> int:
+    def checkpoint(self) -> int:
         """Return a point to which `revert` can go back."""
         return len(self._undo)
 

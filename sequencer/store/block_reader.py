@@ -18,12 +18,12 @@ from sequencer.store.encoding import (
     StoredBlock,
     decode_batch,
     decode_commitment_certificate,
+    decode_executed_block,
     decode_stored_block,
 )
-from sequencer.store.executed_encoding import decode_executed_block
-from sequencer.store.index import naming_sqlite_failure
-from sequencer.store.interface import list_bare_heights
-from sequencer.store.segments import Place, SegmentReader, list_segments
+from sequencer.store.index import wrap_sqlite_errors
+from sequencer.store.interface import list_header_only_heights
+from sequencer.store.segments import FrameLocation, SegmentReader, list_segments
 from sequencer.types.batch import Batch
 from sequencer.types.block import FinalizedBlock
 from sequencer.types.commitment import CommitmentCertificate
@@ -31,7 +31,7 @@ from sequencer.types.executed import ExecutedBlock
 from sequencer.types.outcome import ItemResult, Status
 from sequencer.types.primitives import Digest, Height
 
-SQLITE_INTEGER_MAX = 2**63 - 1
+MAX_SQLITE_INTEGER = 2**63 - 1
 
 
 class TransactionRow(NamedTuple):
@@ -52,7 +52,7 @@ class BlockReader:
         self._segments = SegmentReader(directory)
         self._lock = threading.Lock()
         self._unreadable: tuple[Digest, ...] = ()
-        with naming_sqlite_failure("open"):
+        with wrap_sqlite_errors("open"):
             self._db = sqlite3.connect(f"file:{index_path}?mode=ro", uri=True, check_same_thread=False)
 
     def get_batch(self, digest: Digest) -> Batch | None:
@@ -73,38 +73,38 @@ class BlockReader:
         batches = tuple(self.get_batch(digest) for digest in stored.batches)
         whole = tuple(batch for batch in batches if batch is not None)
         if len(whole) < len(batches):
-            self._note_unreadable(stored.batches)
+            self._record_unreadable(stored.batches)
             return None
         return FinalizedBlock(stored.header, stored.finalization, whole)
 
-    def _note_unreadable(self, digests: tuple[Digest, ...]) -> None:
+    def _record_unreadable(self, digests: tuple[Digest, ...]) -> None:
         with self._lock:
             self._unreadable = digests
 
-    def take_unreadable(self) -> tuple[Digest, ...]:
+    def drain_unreadable(self) -> tuple[Digest, ...]:
         """Return the batches of the block that was last found incomplete, once; the writer looks at them again."""
         with self._lock:
             unreadable, self._unreadable = self._unreadable, ()
         return unreadable
 
-    def get_blocks(self, from_height: Height, count: int, bytes_max: int) -> tuple[FinalizedBlock, ...]:
+    def get_blocks(self, from_height: Height, count: int, max_bytes: int) -> tuple[FinalizedBlock, ...]:
         """Return up to `count` consecutive blocks.
 
-        Stops before one that would exceed `bytes_max` of payload, once there is a block that carries its finalization.
-        If none of `count` does, those of `list_bare_heights` follow without their batches. # R2
+        Stops before one that would exceed `max_bytes` of payload, once there is a block that carries its finalization.
+        If none of `count` does, those of `list_header_only_heights` follow without their batches. # R2
         """
         blocks: list[FinalizedBlock] = []
         size = 0
         for block in self.iterate_blocks(from_height, from_height + count):
             size += sum(len(batch.payload) for batch in block.batches)
-            if size > bytes_max and any(earlier.finalization is not None for earlier in blocks):
+            if size > max_bytes and any(earlier.finalization is not None for earlier in blocks):
                 break
             blocks.append(block)
         if len(blocks) == count and all(block.finalization is None for block in blocks):
-            blocks.extend(self._get_bare_blocks(from_height, count))
+            blocks.extend(self._get_header_only_blocks(from_height, count))
         return tuple(blocks)
 
-    def _get_bare_blocks(self, from_height: Height, count: int) -> list[FinalizedBlock]:
+    def _get_header_only_blocks(self, from_height: Height, count: int) -> list[FinalizedBlock]:
         """Return, without batches, what proves the blocks before; none if their finalization is not stored."""
         rows = self._query(
             "SELECT height FROM blocks WHERE has_finalization AND height >= ? ORDER BY height LIMIT 1",
@@ -112,7 +112,7 @@ class BlockReader:
         )
         if not rows:
             return []
-        stored = [self.get_stored_block(height) for height in list_bare_heights(from_height, count, rows[0][0])]
+        stored = [self.get_stored_block(height) for height in list_header_only_heights(from_height, count, rows[0][0])]
         whole = [FinalizedBlock(block.header, block.finalization, ()) for block in stored if block is not None]
         return whole if len(whole) == len(stored) else []
 
@@ -137,9 +137,9 @@ class BlockReader:
         """Return the certificate of the lowest certified height ≥ `height`."""
         return self._find_certificate(">= ? ORDER BY height LIMIT 1", height)
 
-    def get_newest_certificate(self, height_max: Height) -> CommitmentCertificate | None:
-        """Return the certificate of the highest certified height ≤ `height_max`."""
-        return self._find_certificate("<= ? ORDER BY height DESC LIMIT 1", height_max)
+    def get_newest_certificate(self, max_height: Height) -> CommitmentCertificate | None:
+        """Return the certificate of the highest certified height ≤ `max_height`."""
+        return self._find_certificate("<= ? ORDER BY height DESC LIMIT 1", max_height)
 
     def _find_certificate(self, condition: str, height: Height) -> CommitmentCertificate | None:
         frame = self._find(f"SELECT segment, offset, length FROM certificates WHERE height {condition}", height)
@@ -168,14 +168,14 @@ class BlockReader:
         rows = self._query("SELECT height FROM blocks WHERE has_finalization ORDER BY height DESC LIMIT ?", 64)
         return [height for (height,) in rows]
 
-    def get_unplaced_batches(self) -> tuple[Batch, ...]:
+    def get_unordered_batches(self) -> tuple[Batch, ...]:
         """Return the batches that no stored block contains, by lane and position, then in the order of writing."""
         rows = self._query(
             "SELECT segment, offset, length FROM batches WHERE height IS NULL AND lane >= ? "
             "ORDER BY lane, position, segment, offset",
             0,
         )
-        frames = (self._read(Place(*row)) for row in rows)
+        frames = (self._read(FrameLocation(*row)) for row in rows)
         return tuple(decode_batch(frame.body) for frame in frames if frame is not None)
 
     def close(self) -> None:
@@ -190,20 +190,20 @@ class BlockReader:
 
     def _find(self, query: str, key: int | bytes) -> Frame | None:
         rows = self._query(query, key)
-        return self._read(Place(*rows[0])) if rows else None
+        return self._read(FrameLocation(*rows[0])) if rows else None
 
     def _query(self, query: str, key: int | bytes) -> list[tuple[Any, ...]]:
         """Return the rows; a number beyond what SQLite holds, which any peer may ask for, is beyond every row too."""
         if isinstance(key, int):
-            key = min(key, SQLITE_INTEGER_MAX)
-        with self._lock, naming_sqlite_failure("read"):
+            key = min(key, MAX_SQLITE_INTEGER)
+        with self._lock, wrap_sqlite_errors("read"):
             return self._db.execute(query, (key,)).fetchall()
 
-    def _read(self, place: Place) -> Frame | None:
+    def _read(self, place: FrameLocation) -> Frame | None:
         with self._lock:
             return self._segments.read(place)
 
-    def forget_removed_segments(self) -> None:
+    def close_removed_segments(self) -> None:
         """Close segment files that the writer has removed."""
         with self._lock:
-            self._segments.forget_missing(set(list_segments(self._directory)))
+            self._segments.close_except(set(list_segments(self._directory)))

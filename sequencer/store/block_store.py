@@ -22,15 +22,16 @@ from sequencer.store.encoding import (
     StoredBlock,
     decode_batch,
     decode_commitment_certificate,
+    decode_executed_block,
     decode_stored_block,
+    encode_executed_block,
     encode_frame,
     encode_stored_block,
 )
-from sequencer.store.executed_encoding import decode_executed_block, encode_executed_block
-from sequencer.store.index import Index, IndexDamagedError
+from sequencer.store.index import BlockIndex, CorruptIndexError
 from sequencer.store.segments import (
-    SEGMENT_BYTES_MAX,
-    Place,
+    MAX_SEGMENT_BYTES,
+    FrameLocation,
     SegmentReader,
     SegmentWriter,
     iterate_segments_from,
@@ -59,35 +60,35 @@ class BlockStore:
     """The writing side; used from one thread at a time."""
 
     def __init__(
-        self, home: Path, disk: Disk, segment_bytes_max: int = SEGMENT_BYTES_MAX, segment_heights_max: int = 2**62
+        self, home: Path, disk: Disk, max_segment_bytes: int = MAX_SEGMENT_BYTES, max_segment_heights: int = 2**62
     ) -> None:
         self.directory = home / "blocks"
         self.index_path = home / "index.sqlite"
         self.counters: Counter[str] = Counter()
         """Damage that was met, by name."""
-        self._writer = SegmentWriter(self.directory, disk, segment_bytes_max)
-        self._waiting: list[tuple[StoredValue, Place]] = []
+        self._writer = SegmentWriter(self.directory, disk, max_segment_bytes)
+        self._waiting: list[tuple[StoredValue, FrameLocation]] = []
         self._waiting_batches: set[Digest] = set()
-        self._segment_heights_max = segment_heights_max
+        self._max_segment_heights = max_segment_heights
         self._segment_began_at = 0
         self._pruned_at = 0
         self._top_height = 0
         self.index = self._open_index()
-        self._index_rest()
-        self._remove_leftovers()
+        self._index_tail()
+        self._remove_orphan_segments()
 
-    def _open_index(self) -> Index:
+    def _open_index(self) -> BlockIndex:
         try:
-            index = Index(self.index_path)
+            index = BlockIndex(self.index_path)
             reason = self._find_mismatch(index)
-        except IndexDamagedError:
+        except CorruptIndexError:
             return self._replace_index("index_unreadable")
         if reason is not None:
             index.close()
             return self._replace_index(reason)
         return index
 
-    def _find_mismatch(self, index: Index) -> str | None:
+    def _find_mismatch(self, index: BlockIndex) -> str | None:
         """Say how index and segments contradict each other; a loss of power may do that, being behind is none."""
         end = index.get_indexed_end()
         if end is not None and end > self._writer.end:
@@ -95,15 +96,15 @@ class BlockStore:
         # The last pruning may be lost in the index, although the segments are gone.
         return None if set(index.get_segment_numbers()) <= set(self.get_segment_numbers()) else "index_unpruned"
 
-    def _replace_index(self, reason: str) -> Index:
+    def _replace_index(self, reason: str) -> BlockIndex:
         self.counters[reason] += 1
         for suffix in ("", "-wal", "-shm"):
             remove_file(self.index_path.with_name(self.index_path.name + suffix))
-        return Index(self.index_path)
+        return BlockIndex(self.index_path)
 
-    def _index_rest(self) -> None:
+    def _index_tail(self) -> None:
         """Index what the segments hold beyond what the index knows; drop a torn or damaged end."""
-        start = self.index.get_indexed_end() or Place(0, 0, 0)
+        start = self.index.get_indexed_end() or FrameLocation(0, 0, 0)
         for number, frames, size in iterate_segments_from(self.directory, start):
             offset = start.offset if number == start.segment else 0
             good_bytes = frames[-1].offset + frames[-1].length if frames else offset
@@ -113,7 +114,7 @@ class BlockStore:
                     self._writer.truncate(good_bytes)
             self._index_frames(number, frames, good_bytes)
 
-    def _remove_leftovers(self) -> None:
+    def _remove_orphan_segments(self) -> None:
         """Remove segments that the index has forgotten: a crash came between forgetting and removing."""
         known = set(self.index.get_segment_numbers())
         for number in self.get_segment_numbers():
@@ -127,8 +128,10 @@ class BlockStore:
         for frame in frames:
             value = self._read_value(frame)
             if value is not None:
-                top_height = max(top_height, self._index_value(value, Place(number, frame.offset, frame.length)))
-        self.index.commit(Place(number, good_bytes, 0), top_height)
+                top_height = max(
+                    top_height, self._index_value(value, FrameLocation(number, frame.offset, frame.length))
+                )
+        self.index.commit(FrameLocation(number, good_bytes, 0), top_height)
 
     def _read_value(self, frame: Frame) -> StoredValue | None:
         reader = _READERS.get(frame.kind)
@@ -138,7 +141,7 @@ class BlockStore:
             self.counters["frames_unknown"] += 1
             return None
 
-    def _index_value(self, value: StoredValue, place: Place) -> Height:
+    def _index_value(self, value: StoredValue, place: FrameLocation) -> Height:
         """Index one value; returns the height that it belongs to, 0 for a batch."""
         match value:
             case Batch(header=header):
@@ -162,14 +165,14 @@ class BlockStore:
         self._waiting_batches.add(digest)
         self._append(FrameKind.BATCH, encode(batch.to_value()), batch)
 
-    def lose_damaged(self, digests: tuple[Digest, ...]) -> None:
+    def unindex_corrupt_batches(self, digests: tuple[Digest, ...]) -> None:
         """Forget where those of the batches stand that are damaged there, so that they are taken in again."""
         reader = SegmentReader(self.directory)
         for digest in digests:
-            place = self.index.get_batch_place(digest)
+            place = self.index.get_batch_location(digest)
             if place is not None and reader.read(place) is None:
                 self.counters["frames_unreadable"] += 1
-                self.index.lose_batch(digest)
+                self.index.clear_batch_location(digest)
         reader.close()
 
     def append_block(self, block: FinalizedBlock, position: LogPosition) -> None:
@@ -207,7 +210,7 @@ class BlockStore:
         """Begin the next segment when this one is full, or spans so many heights that it would outlive them."""
         if self._segment_began_at == 0:
             self._segment_began_at = self._top_height
-        is_old = self._top_height >= self._segment_began_at + self._segment_heights_max
+        is_old = self._top_height >= self._segment_began_at + self._max_segment_heights
         if self._writer.roll_if_full(is_forced=is_old):
             self._segment_began_at = self._top_height
 
@@ -220,18 +223,18 @@ class BlockStore:
         self.index.begin()
         self.index.prune(query_floor, block_floor)
         doomed = self.index.get_segments_below(floor, self._writer.number)
-        self._copy_survivors(doomed)
+        self._copy_live_frames(doomed)
         for number in doomed:
-            self.index.forget_segment(number)
+            self.index.delete_segment(number)
         self.index.commit(self._writer.end, 0)
         for number in doomed:
             self._writer.remove(number)
         return bool(doomed)
 
-    def _copy_survivors(self, doomed: list[int]) -> None:
+    def _copy_live_frames(self, doomed: list[int]) -> None:
         """Append again what is still needed of doomed segments (batches that no block contains yet), synced."""
         reader = SegmentReader(self.directory)
-        for table, place in [found for number in doomed for found in self.index.get_survivors(number)]:
+        for table, place in [found for number in doomed for found in self.index.get_live_frames(number)]:
             frame = reader.read(place)
             if frame is None:
                 self.counters["frames_unreadable"] += 1
@@ -241,7 +244,7 @@ class BlockStore:
         self._writer.write(is_synced=bool(doomed))
 
     @property
-    def end(self) -> Place:
+    def end(self) -> FrameLocation:
         """Where the next frame will stand."""
         return self._writer.end
 

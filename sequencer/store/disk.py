@@ -38,7 +38,7 @@ class Durability(enum.Enum):
 
 
 @contextmanager
-def naming_failure(action: str, path: Path) -> Iterator[None]:
+def wrap_os_errors(action: str, path: Path) -> Iterator[None]:
     """Turn an OSError inside into a `StoreError` that says what failed and where."""
     try:
         yield
@@ -65,14 +65,14 @@ class Disk:
         """Make the names in a directory durable."""
         if self.durability is Durability.OS:
             return
-        with naming_failure("sync directory", directory):
+        with wrap_os_errors("sync directory", directory):
             descriptor = os.open(directory, os.O_RDONLY)
             try:
                 os.fsync(descriptor)
             finally:
                 os.close(descriptor)
 
-    def renew(self, path: Path) -> None:
+    def rewrite(self, path: Path) -> None:
         """Write what can be read of a file once more, in its place, and sync it; nothing if it is not there.
 
         After a failed sync, or a kill before one, the kernel may still show what never reached the disk. A file with a
@@ -80,8 +80,8 @@ class Disk:
         """
         if self.durability is Durability.OS or not path.exists():
             return
-        with naming_failure("renew", path), path.open("r+b", buffering=0) as file:
-            data = read_damaged(file.readall)
+        with wrap_os_errors("renew", path), path.open("r+b", buffering=0) as file:
+            data = try_read(file.readall)
             if data is None:
                 return
             file.seek(0)
@@ -91,7 +91,7 @@ class Disk:
     def replace(self, path: Path, data: bytes) -> None:
         """Put a file with exactly `data` at `path`: whoever reads it later sees all of it or the file before."""
         temporary = path.with_name(path.name + ".tmp")
-        with naming_failure("write", temporary):
+        with wrap_os_errors("write", temporary):
             descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
             try:
                 write_all(descriptor, data)
@@ -108,7 +108,7 @@ class AppendFile:
     def __init__(self, path: Path, disk: Disk) -> None:
         self.path = path
         self._disk = disk
-        with naming_failure("open", path):
+        with wrap_os_errors("open", path):
             is_new = not path.exists()
             self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o600)
             self.size = os.fstat(self._descriptor).st_size
@@ -117,18 +117,18 @@ class AppendFile:
 
     def write(self, data: bytes) -> None:
         """Append `data`."""
-        with naming_failure("write", self.path):
+        with wrap_os_errors("write", self.path):
             write_all(self._descriptor, data)
         self.size += len(data)
 
     def sync(self) -> None:
         """Make all that was appended durable."""
-        with naming_failure("sync", self.path):
+        with wrap_os_errors("sync", self.path):
             self._disk.sync(self._descriptor)
 
     def truncate(self, size: int) -> None:
         """Drop everything from `size` on, durably."""
-        with naming_failure("truncate", self.path):
+        with wrap_os_errors("truncate", self.path):
             os.ftruncate(self._descriptor, size)
             self._disk.sync(self._descriptor)
         self.size = size
@@ -140,7 +140,7 @@ class AppendFile:
             self._descriptor = -1
 
 
-def read_damaged(read: Callable[[], bytes]) -> bytes | None:
+def try_read(read: Callable[[], bytes]) -> bytes | None:
     """Return what `read` gives, or None if a sector cannot be read: that is damage, as a turned bit is."""
     try:
         return read()
@@ -150,10 +150,10 @@ def read_damaged(read: Callable[[], bytes]) -> bytes | None:
         return None
 
 
-def read_up_to_damage(descriptor: int, offset: int) -> bytes:
+def read_until_bad_sector(descriptor: int, offset: int) -> bytes:
     """Return a file from `offset` to its end, or to the first sector that cannot be read; raises OSError else."""
     pieces: list[bytes] = []
-    while piece := read_damaged(partial(os.pread, descriptor, READ_BYTES - offset % READ_BYTES, offset)):
+    while piece := try_read(partial(os.pread, descriptor, READ_BYTES - offset % READ_BYTES, offset)):
         pieces.append(piece)
         offset += len(piece)
     return b"".join(pieces)
@@ -168,5 +168,5 @@ def write_all(descriptor: int, data: bytes) -> None:
 
 def remove_file(path: Path) -> None:
     """Remove a file if it is there."""
-    with naming_failure("remove", path):
+    with wrap_os_errors("remove", path):
         path.unlink(missing_ok=True)

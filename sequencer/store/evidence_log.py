@@ -10,7 +10,7 @@ from collections import Counter
 from pathlib import Path
 
 from sequencer.errors import DecodeError
-from sequencer.store.disk import AppendFile, Disk, naming_failure, read_damaged
+from sequencer.store.disk import AppendFile, Disk, try_read, wrap_os_errors
 from sequencer.store.encoding import FrameKind, encode_frame, scan_frames
 from sequencer.types.evidence import Evidence, decode_evidence, encode_evidence
 
@@ -28,8 +28,8 @@ class EvidenceLog:
         self._read(path)
 
     def _read(self, path: Path) -> None:
-        with naming_failure("read", path):
-            data = read_damaged(path.read_bytes)
+        with wrap_os_errors("read", path):
+            data = try_read(path.read_bytes)
         if data is None:
             self.counters["evidence_truncated"] += 1
             self._file.truncate(0)

@@ -19,9 +19,9 @@ from sequencer.types.effects import (
     StoreExecution,
 )
 from sequencer.types.events import BatchesLoaded, BlocksLoaded, SnapshotChunkLoaded, SnapshotLoaded
-from sequencer.types.messages import SYNC_HEADERS_MAX
+from sequencer.types.peer_messages import MAX_SYNC_HEADERS
 from sequencer.types.primitives import Height
-from sequencer.types.records import Recovery
+from sequencer.types.recovery import RecoveredState
 
 PersistEffect: TypeAlias = PersistVote | PersistBatch | PersistBlock | InstallSnapshot
 """Gates every effect behind it until it is durable."""
@@ -36,7 +36,7 @@ class Store(Protocol):
     Not re-entrant: one thread at a time calls `perform`, another may call `save_snapshot`.
     """
 
-    def load(self) -> Recovery:
+    def load(self) -> RecoveredState:
         """Return what a replica starts from; before the first `perform`, and after an `InstallSnapshot`. # R1 R2
 
         Whatever `perform` returned from is in it, a record at or below the finalized view aside.
@@ -55,7 +55,7 @@ class Store(Protocol):
     def load_blocks(self, request: int, from_height: Height, count: int) -> BlocksLoaded:
         """Return stored blocks from a height on, and the newest commitment certificate that they reach.
 
-        If none of `count` carries its finalization, those of `list_bare_heights` follow without batches. # R2
+        If none of `count` carries its finalization, those of `list_header_only_heights` follow without batches. # R2
         """
 
     def load_batches(self, effect: LoadBatches) -> BatchesLoaded:
@@ -71,10 +71,10 @@ class Store(Protocol):
         """Release everything; what was not performed is not there."""
 
 
-def list_bare_heights(from_height: Height, count: int, proven_height: Height) -> tuple[Height, ...]:
+def list_header_only_heights(from_height: Height, count: int, proven_height: Height) -> tuple[Height, ...]:
     """Return which blocks prove `count` ones from `from_height` on, the next finalization being at `proven_height`.
 
     Those between, as far as one answer holds them, and the one that carries it. # R2
     """
-    until_height = min(proven_height, from_height + SYNC_HEADERS_MAX)
+    until_height = min(proven_height, from_height + MAX_SYNC_HEADERS)
     return (*range(from_height + count, until_height), proven_height)

@@ -18,13 +18,12 @@ from pathlib import Path
 from sequencer.errors import InvariantViolation, LocalError, StoreError
 from sequencer.store.block_reader import BlockReader
 from sequencer.store.block_store import BlockStore
-from sequencer.store.disk import Disk, naming_failure
+from sequencer.store.disk import Disk, wrap_os_errors
 from sequencer.store.encoding import LogPosition
 from sequencer.store.evidence_log import EvidenceLog
 from sequencer.store.interface import StoreEffect
-from sequencer.store.segments import SEGMENT_BYTES_MAX
-from sequencer.store.snapshot_claims import find_claim
-from sequencer.store.snapshots import Snapshots
+from sequencer.store.segments import MAX_SEGMENT_BYTES
+from sequencer.store.snapshots import SnapshotStore, find_provable_snapshot
 from sequencer.store.vote_log import (
     VIEW_KINDS,
     VoteLog,
@@ -51,16 +50,16 @@ from sequencer.types.effects import (
 )
 from sequencer.types.events import BatchesLoaded, BlocksLoaded, SnapshotChunkLoaded, SnapshotLoaded
 from sequencer.types.primitives import Digest, Height, View
-from sequencer.types.records import FinalizedMark, Recovery, VoteRecord
+from sequencer.types.recovery import FinalizedMark, RecoveredState, VoteRecord
 from sequencer.types.vote import Certificate
 
-LOAD_BYTES_MAX = 3 << 20
+MAX_LOAD_BYTES = 3 << 20
 """Payload bytes of one answer to `load_blocks`, so that the reply fits a message; one block always fits."""
-SEGMENT_HEIGHTS_MIN = 32
+MIN_SEGMENT_HEIGHTS = 32
 """A block segment spans a quarter of the heights retained, and at least so many, so that disk use follows them."""
-VOTE_LOG_FOLDER = "votes"
+VOTE_LOG_DIRECTORY = "votes"
 EVIDENCE_FILE = "evidence.log"
-LOCK_NAME = "lock"
+LOCK_FILE = "lock"
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +68,7 @@ class StoreOptions:
 
     retain_heights: int = 10_000
     """Heights below the newest for which blocks and executions are kept, ≥ 1."""
-    segment_bytes_max: int = SEGMENT_BYTES_MAX
+    max_segment_bytes: int = MAX_SEGMENT_BYTES
     """Bytes after which a block segment is closed."""
 
 
@@ -97,9 +96,9 @@ class NodeStore:
         self._options = options or StoreOptions()
         self._lock = lock_home(home)
         self._has_failed = False
-        segment_heights_max = max(SEGMENT_HEIGHTS_MIN, self._options.retain_heights // 4)
-        self._blocks = BlockStore(home, disk, self._options.segment_bytes_max, segment_heights_max)
-        self._snapshots = Snapshots(home / "snapshots", disk)
+        max_segment_heights = max(MIN_SEGMENT_HEIGHTS, self._options.retain_heights // 4)
+        self._blocks = BlockStore(home, disk, self._options.max_segment_bytes, max_segment_heights)
+        self._snapshots = SnapshotStore(home / "snapshots", disk)
         self._snapshot_lock = threading.Lock()
         self._evidence = EvidenceLog(home / EVIDENCE_FILE, disk)
         self.reader = BlockReader(self._blocks.directory, self._blocks.index_path)
@@ -117,7 +116,7 @@ class NodeStore:
 
     def _open_vote_log(self) -> None:
         try:
-            log = open_vote_log(self.home / VOTE_LOG_FOLDER, self._disk)
+            log = open_vote_log(self.home / VOTE_LOG_DIRECTORY, self._disk)
         except VoteLogUnusable as error:
             self._observer_reason = str(error)
             return
@@ -125,31 +124,33 @@ class NodeStore:
             log.close()
             self._observer_reason = "vote log is older than the block store: records are missing"
             return
-        log.close_newest_write()
+        log.seal_tail()
         self._vote_log = log
 
-    def load(self) -> Recovery:
+    def load(self) -> RecoveredState:
         """Return what a replica starts from. # R1"""
         snapshot = self._snapshots.load_newest()
-        base = 0 if snapshot is None else snapshot.head.header.height
+        base = 0 if snapshot is None else snapshot.metadata.header.height
         is_foreign = snapshot is not None and not self._blocks.index.has_block(base)
         if snapshot is not None and is_foreign:
-            self._forget_replaced(snapshot.head.header)
-        top = self._drop_unconnected(base)
-        self._blocks.lose_damaged(self._blocks.index.get_unplaced_batches())  # or they would not be taken in again
+            self._prune_below_snapshot(snapshot.metadata.header)
+        top = self._drop_blocks_after_gap(base)
+        self._blocks.unindex_corrupt_batches(
+            self._blocks.index.get_unordered_batches()
+        )  # or they would not be taken in again
         finalization, header = self._find_finalization()
-        if snapshot is not None and is_foreign and (header is None or header.view < snapshot.head.header.view):
+        if snapshot is not None and is_foreign and (header is None or header.view < snapshot.metadata.header.view):
             # What came from peers is final by its certificate alone; F of its block or a later one will come. # R2
-            finalization, header = None, snapshot.head.header
+            finalization, header = None, snapshot.metadata.header
         finalized_view = 0 if header is None else header.view
-        return Recovery(
+        return RecoveredState(
             snapshot=None if snapshot is None else snapshot.state,
-            snapshot_header=None if snapshot is None else snapshot.head.header,
+            snapshot_header=None if snapshot is None else snapshot.metadata.header,
             blocks=self.reader.iterate_blocks(base + 1, top + 1),
             finalization=finalization,
             finalized_header=header,
             votes=self._get_votes(finalized_view),
-            batches=self.reader.get_unplaced_batches(),
+            batches=self.reader.get_unordered_batches(),
             commitment=self.reader.get_newest_certificate(2**62),
             observer_reason=self._observer_reason,
             headers=self._get_headers(finalized_view),
@@ -157,24 +158,24 @@ class NodeStore:
             evidence=self._evidence.stored,
         )
 
-    def _forget_replaced(self, header: BlockHeader) -> None:
+    def _prune_below_snapshot(self, header: BlockHeader) -> None:
         """Forget blocks and batches below a snapshot whose own block is not stored: they lead nowhere. # R2"""
         self._blocks.index.begin()
-        self._blocks.index.forget_below(header.height + 1)
-        self._blocks.index.forget_losers(header.cut)
+        self._blocks.index.delete_below(header.height + 1)
+        self._blocks.index.delete_orphan_batches(header.cut)
         self._blocks.index.commit(self._blocks.end, 0)
 
-    def _drop_unconnected(self, base: Height) -> Height:
+    def _drop_blocks_after_gap(self, base: Height) -> Height:
         """Forget stored blocks that do not follow each other from `base` on, whole; returns the highest that does.
 
         The batches of the others wait for a block again: a validator that missed its own would sign no more. # L1
         """
-        top = self._blocks.index.get_connected_height(base)
+        top = self._blocks.index.get_contiguous_height(base)
         damaged = (height for height in range(base + 1, top + 1) if self.reader.get_block(height) is None)
         top = next(damaged, top + 1) - 1
         if top < self.reader.get_block_heights()[1]:
             self._blocks.counters["blocks_unconnected"] += 1
-            self._blocks.index.forget_above(max(top, base))
+            self._blocks.index.delete_above(max(top, base))
         self._top_height = top
         return top
 
@@ -251,7 +252,7 @@ class NodeStore:
             case StoreEvidence(evidence):
                 self._evidence.append(evidence)
             case InstallSnapshot():
-                self._append_certificate(effect.claim.chain.certificate)
+                self._append_certificate(effect.manifest.chain.certificate)
 
     def _append_certificate(self, certificate: CommitmentCertificate) -> None:
         self._blocks.append_certificate(certificate)
@@ -260,10 +261,10 @@ class NodeStore:
     def _install(self, effects: Sequence[InstallSnapshot]) -> None:
         """Put snapshots that came from peers under their names, whole. # R2"""
         for effect in effects:
-            self._save(effect.claim.header, effect.claim.commitment, effect.snapshot)
+            self._save(effect.manifest.header, effect.manifest.commitment, effect.snapshot)
 
     def _append_block(self, block: FinalizedBlock) -> None:
-        self._blocks.lose_damaged(self.reader.take_unreadable())
+        self._blocks.unindex_corrupt_batches(self.reader.drain_unreadable())
         position = LogPosition(0, 0) if self._vote_log is None else self._vote_log.position
         self._blocks.append_block(block, position)
         header = block.header
@@ -281,7 +282,7 @@ class NodeStore:
         if self._proven_height is not None:  # who holds no finalization cannot lead after a restart # P1
             block_floor = min(block_floor, self._proven_height)
         if query_floor > 1 and self._blocks.prune(query_floor, min(query_floor, block_floor)):
-            self.reader.forget_removed_segments()
+            self.reader.close_removed_segments()
 
     def save_snapshot(self, effect: SaveSnapshot) -> None:
         """Keep a snapshot durably."""
@@ -293,7 +294,7 @@ class NodeStore:
 
     def load_blocks(self, request: int, from_height: Height, count: int) -> BlocksLoaded:
         """Return stored blocks from a height on, and the newest commitment certificate that they reach."""
-        blocks = self.reader.get_blocks(from_height, count, LOAD_BYTES_MAX)
+        blocks = self.reader.get_blocks(from_height, count, MAX_LOAD_BYTES)
         until = blocks[-1].header.height if blocks else 0
         return BlocksLoaded(request, blocks, self.reader.get_newest_certificate(until), *self._get_stored_heights())
 
@@ -304,7 +305,7 @@ class NodeStore:
 
     def load_snapshot(self, effect: LoadSnapshot) -> SnapshotLoaded:
         """Return the newest snapshot above a height that a stored certificate covers. # R2"""
-        claim = find_claim(self._snapshots, self.reader, effect.above)
+        claim = find_provable_snapshot(self._snapshots, self.reader, effect.above)
         return SnapshotLoaded(effect.request, *self._get_stored_heights(), claim)
 
     def load_snapshot_chunk(self, effect: LoadSnapshotChunk) -> SnapshotChunkLoaded:
@@ -346,13 +347,13 @@ class NodeStore:
 
 def initialize_store(home: Path, genesis_digest: Digest, disk: Disk) -> None:
     """Write a validator's first vote-log record; raises `StoreError` if there is a log already."""
-    create_vote_log(home / VOTE_LOG_FOLDER, make_genesis_mark(genesis_digest), disk)
+    create_vote_log(home / VOTE_LOG_DIRECTORY, make_genesis_mark(genesis_digest), disk)
 
 
 def lock_home(home: Path) -> int:
     """Take the home for this process; raises `LocalError` if another holds it. Returns the lock's descriptor."""
-    path = home / LOCK_NAME
-    with naming_failure("open", path):
+    path = home / LOCK_FILE
+    with wrap_os_errors("open", path):
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -360,7 +361,7 @@ def lock_home(home: Path) -> int:
         holder = os.pread(descriptor, 32, 0).decode(errors="replace").strip()
         os.close(descriptor)
         raise LocalError(f"home {home} is in use by process {holder or 'unknown'}") from None
-    with naming_failure("write", path):
+    with wrap_os_errors("write", path):
         os.ftruncate(descriptor, 0)
         os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
     return descriptor

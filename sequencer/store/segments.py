@@ -1,7 +1,7 @@
 """Keep frames in append-only files that are read by place: segment, offset, length.
 
 Promises: a frame that is returned is undamaged; a segment is closed once it holds
-`segment_bytes_max`, and goes as a whole. Reading never disturbs writing.
+`max_segment_bytes`, and goes as a whole. Reading never disturbs writing.
 """
 
 from __future__ import annotations
@@ -11,14 +11,14 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from sequencer.store.disk import AppendFile, Disk, naming_failure, read_damaged, read_up_to_damage, remove_file
+from sequencer.store.disk import AppendFile, Disk, read_until_bad_sector, remove_file, try_read, wrap_os_errors
 from sequencer.store.encoding import Frame, read_frame, scan_frames
 
-SEGMENT_BYTES_MAX = 64 << 20
+MAX_SEGMENT_BYTES = 64 << 20
 """Bytes after which a segment is closed; the last frame may reach beyond."""
 
 
-class Place(NamedTuple):
+class FrameLocation(NamedTuple):
     """Where one frame stands."""
 
     segment: int
@@ -29,30 +29,30 @@ class Place(NamedTuple):
 class SegmentWriter:
     """Appends frames; used from one thread."""
 
-    def __init__(self, directory: Path, disk: Disk, segment_bytes_max: int = SEGMENT_BYTES_MAX) -> None:
+    def __init__(self, directory: Path, disk: Disk, max_segment_bytes: int = MAX_SEGMENT_BYTES) -> None:
         self._directory = directory
         self._disk = disk
-        self._segment_bytes_max = segment_bytes_max
-        with naming_failure("create", directory):
+        self._max_segment_bytes = max_segment_bytes
+        with wrap_os_errors("create", directory):
             directory.mkdir(parents=True, exist_ok=True)
         self.number = max(list_segments(directory), default=1)
         """The segment that is written now."""
-        disk.renew(get_segment_path(directory, self.number))  # the node will speak by what it holds # D2 L4
+        disk.rewrite(get_segment_path(directory, self.number))  # the node will speak by what it holds # D2 L4
         self._file = AppendFile(get_segment_path(directory, self.number), disk)
         self._buffer: list[bytes] = []
         self._end = self._file.size
 
-    def append(self, frame: bytes) -> Place:
+    def append(self, frame: bytes) -> FrameLocation:
         """Take in a frame and say where it will stand after the next `write`."""
-        place = Place(self.number, self._end, len(frame))
+        place = FrameLocation(self.number, self._end, len(frame))
         self._buffer.append(frame)
         self._end += len(frame)
         return place
 
     @property
-    def end(self) -> Place:
+    def end(self) -> FrameLocation:
         """Where the next frame will stand."""
-        return Place(self.number, self._end, 0)
+        return FrameLocation(self.number, self._end, 0)
 
     def write(self, is_synced: bool) -> None:
         """Hand all that was appended to the kernel, and to the disk if `is_synced`."""
@@ -64,7 +64,7 @@ class SegmentWriter:
 
     def roll_if_full(self, is_forced: bool = False) -> bool:
         """Close a full segment, synced, and begin the next; tells whether it did. Call with nothing unwritten."""
-        if self._end < self._segment_bytes_max and not (is_forced and self._end):
+        if self._end < self._max_segment_bytes and not (is_forced and self._end):
             return False
         self._file.sync()
         self._file.close()
@@ -94,42 +94,42 @@ class SegmentReader:
         self._directory = directory
         self._descriptors: dict[int, int] = {}
 
-    def read(self, place: Place) -> Frame | None:
+    def read(self, place: FrameLocation) -> Frame | None:
         """Return the frame, or None if it is gone or damaged."""
         descriptor = self._open(place.segment)
         if descriptor is None:
             return None
-        with naming_failure("read", get_segment_path(self._directory, place.segment)):
-            data = read_damaged(lambda: os.pread(descriptor, place.length, place.offset))
+        with wrap_os_errors("read", get_segment_path(self._directory, place.segment)):
+            data = try_read(lambda: os.pread(descriptor, place.length, place.offset))
         frame = None if data is None else read_frame(data, 0)
         return frame if frame is not None and frame.length == place.length else None
 
     def _open(self, number: int) -> int | None:
         if number not in self._descriptors:
             path = get_segment_path(self._directory, number)
-            with naming_failure("open", path):
+            with wrap_os_errors("open", path):
                 try:
                     self._descriptors[number] = os.open(path, os.O_RDONLY)
                 except FileNotFoundError:
                     return None
         return self._descriptors[number]
 
-    def forget_missing(self, numbers: set[int]) -> None:
+    def close_except(self, numbers: set[int]) -> None:
         """Close the segments that are not among `numbers`, so that their room on disk is free."""
         for number in sorted(set(self._descriptors) - numbers):
             os.close(self._descriptors.pop(number))
 
     def close(self) -> None:
         """Close all files."""
-        self.forget_missing(set())
+        self.close_except(set())
 
 
 def read_segment_from(directory: Path, number: int, offset: int) -> tuple[list[Frame], int]:
     """Return the undamaged frames of a segment from `offset` on, and the size of the file."""
     path = get_segment_path(directory, number)
-    with naming_failure("read", path), path.open("rb") as file:
+    with wrap_os_errors("read", path), path.open("rb") as file:
         size = os.fstat(file.fileno()).st_size
-        data = read_up_to_damage(file.fileno(), offset)
+        data = read_until_bad_sector(file.fileno(), offset)
     return [Frame(frame.offset + offset, frame.kind, frame.body) for frame in scan_frames(data)], size
 
 
@@ -143,7 +143,7 @@ def get_segment_path(directory: Path, number: int) -> Path:
     return directory / f"{number:08d}.seg"
 
 
-def iterate_segments_from(directory: Path, start: Place) -> Iterator[tuple[int, list[Frame], int]]:
+def iterate_segments_from(directory: Path, start: FrameLocation) -> Iterator[tuple[int, list[Frame], int]]:
     """Yield (number, frames, file size) for each segment from `start` on."""
     for number in list_segments(directory):
         if number >= start.segment:

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from sequencer.errors import DecodeError, InvariantViolation, StoreError
-from sequencer.store.disk import AppendFile, Disk, naming_failure, read_damaged, remove_file
+from sequencer.store.disk import AppendFile, Disk, remove_file, try_read, wrap_os_errors
 from sequencer.store.encoding import (
     FrameKind,
     LogPosition,
@@ -26,18 +26,18 @@ from sequencer.store.encoding import (
     encode_header,
     encode_mark,
     encode_vote_record,
-    encode_write,
-    has_write_after,
+    encode_write_marker,
+    has_write_marker_after,
     scan_frames,
 )
 from sequencer.types.block import BlockHeader
 from sequencer.types.primitives import Digest
-from sequencer.types.records import FinalizedMark, RecordKind, VoteRecord, split_have_number
+from sequencer.types.recovery import FinalizedMark, RecordKind, VoteRecord, split_have_number
 from sequencer.types.vote import Certificate, VoteKind
 
-SEGMENT_RECORDS_MAX = 4_096
+MAX_SEGMENT_RECORDS = 4_096
 """New records after which the log goes on in the next segment."""
-CARRIED_PER_KIND_MAX = 256
+MAX_CARRIED_PER_KIND = 256
 """Newest own batches, and newest commitments, that move to the next segment; no lane window may be larger."""
 VIEW_KINDS = frozenset({RecordKind.PROPOSAL, RecordKind.NOTARIZE, RecordKind.NULLIFY, RecordKind.FINALIZE})
 """Kinds whose number is a view; those at or below the finalized view no longer matter."""
@@ -57,7 +57,7 @@ class SegmentContent(NamedTuple):
     records: tuple[VoteRecord, ...]
     headers: tuple[BlockHeader, ...]
     certificates: tuple[Certificate, ...]
-    good_bytes: int
+    valid_bytes: int
     """Bytes up to the torn tail, or all of them."""
 
 
@@ -66,21 +66,21 @@ class VoteLog:
 
     def __init__(self, directory: Path, number: int, content: SegmentContent, disk: Disk) -> None:
         self.mark = content.mark
-        self.position = LogPosition(number, content.good_bytes)
+        self.position = LogPosition(number, content.valid_bytes)
         """How far the log is durable."""
         self._directory = directory
         self._disk = disk
         self._known = {_get_key(record): record for record in content.records}
         self._headers = {header.digest: header for header in content.headers}
-        self._certificates = {_name_certificate(certificate): certificate for certificate in content.certificates}
+        self._certificates = {_get_certificate_key(certificate): certificate for certificate in content.certificates}
         self._buffer: list[bytes] = []
         self._fresh_count = 0
         self._file = AppendFile(get_segment_path(directory, number), disk)
-        if self._file.size > content.good_bytes:
+        if self._file.size > content.valid_bytes:
             # mutant: torn_tail_not_truncated
-            self._file.truncate(content.good_bytes)
+            self._file.truncate(content.valid_bytes)
 
-    def close_newest_write(self) -> None:
+    def seal_tail(self) -> None:
         """The node will speak by all that stands here: from now on damage in it is no torn tail. # D1
 
         Only for a log that is not outdated: it would grow with each start until it seemed to be new.
@@ -89,7 +89,7 @@ class VoteLog:
 
     def _write(self, frames: bytes) -> None:
         """Append one write, durably."""
-        self._file.write(encode_write(self._file.size) + frames)
+        self._file.write(encode_write_marker(self._file.size) + frames)
         self._file.sync()
         self.position = LogPosition(self.position.segment, self._file.size)
 
@@ -119,16 +119,16 @@ class VoteLog:
             raise InvariantViolation(f"{record.kind.name} of view {record.number} at or below {self.mark.view}")
         if self._known.get(_get_key(record)) == record:
             return
-        self._refuse_contradiction(record)
+        self._reject_equivocation(record)
         for certificate in certificates:
-            if self._certificates.setdefault(_name_certificate(certificate), certificate) is certificate:
+            if self._certificates.setdefault(_get_certificate_key(certificate), certificate) is certificate:
                 self._buffer.append(encode_certificate(certificate))
         if header is not None and self._headers.setdefault(header.digest, header) is header:
             self._buffer.append(encode_header(header))
         self._known[_get_key(record)] = record
         self._buffer.append(encode_vote_record(record))
 
-    def _refuse_contradiction(self, record: VoteRecord) -> None:
+    def _reject_equivocation(self, record: VoteRecord) -> None:
         known = self._known.get(_get_key(record))
         if known is not None:
             raise InvariantViolation(f"second {record.kind.name} {record.number} with another digest")  # X1 X2 X4 X5 X6
@@ -146,9 +146,9 @@ class VoteLog:
 
     def roll_if_full(self, mark: FinalizedMark) -> None:
         """Go on in a new segment that opens with `mark`, if this one is full and nothing is unsynced."""
-        if self._fresh_count < SEGMENT_RECORDS_MAX or self._buffer or mark.view <= self.mark.view:
+        if self._fresh_count < MAX_SEGMENT_RECORDS or self._buffer or mark.view <= self.mark.view:
             return
-        carried = select_carried(self._known.values(), mark)
+        carried = select_live_records(self._known.values(), mark)
         headers = [header for header in self._headers.values() if header.view >= mark.view]
         certificates = [certificate for certificate in self._certificates.values() if certificate.view >= mark.view]
         number = self.position.segment + 1
@@ -161,7 +161,7 @@ class VoteLog:
         self.mark, self.position, self._fresh_count = mark, LogPosition(number, len(data)), 0
         self._known = {_get_key(record): record for record in carried}
         self._headers = {header.digest: header for header in headers}
-        self._certificates = {_name_certificate(certificate): certificate for certificate in certificates}
+        self._certificates = {_get_certificate_key(certificate): certificate for certificate in certificates}
 
     def close(self) -> None:
         """Close the file; what was not synced is lost."""
@@ -170,7 +170,7 @@ class VoteLog:
 
 def create_vote_log(directory: Path, mark: FinalizedMark, disk: Disk) -> None:
     """Write the first segment, so that "missing" differs from "new"; raises `StoreError` if a log is there."""
-    with naming_failure("create", directory):
+    with wrap_os_errors("create", directory):
         directory.mkdir(parents=True, exist_ok=True)
     if _list_segments(directory):
         raise StoreError(f"{directory} already holds a vote log")
@@ -186,7 +186,7 @@ def open_vote_log(directory: Path, disk: Disk) -> VoteLog:
     if not segments:
         raise VoteLogUnusable(f"vote log is missing: no segment in {directory.name}/")
     number, path = segments[-1]
-    disk.renew(path)
+    disk.rewrite(path)
     content = read_segment(path)
     for _, older in segments[:-1]:
         remove_file(older)
@@ -206,8 +206,8 @@ def read_records(path: Path) -> tuple[FinalizedMark, tuple[VoteRecord, ...]]:
 
 def read_segment(path: Path) -> SegmentContent:
     """Read one segment; raises `VoteLogUnusable` if it is damaged before its tail. # D1"""
-    with naming_failure("read", path):
-        data = read_damaged(path.read_bytes)
+    with wrap_os_errors("read", path):
+        data = try_read(path.read_bytes)
     if data is None:
         raise VoteLogUnusable(f"vote log {path.name} has a sector that cannot be read")
     return parse_segment(data, path.name)
@@ -220,7 +220,7 @@ def parse_segment(data: bytes, name: str) -> SegmentContent:
     if not frames:
         raise VoteLogUnusable(f"vote log {name} is damaged at its first record")
     # mutant: torn_write_as_corruption
-    if good_bytes < len(data) and has_write_after(data, good_bytes):
+    if good_bytes < len(data) and has_write_marker_after(data, good_bytes):
         raise VoteLogUnusable(f"vote log {name} is damaged at byte {good_bytes}, before its tail")
     try:
         headers = tuple(decode_header(frame) for frame in frames[1:] if frame.kind == FrameKind.HEADER)
@@ -232,7 +232,7 @@ def parse_segment(data: bytes, name: str) -> SegmentContent:
         raise VoteLogUnusable(f"vote log {name} holds what it must not: {error}") from error
 
 
-def select_carried(records: Iterable[VoteRecord], mark: FinalizedMark) -> tuple[VoteRecord, ...]:
+def select_live_records(records: Iterable[VoteRecord], mark: FinalizedMark) -> tuple[VoteRecord, ...]:
     """Return what the next segment must repeat: views and HAVEs above the mark, newest own batches and commitments."""
     kept = list(records)
     # mutant: rotation_drops_votes
@@ -253,14 +253,14 @@ def get_segment_path(directory: Path, number: int) -> Path:
 
 
 def _newest(records: Sequence[VoteRecord], kind: RecordKind) -> list[VoteRecord]:
-    return sorted((r for r in records if r.kind is kind), key=lambda r: r.number)[-CARRIED_PER_KIND_MAX:]
+    return sorted((r for r in records if r.kind is kind), key=lambda r: r.number)[-MAX_CARRIED_PER_KIND:]
 
 
 def _get_key(record: VoteRecord) -> tuple[RecordKind, int, int]:
     return (record.kind, record.epoch, record.number)
 
 
-def _name_certificate(certificate: Certificate) -> tuple[VoteKind, int, int, Digest]:
+def _get_certificate_key(certificate: Certificate) -> tuple[VoteKind, int, int, Digest]:
     return (certificate.kind, certificate.epoch, certificate.view, certificate.digest)
 
 
@@ -273,7 +273,7 @@ def encode_segment(
     """Return a whole segment: its mark, what its records rest on, and the records; none of it can be a torn tail."""
     grounds = [*map(encode_certificate, certificates), *map(encode_header, headers)]
     data = b"".join([encode_mark(mark), *grounds, *map(encode_vote_record, records)])
-    return data + encode_write(len(data))
+    return data + encode_write_marker(len(data))
 
 
 def _list_segments(directory: Path) -> list[tuple[int, Path]]:

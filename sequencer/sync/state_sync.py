@@ -18,43 +18,43 @@ from dataclasses import dataclass
 
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import PeerError
-from sequencer.sync.snapshot_round import SnapshotRound
+from sequencer.sync.snapshot_download import SnapshotDownload
 from sequencer.types.committee import Committee
 from sequencer.types.effects import BanPeer, Send
+from sequencer.types.peer_messages import GetSnapshot, SnapshotChunk, SnapshotOffer
 from sequencer.types.primitives import Digest, Height, Instant, ValidatorIndex
-from sequencer.types.snapshot import SnapshotClaim
-from sequencer.types.snapshot_messages import GetSnapshot, SnapshotChunk, SnapshotOffer
+from sequencer.types.snapshot import SnapshotManifest
 
-GATHER_MS_MAX = 1_000
+CONNECT_WAIT_MS = 1_000
 """The first round waits this long for all other validators to be connected: who is asked can be named."""
-OFFERS_MS_MAX = 2_000
+OFFER_TIMEOUT_MS = 2_000
 """Longest wait for the offers of the peers that were asked."""
-BLOCKS_WAIT_MS_MAX = 2_000
+MAX_BLOCK_SYNC_PAUSE_MS = 2_000
 """A snapshot that no weak set vouches for keeps the node so long from asking for blocks that may lead on."""
-ROUND_PAUSE_MS_MIN = 1_000
+MIN_ROUND_PAUSE_MS = 1_000
 """Pause after a round that gave nothing; doubles with each."""
-ROUND_PAUSE_MS_MAX = 4_000
-PATIENCE_MAX = 8
+MAX_ROUND_PAUSE_MS = 4_000
+MAX_TIMEOUT_FACTOR = 8
 """A round waits up to so many times as long as the first one, doubling whenever peers were too slow for the last."""
-LIAR_REST_MS_MIN = 60_000
+MIN_FAULTY_BACKOFF_MS = 60_000
 """A peer that served a wrong snapshot is left out this long; doubles with each lie."""
-LIAR_REST_MS_MAX = 3_600_000
-SLOW_REST_MS = 60_000
+MAX_FAULTY_BACKOFF_MS = 3_600_000
+SLOW_PENALTY_MS = 60_000
 """Who let a round pass its deadline, or serves no more of what it claimed, is asked last for this long."""
 
 
-class Need(enum.Enum):
+class SnapshotNeed(enum.Enum):
     """Why a snapshot is looked for."""
 
     NONE = "none"
     """Blocks will do."""
-    FAR = "far"
+    FAR_BEHIND = "far"
     """Peers seem to be so far ahead that only a snapshot more than RETAIN above is worth it."""
-    STUCK = "stuck"
+    BLOCKS_PRUNED = "stuck"
     """Nobody keeps the next block: any snapshot above will do."""
 
 
-class Phase(enum.Enum):
+class StateSyncPhase(enum.Enum):
     """What state sync is doing."""
 
     IDLE = "idle"
@@ -72,7 +72,7 @@ class _Peer:
 
     is_asked: bool = False
     has_answered: bool = False
-    claim: SnapshotClaim | None = None
+    claim: SnapshotManifest | None = None
 
 
 @dataclass(slots=True)
@@ -88,8 +88,8 @@ class StateSyncCounters:
 
     rounds: int = 0
     chunks_received: int = 0
-    chunks_wrong: int = 0
-    snapshots_wrong: int = 0
+    chunks_invalid: int = 0
+    snapshots_invalid: int = 0
     """Whole snapshots that did not hash to their commitment, or claims that prove nothing."""
     snapshots_installed: int = 0
 
@@ -98,9 +98,9 @@ class StateSyncCounters:
 class FetchedSnapshot:
     """All bytes that a claim names; whether they are the state is for the executor to find out."""
 
-    claim: SnapshotClaim
+    manifest: SnapshotManifest
     data: bytes
-    vouchers: tuple[ValidatorIndex, ...]
+    providers: tuple[ValidatorIndex, ...]
     """Who offered it."""
 
 
@@ -123,43 +123,43 @@ class StateSync:
         self._peers: dict[ValidatorIndex, _Peer] = {}
         self._liars: dict[ValidatorIndex, _Liar] = {}
         self._slow_until_ms: dict[ValidatorIndex, int] = {}
-        self._phase = Phase.IDLE
+        self._phase = StateSyncPhase.IDLE
         self._deadline_ms = 0
         self._next_round_ms = 0
-        self._pause_ms = ROUND_PAUSE_MS_MIN
+        self._pause_ms = MIN_ROUND_PAUSE_MS
         self._patience = 1
         self._gather_until_ms: int | None = None
-        self._round: SnapshotRound | None = None
+        self._round: SnapshotDownload | None = None
         self._fetched: FetchedSnapshot | None = None
         self._refusal: str | None = None
         self._bans: list[BanPeer] = []
-        self.has_asked = False
+        self.has_requested = False
         """Whether any peer was ever asked for its offer; before that there is no snapshot and no liar."""
         self.counters = StateSyncCounters()
 
     # --- what the replica reads ---------------------------------------------------------
 
-    def is_busy(self, need: Need) -> bool:
+    def is_busy(self, need: SnapshotNeed) -> bool:
         """Tell whether a round runs, or the first one is about to: meanwhile no block is asked for.
 
         Where blocks may lead on, they do not wait long for a snapshot of which all who serve it may be liars.
         """
         current = self._round
-        if need is not Need.STUCK and current is not None and current.age_ms >= BLOCKS_WAIT_MS_MAX:
-            return self._phase is Phase.INSTALLING or self._committee.is_weak(current.vouchers)
-        return self._phase is not Phase.IDLE or (need is Need.FAR and not self.has_asked)
+        if need is not SnapshotNeed.BLOCKS_PRUNED and current is not None and current.age_ms >= MAX_BLOCK_SYNC_PAUSE_MS:
+            return self._phase is StateSyncPhase.INSTALLING or self._committee.is_weak_quorum(current.providers)
+        return self._phase is not StateSyncPhase.IDLE or (need is SnapshotNeed.FAR_BEHIND and not self.has_requested)
 
     def describe(self) -> str | None:
         """Return in words what goes on, for people; None when nothing does."""
-        if self._phase is Phase.CHUNKS and self._round is not None:
+        if self._phase is StateSyncPhase.CHUNKS and self._round is not None:
             return self._round.describe()
-        if self._phase is Phase.OFFERS:
+        if self._phase is StateSyncPhase.OFFERS:
             return "asking for snapshots"
-        if self._phase is Phase.INSTALLING:
+        if self._phase is StateSyncPhase.INSTALLING:
             return "installing a snapshot"
         return self._refusal
 
-    def get_liars(self) -> dict[ValidatorIndex, str]:
+    def get_faulty_peers(self) -> dict[ValidatorIndex, str]:
         """Return who served a wrong snapshot since the start, and what was wrong, by index."""
         return {peer: self._liars[peer].reason for peer in sorted(self._liars)}
 
@@ -191,14 +191,14 @@ class StateSync:
         if known is None or not known.is_asked or known.has_answered:
             return
         known.has_answered = True
-        if offer.claim is not None:
+        if offer.manifest is not None:
             try:
-                offer.claim.verify(self._chain_id, self._committee, self._verifier)
+                offer.manifest.verify(self._chain_id, self._committee, self._verifier)
             except PeerError as error:
-                self.counters.snapshots_wrong += 1
+                self.counters.snapshots_invalid += 1
                 self._note_liar(peer, str(error), now)
                 raise
-            known.claim = offer.claim
+            known.claim = offer.manifest
 
     def on_chunk(self, peer: ValidatorIndex, chunk: SnapshotChunk, now: Instant) -> None:
         """A chunk came; raises `PeerError` if it is not what its sender had claimed."""
@@ -207,7 +207,7 @@ class StateSync:
         try:
             self.counters.chunks_received += self._round.on_chunk(peer, chunk)
         except PeerError as error:
-            self.counters.chunks_wrong += 1
+            self.counters.chunks_invalid += 1
             self._round.drop(peer)
             self._note_liar(peer, str(error), now)
             raise
@@ -216,56 +216,56 @@ class StateSync:
         """The replica stands on the snapshot."""
         self.counters.snapshots_installed += 1
         if self._round is not None:
-            self._blame_others(self._round.claim, now)
-        self._pause_ms, self._patience, self._refusal = ROUND_PAUSE_MS_MIN, 1, None
+            self._blame_others(self._round.manifest, now)
+        self._pause_ms, self._patience, self._refusal = MIN_ROUND_PAUSE_MS, 1, None
         self._end_round(now.mono_ms)
 
     def on_unneeded(self, now: Instant) -> None:
         """Blocks were quicker than the snapshot handed over."""
         self._end_round(now.mono_ms + self._pause_ms)
 
-    def on_wrong(self, fetched: FetchedSnapshot, problem: str, now: Instant) -> None:
+    def on_invalid(self, fetched: FetchedSnapshot, problem: str, now: Instant) -> None:
         """The snapshot handed over is not the state: whoever offered it lied."""
-        self.counters.snapshots_wrong += 1
-        for peer in fetched.vouchers:
+        self.counters.snapshots_invalid += 1
+        for peer in fetched.providers:
             self._note_liar(peer, problem, now)
             self._bans.append(BanPeer(peer, problem))
             self._peers.pop(peer, None)
-        self._fail(f"refused the snapshot of height {fetched.claim.height}: {problem}", now)
+        self._fail(f"refused the snapshot of height {fetched.manifest.height}: {problem}", now)
 
-    def _blame_others(self, right: SnapshotClaim, now: Instant) -> None:
+    def _blame_others(self, right: SnapshotManifest, now: Instant) -> None:
         """A snapshot has one sequence of bytes: who offered another one of the same block lied, asked or not."""
         for peer in sorted(self._peers):
             claim = self._peers[peer].claim
             if claim is not None and claim.header == right.header and claim.chunks != right.chunks:
-                self.counters.snapshots_wrong += 1
+                self.counters.snapshots_invalid += 1
                 reason = f"offered another snapshot of height {right.height} than the certified one"
                 self._note_liar(peer, reason, now)
                 self._bans.append(BanPeer(peer, reason))
 
     # --- the loop -----------------------------------------------------------------------
 
-    def poll(self, delivered: Height, need: Need, now: Instant) -> list[Send]:
+    def poll(self, delivered: Height, need: SnapshotNeed, now: Instant) -> list[Send]:
         """Go on, and return the requests that are due."""
-        if self._phase is Phase.IDLE and need is not Need.NONE and now.mono_ms >= self._next_round_ms:
+        if self._phase is StateSyncPhase.IDLE and need is not SnapshotNeed.NONE and now.mono_ms >= self._next_round_ms:
             return self._begin(delivered, now) if self._has_gathered(now) else []
-        if self._phase is Phase.OFFERS:
+        if self._phase is StateSyncPhase.OFFERS:
             self._choose(delivered, need, now)
-        if self._phase is Phase.CHUNKS and self._round is not None:
+        if self._phase is StateSyncPhase.CHUNKS and self._round is not None:
             return self._fetch(self._round, now)
         return []
 
-    def get_timer(self, need: Need) -> int | None:
+    def get_timer(self, need: SnapshotNeed) -> int | None:
         """Return when `poll` may have something to do."""
-        if self._phase is Phase.IDLE and need is Need.NONE:
+        if self._phase is StateSyncPhase.IDLE and need is SnapshotNeed.NONE:
             return None
-        if self._phase is Phase.IDLE:
+        if self._phase is StateSyncPhase.IDLE:
             rests = [self._liars[peer].until_ms if peer in self._liars else 0 for peer in self._peers]
             gather_ms = self._gather_until_ms or 0
             return max(self._next_round_ms, gather_ms, min(rests)) if rests else None
-        if self._phase is Phase.OFFERS:
+        if self._phase is StateSyncPhase.OFFERS:
             return self._deadline_ms
-        if self._phase is Phase.CHUNKS and self._round is not None:
+        if self._phase is StateSyncPhase.CHUNKS and self._round is not None:
             return min(self._round.deadline_ms, self._round.get_timer())
         return None
 
@@ -274,7 +274,7 @@ class StateSync:
         if not self._peers:
             return False
         if self._gather_until_ms is None:
-            self._gather_until_ms = now.mono_ms + GATHER_MS_MAX
+            self._gather_until_ms = now.mono_ms + CONNECT_WAIT_MS
         if now.mono_ms < self._gather_until_ms and len(self._peers) < self._others_count:
             return False
         self._gather_until_ms = 0
@@ -286,32 +286,34 @@ class StateSync:
         if not able:
             return []
         self.counters.rounds += 1
-        self.has_asked = True
-        self._phase, self._deadline_ms = Phase.OFFERS, now.mono_ms + OFFERS_MS_MAX * self._patience
+        self.has_requested = True
+        self._phase, self._deadline_ms = StateSyncPhase.OFFERS, now.mono_ms + OFFER_TIMEOUT_MS * self._patience
         for peer in able:
             self._peers[peer] = _Peer(is_asked=True)
         return [Send(peer, GetSnapshot(delivered)) for peer in able]
 
-    def _choose(self, delivered: Height, need: Need, now: Instant) -> None:
+    def _choose(self, delivered: Height, need: SnapshotNeed, now: Instant) -> None:
         """Fetch what most power offers, once all have answered or time is up; leave it if blocks will do."""
         asked = [known for known in self._peers.values() if known.is_asked]
         is_late = any(not known.has_answered for known in asked)
         if is_late and now.mono_ms < self._deadline_ms:
             return
-        if is_late and not self._committee.is_weak([peer for peer, known in self._peers.items() if known.has_answered]):
+        if is_late and not self._committee.is_weak_quorum(
+            [peer for peer, known in self._peers.items() if known.has_answered]
+        ):
             self._wait_longer()
-        lowest = delivered + (1 if need is Need.STUCK else self._retain_heights)
+        lowest = delivered + (1 if need is SnapshotNeed.BLOCKS_PRUNED else self._retain_heights)
         claim, vouchers = self._find_best(lowest, now)
         if claim is None:
             self._fail(None, now)
             return
-        self._round = SnapshotRound(claim, vouchers, now.mono_ms, self._patience)
-        self._phase = Phase.CHUNKS
+        self._round = SnapshotDownload(claim, vouchers, now.mono_ms, self._patience)
+        self._phase = StateSyncPhase.CHUNKS
 
-    def _find_best(self, lowest: Height, now: Instant) -> tuple[SnapshotClaim | None, list[ValidatorIndex]]:
+    def _find_best(self, lowest: Height, now: Instant) -> tuple[SnapshotManifest | None, list[ValidatorIndex]]:
         """Return the claim of a height ≥ `lowest` that most power makes, then the highest, with those who make it."""
         groups: dict[tuple[Digest, ...], list[ValidatorIndex]] = {}
-        claims: dict[tuple[Digest, ...], SnapshotClaim] = {}
+        claims: dict[tuple[Digest, ...], SnapshotManifest] = {}
         for peer in sorted(self._peers):
             claim = self._peers[peer].claim
             if claim is not None and claim.height >= lowest and not self._is_resting(peer, now):
@@ -324,35 +326,35 @@ class StateSync:
         best = max(groups, key=lambda key: (self._committee.get_power(quick[key]), claims[key].height, key))
         return claims[best], groups[best]
 
-    def _fetch(self, current: SnapshotRound, now: Instant) -> list[Send]:
+    def _fetch(self, current: SnapshotDownload, now: Instant) -> list[Send]:
         if now.mono_ms >= current.deadline_ms:
-            self._note_slow(current.vouchers, now)
+            self._note_slow(current.providers, now)
             self._wait_longer()
-            self._fail(f"gave up the snapshot of height {current.claim.height}: too slow", now)
+            self._fail(f"gave up the snapshot of height {current.manifest.height}: too slow", now)
             return []
         sends = current.poll(now.mono_ms)
-        data = current.take_data()
+        data = current.assemble()
         if data is not None:
-            self._fetched = FetchedSnapshot(current.claim, data, current.vouchers)
-            self._phase = Phase.INSTALLING
+            self._fetched = FetchedSnapshot(current.manifest, data, current.providers)
+            self._phase = StateSyncPhase.INSTALLING
         elif not current.has_peers:
-            self._note_slow(current.vouchers, now)  # else a claim that nobody serves goes first for ever
+            self._note_slow(current.providers, now)  # else a claim that nobody serves goes first for ever
             self._wait_longer()
-            self._fail(f"lost the snapshot of height {current.claim.height}: nobody serves it any more", now)
+            self._fail(f"lost the snapshot of height {current.manifest.height}: nobody serves it any more", now)
         return sends
 
     def _fail(self, refusal: str | None, now: Instant) -> None:
         """End a round that gave nothing; the next one comes later and later."""
         self._refusal = refusal or self._refusal
         self._end_round(now.mono_ms + self._pause_ms)
-        self._pause_ms = min(2 * self._pause_ms, ROUND_PAUSE_MS_MAX)
+        self._pause_ms = min(2 * self._pause_ms, MAX_ROUND_PAUSE_MS)
 
     def _wait_longer(self) -> None:
         """Peers were too slow, or the network is: give the next round more time."""
-        self._patience = min(2 * self._patience, PATIENCE_MAX)
+        self._patience = min(2 * self._patience, MAX_TIMEOUT_FACTOR)
 
     def _end_round(self, next_round_ms: int) -> None:
-        self._phase, self._round, self._fetched = Phase.IDLE, None, None
+        self._phase, self._round, self._fetched = StateSyncPhase.IDLE, None, None
         self._next_round_ms = next_round_ms
         for known in self._peers.values():
             known.is_asked, known.has_answered, known.claim = False, False, None
@@ -367,9 +369,9 @@ class StateSync:
         return now.mono_ms < self._slow_until_ms.get(peer, 0)
 
     def _note_slow(self, peers: Iterable[ValidatorIndex], now: Instant) -> None:
-        self._slow_until_ms.update(dict.fromkeys(peers, now.mono_ms + SLOW_REST_MS))
+        self._slow_until_ms.update(dict.fromkeys(peers, now.mono_ms + SLOW_PENALTY_MS))
 
     def _note_liar(self, peer: ValidatorIndex, reason: str, now: Instant) -> None:
         lies = 1 + (self._liars[peer].lies if peer in self._liars else 0)
-        rest_ms = min(LIAR_REST_MS_MIN << (lies - 1), LIAR_REST_MS_MAX)
+        rest_ms = min(MIN_FAULTY_BACKOFF_MS << (lies - 1), MAX_FAULTY_BACKOFF_MS)
         self._liars[peer] = _Liar(reason, lies, now.mono_ms + rest_ms)

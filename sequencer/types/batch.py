@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
-from sequencer.codec import U16_MAX, U32_MAX, Fields, decode, encode
+from sequencer.codec import U16_MAX, U32_MAX, Fields, decode_untyped, encode
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.errors import DecodeError
-from sequencer.types.parameters import BATCH_ITEMS_MAX, BATCH_PAYLOAD_BYTES_LIMIT, ITEM_BYTES_MAX
+from sequencer.types.parameters import MAX_BATCH_ITEMS, MAX_BATCH_PAYLOAD_BYTES, MAX_ITEM_BYTES
 from sequencer.types.primitives import Digest, Epoch, Position, Signature, ValidatorIndex
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 
@@ -56,7 +56,7 @@ class BatchHeader:
             read.digest("parent"),
             read.digest("payload_hash"),
             read.uint("payload_bytes", U32_MAX),
-            read.uint("item_count", BATCH_ITEMS_MAX),
+            read.uint("item_count", MAX_BATCH_ITEMS),
         )
         read.finish()
         if header.position == 0:
@@ -99,7 +99,7 @@ class Batch:
         batch = cls(
             BatchHeader.from_value(read.take("header"), f"{path}.header"),
             read.signature("signature"),
-            read.blob("payload", BATCH_PAYLOAD_BYTES_LIMIT),
+            read.blob("payload", MAX_BATCH_PAYLOAD_BYTES),
         )
         read.finish()
         return batch
@@ -117,12 +117,12 @@ def decode_payload(payload: bytes) -> tuple[bytes, ...]:
     holds no item at all: every honest node then sees the same empty batch. # A4
     """
     try:
-        value = decode(payload, "payload")
+        value = decode_untyped(payload, "payload")
     except DecodeError:
         return ()
-    if not isinstance(value, tuple) or len(value) > BATCH_ITEMS_MAX:
+    if not isinstance(value, tuple) or len(value) > MAX_BATCH_ITEMS:
         return ()
-    if not all(type(item) is bytes and len(item) <= ITEM_BYTES_MAX for item in value):
+    if not all(type(item) is bytes and len(item) <= MAX_ITEM_BYTES for item in value):
         return ()
     return value
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from sequencer.codec import Fields, encode
 from sequencer.crypto.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer.types.batch import Batch
-from sequencer.types.parameters import COMMITTEE_SIZE_MAX
+from sequencer.types.parameters import MAX_COMMITTEE_SIZE
 from sequencer.types.primitives import Cut, Digest, Epoch, Height, Tip, View
 
 if TYPE_CHECKING:
@@ -74,7 +74,7 @@ class BlockHeader:
             read.digest("parent_digest"),
             read.uint("time_ms"),
             read.uint("flags", _FLAGS_ALL),
-            read.array("cut", COMMITTEE_SIZE_MAX, read_tip, 1),
+            read.array("cut", MAX_COMMITTEE_SIZE, read_tip, 1),
         )
         read.finish()
         return header

@@ -18,19 +18,19 @@ from sequencer.codec import U32_MAX, U64_MAX, Fields, encode, read_digest
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.errors import DecodeError
 from sequencer.types.leaves import encode_leg_leaf
-from sequencer.types.parameters import LEGS_MAX
+from sequencer.types.parameters import MAX_LEGS
 from sequencer.types.primitives import Address, Digest, Height, RollupId, StateValue
 from sequencer.types.signing import compute_client_signing_bytes
 
-CONDITIONS_PER_LEG_MAX = 64
-OPERATIONS_PER_LEG_MAX = 64
-ACCESS_KEYS_PER_LEG_MAX = 256
-DEPS_MAX = 16
-ARGUMENTS_PER_OPERATION_MAX = 8
-CHANNEL_MAX = 15
-DECIDE_WITHIN_MAX = 256
-KEY_BYTES_MAX = 128
-VALUE_BYTES_MAX = 1_024
+MAX_CONDITIONS_PER_LEG = 64
+MAX_OPERATIONS_PER_LEG = 64
+MAX_ACCESS_KEYS_PER_LEG = 256
+MAX_DEPS = 16
+MAX_ARGUMENTS_PER_OPERATION = 8
+MAX_CHANNEL = 15
+MAX_DECIDE_WITHIN = 256
+MAX_KEY_BYTES = 128
+MAX_VALUE_BYTES = 1_024
 
 _KEY = re.compile(r"[A-Za-z0-9._:/-]{1,128}\Z")
 _NAME = re.compile(r"[a-z][a-z0-9_]{0,31}\Z")
@@ -54,9 +54,9 @@ def read_state_value(value: object, path: str) -> StateValue:
     """Read an amount ≥ 1 or 1..1024 bytes."""
     if type(value) is int and 1 <= value <= U64_MAX:
         return value
-    if type(value) is bytes and 1 <= len(value) <= VALUE_BYTES_MAX:
+    if type(value) is bytes and 1 <= len(value) <= MAX_VALUE_BYTES:
         return value
-    raise DecodeError(path, f"must be an integer 1..{U64_MAX} or 1..{VALUE_BYTES_MAX} bytes")
+    raise DecodeError(path, f"must be an integer 1..{U64_MAX} or 1..{MAX_VALUE_BYTES} bytes")
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,14 +158,14 @@ def read_condition(value: object, path: str) -> Condition:
 
 
 @dataclass(frozen=True, slots=True)
-class Reference:
+class OutputReference:
     """Stands for the output `name` of an earlier leg of the same bundle. # A15"""
 
     leg: int
     name: str
 
 
-Argument: TypeAlias = int | str | bytes | Reference
+Argument: TypeAlias = int | str | bytes | OutputReference
 """An amount (u64), a text of at most 128 bytes, at most 1,024 bytes, or a reference."""
 
 
@@ -180,7 +180,7 @@ class Operation:
         """Return [name, [argument, …]]; a reference is the array [leg, name]."""
         return (
             self.name,
-            tuple([(arg.leg, arg.name) if isinstance(arg, Reference) else arg for arg in self.arguments]),
+            tuple([(arg.leg, arg.name) if isinstance(arg, OutputReference) else arg for arg in self.arguments]),
         )
 
 
@@ -188,14 +188,14 @@ def read_argument(value: object, path: str) -> Argument:
     """Read one argument; raises `DecodeError`."""
     if isinstance(value, tuple):
         read = Fields(value, path)
-        reference = Reference(read.uint("leg", LEGS_MAX - 1), read_name(read.take("name"), f"{path}.name"))
+        reference = OutputReference(read.uint("leg", MAX_LEGS - 1), read_name(read.take("name"), f"{path}.name"))
         read.finish()
         return reference
     if type(value) is int and 0 <= value <= U64_MAX:
         return value
-    if type(value) is str and len(value.encode()) <= KEY_BYTES_MAX:
+    if type(value) is str and len(value.encode()) <= MAX_KEY_BYTES:
         return value
-    if type(value) is bytes and len(value) <= VALUE_BYTES_MAX:
+    if type(value) is bytes and len(value) <= MAX_VALUE_BYTES:
         return value
     raise DecodeError(path, "must be an integer, text of at most 128 bytes, at most 1024 bytes, or [leg, name]")
 
@@ -205,7 +205,7 @@ def read_operation(value: object, path: str) -> Operation:
     read = Fields(value, path)
     operation = Operation(
         read_name(read.take("name"), f"{path}.name"),
-        read.array("arguments", ARGUMENTS_PER_OPERATION_MAX, read_argument),
+        read.array("arguments", MAX_ARGUMENTS_PER_OPERATION, read_argument),
     )
     read.finish()
     return operation
@@ -233,7 +233,7 @@ def _read_access_entry(value: object, path: str) -> tuple[str, AccessMode]:
 
 def read_access_set(value: object, path: str) -> AccessSet:
     """Read a declared access set; raises `DecodeError` naming the entry."""
-    entries = Fields((value,), path).array("access", ACCESS_KEYS_PER_LEG_MAX, _read_access_entry)
+    entries = Fields((value,), path).array("access", MAX_ACCESS_KEYS_PER_LEG, _read_access_entry)
     if any(left[0] >= right[0] for left, right in pairwise(entries)):
         raise DecodeError(path, "must have its keys strictly ascending")
     return entries
@@ -257,7 +257,7 @@ class Leg:
         return hash_tagged(Tag.LEG, encode(self.to_value()))
 
     @cached_property
-    def declared(self) -> Mapping[str, AccessMode] | None:
+    def access_modes(self) -> Mapping[str, AccessMode] | None:
         """The access set by key; None means the whole rollup. # A7"""
         return None if self.access is None else dict(self.access)
 
@@ -279,8 +279,8 @@ class Leg:
         leg = cls(
             rollup,
             read.digest("signer"),
-            read.array("conditions", CONDITIONS_PER_LEG_MAX, read_condition),
-            read.array("operations", OPERATIONS_PER_LEG_MAX, read_operation),
+            read.array("conditions", MAX_CONDITIONS_PER_LEG, read_condition),
+            read.array("operations", MAX_OPERATIONS_PER_LEG, read_operation),
             read.optional("access", read_access_set),
         )
         read.finish()
@@ -345,12 +345,12 @@ class Bundle:
         """Who must sign: the payer first, then each leg's signer at its first appearance."""
         return tuple(dict.fromkeys((self.payer, *(leg.signer for leg in self.legs))))
 
-    def _iterate_references(self) -> Iterator[tuple[RollupId, Reference]]:
+    def _iterate_references(self) -> Iterator[tuple[RollupId, OutputReference]]:
         """Yield every use of what another leg exports, with the rollup of the leg that uses it. # A15"""
         for leg in self.legs:
             for operation in leg.operations:
                 for argument in operation.arguments:
-                    if isinstance(argument, Reference):
+                    if isinstance(argument, OutputReference):
                         yield leg.rollup, argument
 
     @cached_property
@@ -407,19 +407,19 @@ class Bundle:
         bundle = cls(
             read.digest("chain_id"),
             read.digest("payer"),
-            read.uint("channel", CHANNEL_MAX),
+            read.uint("channel", MAX_CHANNEL),
             read.uint("sequence", U64_MAX - 1),
             read.uint("valid_from"),
             read.uint("valid_until"),
-            read.uint("decide_within", DECIDE_WITHIN_MAX),
-            read.array("deps", DEPS_MAX, read_digest),
-            read.array("legs", LEGS_MAX, Leg.from_value, 1),
+            read.uint("decide_within", MAX_DECIDE_WITHIN),
+            read.array("deps", MAX_DEPS, read_digest),
+            read.array("legs", MAX_LEGS, Leg.from_value, 1),
         )
         read.finish()
         return bundle
 
 
-def _group(crossings: Iterable[tuple[RollupId, Reference]]) -> dict[RollupId, tuple[tuple[int, str], ...]]:
+def _group(crossings: Iterable[tuple[RollupId, OutputReference]]) -> dict[RollupId, tuple[tuple[int, str], ...]]:
     found: defaultdict[RollupId, set[tuple[int, str]]] = defaultdict(set)
     for rollup, used in crossings:
         found[rollup].add((used.leg, used.name))

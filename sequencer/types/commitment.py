@@ -10,7 +10,7 @@ from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError
 from sequencer.types.committee import Committee
-from sequencer.types.parameters import COMMITTEE_SIZE_MAX
+from sequencer.types.parameters import MAX_COMMITTEE_SIZE
 from sequencer.types.primitives import Digest, Epoch, Height, Signature, ValidatorIndex
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from sequencer.types.vote import decode_signers, encode_signers, verify_signer_set
@@ -79,7 +79,7 @@ class Commitment:
         return commitment
 
 
-def is_commitment_scheduled(parent_time_ms: int, time_ms: int, interval_ms: int) -> bool:
+def is_checkpoint_block(parent_time_ms: int, time_ms: int, interval_ms: int) -> bool:
     """Tell whether validators sign the commitment of a block: the first of each interval of block time."""
     # mutant: commitments_half_as_often
     return time_ms // interval_ms > parent_time_ms // interval_ms
@@ -130,8 +130,8 @@ class CommitmentCertificate:
         """Read the array; raises `DecodeError` naming the field."""
         read = Fields(value, path)
         epoch, height, digest = read.uint("epoch"), read.uint("height"), read.digest("digest")
-        signers = decode_signers(read.blob("signers", COMMITTEE_SIZE_MAX // 8), f"{path}.signers")
-        signatures = read.array("signatures", COMMITTEE_SIZE_MAX, read_signature)
+        signers = decode_signers(read.blob("signers", MAX_COMMITTEE_SIZE // 8), f"{path}.signers")
+        signatures = read.array("signatures", MAX_COMMITTEE_SIZE, read_signature)
         read.finish()
         if len(signers) != len(signatures):
             raise DecodeError(f"{path}.signatures", f"must be {len(signers)}, one per signer")

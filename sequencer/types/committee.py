@@ -55,12 +55,12 @@ class Committee:
         """Return the power of distinct `signers`."""
         return sum(map(self._powers.__getitem__, signers))
 
-    def is_strong(self, signers: Iterable[ValidatorIndex]) -> bool:
+    def is_quorum(self, signers: Iterable[ValidatorIndex]) -> bool:
         """Tell whether distinct `signers` have power ≥ W-F; never computed as 2F+1. # G1"""
         # mutant: quorum_2f_plus_1
         return self.get_power(signers) >= self.total_power - self.fault_power
 
-    def is_weak(self, signers: Iterable[ValidatorIndex]) -> bool:
+    def is_weak_quorum(self, signers: Iterable[ValidatorIndex]) -> bool:
         """Tell whether distinct `signers` have power ≥ F+1, so that one of them is honest. # G1"""
         # mutant: weak_quorum_of_one
         return self.get_power(signers) >= self.fault_power + 1
@@ -82,7 +82,7 @@ class Committee:
         return self._schedule[view % len(self._schedule)]
 
     @cached_property
-    def leader_gap_max(self) -> int:
+    def max_faulty_leader_run(self) -> int:
         """F' : the longest run of consecutive slots that faulty validators of power ≤ F can own. # T1"""
         if len({validator.power for validator in self.validators}) == 1:
             return max(1, (self.size - 1) // 3)

@@ -10,17 +10,17 @@ import enum
 from dataclasses import dataclass
 from typing import TypeAlias
 
+from sequencer.types.attestation import ExecutorVote
 from sequencer.types.batch import Batch
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.commitment import Commitment, CommitmentCertificate
 from sequencer.types.evidence import Evidence
 from sequencer.types.executed import ExecutedBlock
-from sequencer.types.messages import Message
 from sequencer.types.outcome import Rejection
+from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.primitives import Digest, Height, Position, ValidatorIndex
-from sequencer.types.records import VoteRecord
-from sequencer.types.snapshot import SnapshotClaim
-from sequencer.types.verdict import ExecutorVote
+from sequencer.types.recovery import VoteRecord
+from sequencer.types.snapshot import SnapshotManifest
 from sequencer.types.vote import Certificate
 
 
@@ -29,14 +29,14 @@ class Send:
     """Send to one peer; lost if the channel is down."""
 
     peer: ValidatorIndex
-    message: Message
+    message: PeerMessage
 
 
 @dataclass(frozen=True, slots=True)
 class Broadcast:
     """Send to every other validator."""
 
-    message: Message
+    message: PeerMessage
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +104,7 @@ class InstallSnapshot:
     Gates what follows, like a `Persist…`. Answered by `SnapshotInstalled` once everything before is durable.
     """
 
-    claim: SnapshotClaim
+    manifest: SnapshotManifest
     snapshot: bytes
 
 
@@ -161,7 +161,7 @@ class PublishItems:
 
 
 @dataclass(frozen=True, slots=True)
-class PublishVotes:
+class PublishExecutorVotes:
     """Gossip what this executor signed, to validators and other executors. # A14"""
 
     votes: tuple[ExecutorVote, ...]
@@ -178,7 +178,7 @@ class SubmissionStatus(enum.Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Submission:
+class SubmissionResult:
     """Answer for one submitted item."""
 
     status: SubmissionStatus
@@ -187,11 +187,11 @@ class Submission:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class RespondToSubmission:
     """Answer to `ItemsSubmitted`: one submission per item, in order."""
 
     request: int
-    submissions: tuple[Submission, ...]
+    submissions: tuple[SubmissionResult, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -231,8 +231,8 @@ Effect: TypeAlias = (
     | LoadSnapshot
     | LoadSnapshotChunk
     | PublishItems
-    | PublishVotes
-    | Answer
+    | PublishExecutorVotes
+    | RespondToSubmission
     | Continue
     | BanPeer
     | RaiseAlarm

@@ -5,15 +5,15 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TypeAlias
 
+from sequencer.types.attestation import ExecutorVote
 from sequencer.types.batch import Batch
 from sequencer.types.block import FinalizedBlock
 from sequencer.types.commitment import CommitmentCertificate
 from sequencer.types.item import CheckedItem
-from sequencer.types.messages import Message
+from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.primitives import Height, ValidatorIndex
-from sequencer.types.records import Recovery
-from sequencer.types.snapshot import SnapshotClaim
-from sequencer.types.verdict import ExecutorVote
+from sequencer.types.recovery import RecoveredState
+from sequencer.types.snapshot import SnapshotManifest
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,7 @@ class MessageReceived:
     """A decoded message came from an authenticated peer. # G4"""
 
     peer: ValidatorIndex
-    message: Message
+    message: PeerMessage
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +92,7 @@ class SnapshotLoaded:
     """Lowest height whose block is stored; 0 if there is none."""
     newest: Height
     """Highest height whose block is stored; 0 if there is none."""
-    claim: SnapshotClaim | None
+    manifest: SnapshotManifest | None
     """None if no certified snapshot stands above the height asked for."""
 
 
@@ -111,11 +111,11 @@ class SnapshotChunkLoaded:
 class SnapshotInstalled:
     """Answer to `InstallSnapshot`: what the store now holds, as for a replica that starts. # R1 R2"""
 
-    recovery: Recovery
+    recovery: RecoveredState
 
 
 @dataclass(frozen=True, slots=True)
-class VotesReceived:
+class ExecutorVotesReceived:
     """Votes of executors came by gossip, well-formed; nobody has looked at their signatures. # A14"""
 
     votes: tuple[ExecutorVote, ...]
@@ -144,7 +144,7 @@ Event: TypeAlias = (
     | SnapshotLoaded
     | SnapshotChunkLoaded
     | SnapshotInstalled
-    | VotesReceived
+    | ExecutorVotesReceived
     | TimerFired
     | Continued
 )

@@ -11,7 +11,7 @@ import enum
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from sequencer.codec import U16_MAX, Fields, decode, encode
+from sequencer.codec import U16_MAX, Fields, decode_untyped, encode
 from sequencer.crypto.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError, VerificationError
@@ -19,25 +19,25 @@ from sequencer.types.batch import BatchHeader, compute_payload_hash
 from sequencer.types.block import BlockHeader
 from sequencer.types.committee import Committee
 from sequencer.types.genesis import Genesis
-from sequencer.types.parameters import BATCH_PAYLOAD_BYTES_LIMIT
+from sequencer.types.parameters import MAX_BATCH_PAYLOAD_BYTES
 from sequencer.types.primitives import Cut, Digest, Epoch, Signature, ValidatorIndex
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 
 EVIDENCE_FORMAT = "ssq-evidence-1"
-EVIDENCE_BYTES_MAX = BATCH_PAYLOAD_BYTES_LIMIT + (64 << 10)
+MAX_EVIDENCE_BYTES = MAX_BATCH_PAYLOAD_BYTES + (64 << 10)
 """Bytes of one encoded piece of evidence, at most: a payload, or two headers of 128 tips."""
 
 
 class EvidenceKind(enum.IntEnum):
     """The contradiction that is proven; the number is that of the rule."""
 
-    TWO_NOTARIZES = 1
-    TWO_FINALIZES = 2
+    DOUBLE_NOTARIZE = 1
+    DOUBLE_FINALIZE = 2
     NULLIFY_AND_FINALIZE = 3
-    TWO_PROPOSALS = 4
-    TWO_BATCHES = 5
-    TWO_COMMITMENTS = 6
-    FALSE_OBJECT = 7
+    DOUBLE_PROPOSAL = 4
+    DOUBLE_BATCH = 5
+    DOUBLE_COMMITMENT = 6
+    INVALID_OBJECT = 7
 
     @property
     def rule(self) -> str:
@@ -46,18 +46,18 @@ class EvidenceKind(enum.IntEnum):
 
 
 _PAIRS = {
-    EvidenceKind.TWO_NOTARIZES: (SignatureKind.NOTARIZE, SignatureKind.NOTARIZE),
-    EvidenceKind.TWO_FINALIZES: (SignatureKind.FINALIZE, SignatureKind.FINALIZE),
+    EvidenceKind.DOUBLE_NOTARIZE: (SignatureKind.NOTARIZE, SignatureKind.NOTARIZE),
+    EvidenceKind.DOUBLE_FINALIZE: (SignatureKind.FINALIZE, SignatureKind.FINALIZE),
     EvidenceKind.NULLIFY_AND_FINALIZE: (SignatureKind.NULLIFY, SignatureKind.FINALIZE),
-    EvidenceKind.TWO_PROPOSALS: (SignatureKind.PROPOSAL, SignatureKind.PROPOSAL),
-    EvidenceKind.TWO_BATCHES: (SignatureKind.BATCH_HEADER, SignatureKind.BATCH_HEADER),
-    EvidenceKind.TWO_COMMITMENTS: (SignatureKind.COMMITMENT, SignatureKind.COMMITMENT),
+    EvidenceKind.DOUBLE_PROPOSAL: (SignatureKind.PROPOSAL, SignatureKind.PROPOSAL),
+    EvidenceKind.DOUBLE_BATCH: (SignatureKind.BATCH_HEADER, SignatureKind.BATCH_HEADER),
+    EvidenceKind.DOUBLE_COMMITMENT: (SignatureKind.COMMITMENT, SignatureKind.COMMITMENT),
 }
 _KINDS = {pair: kind for kind, pair in _PAIRS.items()}
 
 
 @dataclass(frozen=True, slots=True)
-class Statement:
+class SignedDigest:
     """What a validator signed: one kind of thing about one number, for one digest. # G2"""
 
     kind: SignatureKind
@@ -74,7 +74,7 @@ class Statement:
         return (self.kind, self.epoch, self.signer, self.number, self.digest, self.signature)
 
     @classmethod
-    def from_value(cls, value: object, path: str) -> Statement:
+    def from_value(cls, value: object, path: str) -> SignedDigest:
         """Read the array; raises `DecodeError` naming the field."""
         read = Fields(value, path)
         kind = read.uint("kind", SignatureKind.COMMITMENT)
@@ -93,7 +93,7 @@ class Statement:
             raise DecodeError(f"{path}.digest", "must be zero for a nullify")
         return statement
 
-    def is_signed(self, chain_id: Digest, committee: Committee, verifier: Verifier) -> bool:
+    def has_valid_signature(self, chain_id: Digest, committee: Committee, verifier: Verifier) -> bool:
         """Tell whether the signer of this committee really signed it."""
         if self.epoch != committee.epoch or self.signer >= committee.size:
             return False
@@ -102,13 +102,13 @@ class Statement:
 
 
 @dataclass(frozen=True, slots=True)
-class Contradiction:
+class Equivocation:
     """Two statements of one validator that exclude each other: X1-X6. Made by `find_contradiction`."""
 
     kind: EvidenceKind
-    first: Statement
+    first: SignedDigest
     """X3: the nullify; else the one with the lower digest, so that one pair has one encoding."""
-    second: Statement
+    second: SignedDigest
 
     @property
     def epoch(self) -> Epoch:
@@ -145,12 +145,12 @@ class Contradiction:
         """Check both signatures; raises `VerificationError` saying which is wrong. # X1-X6"""
         _verify_signer(self.epoch, self.signer, genesis)
         for name, statement in (("first", self.first), ("second", self.second)):
-            if not statement.is_signed(genesis.chain_id, genesis.committee, verifier):
+            if not statement.has_valid_signature(genesis.chain_id, genesis.committee, verifier):
                 raise VerificationError(f"evidence: the {name} signature is not one of validator {self.signer}")
 
 
 @dataclass(frozen=True, slots=True)
-class FalseProposal:
+class InvalidProposal:
     """A signed block header whose cut is not one that its parent allows: X7 by V5."""
 
     signer: ValidatorIndex
@@ -159,7 +159,7 @@ class FalseProposal:
     """Of kind proposal over the header's digest."""
     parent: BlockHeader
     """The header that `header.parent_digest` names."""
-    kind = EvidenceKind.FALSE_OBJECT
+    kind = EvidenceKind.INVALID_OBJECT
 
     @property
     def epoch(self) -> Epoch:
@@ -189,15 +189,15 @@ class FalseProposal:
             raise VerificationError("evidence: the parent is not the one that the proposal names")
         if not len(header.cut) == len(parent.cut) == genesis.committee.size:
             raise VerificationError("evidence: a cut has not one entry per lane, which is not V5")
-        if is_cut_allowed(header.cut, parent.cut, genesis.parameters.lane_advance_max):
+        if is_valid_cut(header.cut, parent.cut, genesis.parameters.max_lane_advance):
             raise VerificationError("evidence: the proposal keeps V5")
-        statement = make_proposal_statement(self.signer, header, self.signature)
-        if not statement.is_signed(genesis.chain_id, genesis.committee, verifier):
+        statement = make_signed_proposal_digest(self.signer, header, self.signature)
+        if not statement.has_valid_signature(genesis.chain_id, genesis.committee, verifier):
             raise VerificationError(f"evidence: the signature is not one of validator {self.signer}")
 
 
 @dataclass(frozen=True, slots=True)
-class FalseBatch:
+class InvalidBatch:
     """A signed batch header that states a false size: X7.
 
     A payload that does not hash to `payload_hash` proves nothing: the owner did not sign it, and
@@ -208,7 +208,7 @@ class FalseBatch:
     signature: Signature
     payload: bytes
     """What `payload_hash` names; empty if the stated size alone is above what is allowed."""
-    kind = EvidenceKind.FALSE_OBJECT
+    kind = EvidenceKind.INVALID_OBJECT
 
     @property
     def epoch(self) -> Epoch:
@@ -236,7 +236,7 @@ class FalseBatch:
 
     def verify(self, genesis: Genesis, verifier: Verifier) -> None:
         """Check that the header is signed and its size false; raises `VerificationError`. # X7"""
-        header, largest = self.header, genesis.parameters.batch_bytes_max
+        header, largest = self.header, genesis.parameters.max_batch_bytes
         _verify_signer(header.epoch, self.signer, genesis)
         if header.payload_bytes > largest:
             if self.payload:
@@ -247,27 +247,27 @@ class FalseBatch:
             raise VerificationError("evidence: the payload is not the one that the header names")
         elif len(self.payload) == header.payload_bytes:
             raise VerificationError("evidence: the header states the true size")
-        statement = make_batch_statement(header, self.signature)
-        if not statement.is_signed(genesis.chain_id, genesis.committee, verifier):
+        statement = make_signed_batch_digest(header, self.signature)
+        if not statement.has_valid_signature(genesis.chain_id, genesis.committee, verifier):
             raise VerificationError(f"evidence: the signature is not one of validator {self.signer}")
 
 
-Evidence: TypeAlias = Contradiction | FalseProposal | FalseBatch
+Evidence: TypeAlias = Equivocation | InvalidProposal | InvalidBatch
 """One proven offence of one validator."""
 
 
-def make_proposal_statement(signer: ValidatorIndex, header: BlockHeader, signature: Signature) -> Statement:
+def make_signed_proposal_digest(signer: ValidatorIndex, header: BlockHeader, signature: Signature) -> SignedDigest:
     """Return what a leader's signature on a proposal states."""
-    return Statement(SignatureKind.PROPOSAL, header.epoch, signer, header.view, header.digest, signature)
+    return SignedDigest(SignatureKind.PROPOSAL, header.epoch, signer, header.view, header.digest, signature)
 
 
-def make_batch_statement(header: BatchHeader, signature: Signature) -> Statement:
+def make_signed_batch_digest(header: BatchHeader, signature: Signature) -> SignedDigest:
     """Return what an owner's signature on a batch header states."""
     kind = SignatureKind.BATCH_HEADER
-    return Statement(kind, header.epoch, header.lane, header.position, header.digest, signature)
+    return SignedDigest(kind, header.epoch, header.lane, header.position, header.digest, signature)
 
 
-def find_contradiction(one: Statement, other: Statement) -> Contradiction | None:
+def find_equivocation(one: SignedDigest, other: SignedDigest) -> Equivocation | None:
     """Return the contradiction of two statements, or None if a correct validator may sign both. # X1-X6
 
     Signatures are not looked at. Notarize beside nullify or finalize is legal, as are votes of
@@ -280,13 +280,13 @@ def find_contradiction(one: Statement, other: Statement) -> Contradiction | None
     # mutant: double_notarize_missed, double_proposal_missed, lane_fork_missed
     if kind is None or (first.kind is second.kind and first.digest == second.digest):
         return None
-    return Contradiction(kind, first, second)
+    return Equivocation(kind, first, second)
 
 
-def is_cut_allowed(cut: Cut, parent: Cut, advance_max: int) -> bool:
+def is_valid_cut(cut: Cut, parent: Cut, max_advance: int) -> bool:
     """Tell whether no lane goes back, forks in place or advances too far; both cuts have one entry per lane. # V5"""
     for tip, before in zip(cut, parent, strict=True):
-        if not before.position <= tip.position <= before.position + advance_max:
+        if not before.position <= tip.position <= before.position + max_advance:
             return False
         if tip.position == before.position and tip.digest != before.digest:
             return False
@@ -310,9 +310,9 @@ def encode_evidence(evidence: Evidence) -> bytes:
 
 def decode_evidence(data: bytes, path: str = "evidence") -> Evidence:
     """Read evidence; raises `DecodeError` naming the field. It may still be false: `verify` it."""
-    if len(data) > EVIDENCE_BYTES_MAX:
-        raise DecodeError(path, f"has {len(data)} bytes, at most {EVIDENCE_BYTES_MAX} are allowed")
-    return read_evidence(decode(data, path), path)
+    if len(data) > MAX_EVIDENCE_BYTES:
+        raise DecodeError(path, f"has {len(data)} bytes, at most {MAX_EVIDENCE_BYTES} are allowed")
+    return read_evidence(decode_untyped(data, path), path)
 
 
 def read_evidence(value: object, path: str) -> Evidence:
@@ -321,26 +321,26 @@ def read_evidence(value: object, path: str) -> Evidence:
     found = read.text("format", 32)
     if found != EVIDENCE_FORMAT:
         raise DecodeError(f"{path}.format", f"is {found!r}, not {EVIDENCE_FORMAT!r}")
-    kind = read.uint("kind", EvidenceKind.FALSE_OBJECT)
-    if kind < EvidenceKind.TWO_NOTARIZES:
+    kind = read.uint("kind", EvidenceKind.INVALID_OBJECT)
+    if kind < EvidenceKind.DOUBLE_NOTARIZE:
         raise DecodeError(f"{path}.kind", "must be 1..7")
-    evidence = _read_false_object(read, path) if kind == EvidenceKind.FALSE_OBJECT else _read_pair(read, kind, path)
+    evidence = _read_false_object(read, path) if kind == EvidenceKind.INVALID_OBJECT else _read_pair(read, kind, path)
     read.finish()
     return evidence
 
 
-def _read_pair(read: Fields, kind: int, path: str) -> Contradiction:
+def _read_pair(read: Fields, kind: int, path: str) -> Equivocation:
     signed_kinds = _PAIRS[EvidenceKind(kind)]
     epoch, signer, number = read.uint("epoch"), read.uint("signer", U16_MAX), read.uint("number")
     first, second = (
-        Statement(signed, epoch, signer, number, *_read_signed(read.take(name), f"{path}.{name}"))
+        SignedDigest(signed, epoch, signer, number, *_read_signed(read.take(name), f"{path}.{name}"))
         for signed, name in zip(signed_kinds, ("first", "second"), strict=True)
     )
     if first.kind is SignatureKind.NULLIFY and first.digest != ZERO_DIGEST:
         raise DecodeError(f"{path}.first.digest", "must be zero for a nullify")
     if first.kind is second.kind and first.digest >= second.digest:
         raise DecodeError(f"{path}.second.digest", "must be above the first one's")
-    return Contradiction(EvidenceKind(kind), first, second)
+    return Equivocation(EvidenceKind(kind), first, second)
 
 
 def _read_signed(value: object, path: str) -> tuple[Digest, Signature]:
@@ -350,20 +350,20 @@ def _read_signed(value: object, path: str) -> tuple[Digest, Signature]:
     return signed
 
 
-def _read_false_object(read: Fields, path: str) -> FalseProposal | FalseBatch:
+def _read_false_object(read: Fields, path: str) -> InvalidProposal | InvalidBatch:
     what = read.uint("object", SignatureKind.BATCH_HEADER)
     if what == SignatureKind.PROPOSAL:
-        return FalseProposal(
+        return InvalidProposal(
             read.uint("signer", U16_MAX),
             BlockHeader.from_value(read.take("header"), f"{path}.header"),
             read.signature("signature"),
             BlockHeader.from_value(read.take("parent"), f"{path}.parent"),
         )
     if what == SignatureKind.BATCH_HEADER:
-        return FalseBatch(
+        return InvalidBatch(
             BatchHeader.from_value(read.take("header"), f"{path}.header"),
             read.signature("signature"),
-            read.blob("payload", BATCH_PAYLOAD_BYTES_LIMIT),
+            read.blob("payload", MAX_BATCH_PAYLOAD_BYTES),
         )
     raise DecodeError(f"{path}.object", "must be 1 (a proposal) or 5 (a batch header)")
 

@@ -7,11 +7,11 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from sequencer.codec import encode
+from sequencer.types.attestation import Verdict
 from sequencer.types.block import BlockHeader
 from sequencer.types.commitment import Commitment
 from sequencer.types.outcome import ItemResult, OutcomeLeaf, Status
 from sequencer.types.primitives import Digest, Height, RollupId
-from sequencer.types.verdict import Verdict
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,11 +22,11 @@ class NamespaceList:
     leaves: tuple[bytes, ...]
 
 
-class ExecutionRow(NamedTuple):
+class ExecutionEntry(NamedTuple):
     """One rollup's row under the exec root (row 0: the system state)."""
 
     namespace: RollupId
-    settled_height: int
+    resolved_height: int
     state_root: bytes
     receipt_root: bytes
     outbox_root: bytes
@@ -39,7 +39,7 @@ class ExecutionRow(NamedTuple):
 class VerdictSource(str, enum.Enum):
     """Where a rollup's verdict comes from."""
 
-    NATIVE = "embedded"
+    EMBEDDED = "embedded"
     """Every validator executed it."""
     CERTIFICATE = "certificate"
     """f_r + 1 executors signed it, and the log holds that."""
@@ -78,7 +78,7 @@ class ExecutedBlock:
 
     header: BlockHeader
     commitment: Commitment
-    is_scheduled: bool
+    is_checkpoint: bool
     """Whether validators sign this height's commitment."""
     results: tuple[ItemResult, ...]
     """One per item of the atomic batch, in order."""
@@ -86,7 +86,7 @@ class ExecutedBlock:
     """Decided at this height, sorted by bundle id: the leaves of the outcome root."""
     namespaces: tuple[NamespaceList, ...]
     """Leaves of the batch root, sorted by namespace; only namespaces with items."""
-    rows: tuple[ExecutionRow, ...]
+    exec_entries: tuple[ExecutionEntry, ...]
     """Leaves of the exec root, sorted by namespace."""
     decisions: tuple[Decision, ...] = ()
     """In order of decision."""

@@ -1,33 +1,67 @@
-"""Describe a network at height 0; its digest is the chain id."""
+"""Describe a network at height 0; its digest is the chain id.
+
+Hold what the stateless checks of items depend on; the genesis makes it.
+"""
 
 from __future__ import annotations
 
 import enum
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import TypeVar
 
-from sequencer.codec import U32_MAX, U64_MAX, Fields, decode, encode
+from sequencer.codec import U32_MAX, U64_MAX, Fields, decode_untyped, encode
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.crypto.signatures import SCHEME, is_valid_public_key
 from sequencer.errors import DecodeError, LocalError
 from sequencer.types.block import BlockHeader, make_genesis_header
-from sequencer.types.bundle import DECIDE_WITHIN_MAX, read_key, read_state_value
+from sequencer.types.bundle import MAX_DECIDE_WITHIN, read_key, read_state_value
 from sequencer.types.committee import Committee, Validator
-from sequencer.types.item_rules import ExecutorSet, ItemRules
-from sequencer.types.parameters import BATCH_OVERHEAD_BYTES, COMMITTEE_SIZE_MAX, LANES_MEMORY_BYTES_MAX, Parameters
+from sequencer.types.parameters import BATCH_OVERHEAD_BYTES, MAX_COMMITTEE_SIZE, MAX_LANES_MEMORY_BYTES, Parameters
 from sequencer.types.primitives import Address, Digest, RollupId, StateValue
 
-NAME = re.compile(r"[a-z][a-z0-9-]{0,31}\Z")
+
+@dataclass(frozen=True, slots=True)
+class ExecutorSet:
+    """Who attests for one split rollup. # A9"""
+
+    public_keys: tuple[bytes, ...]
+    """By executor index, 1..16."""
+
+    @property
+    def fault_count(self) -> int:
+        """f_r = (n_r - 1) // 2: a majority is enough, for the log has agreed already."""
+        return (len(self.public_keys) - 1) // 2
+
+    @property
+    def threshold(self) -> int:
+        """f_r + 1: so many signatures have one of a correct executor among them."""
+        # mutant: executor_threshold_f
+        return self.fault_count + 1
+
+
+@dataclass(frozen=True, slots=True)
+class ItemRules:
+    """What the stateless checks depend on; equal on all nodes of a network."""
+
+    chain_id: Digest
+    embedded_rollups: frozenset[RollupId]
+    executor_sets: Mapping[RollupId, ExecutorSet]
+    """By split rollup; a rollup in neither does not exist."""
+    min_decide_within: int
+    """Heights that a bundle with a split rollup must grant at least. # A21"""
+
+
+NAME_PATTERN = re.compile(r"[a-z][a-z0-9-]{0,31}\Z")
 """Names of validators, rollups and machines: lower case, digits, hyphen; at most 32 characters."""
-GENESIS_ENTRIES_MAX = 60_000
+MAX_GENESIS_ENTRIES = 60_000
 """Entries of one rollup's initial state, and of the deposits."""
-GENESIS_BYTES_MAX = 16 << 20
-EXECUTORS_MAX = 16
+MAX_GENESIS_BYTES = 16 << 20
+MAX_EXECUTORS = 16
 """Executors of one split rollup."""
-DECISION_HEIGHTS_MIN = 5
+MIN_DECISION_HEIGHTS = 5
 """Heights from order to decision at best and one to spare; faulty leaders come on top. # A21"""
 
 _Ordered = TypeVar("_Ordered", int, bytes, str)
@@ -67,8 +101,8 @@ class GenesisExecutor:
 class RollupKind(str, enum.Enum):
     """Who executes a rollup: every validator, or an executor set that attests."""
 
-    NATIVE = "embedded"
-    SPLIT = "external"
+    EMBEDDED = "embedded"
+    EXTERNAL = "external"
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +111,7 @@ class Rollup:
 
     id: RollupId
     name: str
-    machine: str
+    vm: str
     """transfer, amm or key-value… the name under which the machine is registered."""
     kind: RollupKind
     state: tuple[tuple[str, StateValue], ...]
@@ -112,7 +146,7 @@ class Genesis:
     validators: tuple[GenesisValidator, ...]
     rollups: tuple[Rollup, ...]
     """Strictly ascending by id."""
-    deposits: tuple[tuple[Address, int], ...]
+    fee_balances: tuple[tuple[Address, int], ...]
     """Fee balances in the system state, strictly ascending by address. # A17"""
     parameters: Parameters
 
@@ -136,9 +170,9 @@ class Genesis:
         """What the stateless checks of items depend on."""
         return ItemRules(
             self.chain_id,
-            frozenset(rollup.id for rollup in self.rollups if rollup.kind is RollupKind.NATIVE),
-            {rollup.id: rollup.executor_set for rollup in self.rollups if rollup.kind is RollupKind.SPLIT},
-            min(DECIDE_WITHIN_MAX, self.committee.leader_gap_max + DECISION_HEIGHTS_MIN),
+            frozenset(rollup.id for rollup in self.rollups if rollup.kind is RollupKind.EMBEDDED),
+            {rollup.id: rollup.executor_set for rollup in self.rollups if rollup.kind is RollupKind.EXTERNAL},
+            min(MAX_DECIDE_WITHIN, self.committee.max_faulty_leader_run + MIN_DECISION_HEIGHTS),
         )
 
     def get_rollup(self, rollup: RollupId) -> Rollup:
@@ -164,7 +198,7 @@ class Genesis:
                 self.scheme,
                 tuple(_validator_to_value(validator) for validator in self.validators),
                 tuple(_rollup_to_value(rollup) for rollup in self.rollups),
-                self.deposits,
+                self.fee_balances,
                 self.parameters.to_value(),
             )
         )
@@ -172,16 +206,16 @@ class Genesis:
     @classmethod
     def from_bytes(cls, data: bytes) -> Genesis:
         """Read and check a genesis; raises `DecodeError` naming the field."""
-        if len(data) > GENESIS_BYTES_MAX:
-            raise DecodeError("genesis", f"has {len(data)} bytes, at most {GENESIS_BYTES_MAX} are allowed")
-        read = Fields(decode(data, "genesis"), "genesis")
+        if len(data) > MAX_GENESIS_BYTES:
+            raise DecodeError("genesis", f"has {len(data)} bytes, at most {MAX_GENESIS_BYTES} are allowed")
+        read = Fields(decode_untyped(data, "genesis"), "genesis")
         genesis = cls(
             read.text("name", 64),
             read.uint("time_ms"),
             read.text("scheme", 64),
-            read.array("validators", COMMITTEE_SIZE_MAX, _read_validator, 1),
+            read.array("validators", MAX_COMMITTEE_SIZE, _read_validator, 1),
             read.array("rollups", 256, _read_rollup, 1),
-            read.array("deposits", GENESIS_ENTRIES_MAX, _read_deposit),
+            read.array("deposits", MAX_GENESIS_ENTRIES, _read_deposit),
             Parameters.from_value(read.take("parameters"), "genesis.parameters"),
         )
         read.finish()
@@ -197,7 +231,7 @@ class Genesis:
         self._verify_executors()
         _verify_distinct("genesis.rollups.name", [r.name for r in self.rollups])
         _verify_ascending("genesis.rollups", [r.id for r in self.rollups])
-        _verify_ascending("genesis.deposits", [address for address, _ in self.deposits])
+        _verify_ascending("genesis.deposits", [address for address, _ in self.fee_balances])
         self._verify_batches()
         for validator in self.validators:
             if not is_valid_public_key(validator.public_key):
@@ -205,17 +239,17 @@ class Genesis:
 
     def _verify_batches(self) -> None:
         """The largest batch must fit a lane's share of memory, or nobody would ever take it when it is pushed. # L3"""
-        largest = LANES_MEMORY_BYTES_MAX // len(self.validators) - BATCH_OVERHEAD_BYTES
-        if self.parameters.batch_bytes_max > largest:
+        largest = MAX_LANES_MEMORY_BYTES // len(self.validators) - BATCH_OVERHEAD_BYTES
+        if self.parameters.max_batch_bytes > largest:
             detail = f"must be at most {largest} with {len(self.validators)} validators"
-            raise DecodeError("genesis.parameters.batch_bytes_max", detail)
+            raise DecodeError("genesis.parameters.max_batch_bytes", detail)
 
     def _verify_executors(self) -> None:
         """One key is one vote: of a validator, or of one executor of one rollup. # A9"""
         keys = [validator.public_key for validator in self.validators]
         for index, rollup in enumerate(self.rollups):
             path = f"genesis.rollups[{index}].executors"
-            if (rollup.kind is RollupKind.SPLIT) != bool(rollup.executors):
+            if (rollup.kind is RollupKind.EXTERNAL) != bool(rollup.executors):
                 raise DecodeError(path, "must be there iff the rollup is split")
             _verify_ascending(path, [executor.name for executor in rollup.executors])
             for executor in rollup.executors:
@@ -246,12 +280,12 @@ def _validator_to_value(validator: GenesisValidator) -> tuple[object, ...]:
 
 def _rollup_to_value(rollup: Rollup) -> tuple[object, ...]:
     executors = tuple((executor.name, executor.public_key) for executor in rollup.executors)
-    return (rollup.id, rollup.name, rollup.machine, rollup.kind.value, rollup.state, executors)
+    return (rollup.id, rollup.name, rollup.vm, rollup.kind.value, rollup.state, executors)
 
 
 def _read_name(read: Fields, path: str) -> str:
     name = read.text("name", 32)
-    if not NAME.match(name):
+    if not NAME_PATTERN.match(name):
         raise DecodeError(f"{path}.name", "must be 1..32 characters a-z 0-9 - starting with a letter")
     return name
 
@@ -284,10 +318,10 @@ def _read_rollup(value: object, path: str) -> Rollup:
     rollup_id = read.uint("id", U32_MAX)
     name, machine = _read_name(read, path), read.text("machine", 32)
     kind = read.text("kind", 16)
-    if kind not in (RollupKind.NATIVE, RollupKind.SPLIT):
+    if kind not in (RollupKind.EMBEDDED, RollupKind.EXTERNAL):
         raise DecodeError(f"{path}.kind", "must be native or split")
-    state = read.array("state", GENESIS_ENTRIES_MAX, _read_state_entry)
-    executors = read.array("executors", EXECUTORS_MAX, _read_executor)
+    state = read.array("state", MAX_GENESIS_ENTRIES, _read_state_entry)
+    executors = read.array("executors", MAX_EXECUTORS, _read_executor)
     read.finish()
     if rollup_id == 0:
         raise DecodeError(f"{path}.id", "must be at least 1")

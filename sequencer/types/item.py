@@ -12,24 +12,23 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import TypeAlias
 
-from sequencer.codec import Fields, decode, encode, read_signature
+from sequencer.codec import Fields, decode_untyped, encode, read_signature
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError
-from sequencer.types.bundle import Bundle
-from sequencer.types.bundle_rules import check_bundle
-from sequencer.types.genesis import EXECUTORS_MAX
-from sequencer.types.item_rules import ItemRules
-from sequencer.types.message import DELIVER_KIND, Delivery
-from sequencer.types.outcome import Reason, Rejection
-from sequencer.types.parameters import ITEM_BYTES_MAX, LEGS_MAX
-from sequencer.types.primitives import Digest, Signature
-from sequencer.types.verdict import (
+from sequencer.types.attestation import (
+    AttestationKind,
     ExecutorCertificate,
-    StatementKind,
-    compute_statement_signing_bytes,
+    compute_attestation_signing_bytes,
     read_statement,
 )
+from sequencer.types.bundle import Bundle
+from sequencer.types.bundle_checks import check_bundle
+from sequencer.types.cross_rollup import DELIVER_KIND, MessageDelivery
+from sequencer.types.genesis import MAX_EXECUTORS, ItemRules
+from sequencer.types.outcome import Reason, Rejection
+from sequencer.types.parameters import MAX_ITEM_BYTES, MAX_LEGS
+from sequencer.types.primitives import Digest, Signature
 from sequencer.types.vote import decode_signers
 
 
@@ -37,9 +36,9 @@ class ItemKind(enum.IntEnum):
     """What an item is."""
 
     BUNDLE = 1
-    VERDICTS = StatementKind.VERDICT
-    BEAT = StatementKind.BEAT
-    ROOT = StatementKind.ROOT
+    VERDICTS = AttestationKind.VERDICT
+    HEARTBEAT = AttestationKind.HEARTBEAT
+    ROOT = AttestationKind.ROOT
     DELIVER = DELIVER_KIND
 
 
@@ -61,10 +60,10 @@ class SignedBundle:
         return self.bundle.id
 
 
-CheckedItem: TypeAlias = SignedBundle | ExecutorCertificate | Delivery | Rejection
+CheckedItem: TypeAlias = SignedBundle | ExecutorCertificate | MessageDelivery | Rejection
 """What the stateless checks make of an item's bytes."""
 
-UNREADABLE_KIND = 0
+INVALID_ITEM_KIND = 0
 """Kind of an item that fails a stateless check."""
 
 
@@ -75,10 +74,10 @@ def get_item_kind(checked: CheckedItem) -> int:
             return ItemKind.BUNDLE
         case ExecutorCertificate(statement):
             return statement.KIND
-        case Delivery():
+        case MessageDelivery():
             return ItemKind.DELIVER
         case Rejection():
-            return UNREADABLE_KIND
+            return INVALID_ITEM_KIND
 
 
 def compute_item_id(item: bytes, checked: CheckedItem) -> Digest:
@@ -86,7 +85,7 @@ def compute_item_id(item: bytes, checked: CheckedItem) -> Digest:
     match checked:
         case SignedBundle():
             return checked.id
-        case Delivery(message):
+        case MessageDelivery(message):
             return message.id
         case _:
             return hash_tagged(Tag.ITEM, item)
@@ -104,16 +103,16 @@ def check_items(items: Iterable[bytes], rules: ItemRules, verifier: Verifier) ->
 
 def check_item(item: bytes, rules: ItemRules, verifier: Verifier) -> CheckedItem:
     """Read the item and check all that needs no state; never raises."""
-    if len(item) > ITEM_BYTES_MAX:
-        return Rejection(Reason.OVERSIZE, "item", f"has {len(item)} bytes, at most {ITEM_BYTES_MAX} are allowed")
+    if len(item) > MAX_ITEM_BYTES:
+        return Rejection(Reason.OVERSIZE, "item", f"has {len(item)} bytes, at most {MAX_ITEM_BYTES} are allowed")
     try:
-        read = Fields(decode(item, "item"), "item")
+        read = Fields(decode_untyped(item, "item"), "item")
         kind = read.uint("kind")
         if kind == ItemKind.BUNDLE:
             return _check_bundle(_read_bundle(read), item, rules, verifier)
         if kind == ItemKind.DELIVER:
             return _check_delivery(_read_delivery(read), rules)
-        if kind in (ItemKind.VERDICTS, ItemKind.BEAT, ItemKind.ROOT):
+        if kind in (ItemKind.VERDICTS, ItemKind.HEARTBEAT, ItemKind.ROOT):
             certificate = _read_certificate(kind, read)
             return check_certificate(certificate, rules, verifier) or certificate
     except DecodeError as error:
@@ -123,7 +122,7 @@ def check_item(item: bytes, rules: ItemRules, verifier: Verifier) -> CheckedItem
 
 def _read_bundle(read: Fields) -> SignedBundle:
     bundle = Bundle.from_value(read.take("body"), "item.body")
-    signatures = read.array("signatures", LEGS_MAX + 1, read_signature, 1)
+    signatures = read.array("signatures", MAX_LEGS + 1, read_signature, 1)
     read.finish()
     return SignedBundle(bundle, signatures)
 
@@ -148,9 +147,9 @@ def _check_signatures(bundle: Bundle, signatures: tuple[Signature, ...], verifie
     return None
 
 
-def read_certificate(item: bytes) -> ExecutorCertificate:
+def decode_certificate_item(item: bytes) -> ExecutorCertificate:
     """Read an item of kind 2, 3 or 4 that was checked before; raises `DecodeError` naming the field."""
-    read = Fields(decode(item, "item"), "item")
+    read = Fields(decode_untyped(item, "item"), "item")
     return _read_certificate(read.uint("kind"), read)
 
 
@@ -158,18 +157,18 @@ def _read_certificate(kind: int, read: Fields) -> ExecutorCertificate:
     body = Fields(read.take("body"), "item.body")
     path = "item.body.statement"
     statement = read_statement(kind, Fields(body.take("statement"), path), path)
-    signers = decode_signers(body.blob("signers", EXECUTORS_MAX // 8), "item.body.signers")
+    signers = decode_signers(body.blob("signers", MAX_EXECUTORS // 8), "item.body.signers")
     body.finish()
-    signatures = read.array("signatures", EXECUTORS_MAX, read_signature)
+    signatures = read.array("signatures", MAX_EXECUTORS, read_signature)
     read.finish()
     return ExecutorCertificate(statement, signers, signatures)
 
 
 def check_certificate(certificate: ExecutorCertificate, rules: ItemRules, verifier: Verifier) -> Rejection | None:
     """Return None if distinct members of the rollup's executor set signed, f_r + 1 at least. # A9"""
-    executors = rules.executor_sets.get(certificate.statement.rollup)
+    executors = rules.executor_sets.get(certificate.attestation.rollup)
     if executors is None:
-        detail = f"{certificate.statement.rollup} is no split rollup"
+        detail = f"{certificate.attestation.rollup} is no split rollup"
         return Rejection(Reason.UNKNOWN_ROLLUP, "item.body.statement.rollup", detail)
     signers, keys = certificate.signers, executors.public_keys
     if len(signers) < executors.threshold or signers[-1] >= len(keys):
@@ -178,7 +177,7 @@ def check_certificate(certificate: ExecutorCertificate, rules: ItemRules, verifi
     if len(certificate.signatures) != len(signers):
         detail = f"must be {len(signers)}, are {len(certificate.signatures)}"
         return Rejection(Reason.BAD_SIGNATURE, "item.signatures", detail)
-    message = compute_statement_signing_bytes(rules.chain_id, certificate.statement)
+    message = compute_attestation_signing_bytes(rules.chain_id, certificate.attestation)
     for index, (signer, signature) in enumerate(zip(signers, certificate.signatures, strict=True)):
         # mutant: executor_signature_unchecked
         if not verifier(keys[signer], message, signature):
@@ -186,16 +185,16 @@ def check_certificate(certificate: ExecutorCertificate, rules: ItemRules, verifi
     return None
 
 
-def _read_delivery(read: Fields) -> Delivery:
-    delivery = Delivery.from_value(read.take("body"), "item.body")
+def _read_delivery(read: Fields) -> MessageDelivery:
+    delivery = MessageDelivery.from_value(read.take("body"), "item.body")
     read.array("signatures", 0, read_signature)
     read.finish()
     return delivery
 
 
-def _check_delivery(delivery: Delivery, rules: ItemRules) -> CheckedItem:
+def _check_delivery(delivery: MessageDelivery, rules: ItemRules) -> CheckedItem:
     """Both ends exist; whether the message was sent and is new depends on state. # A19"""
     for name, rollup in (("source", delivery.message.source), ("destination", delivery.message.destination)):
-        if rollup not in rules.native_rollups and rollup not in rules.executor_sets:
+        if rollup not in rules.embedded_rollups and rollup not in rules.executor_sets:
             return Rejection(Reason.UNKNOWN_ROLLUP, f"item.body.message.{name}", f"{rollup} does not exist")
     return delivery

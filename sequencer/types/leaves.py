@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from sequencer.codec import Fields, decode, encode
-from sequencer.types.parameters import LEGS_MAX
+from sequencer.codec import Fields, decode_untyped, encode
+from sequencer.types.parameters import MAX_LEGS
 from sequencer.types.primitives import Digest, RollupId
 
 
@@ -27,14 +27,14 @@ def encode_leg_leaf(bundle_id: Digest, leg_index: int, leg_count: int, leg_diges
 
 def decode_leg_leaf(leaf: bytes) -> tuple[Digest, int, int, Digest]:
     """Read bundle id, leg index, leg count and leg hash; raises `DecodeError` naming the field."""
-    read = Fields(decode(leaf, "leaf"), "leaf")
-    bundle_id, index, count = read.digest("bundle_id"), read.uint("leg_index", LEGS_MAX - 1), read.uint("leg_count")
+    read = Fields(decode_untyped(leaf, "leaf"), "leaf")
+    bundle_id, index, count = read.digest("bundle_id"), read.uint("leg_index", MAX_LEGS - 1), read.uint("leg_count")
     leg_digest = read.digest("leg_digest")
     read.finish()
     return bundle_id, index, count, leg_digest
 
 
-def encode_namespace_row(namespace: RollupId, count: int, root: Digest) -> bytes:
+def encode_namespace_entry(namespace: RollupId, count: int, root: Digest) -> bytes:
     """Return a row of the rollup table: [namespace, count, root]; count binds completeness."""
     return encode((namespace, count, root))
 

@@ -10,7 +10,7 @@ from sequencer.codec import Fields, encode
 from sequencer.errors import DecodeError
 from sequencer.types.primitives import Digest
 
-REASON_BYTES_MAX = 640
+MAX_REASON_BYTES = 640
 """A TIMEOUT names up to 16 rollups of 32 characters."""
 
 
@@ -116,7 +116,7 @@ class OutcomeLeaf(NamedTuple):
         leaf = cls(
             read.digest("bundle_id"),
             _read_decision(read, path),
-            read.text("reason", REASON_BYTES_MAX),
+            read.text("reason", MAX_REASON_BYTES),
         )
         read.finish()
         return leaf

@@ -51,7 +51,7 @@ Cut: TypeAlias = tuple[Tip, ...]
 """One tip per validator lane, by validator index."""
 
 
-class Supported(NamedTuple):
+class SupportedPosition(NamedTuple):
     """The highest supported position of a lane, and the peers that said HAVE for it. # L5 V8"""
 
     position: Position
@@ -61,13 +61,13 @@ class Supported(NamedTuple):
 class LaneLimits(NamedTuple):
     """How many batches a block may add to each lane. # V5 L9"""
 
-    leading: tuple[int, ...]
+    proposing: tuple[int, ...]
     """What this validator proposes at most."""
     voting: tuple[int, ...] | None
     """What it votes for at most; None while it has not executed the blocks that decide it."""
 
 
-Bounds: TypeAlias = dict[str, tuple[int, int]]
+TableBounds: TypeAlias = dict[str, tuple[int, int]]
 """Tables by name, each with its size and its bound. # I11"""
 
 

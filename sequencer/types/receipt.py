@@ -9,24 +9,24 @@ from __future__ import annotations
 from dataclasses import dataclass
 from itertools import pairwise
 
-from sequencer.codec import U32_MAX, Fields, decode, encode, read_digest
-from sequencer.crypto.merkle import PATH_LENGTH_MAX, compute_path, compute_root_from_path
+from sequencer.codec import U32_MAX, Fields, decode_untyped, encode, read_digest
+from sequencer.crypto.merkle import MAX_PATH_LENGTH, compute_path, compute_root_from_path
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError, PeerError, VerificationError
-from sequencer.types.bundle import DECIDE_WITHIN_MAX
+from sequencer.types.bundle import MAX_DECIDE_WITHIN
 from sequencer.types.commitment import Commitment, CommitmentCertificate
 from sequencer.types.committee import Committee
-from sequencer.types.leaves import encode_namespace_row
+from sequencer.types.leaves import encode_namespace_entry
 from sequencer.types.outcome import OutcomeLeaf
-from sequencer.types.parameters import LEGS_MAX
+from sequencer.types.parameters import MAX_LEGS
 from sequencer.types.primitives import Digest, RollupId
 
 RECEIPT_FORMAT = "ssq-receipt-2"
-DECIDED_AFTER_MAX = DECIDE_WITHIN_MAX
+MAX_DECIDED_AFTER = MAX_DECIDE_WITHIN
 """Heights from order to decision: no ancestor's deadline is further away. # A21"""
-CHAIN_LENGTH_MAX = 4_096
+MAX_CHAIN_LENGTH = 4_096
 """Commitments from the proven height to the certified one."""
-PROOF_FILE_BYTES_MAX = 4 << 20
+MAX_PROOF_FILE_BYTES = 4 << 20
 """Bytes of one proof file."""
 
 
@@ -46,7 +46,7 @@ class MerklePath:
     def from_value(cls, value: object, path: str) -> MerklePath:
         """Read the array; raises `DecodeError` naming the field."""
         read = Fields(value, path)
-        found = cls(read.uint("index"), read.uint("count"), read.array("siblings", PATH_LENGTH_MAX, read_digest))
+        found = cls(read.uint("index"), read.uint("count"), read.array("siblings", MAX_PATH_LENGTH, read_digest))
         read.finish()
         return found
 
@@ -65,12 +65,12 @@ class NamespaceInclusion:
     """A leaf's place in its namespace, and the namespace's row in the rollup table."""
 
     namespace: RollupId
-    position: MerklePath
-    row: MerklePath
+    leaf_path: MerklePath
+    entry_path: MerklePath
 
     def to_value(self) -> tuple[object, ...]:
         """Return the array."""
-        return (self.namespace, self.position.to_value(), self.row.to_value())
+        return (self.namespace, self.leaf_path.to_value(), self.entry_path.to_value())
 
     @classmethod
     def from_value(cls, value: object, path: str) -> NamespaceInclusion:
@@ -86,10 +86,10 @@ class NamespaceInclusion:
 
     def compute_batch_root(self, leaf: bytes) -> Digest | None:
         """Return the batch root that the leaf leads to, or None if a path has a wrong length."""
-        root = self.position.compute_root(leaf)
+        root = self.leaf_path.compute_root(leaf)
         if root is None:
             return None
-        return self.row.compute_root(encode_namespace_row(self.namespace, self.position.count, root))
+        return self.entry_path.compute_root(encode_namespace_entry(self.namespace, self.leaf_path.count, root))
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,7 +128,7 @@ class CertifiedChain:
         """Read the array; raises `DecodeError` naming the field."""
         read = Fields(value, path)
         chain = cls(
-            read.array("commitments", CHAIN_LENGTH_MAX, Commitment.from_value, 1),
+            read.array("commitments", MAX_CHAIN_LENGTH, Commitment.from_value, 1),
             CommitmentCertificate.from_value(read.take("certificate"), f"{path}.certificate"),
         )
         read.finish()
@@ -168,7 +168,7 @@ class Receipt:
     chain: CertifiedChain
     """From the height where it was ordered over the one where it was decided to the certified one."""
     decided_after: int
-    """Heights from the one to the other; at most `DECIDED_AFTER_MAX`."""
+    """Heights from the one to the other; at most `MAX_DECIDED_AFTER`."""
     kind: int
     """`ItemKind`: 1 a bundle, 5 a delivery."""
     outcome: OutcomeLeaf
@@ -199,12 +199,12 @@ class Receipt:
         read = read_proof_file(data, "receipt", RECEIPT_FORMAT)
         receipt = cls(
             CertifiedChain.from_value(read.take("chain"), "receipt.chain"),
-            read.uint("decided_after", DECIDED_AFTER_MAX),
+            read.uint("decided_after", MAX_DECIDED_AFTER),
             read.uint("kind", 5),
             OutcomeLeaf.from_value(read.take("outcome"), "receipt.outcome"),
             MerklePath.from_value(read.take("outcome_path"), "receipt.outcome_path"),
             NamespaceInclusion.from_value(read.take("envelope"), "receipt.envelope"),
-            read.array("legs", LEGS_MAX, LegInclusion.from_value, 1),
+            read.array("legs", MAX_LEGS, LegInclusion.from_value, 1),
         )
         read.finish()
         if receipt.decided_after >= len(receipt.chain.commitments):
@@ -214,9 +214,9 @@ class Receipt:
 
 def read_proof_file(data: bytes, path: str, file_format: str) -> Fields:
     """Open a proof file and read its first field, the format; raises `DecodeError`."""
-    if len(data) > PROOF_FILE_BYTES_MAX:
-        raise DecodeError(path, f"has {len(data)} bytes, at most {PROOF_FILE_BYTES_MAX} are allowed")
-    read = Fields(decode(data, path), path)
+    if len(data) > MAX_PROOF_FILE_BYTES:
+        raise DecodeError(path, f"has {len(data)} bytes, at most {MAX_PROOF_FILE_BYTES} are allowed")
+    read = Fields(decode_untyped(data, path), path)
     found = read.text("format", 32)
     if found != file_format:
         raise DecodeError(f"{path}.format", f"is {found!r}, not {file_format!r}")

@@ -23,21 +23,21 @@ from sequencer.types.receipt import CertifiedChain
 
 SNAPSHOT_CHUNK_BYTES = 256 << 10
 """Bytes of every chunk but the last."""
-SNAPSHOT_CHUNKS_MAX = 4_096
+MAX_SNAPSHOT_CHUNKS = 4_096
 """Chunks of one snapshot: 1 GiB in all, the most that one claim can make a node fetch."""
 
-Manifest: TypeAlias = tuple[Digest, ...]
+ChunkDigests: TypeAlias = tuple[Digest, ...]
 """Digest of each chunk, in order."""
 
 
 @dataclass(frozen=True, slots=True)
-class SnapshotClaim:
+class SnapshotManifest:
     """The execution state after the block of `header`, as one peer offers it."""
 
     header: BlockHeader
     size: int
     """Bytes of the whole snapshot."""
-    chunks: Manifest
+    chunks: ChunkDigests
     """H(SNAPSHOT_CHUNK ‖ chunk) of each chunk."""
     chain: CertifiedChain
     """From the commitment of the header's height to a certified one."""
@@ -57,13 +57,13 @@ class SnapshotClaim:
         return (self.header.to_value(), self.size, self.chunks, self.chain.to_value())
 
     @classmethod
-    def from_value(cls, value: object, path: str) -> SnapshotClaim:
+    def from_value(cls, value: object, path: str) -> SnapshotManifest:
         """Read the array; raises `DecodeError` naming the field."""
         read = Fields(value, path)
         claim = cls(
             BlockHeader.from_value(read.take("header"), f"{path}.header"),
-            read.uint("size", SNAPSHOT_CHUNK_BYTES * SNAPSHOT_CHUNKS_MAX),
-            read.array("chunks", SNAPSHOT_CHUNKS_MAX, read_digest, 1),
+            read.uint("size", SNAPSHOT_CHUNK_BYTES * MAX_SNAPSHOT_CHUNKS),
+            read.array("chunks", MAX_SNAPSHOT_CHUNKS, read_digest, 1),
             CertifiedChain.from_value(read.take("chain"), f"{path}.chain"),
         )
         read.finish()
@@ -93,7 +93,7 @@ def compute_chunk_digest(chunk: bytes) -> Digest:
     return hash_tagged(Tag.SNAPSHOT_CHUNK, chunk)
 
 
-def compute_manifest(snapshot: bytes) -> Manifest:
+def compute_chunk_digests(snapshot: bytes) -> ChunkDigests:
     """Return the digest of every chunk of a snapshot."""
     return tuple(compute_chunk_digest(chunk) for chunk in split_snapshot(snapshot))
 

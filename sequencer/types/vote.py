@@ -12,7 +12,7 @@ from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError, PeerError
 from sequencer.types.block import BlockHeader
 from sequencer.types.committee import Committee
-from sequencer.types.parameters import COMMITTEE_SIZE_MAX, JUSTIFICATION_CERTIFICATES_LIMIT
+from sequencer.types.parameters import MAX_COMMITTEE_SIZE, MAX_JUSTIFICATION_CERTIFICATES
 from sequencer.types.primitives import Digest, Epoch, Signature, ValidatorIndex, View
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 
@@ -57,8 +57,8 @@ class Certificate:
         read = Fields(value, path)
         kind = read_vote_kind(read, path)
         epoch, view, digest = read.uint("epoch"), read.uint("view"), read.digest("digest")
-        signers = decode_signers(read.blob("signers", COMMITTEE_SIZE_MAX // 8), f"{path}.signers")
-        signatures = read.array("signatures", COMMITTEE_SIZE_MAX, read_signature)
+        signers = decode_signers(read.blob("signers", MAX_COMMITTEE_SIZE // 8), f"{path}.signers")
+        signatures = read.array("signatures", MAX_COMMITTEE_SIZE, read_signature)
         read.finish()
         if len(signers) != len(signatures):
             raise DecodeError(f"{path}.signatures", f"must be {len(signers)}, one per signer")
@@ -89,7 +89,7 @@ def verify_signer_set(
         raise PeerError("certificate names its signers not strictly ascending")
     if signers and signers[-1] >= committee.size:
         raise PeerError(f"certificate names signer {signers[-1]} of a committee of {committee.size}")
-    if not committee.is_strong(signers):
+    if not committee.is_quorum(signers):
         raise PeerError(
             f"certificate has power {committee.get_power(signers)}, "
             f"below strong {committee.total_power - committee.fault_power}"
@@ -126,12 +126,12 @@ class Vote:
     signature: Signature
     is_resend: bool = False
     """Unsigned: asks the receiver for the certificate that moved it on. # F4"""
-    entry: Certificate | None = None
+    entry_certificate: Certificate | None = None
     """Unsigned, nullify only: the certificate that let the sender enter the view. # F3"""
 
     def to_value(self) -> tuple[object, ...]:
         """Return the array."""
-        entry = None if self.entry is None else self.entry.to_value()
+        entry = None if self.entry_certificate is None else self.entry_certificate.to_value()
         return (self.kind, self.epoch, self.view, self.digest, self.signature, self.is_resend, entry)
 
     @classmethod
@@ -152,7 +152,7 @@ class Vote:
         read.finish()
         if kind is VoteKind.NULLIFY and digest != ZERO_DIGEST:
             raise DecodeError(f"{path}.digest", "must be zero for a nullify")
-        if vote.entry is not None and kind is not VoteKind.NULLIFY:
+        if vote.entry_certificate is not None and kind is not VoteKind.NULLIFY:
             raise DecodeError(f"{path}.entry", "only a nullify carries one")
         return vote
 
@@ -180,7 +180,7 @@ class Proposal:
         read = Fields(value, path)
         proposal = cls(
             BlockHeader.from_value(read.take("header"), f"{path}.header"),
-            read.array("justification", JUSTIFICATION_CERTIFICATES_LIMIT, Certificate.from_value),
+            read.array("justification", MAX_JUSTIFICATION_CERTIFICATES, Certificate.from_value),
             read.signature("signature"),
         )
         read.finish()

@@ -26,7 +26,7 @@ ROOT_ENTRIES = frozenset(
 )
 """Everything that may lie in the root; who adds to it says why here."""
 
-LINES_MAX = 499
+MAX_LINES = 499
 """Lines of one Python file."""
 
 FORBIDDEN_TEXT = {
@@ -53,7 +53,7 @@ def find_forbidden_text(text: str) -> list[str]:
 
 def is_too_long(text: str) -> bool:
     """Tell whether a Python file holds more lines than one thought needs."""
-    return text.count("\n") > LINES_MAX
+    return text.count("\n") > MAX_LINES
 
 
 def test_root_holds_only_what_is_agreed() -> None:

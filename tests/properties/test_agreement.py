@@ -11,8 +11,8 @@ from sequencer.consensus.view_record import ViewRecord
 from sequencer.errors import InvariantViolation
 from sequencer.types.committee import Committee
 from sequencer.types.primitives import ValidatorIndex, View
-from sequencer.types.records import RecordKind
-from tests.properties.traitor import TRAITOR, Life, Trial
+from sequencer.types.recovery import RecordKind
+from tests.support.consensus_adversary import BYZANTINE, AdversarialRun, HonestValidator
 
 SEEDS = 30
 CONTROL_SEEDS = 200
@@ -29,16 +29,16 @@ def test_traitor_is_proven_faulty_in_many_ways() -> None:
     """Control of the finding: the same trials prove what the traitor did, and who. # X1 X2 X3 X4"""
     proven: set[tuple[str, int]] = set()
     for seed in range(12):
-        trial = Trial(seed)
+        trial = AdversarialRun(seed)
         trial.run()
         proven |= {(kind.rule, signer) for (kind, signer, _), is_true in trial.proven.items() if is_true}
-    assert {signer for _, signer in proven} == {TRAITOR}
+    assert {signer for _, signer in proven} == {BYZANTINE}
     assert {rule for rule, _ in proven} >= {"X1", "X2", "X3", "X4"}
 
 
 def finalize_whenever(record: ViewRecord, current_view: View, finalized_view: View, highest_logged_view: View) -> bool:
     """Planted: V12 without its ban on finalize after nullify, and at any time."""
-    return record.view > finalized_view and RecordKind.FINALIZE not in record.own
+    return record.view > finalized_view and RecordKind.FINALIZE not in record.signed
 
 
 def count_two(committee: Committee, signers: Iterable[ValidatorIndex]) -> bool:
@@ -46,12 +46,12 @@ def count_two(committee: Committee, signers: Iterable[ValidatorIndex]) -> bool:
     return committee.get_power(signers) >= 2
 
 
-def forget_headers(life: Life) -> None:
+def forget_headers(life: HonestValidator) -> None:
     """Planted: the headers that votes name do not survive a crash."""
     life.headers.clear()
 
 
-def forget_log(life: Life) -> None:
+def forget_log(life: HonestValidator) -> None:
     """Planted: the vote log does not survive a crash."""
     life.log.clear()
     life.certificates.clear()
@@ -61,9 +61,9 @@ def forget_log(life: Life) -> None:
     ("owner", "name", "planted"),
     [
         (voting_rules, "may_finalize", finalize_whenever),
-        (Committee, "is_strong", count_two),
-        (Life, "read_disk", forget_log),
-        (Life, "read_disk", forget_headers),
+        (Committee, "is_quorum", count_two),
+        (HonestValidator, "read_disk", forget_log),
+        (HonestValidator, "read_disk", forget_headers),
     ],
     ids=["finalize after nullify", "strong is two", "log lost", "headers lost"],
 )
@@ -77,7 +77,7 @@ def test_planted_bug_is_found_by_some_seed(
 
 def find_break(seed: int) -> list[str]:
     """Run a seed; return what it broke, a broken invariant of the code included."""
-    trial = Trial(seed)
+    trial = AdversarialRun(seed)
     try:
         trial.run()
         found = trial.find_violations()

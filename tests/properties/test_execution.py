@@ -10,14 +10,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sequencer.execution import conditions, outcome_window, system_state
-from sequencer.execution.evaluation import Evaluation
-from sequencer.execution.executor import Executor
-from sequencer.execution.machines import access, amm
+from sequencer.execution.atomicity import decisions, system_state
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.vm.builtin import amm, conditions, context
+from sequencer.execution.vm.evaluation import Evaluation
 from sequencer.state.journal import Journal
 from sequencer.types.outcome import Status
-from tests.execution_world import GENESIS, World
-from tests.properties.execution_log import check_log, make_log
+from tests.support.execution import GENESIS, EngineHarness
+from tests.support.random_log import check_log, make_log
 
 SEEDS = st.integers(0, 2**32 - 1)
 CONTROL_SEEDS = range(25)
@@ -48,7 +48,7 @@ def test_random_logs_reach_every_kind_of_result() -> None:
 def test_slices_of_any_size_give_the_same_blocks(seed: int) -> None:
     """Where execution pauses changes nothing, not even a root."""
     log = make_log(seed)
-    worlds = [World(), World(), World()]
+    worlds = [EngineHarness(), EngineHarness(), EngineHarness()]
     for items in log:
         for world, slice_size in zip(worlds, (1, 5, 1_000), strict=True):
             world.execute_items(items, slice_size)
@@ -60,13 +60,13 @@ def test_slices_of_any_size_give_the_same_blocks(seed: int) -> None:
 def test_restore_in_the_middle_of_a_log_gives_the_same_commitments(seed: int) -> None:
     """A node that restarts computes what it would have computed. # R1"""
     log, cut = make_log(seed), Random(seed).randrange(10)
-    whole, restarted = World(), World()
+    whole, restarted = EngineHarness(), EngineHarness()
     for height, items in enumerate(log):
         if height == cut:
-            snapshot, header = restarted.executor.take_snapshot(), restarted.executor.header
-            restarted.executor = Executor.restore(GENESIS, snapshot, header)
+            snapshot, header = restarted.engine.take_snapshot(), restarted.engine.header
+            restarted.engine = ExecutionEngine.restore(GENESIS, snapshot, header)
         assert restarted.execute_items(items) == whole.execute_items(items)
-    assert restarted.executor.take_snapshot() == whole.executor.take_snapshot()
+    assert restarted.engine.take_snapshot() == whole.engine.take_snapshot()
 
 
 def _keep_everything(journal: Journal, mark: int) -> None:
@@ -75,7 +75,7 @@ def _keep_everything(journal: Journal, mark: int) -> None:
 
 def _revert_half(journal: Journal, mark: int) -> None:
     """Mutant: one write survives."""
-    while journal.mark() > mark + 1:
+    while journal.checkpoint() > mark + 1:
         key, previous = journal._undo.pop()
         journal._writes[key] = None if not isinstance(previous, int | bytes) else previous
 
@@ -90,13 +90,13 @@ MUTANTS: dict[str, tuple[object, str, Callable[..., object]]] = {
     ),
     "every verdict is YES (A8)": (Evaluation, "get_refusal", lambda self: None),
     "unknown deps count as committed (A16)": (
-        outcome_window.OutcomeWindow,
+        decisions.OutcomeWindow,
         "get_status",
         lambda self, dep: Status.COMMIT,
     ),
     "fees are free (A17)": (system_state, "compute_fee", lambda *arguments: 0),
     "sequences are not checked (A6)": (system_state, "check_admission", lambda *arguments: None),
-    "access is not checked (A7)": (access.LegState, "get", lambda self, key: self.journal.get(key)),
+    "access is not checked (A7)": (context.LegContext, "get", lambda self, key: self.journal.get(key)),
     "nonces are not consumed (A6)": (conditions, "_consume_nonce", lambda state, account, nonce: None),
     "pools take no fee": (amm, "compute_out", lambda x, y, amount: y * amount // (x + amount)),
     "credit is forgotten": (amm, "credit", lambda state, asset, to, amount: None),

@@ -9,8 +9,8 @@ import sys
 from tests.architecture.source import ROOT
 
 PROGRAM = """
-from tests.execution_world import World
-from tests.properties.execution_log import make_log
+from tests.support.execution import World
+from tests.support.random_log import make_log
 world = World()
 for items in make_log(7):
     world.execute_items(items)

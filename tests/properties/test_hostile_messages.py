@@ -10,26 +10,26 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sequencer.codec import decode
+from sequencer.codec import decode_untyped
 from sequencer.errors import DecodeError
-from sequencer.replica.configuration import ReplicaConfig
+from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
 from sequencer.types.effects import RaiseAlarm
 from sequencer.types.events import MessageReceived, PeerConnected
-from sequencer.types.messages import (
-    Accusation,
+from sequencer.types.peer_messages import (
     Channel,
-    Message,
+    EvidenceMessage,
+    PeerMessage,
     decode_message,
     encode_message,
-    find_message_type,
     get_channel,
+    peek_message_type,
 )
-from tests.unit.core_world import VERIFY, Group, at, make_signer, name_digest
+from tests.support.committee import VERIFY, SigningCommittee, at, make_signer, name_digest
 from tests.unit.types.test_evidence import NOTARIZE, make_false_proposal, make_pair, state
-from tests.unit.types.test_messages import MESSAGES
+from tests.unit.types.test_peer_messages import MESSAGES
 
-GROUP = Group()
+GROUP = SigningCommittee()
 HOSTILE: tuple[object, ...] = (
     None,
     True,
@@ -60,13 +60,13 @@ HOSTILE: tuple[object, ...] = (
     msgpack.Timestamp(1),
 )
 """What may stand in the place of any field."""
-SAMPLES: dict[str, Message] = {
+SAMPLES: dict[str, PeerMessage] = {
     type(message).__name__: message
     for message in (
         *MESSAGES,
         state(NOTARIZE, name_digest("block")),
-        Accusation(make_pair()),
-        Accusation(make_false_proposal()),
+        EvidenceMessage(make_pair()),
+        EvidenceMessage(make_false_proposal()),
     )
 }
 """One well-formed message of each type."""
@@ -112,7 +112,7 @@ def receive(data: bytes, channel: Channel) -> None:
 
 def test_every_message_type_has_a_sample() -> None:
     """A new message is fuzzed, or this fails."""
-    assert {number for number in range(1, 64) if find_message_type(bytes((0x92, number)))} == {
+    assert {number for number in range(1, 64) if peek_message_type(bytes((0x92, number)))} == {
         encode_message(message)[1] for message in SAMPLES.values()
     }
 
@@ -121,7 +121,7 @@ def test_every_message_type_has_a_sample() -> None:
 def test_any_field_replaced_by_anything_is_refused_or_harmless(name: str) -> None:
     """Every field of every message, at every depth, by every kind of value."""
     message = SAMPLES[name]
-    value = decode(encode_message(message), "sample")
+    value = decode_untyped(encode_message(message), "sample")
     for place in get_places(value):
         for element in HOSTILE:
             receive(msgpack.packb(put(value, place, element), use_bin_type=True), get_channel(message))
@@ -132,7 +132,7 @@ def test_any_field_replaced_by_anything_is_refused_or_harmless(name: str) -> Non
 def test_any_field_missing_or_doubled_is_refused(name: str) -> None:
     """An array has exactly its fields, in order; those that repeat may be fewer, and then the message is another."""
     message = SAMPLES[name]
-    value = decode(encode_message(message), "sample")
+    value = decode_untyped(encode_message(message), "sample")
     for place in get_places(value):
         inner = value
         for step in place[:-1]:

@@ -9,15 +9,15 @@ from random import Random
 
 import pytest
 
-from sequencer.execution.speculation import Speculation
+from sequencer.interop.speculation import Speculation
+from sequencer.simulation.external.case import make_shape
+from sequencer.simulation.external.network import Items, Network
+from sequencer.simulation.external.nodes import Node
+from sequencer.simulation.external.oracle import Foresight
+from sequencer.types.attestation import Verdict, VerdictAttestation
 from sequencer.types.block import BlockHeader
 from sequencer.types.outcome import ItemResult, Status
 from sequencer.types.primitives import Digest, RollupId
-from sequencer.types.verdict import Verdict, VerdictStatement
-from tests.properties.split.case import make_shape
-from tests.properties.split.network import Items, Network
-from tests.properties.split.nodes import Node
-from tests.properties.split.oracle import Foresight
 
 CASES = 14
 BLOCKS = 12
@@ -26,12 +26,12 @@ BLOCKS = 12
 class Heard:
     """What the oracle states, as if all executors of the others' rollups had said it."""
 
-    def __init__(self, statements: Sequence[VerdictStatement]) -> None:
-        self._statements: defaultdict[tuple[Digest, RollupId], list[VerdictStatement]] = defaultdict(list)
+    def __init__(self, statements: Sequence[VerdictAttestation]) -> None:
+        self._statements: defaultdict[tuple[Digest, RollupId], list[VerdictAttestation]] = defaultdict(list)
         for statement in statements:
             self._statements[statement.bundle_id, statement.rollup].append(statement)
 
-    def get_statements(self, bundle_id: Digest, rollup: RollupId) -> Sequence[VerdictStatement]:
+    def get_verdicts(self, bundle_id: Digest, rollup: RollupId) -> Sequence[VerdictAttestation]:
         return self._statements[bundle_id, rollup]
 
 
@@ -55,14 +55,14 @@ class Executors:
         for rollup, speculation in self._speculations.items():
             if self._nodes[rollup].executor.is_frozen(rollup):
                 continue
-            foreseen = speculation.foresee(heard)
+            foreseen = speculation.predict(heard)
             own = [statement for statement in stated if statement.rollup == rollup and self._is_due(statement, stated)]
             assert foreseen == own, f"height {header.height}, rollup {rollup}"
             self.counts[f"statements of {len(self._speculations)}"] += len(foreseen)
             self.counts["values"] += sum(bool(statement.outputs) for statement in foreseen)
             self.counts["refusals"] += sum(bool(statement.reason) for statement in foreseen)
 
-    def _is_due(self, statement: VerdictStatement, stated: Sequence[VerdictStatement]) -> bool:
+    def _is_due(self, statement: VerdictAttestation, stated: Sequence[VerdictAttestation]) -> bool:
         """Tell whether executors can state it: values of a split rollup are known only with its YES. # A15"""
         bundle = next(e.bundle for e in self._network.reference.entries if e.item_id == statement.bundle_id)
         if bundle is None:
@@ -106,6 +106,6 @@ def test_A14_oracle_notices_an_executor_that_expects_wrongly(monkeypatch: pytest
     if broken == "_expect":
         monkeypatch.setattr(Speculation, "_expect", lambda *_: Status.COMMIT)
     else:
-        monkeypatch.setattr(Heard, "get_statements", lambda *_: ())
+        monkeypatch.setattr(Heard, "get_verdicts", lambda *_: ())
     with pytest.raises(AssertionError, match="rollup"):
         play_all()

@@ -9,14 +9,14 @@ from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule, run_state_machine_as_test
 
-from tests.properties.split.case import NODES, SUBSETS, Case, play_case
-from tests.properties.split.network import Shape
+from sequencer.simulation.external.case import NODES, SUBSETS, Case, play_case
+from sequencer.simulation.external.network import Shape
 
 CASES_EACH = 50
 """For each choice of split rollups; 300 in all."""
 SPLITS = ((1, 2, 3), (1, 2), (2, 3), (1, 3), (3,), (1,))
 LAGS = st.tuples(*(st.integers(0, 3) for _ in range(3)))
-BLOCKS_MAX = 18
+MAX_BLOCKS = 18
 
 
 class SplitMachine(RuleBasedStateMachine):
@@ -45,12 +45,12 @@ class SplitMachine(RuleBasedStateMachine):
         liars = frozenset[int]() if liar is None else frozenset({self.split[liar % len(self.split)]})
         self.case = Case(seed, Shape(frozenset(self.split), lags, undeclared, dropped, liars, is_ideal))
 
-    @precondition(lambda self: self.case.network.height < BLOCKS_MAX)
+    @precondition(lambda self: self.case.network.height < MAX_BLOCKS)
     @rule(bundles=st.integers(0, 7), hostile=st.integers(0, 3))
     def add_block(self, bundles: int, hostile: int) -> None:
         self.case.network.add_block(bundles, hostile)
 
-    @precondition(lambda self: self.case.network.height < BLOCKS_MAX)
+    @precondition(lambda self: self.case.network.height < MAX_BLOCKS)
     @rule(bundles=st.integers(4, 10))
     def add_busy_blocks(self, bundles: int) -> None:
         for _ in range(3):

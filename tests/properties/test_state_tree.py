@@ -9,8 +9,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from sequencer.errors import VerificationError
-from sequencer.state.proof import TreeProof, prove
 from sequencer.state.state_tree import StateTree, build_tree
+from sequencer.state.tree_proof import TreeProof, prove
 from sequencer.types.primitives import Digest, StateValue
 
 KEYS = st.integers(0, 200).map(lambda number: f"kv/{number}")

@@ -18,13 +18,13 @@ from sequencer.types.bundle import (
     Leg,
     NonceIs,
     Operation,
-    Reference,
+    OutputReference,
     TimeWindow,
 )
 from sequencer.types.item import SignedBundle, check_item
 from sequencer.types.primitives import RollupId, StateValue
-from tests.execution_world import ALICE, ALPHA, BETA, BOB, GAMMA, GENESIS, World, verify_token
-from tests.properties.execution_log import assert_equal_states
+from tests.support.execution import ALICE, ALPHA, BETA, BOB, GAMMA, GENESIS, EngineHarness, verify_token
+from tests.support.random_log import assert_equal_states
 
 U64 = 2**64 - 1
 STRANGE: dict[str, StateValue] = {
@@ -59,9 +59,11 @@ NAMES = st.sampled_from(("set", "delete", "add", "transfer", "swap", "add_liquid
 
 def make_operations(leg: int) -> st.SearchStrategy[Operation]:
     """Return operations of leg number `leg`: half of them with arguments of the right types."""
-    amounts: st.SearchStrategy[int | Reference] = AMOUNTS
+    amounts: st.SearchStrategy[int | OutputReference] = AMOUNTS
     if leg:
-        amounts |= st.builds(Reference, st.integers(0, leg - 1), st.sampled_from(("amount", "out", "value", "nothing")))
+        amounts |= st.builds(
+            OutputReference, st.integers(0, leg - 1), st.sampled_from(("amount", "out", "value", "nothing"))
+        )
     plausible = (
         st.builds(Operation, st.just("transfer"), st.tuples(ASSETS, SIGNERS, amounts)),
         st.builds(Operation, st.just("swap"), st.tuples(ASSETS, ASSETS, amounts, AMOUNTS)),
@@ -106,7 +108,7 @@ def make_legs(draw: st.DrawFn) -> tuple[Leg, ...]:
 @given(st.lists(make_legs(), min_size=1, max_size=6))
 def test_arbitrary_bundles_never_raise_and_equal_the_reference(bundles: list[tuple[Leg, ...]]) -> None:
     """Wrong types, bounds, references and states only ever give a reason."""
-    world, reference = World(HOSTILE), ReferenceInterpreter(HOSTILE)
+    world, reference = EngineHarness(HOSTILE), ReferenceInterpreter(HOSTILE)
     items = [world.check(world.make_bundle(*legs, channel=channel)) for channel, legs in enumerate(bundles)]
     block = world.execute_items(items)
     assert reference.apply(block.header, items) == block.results
@@ -117,7 +119,7 @@ def test_arbitrary_bundles_never_raise_and_equal_the_reference(bundles: list[tup
 @given(make_legs())
 def test_checked_item_keeps_bytes_that_encoding_again_would_give(legs: tuple[Leg, ...]) -> None:
     """One value has one encoding, so the bytes that were read stand for it."""
-    world = World(HOSTILE)
+    world = EngineHarness(HOSTILE)
     item, checked = world.check(world.make_bundle(*legs))
     assert isinstance(checked, SignedBundle)
     assert checked.item_bytes == item == SignedBundle(checked.bundle, checked.signatures).item_bytes
@@ -127,7 +129,7 @@ def test_checked_item_keeps_bytes_that_encoding_again_would_give(legs: tuple[Leg
 @given(st.lists(st.binary(max_size=300), max_size=5))
 def test_arbitrary_bytes_are_inadmissible(items: list[bytes]) -> None:
     """No bytes make the automaton raise, and each has its place."""
-    world = World()
+    world = EngineHarness()
     block = world.execute_items([(item, check_item(item, GENESIS.item_rules, verify_token)) for item in items])
     assert [result.index for result in block.results] == list(range(len(items)))
     assert block.outcomes == ()

@@ -15,11 +15,11 @@ from pathlib import Path
 
 import pytest
 
-from sequencer.replica.configuration import ReplicaConfig
-from sequencer.simulation.damage import frame_record, frame_vote
-from sequencer.simulation.node import Machine, SimulatedNode
-from sequencer.simulation.scheduler import MILLISECOND
-from sequencer.simulation.store import SimulatedStore, Snapshot, StoreRecord
+from sequencer.replica.config import ReplicaConfig
+from sequencer.simulation.runtime.corruption import frame_record, frame_vote
+from sequencer.simulation.runtime.node import Environment, SimulatedNode
+from sequencer.simulation.runtime.scheduler import MILLISECOND
+from sequencer.simulation.runtime.store import SimulatedSnapshot, SimulatedStore, StoreRecord
 from sequencer.store.disk import Disk, Durability
 from sequencer.store.interface import StoreEffect
 from sequencer.store.node_store import NodeStore, StoreOptions, initialize_store
@@ -43,13 +43,13 @@ from sequencer.types.effects import (
 from sequencer.types.events import SnapshotChunkLoaded, SnapshotLoaded
 from sequencer.types.genesis import Genesis
 from sequencer.types.primitives import Digest
-from sequencer.types.records import Recovery, VoteRecord
+from sequencer.types.recovery import RecoveredState, VoteRecord
 
-VOTE_LOG_RECORDS_MAX = 64
+MAX_VOTE_LOG_RECORDS = 64
 """Instead of 4,096: the vote log goes on in a new segment several times a minute."""
 PRUNE_INTERVAL_HEIGHTS = 2
 """Instead of 32."""
-SEGMENT_BYTES_MAX = 16 << 10
+MAX_SEGMENT_BYTES = 16 << 10
 """Instead of 64 MiB: a block segment spans a few heights, so that whole ones go."""
 INDEX_LOSS_SHARE = 0.3
 """Chance of a start to find no index."""
@@ -68,7 +68,7 @@ class RealStore(SimulatedStore):
         self.executions: list[StoreExecution] = []
         """Written since the last sync; a crash that loses anything loses them too."""
         self._home = home
-        self._options = StoreOptions(genesis.parameters.retain_heights, SEGMENT_BYTES_MAX)
+        self._options = StoreOptions(genesis.parameters.retain_heights, MAX_SEGMENT_BYTES)
         self._rng = rng
         self._opened = ExitStack()
         home.mkdir(parents=True)
@@ -112,7 +112,7 @@ class RealStore(SimulatedStore):
                 return PersistBlock(record)
             case CommitmentCertificate():
                 return StoreCommitmentCertificate(record)
-            case Snapshot(header, state, commitment):
+            case SimulatedSnapshot(header, state, commitment):
                 return self.installs.pop(header.digest, None) or SaveSnapshot(header, state, commitment)
             case _:
                 return StoreEvidence(record)
@@ -130,7 +130,7 @@ class RealStore(SimulatedStore):
         with max((self._home / folder).iterdir()).open("ab") as newest:
             newest.write(frame[: self._rng.randrange(len(frame))])
 
-    def load(self) -> Recovery:
+    def load(self) -> RecoveredState:
         """Return what the real store recovers. # R1 R2"""
         super().load()  # so that the simulated one forgets what a snapshot from peers has replaced
         return self.real.load()
@@ -154,7 +154,13 @@ class NodeOnRealStore(SimulatedNode):
     store: RealStore
 
     def __init__(
-        self, folder: Path, homes: ExitStack, machine: Machine, config: ReplicaConfig, index: int, wall_offset_ms: int
+        self,
+        folder: Path,
+        homes: ExitStack,
+        machine: Environment,
+        config: ReplicaConfig,
+        index: int,
+        wall_offset_ms: int,
     ) -> None:
         super().__init__(machine, config, index, wall_offset_ms)
         self.store = RealStore(folder / str(index), config.genesis, random.Random(f"{machine.seed}/home/{index}"))
@@ -163,7 +169,7 @@ class NodeOnRealStore(SimulatedNode):
     def _write(self, effect: Effect) -> None:
         super()._write(effect)
         if isinstance(effect, InstallSnapshot):
-            self.store.installs[effect.claim.header.digest] = effect
+            self.store.installs[effect.manifest.header.digest] = effect
 
     def _on_store_execution(self, effect: StoreExecution) -> None:
         self.store.executions.append(effect)
@@ -179,6 +185,6 @@ def real_stores(folder: Path) -> Iterator[None]:
     """Give each correct validator of the one simulation that is made inside a home below `folder`."""
     with pytest.MonkeyPatch.context() as patch, ExitStack() as homes:
         patch.setattr("sequencer.simulation.simulator.SimulatedNode", partial(NodeOnRealStore, folder, homes))
-        patch.setattr("sequencer.store.vote_log.SEGMENT_RECORDS_MAX", VOTE_LOG_RECORDS_MAX)
+        patch.setattr("sequencer.store.vote_log.MAX_SEGMENT_RECORDS", MAX_VOTE_LOG_RECORDS)
         patch.setattr("sequencer.store.block_store.PRUNE_INTERVAL_HEIGHTS", PRUNE_INTERVAL_HEIGHTS)
         yield

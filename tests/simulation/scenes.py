@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.crypto.signatures import SCHEME
-from sequencer.replica.configuration import ReplicaConfig
+from sequencer.replica.config import ReplicaConfig
 from sequencer.simulation.checkers.ledger import Ledger
-from sequencer.simulation.network import DelayProfile, Network
-from sequencer.simulation.node import Machine, SimulatedNode
-from sequencer.simulation.observer import Observers
-from sequencer.simulation.scheduler import Scheduler
-from sequencer.simulation.tokens import TokenScheme
+from sequencer.simulation.runtime.network import DelayProfile, SimulatedNetwork
+from sequencer.simulation.runtime.node import Environment, SimulatedNode
+from sequencer.simulation.runtime.observers import Observers
+from sequencer.simulation.runtime.scheduler import Scheduler
+from sequencer.simulation.runtime.signatures import SimulatedScheme
 from sequencer.types.batch import Batch, BatchHeader, compute_payload_hash
 from sequencer.types.block import BlockHeader
 from sequencer.types.effects import PersistBatch, PersistVote
@@ -18,7 +18,7 @@ from sequencer.types.genesis import Genesis, GenesisValidator, HostAddress
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Digest, Tip
-from sequencer.types.records import RecordKind, VoteRecord
+from sequencer.types.recovery import RecordKind, VoteRecord
 from sequencer.types.vote import Proposal, Vote, VoteKind
 
 
@@ -28,7 +28,7 @@ class Scene:
     def __init__(self, size: int = 4) -> None:
         self.scheduler = Scheduler()
         self.observers = Observers()
-        scheme = TokenScheme()
+        scheme = SimulatedScheme()
         host = HostAddress("simulated", "/memory/0")
         signers = [scheme.make_signer(f"val{index}") for index in range(size)]
         validators = tuple(
@@ -38,8 +38,8 @@ class Scene:
         self.genesis = Genesis("scene", 1_000_000, SCHEME, validators, (), (), Parameters())
         self.ledger = Ledger(self.scheduler, self.genesis)
         self.observers.add(self.ledger)
-        network = Network(self.scheduler, "0", size, DelayProfile(1_000, 1_000, 10_000))
-        machine = Machine(
+        network = SimulatedNetwork(self.scheduler, "0", size, DelayProfile(1_000, 1_000, 10_000))
+        machine = Environment(
             self.scheduler,
             "0",
             network,

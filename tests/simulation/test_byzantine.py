@@ -10,11 +10,11 @@ import pytest
 
 from sequencer.cli.main import main
 from sequencer.simulation import byzantine
-from sequencer.simulation.byzantine.registry import AT_ONCE_MAX, BEHAVIOURS, draw_behaviours
+from sequencer.simulation.byzantine.registry import BEHAVIOURS, MAX_AT_ONCE, draw_behaviours
 from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.runner import run_seed
 from sequencer.simulation.simulator import Simulation
-from sequencer.types.messages import decode_message, encode_message, get_channel
+from sequencer.types.peer_messages import decode_message, encode_message, get_channel
 from tests.unit.specs.markdown import get_section, read_document, read_tables
 
 MACHINERY = {"behaviour", "conspiracy", "node", "registry"}
@@ -77,7 +77,7 @@ def test_drawn_behaviours_are_few_within_f_and_all_beyond_it() -> None:
     assert both == {1: TRAITORS, 2: TRAITORS}
     for seed in range(20):
         alone = draw_behaviours(random.Random(seed), committee, frozenset({3}), ())
-        assert 1 <= len(alone[3]) <= AT_ONCE_MAX
+        assert 1 <= len(alone[3]) <= MAX_AT_ONCE
 
 
 def test_unknown_behaviour_on_the_command_line_is_a_usage_error(capsys: pytest.CaptureFixture[str]) -> None:

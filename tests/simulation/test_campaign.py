@@ -11,7 +11,7 @@ from sequencer.simulation.mutants.catalogue import MUTANTS
 from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.report import format_command, format_failure
 from sequencer.simulation.runner import Campaign, CampaignResult, run_seed, simulate
-from sequencer.simulation.simulator import compute_event_count_max
+from sequencer.simulation.simulator import compute_event_limit
 from sequencer.simulation.trace import LAST_ACTIONS
 
 
@@ -57,15 +57,15 @@ def test_failure_report_names_rule_faults_and_the_last_actions() -> None:
 def test_event_limit_leaves_room_for_a_committee_of_any_size(validators: int) -> None:
     """Everybody sends to everybody: forty validators without faults are no loop."""
     count = run_seed(0, SimulationOptions(plan=())).event_count
-    assert compute_event_count_max(validators) > 5 * count * (validators / 4) ** 2
+    assert compute_event_limit(validators) > 5 * count * (validators / 4) ** 2
 
 
 def test_kind_that_hardly_ever_fires_makes_the_campaign_fail() -> None:
     """A fault that is on and felt by nobody tests nothing; below 200 seeds nothing is said of it."""
     result = CampaignResult()
-    result.seeds_on.update({"loud": 300, "silent": 300, "rare": 199})
+    result.seeds_enabled.update({"loud": 300, "silent": 300, "rare": 199})
     result.seeds_fired.update({"loud": 150, "silent": 149, "rare": 0})
-    assert result.get_dead() == ["silent"]
+    assert result.get_ineffective() == ["silent"]
 
 
 def test_collector_that_rests_during_a_seed_works_again_after_it() -> None:

@@ -11,25 +11,25 @@ from sequencer.simulation.checkers.availability import AvailabilityChecker, Have
 from sequencer.simulation.checkers.commitments import CommitmentChecker
 from sequencer.simulation.checkers.ledger import Ledger
 from sequencer.simulation.checkers.progress import (
-    FORGED_MAX,
+    MAX_FORGED,
     BanChecker,
     HonestyChecker,
     InclusionChecker,
     ProgressChecker,
 )
 from sequencer.simulation.checkers.votes import SignatureChecker, VotingRulesChecker
-from sequencer.simulation.scheduler import SECOND
-from sequencer.simulation.tokens import TokenScheme
+from sequencer.simulation.runtime.scheduler import SECOND
+from sequencer.simulation.runtime.signatures import SimulatedScheme
 from sequencer.types.batch import encode_payload
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.bundle import Bundle
 from sequencer.types.commitment import CommitmentCertificate
-from sequencer.types.effects import Answer, PersistVote, Submission, SubmissionStatus
+from sequencer.types.effects import PersistVote, RespondToSubmission, SubmissionResult, SubmissionStatus
 from sequencer.types.item import compute_item_id
-from sequencer.types.messages import PROTOCOL_VERSION, Have, HaveEntry, Hello
 from sequencer.types.outcome import Reason, Rejection
+from sequencer.types.peer_messages import PROTOCOL_VERSION, Have, HaveEntry, Hello
 from sequencer.types.primitives import Tip
-from sequencer.types.records import RecordKind, VoteRecord
+from sequencer.types.recovery import RecordKind, VoteRecord
 from sequencer.types.vote import Certificate, Vote, VoteKind
 from tests.simulation.scenes import Scene, make_batch
 
@@ -392,7 +392,7 @@ def test_commitment_checker_reports_a_scheduled_height_that_stays_uncertified() 
 
 def test_commitment_checker_reports_a_certificate_that_nobody_signed() -> None:
     """E2: strong power is worth nothing without signatures."""
-    scheme = TokenScheme()
+    scheme = SimulatedScheme()
     scene = Scene()
     for index in range(4):
         scheme.make_signer(f"val{index}")
@@ -444,7 +444,7 @@ def test_answer_checker_reports_what_is_accepted_and_in_no_batch() -> None:
     item = b"item"
     rejection = Rejection(Reason.MALFORMED, "item")
     scene.observers.add(AnswerChecker(scene.ledger, 4, {}, lambda _: rejection))
-    accepted = Answer(1, (Submission(SubmissionStatus.ACCEPTED, compute_item_id(item, rejection)),))
+    accepted = RespondToSubmission(1, (SubmissionResult(SubmissionStatus.ACCEPTED, compute_item_id(item, rejection)),))
     scene.store_batch(0, make_batch(0, 1, payload=encode_payload((item,))))
     scene.store_batch(1, make_batch(0, 1, payload=encode_payload((item,))))
     scene.observers.on_response(scene.nodes[0], accepted)
@@ -461,7 +461,7 @@ def test_answer_checker_reports_a_good_item_that_is_called_malformed() -> None:
     scene.observers.add(AnswerChecker(scene.ledger, 4, {A: bundle}, lambda _: rejection))
     scene.nodes[0].boot()
     for name, expected in ((B, []), (A, ["O5"])):
-        answer = Answer(1, (Submission(SubmissionStatus.REJECTED, name, rejection),))
+        answer = RespondToSubmission(1, (SubmissionResult(SubmissionStatus.REJECTED, name, rejection),))
         scene.observers.on_response(scene.nodes[0], answer)
         assert scene.rules == expected
 
@@ -482,7 +482,7 @@ def test_ban_checker_reports_a_forger_whom_nobody_bans() -> None:
     bans = BanChecker(scene.ledger)
     scene.observers.add(bans)
     scene.observers.on_banned(scene.nodes[0], 3, "for something else")
-    for view in range(FORGED_MAX):
+    for view in range(MAX_FORGED):
         bans.check_end()
         assert scene.rules == []
         forged = Certificate(VoteKind.NULLIFY, 0, view, A, (3,), (bytes(64),))

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from sequencer.cli.command import ExitStatus
+from sequencer.cli.common import ExitCode
 from sequencer.cli.main import main
 from sequencer.cli.simulate import add_arguments, read_options
 from sequencer.simulation.mutants.catalogue import MUTANTS
@@ -31,7 +31,7 @@ FIELDS = {
     "seeds_per_minute",
     "violations",
     "fired",
-    "seeds_on",
+    "seeds_enabled",
     "seeds_fired",
     "ineffective",
     "trace_hash",
@@ -43,7 +43,7 @@ def test_simulate_json_prints_exactly_the_promised_fields(capsys: pytest.Capture
     status = main(["simulate", "--seeds", "3:4", "--faults", "none", "--json"])
     lines = capsys.readouterr().out.splitlines()
     result = json.loads(lines[-1])
-    assert (status, len(lines), set(result), result["seeds"]) == (ExitStatus.OK, 1, FIELDS, 1)
+    assert (status, len(lines), set(result), result["seeds"]) == (ExitCode.OK, 1, FIELDS, 1)
     assert result["violations"] == []
     assert result["restarts"] == 0
     assert result["transactions_final"] >= 90
@@ -57,14 +57,14 @@ def test_simulate_tells_a_broken_promise_by_status_rule_and_replay_command(
     status = main(["simulate", "--seeds", "0:1", "--planted", "fee_not_burned", "--json"])
     captured = capsys.readouterr()
     violation = json.loads(captured.out)["violations"][0]
-    assert (status, violation["seed"], violation["rule"]) == (ExitStatus.BROKEN, 0, "A17")
+    assert (status, violation["seed"], violation["rule"]) == (ExitCode.CHECK_FAILED, 0, "A17")
     assert "again with all faults: sequencer simulate --seeds 0:1" in captured.err
     assert "--planted fee_not_burned\n" in captured.err
     path = captured.err.splitlines()[-1].removeprefix("replay: sequencer simulate --replay ")
     status = main(["simulate", "--replay", path, "--json"])
     captured = capsys.readouterr()
     result = json.loads(captured.out)
-    assert (status, result["rule"], result["is_same_trace"]) == (ExitStatus.BROKEN, "A17", True)
+    assert (status, result["rule"], result["is_same_trace"]) == (ExitCode.CHECK_FAILED, "A17", True)
     assert "the same run: it breaks A17" in captured.err
 
 
@@ -94,7 +94,7 @@ def test_simulate_planted_performs_the_play_of_a_bug_that_no_seed_shows(capsys: 
     """The play is the replay: it names the rule, and the status is 1."""
     status = main(["simulate", "--planted", "old_epoch_wal", "--json"])
     result = json.loads(capsys.readouterr().out)
-    assert (status, result["rule"], result["play"]) == (ExitStatus.BROKEN, "R1", "play_log_of_another_epoch")
+    assert (status, result["rule"], result["play"]) == (ExitCode.CHECK_FAILED, "R1", "play_log_of_another_epoch")
 
 
 def test_simulate_replay_that_gives_another_run_says_so(
@@ -106,7 +106,7 @@ def test_simulate_replay_that_gives_another_run_says_so(
     write_replay(Replay(3, options, "I1", "00" * 32, "another"), tmp_path / "replay.json")
     status = main(["simulate", "--replay", "replay.json", "--json"])
     captured = capsys.readouterr()
-    assert (status, json.loads(captured.out)["is_same_trace"]) == (ExitStatus.OK, False)
+    assert (status, json.loads(captured.out)["is_same_trace"]) == (ExitCode.OK, False)
     assert "it breaks nothing, and broke I1" in captured.err
     assert "another trace hash" in captured.err
 
@@ -117,7 +117,7 @@ def test_simulate_planted_refuses_a_bug_that_only_cases_over_split_rollups_show(
     """Its seeds would pass; the line names the command that hunts it."""
     name = next(bug.name for bug in MUTANTS.values() if bug.external)
     status = main(["simulate", "--seeds", "0:1", "--planted", name])
-    assert (status, f"scripts/mutants.py --only {name}\n" in capsys.readouterr().err) == (ExitStatus.FAILED, True)
+    assert (status, f"scripts/mutants.py --only {name}\n" in capsys.readouterr().err) == (ExitCode.ERROR, True)
 
 
 @pytest.mark.parametrize(
@@ -146,6 +146,6 @@ def test_simulate_wrong_usage_exits_2_and_names_the_option(
     arguments: tuple[str, ...], capsys: pytest.CaptureFixture[str]
 ) -> None:
     """What cannot run, or would be ignored, is said in one line."""
-    assert main(["simulate", *arguments]) == ExitStatus.FAILED
+    assert main(["simulate", *arguments]) == ExitCode.ERROR
     text = capsys.readouterr().err
     assert (arguments[0].removeprefix("--") in text, text.count("\n")) == (True, 1)

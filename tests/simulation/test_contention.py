@@ -13,7 +13,7 @@ from scripts.contention import run_ours, sign_item
 from scripts.contention_designs import COMPARATORS, run_design
 from scripts.contention_workload import ACCOUNTS, Shape, compute_ceiling_pct, draw_blocks
 from scripts.split_network import SplitNetwork, get_address, make_split_genesis
-from sequencer.replica.verdict_pool import VERIFIED_PER_EXECUTOR_MAX
+from sequencer.interop.attestation_pool import MAX_VERIFIED_PER_EXECUTOR
 from sequencer.types.bundle import AccessMode, Leg, Operation
 from sequencer.types.item import SignedBundle
 
@@ -81,7 +81,7 @@ def test_attack_is_cured_by_the_rule_and_by_nothing_else(run: attacks.Run, heigh
 def test_A13_bundle_that_waits_for_the_dead_suspends_no_living_rollup(lag: int) -> None:
     """What stands behind it has three heights left when it times out; with a faulty leader a verdict needs more."""
     network = SplitNetwork(3, attacks.ATTACKERS.stop, lag=lag, dead=(attacks.DEAD,))
-    within = network.genesis.item_rules.decide_within_min
+    within = network.genesis.item_rules.min_decide_within
     network.run_block([sign_hostage(network, within)])
     for _ in range(2):
         network.run_block([])
@@ -102,11 +102,11 @@ def sign_hostage(network: SplitNetwork, within: int) -> SignedBundle:
 def test_A14_more_bundles_than_votes_are_verified_between_two_blocks_are_decided_in_time() -> None:
     """What is said beyond that number is lost, and repeated when it is too late: a living rollup would be suspended."""
     network = SplitNetwork(1, 2, lag=2)
-    within = network.genesis.item_rules.decide_within_min
+    within = network.genesis.item_rules.min_decide_within
     signer = get_address(1)
     legs = [
         Leg(1, signer, (), (Operation("set", (f"kv/{number}", 1)),), ((f"kv/{number}", AccessMode.WRITE),))
-        for number in range(VERIFIED_PER_EXECUTOR_MAX + 1)
+        for number in range(MAX_VERIFIED_PER_EXECUTOR + 1)
     ]
     network.run_block([network.make_bundle(1, (leg,), within) for leg in legs])
     network.run_empty(within)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from sequencer.simulation.directed import COMES_THROUGH, Play, perform
 from sequencer.simulation.mutants.catalogue import MUTANTS
 from sequencer.simulation.mutants.runner import run_mutant_scenario
-from tests.simulation.directed import COMES_THROUGH, Play, perform
-from tests.simulation.plays import (
+from sequencer.simulation.scenarios import (
     play_fork_above_finality,
     play_forwarding_deadlock,
     play_gap_below_tip,

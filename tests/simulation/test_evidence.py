@@ -7,9 +7,9 @@ import pytest
 from sequencer.simulation.checkers.evidence import EvidenceChecker, OffenceChecker
 from sequencer.simulation.checkers.ledger import Ledger
 from sequencer.simulation.options import SimulationOptions
+from sequencer.simulation.runtime.signatures import SimulatedScheme
 from sequencer.simulation.simulator import Simulation
-from sequencer.simulation.tokens import TokenScheme
-from sequencer.types.evidence import Evidence, Statement, find_contradiction
+from sequencer.types.evidence import Evidence, SignedDigest, find_equivocation
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from sequencer.types.vote import Vote, VoteKind
 from tests.simulation.scenes import Scene
@@ -17,19 +17,19 @@ from tests.simulation.scenes import Scene
 
 def make_evidence(scene: Scene, signer: int, is_signed: bool = True) -> Evidence:
     """Return X2 against a validator, with its own signatures or with nobody's."""
-    key = TokenScheme().make_signer(f"val{signer}")
+    key = SimulatedScheme().make_signer(f"val{signer}")
     statements = []
     for name in (1, 2):
         message = compute_signing_bytes(scene.genesis.chain_id, 0, SignatureKind.FINALIZE, 5, bytes([name]) * 32)
         signature = key.sign(message) if is_signed else bytes(64)
-        statements.append(Statement(SignatureKind.FINALIZE, 0, signer, 5, bytes([name]) * 32, signature))
-    found = find_contradiction(*statements)
+        statements.append(SignedDigest(SignatureKind.FINALIZE, 0, signer, 5, bytes([name]) * 32, signature))
+    found = find_equivocation(*statements)
     assert found is not None
     return found
 
 
 def watch(scene: Scene) -> EvidenceChecker:
-    scheme = TokenScheme()
+    scheme = SimulatedScheme()
     for index in range(4):
         scheme.make_signer(f"val{index}")
     checker = EvidenceChecker(scene.ledger, scheme.make_verifier())
@@ -85,7 +85,7 @@ def test_offence_checker_reports_an_offender_whom_nobody_can_prove_faulty() -> N
 def test_offence_checker_wants_no_evidence_of_forged_votes() -> None:
     """What the offender has not signed proves nothing, whoever hears it."""
     scene = Scene()
-    scheme = TokenScheme()
+    scheme = SimulatedScheme()
     ledger = Ledger(scene.scheduler, scene.genesis, (3,), scheme.make_verifier())
     for index in range(4):
         scheme.make_signer(f"val{index}")

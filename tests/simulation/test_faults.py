@@ -9,22 +9,22 @@ import pytest
 
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.errors import LocalError
-from sequencer.simulation.cast import Cast
-from sequencer.simulation.clock import NodeClock
-from sequencer.simulation.crash_points import BOUNDARIES, Boundary, Doom, Survival
 from sequencer.simulation.faults.fault import HEAL_US, Fault, fault_from_value, fault_to_value
 from sequencer.simulation.faults.plan import ALL_FAULTS, CATALOGUE, plan_faults
-from sequencer.simulation.node import Observer, SimulatedNode
+from sequencer.simulation.faults.roles import Roles
 from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.runner import run_seed
-from sequencer.simulation.scheduler import MILLISECOND, SECOND, Scheduler
+from sequencer.simulation.runtime.clock import NodeClock
+from sequencer.simulation.runtime.crash_points import CRASH_POINTS, CrashPoint, ScheduledCrash, Survival
+from sequencer.simulation.runtime.node import Observer, SimulatedNode
+from sequencer.simulation.runtime.scheduler import MILLISECOND, SECOND, Scheduler
+from sequencer.simulation.runtime.store import SimulatedStore
 from sequencer.simulation.simulator import Simulation
-from sequencer.simulation.store import SimulatedStore
 from sequencer.types.effects import Broadcast, PersistVote
-from sequencer.types.messages import Have, Message
-from sequencer.types.records import RecordKind, VoteRecord
+from sequencer.types.peer_messages import Have, PeerMessage
+from sequencer.types.recovery import RecordKind, VoteRecord
 
-CAST = Cast(frozenset(), frozenset({1}))
+CAST = Roles(frozenset(), frozenset({1}))
 SINGLE = {
     "gst": Fault("gst", 0, 0, 6 * SECOND, (0, 1, 2, 3), (0, 1, 2, 3), 800_000),
     "one_way_slow": Fault("one_way_slow", 0, 2 * SECOND, 12 * SECOND, (0,), (1,), 900_000),
@@ -38,11 +38,11 @@ SINGLE = {
 class ReceiverObserver(Observer):
     """Notes who receives one message."""
 
-    def __init__(self, message: Message, receivers: list[int]) -> None:
+    def __init__(self, message: PeerMessage, receivers: list[int]) -> None:
         self._message = message
         self._receivers = receivers
 
-    def on_received(self, node: SimulatedNode, peer: int, message: Message) -> None:
+    def on_received(self, node: SimulatedNode, peer: int, message: PeerMessage) -> None:
         if message is self._message:
             self._receivers.append(node.index)
 
@@ -91,14 +91,14 @@ def test_single_fault_fires_and_the_healed_network_goes_on(kind: str) -> None:
 
 def test_fault_that_hits_nobody_does_not_count_as_fired() -> None:
     """Control: a crash point that is never reached, and a fault of a validator that is not correct."""
-    unreached = Fault("crash_point", 0, HEAL_US - 2 * SECOND, HEAL_US - SECOND, (1,), (), len(BOUNDARIES) * 10_000)
+    unreached = Fault("crash_point", 0, HEAL_US - 2 * SECOND, HEAL_US - SECOND, (1,), (), len(CRASH_POINTS) * 10_000)
     assert "crash_point" not in run_seed(1, SimulationOptions(plan=(unreached,))).fired
     simulation = Simulation(1, SimulationOptions(plan=(SINGLE["pause"],)))
     simulation.ledger.faulty.add(1)
     assert "pause" not in simulation.run().fired
 
 
-@pytest.mark.parametrize("boundary", range(len(BOUNDARIES)), ids=[boundary.value for boundary in BOUNDARIES])
+@pytest.mark.parametrize("boundary", range(len(CRASH_POINTS)), ids=[boundary.value for boundary in CRASH_POINTS])
 def test_crash_point_at_every_boundary_kills_and_harms_nobody(boundary: int) -> None:
     """Before and after each write, within the sync, before, within and after sending."""
     plan = tuple(
@@ -130,9 +130,9 @@ def test_rot_of_the_vote_log_is_noticed_or_makes_the_validator_faulty() -> None:
         store.sync()
         store.append_vote(PersistVote(VoteRecord(RecordKind.NULLIFY, 0, 4, bytes(32))))
         store.sync()
-        assert store.rot_vote_log(random.Random(seed))
+        assert store.corrupt_vote_log(random.Random(seed))
         reason = store.load().observer_reason
-        assert store.has_forgotten is (reason is None)
+        assert store.has_lost_votes is (reason is None)
         assert len(store.vote_log) == (4 if reason else 3)
         outcomes.add(reason is None)
     assert outcomes == {True, False}
@@ -145,7 +145,7 @@ def test_lost_fsync_forgets_the_newest_sync_only() -> None:
     store.append_vote(PersistVote(VoteRecord(RecordKind.NULLIFY, 0, 3, bytes(32))))
     store.sync()
     assert store.lose_last_sync() == 1
-    assert ([vote.number for vote in store.vote_log], store.has_forgotten) == ([1, 2], True)
+    assert ([vote.number for vote in store.vote_log], store.has_lost_votes) == ([1, 2], True)
     assert len(store.durable.votes) == 2
 
 
@@ -155,7 +155,7 @@ def test_rotten_record_is_neither_served_nor_loaded_until_it_is_written_again() 
     simulation.run()
     store = simulation.nodes[0].store
     newest = max(store.durable.blocks)
-    assert store.rot_record(random.Random(3))
+    assert store.corrupt_record(random.Random(3))
     unreadable = [height for height in store.durable.blocks if not store.load_blocks(height, 1)]
     store.drop_unreadable()
     kept = max(store.durable.blocks)
@@ -195,7 +195,7 @@ def test_node_that_dies_while_it_sends_writes_nothing_more() -> None:
     simulation.advance(SECOND)
     node = simulation.nodes[0]
     held = node.store.unsynced_count, len(node.store.vote_log)
-    node.doom = Doom(Boundary.SENDING, 0, node.crash)
+    node.scheduled_crash = ScheduledCrash(CrashPoint.SENDING, 0, node.crash)
     record = VoteRecord(RecordKind.NULLIFY, 0, 1_000, ZERO_DIGEST)
     node._perform((Broadcast(Have((), ())), PersistVote(record)))
     assert (node.is_running, (node.store.unsynced_count, len(node.store.vote_log))) == (False, held)
@@ -207,13 +207,13 @@ def test_crash_point_between_two_copies_reaches_some_peers_and_not_all() -> None
     simulation.start()
     simulation.advance(SECOND)
     node, have = simulation.nodes[0], Have((), ())
-    place = BOUNDARIES.index(Boundary.SENDING)
+    place = CRASH_POINTS.index(CrashPoint.SENDING)
     sizes, reached = set[int](), tuple[int, ...]()
     for number in range(20):
         fault = Fault("crash_point", number, SECOND, 2 * SECOND, (0,), (), place)
         CATALOGUE[fault.kind].inflict(fault, simulation.injector._make_site(fault))
-        assert node.doom is not None
-        reached = node.doom.reached
+        assert node.scheduled_crash is not None
+        reached = node.scheduled_crash.recipients
         sizes.add(len(reached))
     assert sizes == {1, 2}
     receivers = list[int]()

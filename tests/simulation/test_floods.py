@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.replica import commitments
+from sequencer.consensus import certifier
 from sequencer.simulation.checkers.bounds import BoundsChecker
 from sequencer.simulation.floods.registry import FLOODS, run_floods
 from tests.simulation.scenes import Scene
@@ -22,12 +22,14 @@ def test_flood_fills_its_tables_to_their_bounds_and_not_beyond(name: str) -> Non
 
 def test_flood_of_a_table_without_its_bound_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     """Control: votes on commitments are kept without end, and I11 says so."""
-    monkeypatch.setattr(commitments.Commitments, "_count", _keep_everything)
+    monkeypatch.setattr(certifier.CommitmentCertifier, "_count", _keep_everything)
     report = run_floods(("sign_every_commitment",))
     assert {violation.rule for violation in report.violations} == {"I11"}
 
 
-def _keep_everything(self: commitments.Commitments, signer: int, height: int, digest: bytes, signature: bytes) -> None:
+def _keep_everything(
+    self: certifier.CommitmentCertifier, signer: int, height: int, digest: bytes, signature: bytes
+) -> None:
     self._votes[signer][height] = (digest, signature)
 
 

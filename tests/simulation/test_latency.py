@@ -10,9 +10,15 @@ import pytest
 from sequencer.cli.main import main
 from sequencer.errors import LocalError
 from sequencer.simulation import latency
-from sequencer.simulation.latency import LatencyOptions, LatencyResult, measure_latency
-from sequencer.simulation.regions import REGIONS, ROUND_TRIPS_MS, get_delay_us
-from sequencer.types.messages import Message
+from sequencer.simulation.latency import (
+    REGIONS,
+    ROUND_TRIPS_MS,
+    LatencyOptions,
+    LatencyResult,
+    get_delay_us,
+    measure_latency,
+)
+from sequencer.types.peer_messages import PeerMessage
 
 DELAY_MS = 100
 
@@ -53,7 +59,7 @@ def test_latency_counts_the_bytes_of_every_copy(monkeypatch: pytest.MonkeyPatch)
     """Messages of a fixed size give that size times their number, per validator and second."""
     sent: list[int] = []
 
-    def encode(message: Message) -> bytes:
+    def encode(message: PeerMessage) -> bytes:
         sent.append(1)
         return bytes(1_000)
 

@@ -10,7 +10,7 @@ import pytest
 from sequencer.errors import LocalError
 from sequencer.simulation.checkers.ledger import Violation
 from sequencer.simulation.faults.fault import HEAL_US, Fault, fault_to_value
-from sequencer.simulation.minimiser import RUNS_MAX, minimise
+from sequencer.simulation.minimiser import MAX_RUNS, minimise
 from sequencer.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
 from sequencer.simulation.replay import Replay, options_from_value, options_to_value, read_replay, write_replay
 from sequencer.simulation.runner import run_seed
@@ -34,7 +34,7 @@ def test_minimiser_keeps_exactly_the_faults_that_the_failure_needs(needed: tuple
     found = minimise(failure, SimulationOptions(), run)
     assert {fault.number for fault in found.options.plan or ()} == set(needed)
     assert found.is_minimal
-    assert found.runs < RUNS_MAX
+    assert found.runs < MAX_RUNS
 
 
 def test_minimiser_does_not_end_on_another_rule() -> None:

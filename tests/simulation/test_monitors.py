@@ -9,20 +9,20 @@ import pytest
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.simulation.checkers.decisions import VoteMonitor
 from sequencer.simulation.checkers.forwarding import ForwardingMonitor
-from sequencer.simulation.checkers.knowledge import ANSWER_MS_MAX, FUTURE_VIEWS_MAX, Knowledge
+from sequencer.simulation.checkers.knowledge import MAX_ANSWER_MS, MAX_FUTURE_VIEWS, Knowledge
 from sequencer.simulation.checkers.timing import TimeMonitor
 from sequencer.simulation.faults.fault import HEAL_US
-from sequencer.simulation.node import SimulatedNode
 from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.runner import run_seed
+from sequencer.simulation.runtime.node import SimulatedNode
 from sequencer.types.block import FinalizedBlock
 from sequencer.types.effects import Broadcast, Effect, InstallSnapshot, Send
 from sequencer.types.events import Event, MessageReceived, PeerDisconnected, SnapshotInstalled, TimerFired
-from sequencer.types.messages import SYNC_BLOCKS_MAX, Message, Sync, SyncBlocks
+from sequencer.types.peer_messages import MAX_SYNC_BLOCKS, PeerMessage, SyncRequest, SyncResponse
 from sequencer.types.primitives import Digest, View
-from sequencer.types.records import EMPTY_RECOVERY
+from sequencer.types.recovery import EMPTY_RECOVERY
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
-from sequencer.types.snapshot import SnapshotClaim
+from sequencer.types.snapshot import SnapshotManifest
 from sequencer.types.vote import Certificate, Proposal, Vote, VoteKind
 from tests.simulation.scenes import Scene
 
@@ -50,7 +50,7 @@ def tell(scene: Scene, peer: int, kind: VoteKind, view: int, digest: Digest = ZE
     scene.observers.on_handled(scene.nodes[0], event, effects)
 
 
-def show(scene: Scene, peer: int, message: Message, *said: Vote) -> None:
+def show(scene: Scene, peer: int, message: PeerMessage, *said: Vote) -> None:
     """Let validator 0 handle a message of `peer`, and say something about it at once."""
     effects = tuple(Broadcast(vote) for vote in said)
     scene.observers.on_handled(scene.nodes[0], MessageReceived(peer, message), effects)
@@ -80,18 +80,18 @@ def call_final(scene: Scene, peer: int = LIAR) -> None:
     """Let a peer answer with a finalization that is genuine; of the Byzantine validator the whole may be refused."""
     header = scene.make_child(scene.genesis.header, FINAL_VIEW)
     block = FinalizedBlock(header, certify(scene, VoteKind.FINALIZE, FINAL_VIEW, header.digest), ())
-    show(scene, peer, SyncBlocks((block,), None))
+    show(scene, peer, SyncResponse((block,), None))
 
 
 def ask(scene: Scene, peer: int) -> None:
     """Let validator 0 ask a peer for blocks."""
-    scene.observers.on_handled(scene.nodes[0], TimerFired(), (Send(peer, Sync(1, SYNC_BLOCKS_MAX)),))
+    scene.observers.on_handled(scene.nodes[0], TimerFired(), (Send(peer, SyncRequest(1, MAX_SYNC_BLOCKS)),))
 
 
 def give_up(scene: Scene, view: int) -> None:
     """Let validator 0 nullify a view that a notarization let it into."""
     entry = Certificate(VoteKind.NOTARIZE, 0, view - 1, A, (), ())
-    vote = Vote(VoteKind.NULLIFY, 0, view, ZERO_DIGEST, bytes(64), entry=entry)
+    vote = Vote(VoteKind.NULLIFY, 0, view, ZERO_DIGEST, bytes(64), entry_certificate=entry)
     scene.observers.on_handled(scene.nodes[0], TimerFired(), (Broadcast(vote),))
 
 
@@ -158,7 +158,7 @@ def test_forwarding_monitor_late_vote_is_to_be_answered_unless_it_waits(is_adopt
     scene = make_watched_scene()
     show(scene, 1, certify(scene, VoteKind.NULLIFY, 1))
     if is_adopting:
-        claim = cast(SnapshotClaim, None)  # nobody looks at it
+        claim = cast(SnapshotManifest, None)  # nobody looks at it
         scene.observers.on_handled(scene.nodes[0], TimerFired(), (InstallSnapshot(claim, b""),))
     tell(scene, 2, VoteKind.NULLIFY, 1)
     assert scene.rules == rules
@@ -171,7 +171,7 @@ def test_time_monitor_view_may_last_longer_only_after_a_jump_to_a_snapshot(is_ju
     knowledge = Knowledge(scene.ledger, 4)
     knowledge.ask(TimeMonitor(scene.ledger, 4))
     scene.observers.add(knowledge)
-    view, long_us = find_view_of_another(scene), 2_000 * scene.genesis.parameters.view_timeout_max_ms
+    view, long_us = find_view_of_another(scene), 2_000 * scene.genesis.parameters.max_view_timeout_ms
     scene.scheduler.run_until(HEAL_US)
     show(scene, 1, certify(scene, VoteKind.NULLIFY, view - 1))
     scene.scheduler.run_until(HEAL_US + long_us)
@@ -196,7 +196,7 @@ def test_vote_monitor_entry_of_a_nullify_tells_what_an_answer_that_may_be_refuse
     scene = make_watched_scene(is_vote_watched=True)
     call_final(scene)
     entry = certify(scene, VoteKind.NOTARIZE, 2, A)
-    show(scene, 1, Vote(VoteKind.NULLIFY, 0, 3, ZERO_DIGEST, bytes(64), entry=entry), make_finalize(2))
+    show(scene, 1, Vote(VoteKind.NULLIFY, 0, 3, ZERO_DIGEST, bytes(64), entry_certificate=entry), make_finalize(2))
     assert scene.rules == []
 
 
@@ -224,7 +224,7 @@ def test_vote_monitor_proposal_that_may_be_too_far_ahead_may_be_dropped() -> Non
     """C1: who refused a forged answer is in view 1 still, and reads no proposal of a view far above it. # V1"""
     scene = make_watched_scene(is_vote_watched=True)
     call_final(scene)
-    view = next(view for view in range(2 + FUTURE_VIEWS_MAX, 20 + FUTURE_VIEWS_MAX) if is_led_by_correct(scene, view))
+    view = next(view for view in range(2 + MAX_FUTURE_VIEWS, 20 + MAX_FUTURE_VIEWS) if is_led_by_correct(scene, view))
     proposal = make_proposal(scene, view, certify(scene, VoteKind.NOTARIZE, view - 1, A))
     show(scene, scene.genesis.committee.get_leader(view), proposal)
     tell(scene, 0, VoteKind.NULLIFY, 1)
@@ -234,14 +234,14 @@ def test_vote_monitor_proposal_that_may_be_too_far_ahead_may_be_dropped() -> Non
 def test_vote_monitor_vote_in_a_view_that_a_proposal_has_surely_ended_is_reported() -> None:
     """V1: a proposal of a view that is not too far ahead is read, and leads into its view."""
     scene = make_watched_scene(is_vote_watched=True)
-    view = next(view for view in range(1 + FUTURE_VIEWS_MAX, 1, -1) if is_led_by_correct(scene, view))
+    view = next(view for view in range(1 + MAX_FUTURE_VIEWS, 1, -1) if is_led_by_correct(scene, view))
     proposal = make_proposal(scene, view, certify(scene, VoteKind.NOTARIZE, view - 1, A))
     show(scene, scene.genesis.committee.get_leader(view), proposal)
     tell(scene, 0, VoteKind.NULLIFY, 1)
     assert scene.rules == ["V1"]
 
 
-@pytest.mark.parametrize(("view", "rules"), [(2 + FUTURE_VIEWS_MAX, []), (1 + FUTURE_VIEWS_MAX, ["V12", "V12"])])
+@pytest.mark.parametrize(("view", "rules"), [(2 + MAX_FUTURE_VIEWS, []), (1 + MAX_FUTURE_VIEWS, ["V12", "V12"])])
 def test_vote_monitor_votes_that_may_be_too_far_ahead_may_be_dropped(view: View, rules: list[str]) -> None:
     """C1: with votes that it dropped an own vote makes no notarization, so the moment to finalize comes later. # V12"""
     scene = make_watched_scene(is_vote_watched=True)
@@ -283,12 +283,12 @@ def test_vote_monitor_answer_that_nobody_waits_for_may_be_dropped() -> None:
     late, other, again, broken = (make_watched_scene(is_vote_watched=True) for _ in range(4))
     ask(late, 1)
     late.nodes[0].pause(lambda: None)
-    late.scheduler.run_until(1_000 * ANSWER_MS_MAX)
+    late.scheduler.run_until(1_000 * MAX_ANSWER_MS)
     call_final(late, 1)
     ask(other, 2)
     call_final(other, 1)
     ask(again, 1)
-    show(again, 1, SyncBlocks((), None))
+    show(again, 1, SyncResponse((), None))
     call_final(again, 1)
     ask(broken, 1)
     broken.observers.on_handled(broken.nodes[0], PeerDisconnected(1), ())

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from sequencer.simulation.network import DelayProfile, Network
-from sequencer.simulation.scheduler import SECOND, Scheduler
-from sequencer.types.messages import GetBlocks, Message, Sync
+from sequencer.simulation.runtime.network import DelayProfile, SimulatedNetwork
+from sequencer.simulation.runtime.scheduler import SECOND, Scheduler
+from sequencer.types.peer_messages import GetBlockHeaders, PeerMessage, SyncRequest
 
 
 class RecordingEndpoint:
@@ -20,16 +20,16 @@ class RecordingEndpoint:
     def on_disconnected(self, peer: int) -> None:
         self.seen.append(("disconnected", peer))
 
-    def on_message(self, peer: int, message: Message) -> None:
+    def on_message(self, peer: int, message: PeerMessage) -> None:
         self.seen.append(message)
 
     def get_messages(self) -> list[object]:
         return [entry for entry in self.seen if not isinstance(entry, tuple)]
 
 
-def make_network(seed: int, size: int = 2) -> tuple[Scheduler, Network, list[RecordingEndpoint]]:
+def make_network(seed: int, size: int = 2) -> tuple[Scheduler, SimulatedNetwork, list[RecordingEndpoint]]:
     scheduler = Scheduler()
-    network = Network(scheduler, str(seed), size, DelayProfile(1_000, 20_000, 200_000))
+    network = SimulatedNetwork(scheduler, str(seed), size, DelayProfile(1_000, 20_000, 200_000))
     endpoints = [RecordingEndpoint() for _ in range(size)]
     network.attach(list(endpoints))
     run(scheduler, 1)
@@ -40,12 +40,12 @@ def run(scheduler: Scheduler, seconds: float) -> None:
     scheduler.run_until(scheduler.now_us + int(seconds * SECOND))
 
 
-def make_vote_message(number: int) -> GetBlocks:
-    return GetBlocks(bytes(32), number)
+def make_vote_message(number: int) -> GetBlockHeaders:
+    return GetBlockHeaders(bytes(32), number)
 
 
-def make_data_message(number: int) -> Sync:
-    return Sync(number, 1)
+def make_data_message(number: int) -> SyncRequest:
+    return SyncRequest(number, 1)
 
 
 def test_network_living_connection_loses_and_reorders_nothing() -> None:
@@ -56,8 +56,8 @@ def test_network_living_connection_loses_and_reorders_nothing() -> None:
         network.send(0, 1, make_data_message(number))
     run(scheduler, 2)
     messages = endpoints[1].get_messages()
-    assert [m.count for m in messages if isinstance(m, GetBlocks)] == list(range(40))
-    assert [m.from_height for m in messages if isinstance(m, Sync)] == list(range(40))
+    assert [m.count for m in messages if isinstance(m, GetBlockHeaders)] == list(range(40))
+    assert [m.from_height for m in messages if isinstance(m, SyncRequest)] == list(range(40))
     alternating = [
         message for number in range(40) for message in (make_vote_message(number), make_data_message(number))
     ]
@@ -74,7 +74,7 @@ def test_network_break_loses_a_suffix_per_channel() -> None:
             run(scheduler, 0.001)
         network.break_connection(0, 1)
         run(scheduler, 5)
-        arrived = [m.count for m in endpoints[1].get_messages() if isinstance(m, GetBlocks)]
+        arrived = [m.count for m in endpoints[1].get_messages() if isinstance(m, GetBlockHeaders)]
         assert arrived == list(range(len(arrived)))
         lengths.add(len(arrived))
         for endpoint, peer in zip(endpoints, (1, 0), strict=True):
@@ -95,7 +95,7 @@ def test_network_death_of_a_process_loses_nothing_that_it_had_sent() -> None:
         network.send(0, 1, make_vote_message(30))
         network.send(1, 0, make_vote_message(30))
         endpoints[0].is_running = True
-        network.admit_node(0)
+        network.reconnect_node(0)
         run(scheduler, 5)
         assert endpoints[1].seen[1:] == [*map(make_vote_message, range(30)), ("disconnected", 0), ("connected", 0)]
         assert endpoints[0].seen == [("connected", 1)] * 2
@@ -112,7 +112,7 @@ def test_network_process_that_dies_while_it_connects_is_connected_when_it_runs_a
         network.drop_node(0)
         run(scheduler, 2)
         endpoints[0].is_running = True
-        network.admit_node(0)
+        network.reconnect_node(0)
         run(scheduler, 3)
         assert (network.is_connected(0, 1), network.is_connected(1, 0)) == (True, True), seed
 
@@ -155,13 +155,13 @@ def test_network_nothing_arrives_before_the_receiver_knows_of_the_connection() -
 def test_network_partition_stops_messages_until_it_heals() -> None:
     """Across the cut nothing arrives, inside a group everything does, and afterwards all is well."""
     scheduler, network, endpoints = make_network(4, size=3)
-    cut = network.cut([(0, 1), (0, 2)])
+    cut = network.partition([(0, 1), (0, 2)])
     run(scheduler, 5)
     network.send(0, 1, make_vote_message(1))
     network.send(2, 1, make_vote_message(2))
     run(scheduler, 2)
     assert endpoints[1].get_messages() == [make_vote_message(2)]
-    network.mend(cut)
+    network.heal(cut)
     run(scheduler, 5)
     network.send(0, 1, make_vote_message(3))
     run(scheduler, 1)

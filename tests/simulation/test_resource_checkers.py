@@ -4,22 +4,22 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.simulation.checkers.amplification import REQUESTS_MAX, TRIES, AmplificationChecker
-from sequencer.simulation.crash_points import Boundary, Doom
+from sequencer.simulation.checkers.amplification import MAX_REQUESTS, TRIES, AmplificationChecker
+from sequencer.simulation.directed import Stage
 from sequencer.simulation.faults.clocks import RATES
-from sequencer.simulation.scheduler import MILLISECOND
+from sequencer.simulation.runtime.crash_points import CrashPoint, ScheduledCrash
+from sequencer.simulation.runtime.scheduler import MILLISECOND
 from sequencer.types.effects import Broadcast, PersistVote, Send
-from sequencer.types.messages import Batches, GetBatches, Have, Message, Sync
 from sequencer.types.parameters import Parameters
-from sequencer.types.records import RecordKind, VoteRecord
-from tests.simulation.directed import Stage
+from sequencer.types.peer_messages import Batches, GetBatches, Have, PeerMessage, SyncRequest
+from sequencer.types.recovery import RecordKind, VoteRecord
 from tests.simulation.scenes import Scene, make_batch
 
 A = bytes([1]) * 32
 ANSWER = Batches(2, (make_batch(2, 3), make_batch(2, 2)))
 REQUEST = GetBatches(2, A, 2, 3)
 WINDOW_US = TRIES * Parameters().fetch_retry_ms * MILLISECOND
-"""In which a scene's nodes may ask `REQUESTS_MAX` times."""
+"""In which a scene's nodes may ask `MAX_REQUESTS` times."""
 
 
 def make_scene() -> Scene:
@@ -28,7 +28,7 @@ def make_scene() -> Scene:
     return scene
 
 
-def ask(scene: Scene, count: int, request: Message = REQUEST) -> None:
+def ask(scene: Scene, count: int, request: PeerMessage = REQUEST) -> None:
     """Let node 0 decide `count` times, now, to send `request`."""
     for _ in range(count):
         scene.observers.on_handled(scene.nodes[0], None, (Send(1, request),))
@@ -66,17 +66,17 @@ def test_amplification_checker_reports_one_batch_asked_for_without_pause() -> No
     """I14: the same request for ever; after its window it may be made again."""
     scene = make_scene()
     for _ in range(2):
-        ask(scene, REQUESTS_MAX)
+        ask(scene, MAX_REQUESTS)
         scene.scheduler.now_us += WINDOW_US
     assert scene.rules == []
-    ask(scene, REQUESTS_MAX + 1)
+    ask(scene, MAX_REQUESTS + 1)
     assert scene.rules == ["I14"]
 
 
 def test_amplification_checker_reports_blocks_asked_for_without_pause() -> None:
     """I14: a node that chases a liar."""
     scene = make_scene()
-    ask(scene, REQUESTS_MAX + 1, Sync(7, 32))
+    ask(scene, MAX_REQUESTS + 1, SyncRequest(7, 32))
     assert scene.rules == ["I14"]
 
 
@@ -85,7 +85,7 @@ def test_amplification_checker_counts_whole_milliseconds(early_ms: int, rules: l
     """I14: the first request comes between two ticks of the clock that times the others, and costs none of them."""
     scene = make_scene()
     scene.scheduler.now_us += 983
-    ask(scene, REQUESTS_MAX)
+    ask(scene, MAX_REQUESTS)
     scene.scheduler.now_us = WINDOW_US - early_ms * MILLISECOND
     ask(scene, 1)
     assert scene.rules == rules
@@ -98,7 +98,7 @@ def test_amplification_checker_goes_by_the_clock_of_who_asks(rate: int, early_ms
     scene = make_scene()
     clock = scene.nodes[0].clock
     clock.set_rate(rate)
-    ask(scene, REQUESTS_MAX)
+    ask(scene, MAX_REQUESTS)
     scene.scheduler.now_us = clock.get_due_us(WINDOW_US // MILLISECOND - early_ms)
     ask(scene, 1)
     assert scene.rules == rules
@@ -107,12 +107,12 @@ def test_amplification_checker_goes_by_the_clock_of_who_asks(rate: int, early_ms
 def test_amplification_checker_does_not_mind_when_a_request_leaves() -> None:
     """I14: a slow disk or a pause holds back a request that was decided in good time."""
     scene = make_scene()
-    ask(scene, REQUESTS_MAX)
+    ask(scene, MAX_REQUESTS)
     scene.scheduler.now_us += WINDOW_US // 2
-    for _ in range(REQUESTS_MAX):
+    for _ in range(MAX_REQUESTS):
         scene.observers.on_sent(scene.nodes[0], 1, REQUEST)
     scene.scheduler.now_us += WINDOW_US // 2
-    ask(scene, REQUESTS_MAX)
+    ask(scene, MAX_REQUESTS)
     assert scene.rules == []
 
 
@@ -123,7 +123,7 @@ def test_node_that_dies_at_a_send_writes_nothing_after_it() -> None:
     node = stage.nodes[0]
     node._is_syncing = False
     before = node.store.unsynced_count
-    node.doom = Doom(Boundary.SENDING, 0, lambda: stage.crash(0))
+    node.scheduled_crash = ScheduledCrash(CrashPoint.SENDING, 0, lambda: stage.crash(0))
     record = VoteRecord(RecordKind.NOTARIZE, 0, 9, A)
     node._perform((Broadcast(Have((), (0,) * 4)), PersistVote(record)))
     assert not node.is_running

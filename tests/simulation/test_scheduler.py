@@ -1,6 +1,6 @@
 """Virtual time runs in order, and ties in the order in which they were scheduled."""
 
-from sequencer.simulation.scheduler import Scheduler
+from sequencer.simulation.runtime.scheduler import Scheduler
 from sequencer.simulation.trace import Action, Trace
 
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 
-from sequencer.simulation.network import LOST
 from sequencer.simulation.options import SimulationOptions
-from sequencer.simulation.scheduler import SECOND
+from sequencer.simulation.runtime.network import LOST
+from sequencer.simulation.runtime.scheduler import SECOND
 from sequencer.simulation.simulator import Simulation
-from sequencer.types.messages import GetBlocks, Message
 from sequencer.types.parameters import Parameters
+from sequencer.types.peer_messages import GetBlockHeaders, PeerMessage
 from sequencer.types.vote import Proposal, Vote, VoteKind
 
 FAULTY = 3
@@ -31,7 +31,7 @@ def count_blocks(simulation: Simulation, seconds: int) -> int:
     return len(simulation.nodes[0].store.durable.blocks) - before
 
 
-def only_nullify(sender: int, receiver: int, message: Message) -> int | None:
+def only_nullify(sender: int, receiver: int, message: PeerMessage) -> int | None:
     """Let one validator take part in nullifications alone."""
     is_lost = isinstance(message, Vote) and message.kind is not VoteKind.NULLIFY and FAULTY in (sender, receiver)
     return LOST if is_lost or (sender == FAULTY and isinstance(message, Proposal)) else None
@@ -46,7 +46,7 @@ def test_T1_F5_network_goes_on_when_a_validator_is_back_after_minutes() -> None:
     simulation.network.drop_node(2)
     assert count_blocks(simulation, 120) <= 1
     simulation.nodes[2].boot()
-    simulation.network.admit_node(2)
+    simulation.network.reconnect_node(2)
     assert count_blocks(simulation, 10) >= 3
 
 
@@ -64,10 +64,10 @@ def test_P6_liars_take_no_view_from_the_leaders_after_them() -> None:
     simulation, liars = start(validators=7), (0, 1)
     get_leader = simulation.genesis.committee.get_leader
 
-    def hide(sender: int, receiver: int, message: Message) -> int | None:
+    def hide(sender: int, receiver: int, message: PeerMessage) -> int | None:
         if sender in liars and isinstance(message, Proposal):
             return LOST if receiver not in liars and receiver == get_leader(message.header.view + 1) else None
-        return LOST if receiver in liars and isinstance(message, GetBlocks) else None
+        return LOST if receiver in liars and isinstance(message, GetBlockHeaders) else None
 
     simulation.network.intercept = hide
     count_blocks(simulation, 60)

@@ -7,17 +7,23 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.simulation.network import Network
-from sequencer.simulation.node import SimulatedNode
 from sequencer.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
-from sequencer.simulation.scheduler import SECOND
+from sequencer.simulation.runtime.network import SimulatedNetwork
+from sequencer.simulation.runtime.node import SimulatedNode
+from sequencer.simulation.runtime.scheduler import SECOND
+from sequencer.simulation.runtime.store import SimulatedStore
 from sequencer.simulation.simulator import Simulation
-from sequencer.simulation.store import SimulatedStore
-from sequencer.types.messages import Message, Sync, SyncBlocks
+from sequencer.types.peer_messages import (
+    GetSnapshotChunk,
+    PeerMessage,
+    SnapshotChunk,
+    SnapshotOffer,
+    SyncRequest,
+    SyncResponse,
+)
 from sequencer.types.primitives import Digest
-from sequencer.types.records import RecordKind
-from sequencer.types.snapshot import compute_manifest
-from sequencer.types.snapshot_messages import GetSnapshotChunk, SnapshotChunk, SnapshotOffer
+from sequencer.types.recovery import RecordKind
+from sequencer.types.snapshot import compute_chunk_digests
 
 RETAIN = 4
 PARAMETERS = replace(
@@ -25,7 +31,7 @@ PARAMETERS = replace(
 )
 AWAY = 3
 """The validator that was away."""
-Alter = Callable[[int, Message], Message | None]
+Alter = Callable[[int, PeerMessage], PeerMessage | None]
 """What a peer sends to it instead; None: nothing."""
 
 
@@ -37,11 +43,11 @@ class Stage:
         self.simulation.start()
         self.simulation.clients.start(self.simulation.nodes)
         self.alter: Alter = lambda source, message: message
-        self.heard: list[tuple[int, Message]] = []
-        self.said: list[Message] = []
-        send = Network.send
+        self.heard: list[tuple[int, PeerMessage]] = []
+        self.said: list[PeerMessage] = []
+        send = SimulatedNetwork.send
 
-        def send_altered(network: Network, source: int, target: int, message: Message) -> None:
+        def send_altered(network: SimulatedNetwork, source: int, target: int, message: PeerMessage) -> None:
             if source == AWAY:
                 self.said.append(message)
             altered = self.alter(source, message) if target == AWAY else message
@@ -50,7 +56,7 @@ class Stage:
                     self.heard.append((source, altered))
                 send(network, source, target, altered)
 
-        monkeypatch.setattr(Network, "send", send_altered)
+        monkeypatch.setattr(SimulatedNetwork, "send", send_altered)
 
     @property
     def node(self) -> SimulatedNode:
@@ -73,7 +79,7 @@ class Stage:
 
     def come_back(self) -> None:
         self.node.boot()
-        self.simulation.network.admit_node(AWAY)
+        self.simulation.network.reconnect_node(AWAY)
 
     def go_away(self, alter: Alter | None = None, liars: tuple[int, ...] = ()) -> None:
         """Leave for so long that nobody keeps the next block, and come back to peers of which some lie."""
@@ -86,7 +92,7 @@ class Stage:
 
     def get_liars(self) -> dict[int, str]:
         assert self.node.replica is not None
-        return dict(self.node.replica.get_statistics().snapshot_liars)
+        return dict(self.node.replica.get_statistics().faulty_snapshot_peers)
 
 
 @pytest.fixture
@@ -94,7 +100,7 @@ def stage(monkeypatch: pytest.MonkeyPatch) -> Stage:
     return Stage(monkeypatch)
 
 
-def alter_chunk(message: Message) -> Message:
+def alter_chunk(message: PeerMessage) -> PeerMessage:
     if isinstance(message, SnapshotChunk) and message.data:
         return replace(message, data=message.data[:-1] + bytes([message.data[-1] ^ 1]))
     return message
@@ -139,15 +145,17 @@ def test_R2_wrong_chunk_of_one_names_it_and_the_others_serve(stage: Stage) -> No
 def test_R2_false_manifest_of_one_names_it_whoever_it_is(stage: Stage, first: int) -> None:
     """Two others agree on another manifest and are right: who offered the false one is named though never asked."""
 
-    def alter(source: int, message: Message) -> Message:
-        if source == first and isinstance(message, SnapshotOffer) and message.claim is not None:
-            return replace(message, claim=replace(message.claim, chunks=compute_manifest(bytes(message.claim.size))))
+    def alter(source: int, message: PeerMessage) -> PeerMessage:
+        if source == first and isinstance(message, SnapshotOffer) and message.manifest is not None:
+            return replace(
+                message, manifest=replace(message.manifest, chunks=compute_chunk_digests(bytes(message.manifest.size)))
+            )
         return message
 
     stage.go_away(alter, (first,))
     stage.advance(15)
     assert stage.heights[AWAY] >= stage.heights[0] - 1
-    offered = {source for source, message in stage.heard if isinstance(message, SnapshotOffer) and message.claim}
+    offered = {source for source, message in stage.heard if isinstance(message, SnapshotOffer) and message.manifest}
     assert set(stage.get_liars()) == offered & {first}
     assert stage.violations == []
 
@@ -193,7 +201,7 @@ def test_R2_restart_right_after_a_snapshot_goes_on_from_it(stage: Stage) -> None
     assert snapshot is not None
     stage.come_back()
     assert stage.node.replica is not None
-    assert stage.node.replica.executor.height >= snapshot.header.height
+    assert stage.node.replica.engine.height >= snapshot.header.height
     stage.advance(10)
     assert (stage.heights[AWAY] >= stage.heights[0] - 1, stage.violations) == (True, [])
 
@@ -206,7 +214,7 @@ def test_D1_R2_block_store_behind_the_vote_log_is_made_up_by_a_snapshot(stage: S
     signed = {record.number for record in log if record.kind is RecordKind.OWN_BATCH}
     assert signed
     store = SimulatedStore()
-    store.is_damaged = True
+    store.is_corrupted = True
     store.vote_log, store.durable.votes = log, stage.node.store.durable.votes
     store.durable.headers = stage.node.store.durable.headers
     store.durable.certificates = stage.node.store.durable.certificates
@@ -238,12 +246,12 @@ def test_R2_no_block_is_asked_for_while_a_snapshot_is_on_its_way(stage: Stage) -
     stage.go_away()
     stage.advance(10)
     installed = max(find_claimed(stage.heard))
-    asked = [message.from_height for message in stage.said if isinstance(message, Sync)]
+    asked = [message.from_height for message in stage.said if isinstance(message, SyncRequest)]
     assert len([height for height in asked if height <= installed]) <= 4
-    pruned = [m for _, m in stage.heard if isinstance(m, SyncBlocks) and not m.blocks and m.oldest]
+    pruned = [m for _, m in stage.heard if isinstance(m, SyncResponse) and not m.blocks and m.oldest]
     assert pruned
 
 
-def find_claimed(heard: Iterable[tuple[int, Message]]) -> list[int]:
+def find_claimed(heard: Iterable[tuple[int, PeerMessage]]) -> list[int]:
     """Return the heights of the snapshots that were offered."""
-    return [m.claim.height for _, m in heard if isinstance(m, SnapshotOffer) and m.claim is not None]
+    return [m.manifest.height for _, m in heard if isinstance(m, SnapshotOffer) and m.manifest is not None]

@@ -2,12 +2,12 @@
 
 import random
 
-from sequencer.simulation.store import SimulatedStore
+from sequencer.simulation.runtime.store import SimulatedStore
 from sequencer.types.batch import Batch, BatchHeader, compute_payload_hash
 from sequencer.types.block import BlockHeader, FinalizedBlock, make_genesis_header
 from sequencer.types.effects import PersistVote
 from sequencer.types.primitives import Tip
-from sequencer.types.records import EMPTY_RECOVERY, RecordKind, VoteRecord
+from sequencer.types.recovery import EMPTY_RECOVERY, RecordKind, VoteRecord
 
 
 def make_record(view: int) -> VoteRecord:

@@ -60,7 +60,7 @@ def test_leaders_of_the_first_views_are_those_of_the_scenario() -> None:
     """The harness fixes the schedule of its own run, and of no other."""
     shape = Shape(4, 1, 2)
     simulation = make_simulation(shape, (ViewPlan(0, (BOTH,) * 3), ViewPlan(3, (BOTH,) * 3)), 0)
-    (twin,) = simulation.cast.byzantine
+    (twin,) = simulation.roles.byzantine
     correct = [node.index for node in simulation.correct]
     committee = simulation.genesis.committee
     assert (committee.get_leader(1), committee.get_leader(2)) == (twin, correct[2])

@@ -2,35 +2,35 @@
 
 from __future__ import annotations
 
-from sequencer.execution.evaluation import Failure
-from sequencer.rpc.dispatch import Call, Method
-from sequencer.rpc.forms import make_rollup_namer
-from sequencer.rpc.json_values import to_hex
-from sequencer.rpc.stories import BundleStory, OrderedCertificate
+from sequencer.api.encoding import to_hex
+from sequencer.api.transactions import make_rollup_namer
+from sequencer.execution.vm.evaluation import LegFailure
+from sequencer.rpc.bundle_trace import BundleTrace, OrderedCertificate
+from sequencer.rpc.dispatch import CallContext, Method
 from sequencer.rpc.views import NameRollup, failure_to_json
+from sequencer.types.attestation import VerdictAttestation
 from sequencer.types.bundle import Leg
-from sequencer.types.executed import ExecutionRow, RollupVerdict
+from sequencer.types.executed import ExecutionEntry, RollupVerdict
 from sequencer.types.genesis import Genesis
 from sequencer.types.outcome import Status
 from sequencer.types.primitives import RollupId
 from sequencer.types.receipt import Receipt
-from sequencer.types.verdict import VerdictStatement
 
 STORY_UNITS = 8
 """What a story costs beside the call itself: blocks are read for it."""
 
 
-async def get_bundle_receipt(call: Call) -> object:
+async def get_bundle_receipt(call: CallContext) -> object:
     """Tell the course of a bundle; `proof` is there once a certificate covers the height that decided it."""
     bundle_id = call.read.digest("id")
     call.read.finish()
     call.charge(STORY_UNITS)
-    story = await call.queries.get_story(bundle_id)
-    proof = None if story.decided_height is None else await call.queries.get_receipt(bundle_id)
-    return story_to_json(story, proof, call.queries.genesis)
+    story = await call.backend.get_bundle_trace(bundle_id)
+    proof = None if story.decided_height is None else await call.backend.get_receipt(bundle_id)
+    return story_to_json(story, proof, call.backend.genesis)
 
 
-def story_to_json(story: BundleStory, proof: bytes | None, genesis: Genesis) -> dict[str, object]:
+def story_to_json(story: BundleTrace, proof: bytes | None, genesis: Genesis) -> dict[str, object]:
     """Return the story; null is what is not there yet, or not known any more."""
     name_rollup = make_rollup_namer(genesis)
     result, bundle = story.result, story.bundle
@@ -57,21 +57,21 @@ def story_to_json(story: BundleStory, proof: bytes | None, genesis: Genesis) -> 
     }
 
 
-def _get_replacement(story: BundleStory) -> str | None:
-    if story.departure is None or story.departure.replaced_by is None:
+def _get_replacement(story: BundleTrace) -> str | None:
+    if story.dropped is None or story.dropped.replaced_by is None:
         return None
-    return to_hex(story.departure.replaced_by)
+    return to_hex(story.dropped.replaced_by)
 
 
 class _Legs:
     """Puts to each leg what its rollup said and how it stood."""
 
-    def __init__(self, story: BundleStory, proof: bytes | None, genesis: Genesis) -> None:
+    def __init__(self, story: BundleTrace, proof: bytes | None, genesis: Genesis) -> None:
         self._story = story
         self._genesis = genesis
         self._name_rollup: NameRollup = make_rollup_namer(genesis)
-        self._rows: dict[RollupId, ExecutionRow] = {row.namespace: row for row in story.rows}
-        self._failures: dict[RollupId, Failure] = {failure.rollup: failure for failure in story.failures}
+        self._rows: dict[RollupId, ExecutionEntry] = {row.namespace: row for row in story.roots}
+        self._failures: dict[RollupId, LegFailure] = {failure.rollup: failure for failure in story.failures}
         verdicts = () if story.decision is None else story.decision.verdicts
         self._verdicts: dict[RollupId, RollupVerdict] = {verdict.rollup: verdict for verdict in verdicts}
         self._proven = () if proof is None else Receipt.from_bytes(proof).legs
@@ -89,7 +89,7 @@ class _Legs:
             "rollup": self._name_rollup(leg.rollup),
             "signer": to_hex(leg.signer),
             "leg_hash": to_hex(leg.digest),
-            "position": self._proven[index].inclusion.position.index if is_proven else None,
+            "position": self._proven[index].inclusion.leaf_path.index if is_proven else None,
             **self._make_verdict(index, leg.rollup),
             "roots": None if row is None else _row_to_json(row),
             "signers": self._get_signers(leg.rollup),
@@ -104,7 +104,7 @@ class _Legs:
             "source": None if said is None or said.source is None else said.source.value,
             "reason": None if said is None else said.reason,
             "expected": failure.expected if failure is not None and is_here else None,
-            "found": failure.found if failure is not None and is_here else None,
+            "found": failure.actual if failure is not None and is_here else None,
         }
 
     def _get_signers(self, rollup: RollupId) -> list[str] | None:
@@ -115,15 +115,15 @@ class _Legs:
 
 
 def _says(one: OrderedCertificate, said: RollupVerdict | None) -> bool:
-    statement = one.certificate.statement
-    if said is None or not isinstance(statement, VerdictStatement):
+    statement = one.certificate.attestation
+    if said is None or not isinstance(statement, VerdictAttestation):
         return False
     return (statement.rollup, statement.verdict, statement.reason) == (said.rollup, said.verdict, said.reason)
 
 
-def _row_to_json(row: ExecutionRow) -> dict[str, object]:
+def _row_to_json(row: ExecutionEntry) -> dict[str, object]:
     return {
-        "settled_height": row.settled_height,
+        "resolved_height": row.resolved_height,
         "state_root": to_hex(row.state_root),
         "receipt_root": to_hex(row.receipt_root),
         "outbox_root": to_hex(row.outbox_root),
@@ -131,15 +131,15 @@ def _row_to_json(row: ExecutionRow) -> dict[str, object]:
 
 
 def _name_signers(one: OrderedCertificate, genesis: Genesis) -> list[str]:
-    executors = genesis.get_rollup(one.certificate.statement.rollup).executors
+    executors = genesis.get_rollup(one.certificate.attestation.rollup).executors
     return [executors[index].name for index in one.certificate.signers]
 
 
 def certificate_to_json(one: OrderedCertificate, genesis: Genesis) -> dict[str, object]:
     """Return a certificate about the bundle: where it was ordered, what it says, who signed it, and its bytes."""
-    statement = one.certificate.statement
+    statement = one.certificate.attestation
     said = {}
-    if isinstance(statement, VerdictStatement):
+    if isinstance(statement, VerdictAttestation):
         said = {
             "verdict": statement.verdict.name.lower(),
             "reason": statement.reason,

@@ -10,7 +10,7 @@ from sequencer.types.batch import Batch, BatchHeader, compute_payload_hash
 from sequencer.types.block import BlockHeader
 from sequencer.types.effects import Broadcast, Effect
 from sequencer.types.events import Event, MessageReceived
-from sequencer.types.messages import Message
+from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.primitives import Digest, Instant, Position, ValidatorIndex, View
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from sequencer.types.vote import Certificate, Proposal, Vote, VoteKind
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from sequencer.simulation.byzantine.node import ByzantineNode
 
 
-MessageT = TypeVar("MessageT", bound=Message)
+MessageT = TypeVar("MessageT", bound=PeerMessage)
 
 
 class Behaviour:
@@ -66,7 +66,7 @@ class Behaviour:
         self.node.conspiracy.mark(message, self.name)
         return message
 
-    def send(self, peer: ValidatorIndex, message: Message, delay_us: int = 0) -> None:
+    def send(self, peer: ValidatorIndex, message: PeerMessage, delay_us: int = 0) -> None:
         """Send a message that the replica did not ask for, now or later."""
         self.mark(message)
         self.node.call_later(delay_us, self.node.send, peer, message)
@@ -94,7 +94,7 @@ class Behaviour:
     def make_vote(self, kind: VoteKind, view: View, digest: Digest, entry: Certificate | None = None) -> Vote:
         """Return an own vote for anything."""
         signature = self.sign(SignatureKind(kind), view, digest)
-        return Vote(kind, self.committee.epoch, view, digest, signature, entry=entry)
+        return Vote(kind, self.committee.epoch, view, digest, signature, entry_certificate=entry)
 
     def make_proposal(self, header: BlockHeader, justification: tuple[Certificate, ...]) -> Proposal:
         """Return an own proposal of any header."""

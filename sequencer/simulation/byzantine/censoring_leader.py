@@ -29,7 +29,7 @@ class CensoringLeader(RewritingLeader):
         before = parent.cut[self._victim]
         tip = before
         if self.rng.random() < ROLL_BACK_SHARE:
-            leap = self.node.config.genesis.parameters.lane_advance_max + 1
+            leap = self.node.config.genesis.parameters.max_lane_advance + 1
             position = self.rng.choice((max(0, before.position - 1), before.position + leap))
             tip = Tip(position, self.draw_digest())
         return replace(header, cut=(*header.cut[: self._victim], tip, *header.cut[self._victim + 1 :]))

@@ -42,11 +42,11 @@ class ConflictingVoter(Behaviour):
 
     def _confuse(self, vote: Vote, peer: ValidatorIndex) -> list[Vote]:
         """Contradict the own vote, and what other peers hear, in one of several ways."""
-        nullify = self.make_vote(VoteKind.NULLIFY, vote.view, ZERO_DIGEST, vote.entry)
+        nullify = self.make_vote(VoteKind.NULLIFY, vote.view, ZERO_DIGEST, vote.entry_certificate)
         block = self.draw_digest() if vote.kind is VoteKind.NULLIFY else vote.digest
         return self.rng.choice(
             [
-                [self.make_vote(vote.kind, vote.view, vote.digest, vote.entry)],
+                [self.make_vote(vote.kind, vote.view, vote.digest, vote.entry_certificate)],
                 [self.make_vote(VoteKind.NOTARIZE, vote.view, self.draw_digest())],
                 [self.make_vote(VoteKind.NOTARIZE, vote.view, block), nullify],
                 [nullify, self.make_vote(VoteKind.FINALIZE, vote.view, block)],

@@ -7,16 +7,16 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from sequencer.crypto.signatures import Signer
-from sequencer.simulation.node import Observer
+from sequencer.simulation.runtime.node import Observer
 from sequencer.simulation.trace import Recorder
 from sequencer.types.genesis import Genesis
-from sequencer.types.messages import Message
+from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.primitives import Digest, ValidatorIndex, View
 from sequencer.types.signing import SIGNING_BYTES, SignatureKind
 
 if TYPE_CHECKING:
     from sequencer.simulation.checkers.ledger import Ledger
-    from sequencer.simulation.node import SimulatedNode
+    from sequencer.simulation.runtime.node import SimulatedNode
 
 OnSigned = Callable[[ValidatorIndex, SignatureKind, int, Digest], None]
 """Called with everything that a Byzantine key signs."""
@@ -31,13 +31,13 @@ class Conspiracy(Observer):
         """Which block of an equivocating leader was shown to whom."""
         self.fired: Counter[str] = Counter()
         """Correct replicas hit, by behaviour."""
-        self.marked: dict[int, tuple[Message, str]] = {}
+        self.marked: dict[int, tuple[PeerMessage, str]] = {}
 
-    def mark(self, message: Message, name: str) -> None:
+    def mark(self, message: PeerMessage, name: str) -> None:
         """A correct replica that takes in this very object is hit by the behaviour `name`."""
         self.marked[id(message)] = (message, name)  # the object stays alive, so its identity stays its own
 
-    def on_received(self, node: SimulatedNode, peer: int, message: Message) -> None:
+    def on_received(self, node: SimulatedNode, peer: int, message: PeerMessage) -> None:
         entry = self.marked.get(id(message))
         if entry is not None and node.is_running:
             self.fired[entry[1]] += 1
@@ -56,7 +56,7 @@ class Witness(Observer):
     def on_crash(self, node: SimulatedNode) -> None:
         self._recorder.on_crash(node)
 
-    def on_sent(self, node: SimulatedNode, peer: int | None, message: Message) -> None:
+    def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
         self._recorder.on_sent(node, peer, message)
         self._ledger.add_shown(message)
 

@@ -9,7 +9,7 @@ from sequencer.types.effects import Effect, Send
 from sequencer.types.primitives import ValidatorIndex
 from sequencer.types.vote import Proposal
 
-VARIANTS_MAX = 3
+MAX_VARIANTS = 3
 """Blocks shown in one view, at most."""
 
 
@@ -34,7 +34,7 @@ class EquivocatingLeader(Behaviour):
 
     def _make_variants(self, proposal: Proposal) -> list[Proposal]:
         """Return further blocks that obey every rule by themselves."""
-        count = self.rng.randint(1, VARIANTS_MAX - 1)
+        count = self.rng.randint(1, MAX_VARIANTS - 1)
         headers = [replace(proposal.header, time_ms=proposal.header.time_ms + step) for step in range(1, count + 1)]
         return [self.make_proposal(header, proposal.justification) for header in headers]
 

@@ -7,16 +7,16 @@ from dataclasses import replace
 
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.simulation.byzantine.behaviour import Behaviour
-from sequencer.simulation.scheduler import MILLISECOND
+from sequencer.simulation.runtime.scheduler import MILLISECOND
 from sequencer.types.commitment import CommitmentVote
 from sequencer.types.effects import Broadcast, Effect, StoreCommitmentCertificate
 from sequencer.types.events import Event, MessageReceived
-from sequencer.types.messages import Hello
+from sequencer.types.peer_messages import Hello
 from sequencer.types.signing import SignatureKind
 from sequencer.types.vote import Certificate, Proposal, VoteKind
 
 INTERVAL_US = 700 * MILLISECOND
-TEMPLATES_MAX = 32
+MAX_TEMPLATES = 32
 
 
 class ForgingCertifier(Behaviour):
@@ -26,7 +26,7 @@ class ForgingCertifier(Behaviour):
 
     def start(self) -> None:
         """Begin to forge as soon as there is a genuine certificate to start from."""
-        self._templates: deque[Certificate] = deque(maxlen=TEMPLATES_MAX)
+        self._templates: deque[Certificate] = deque(maxlen=MAX_TEMPLATES)
         self.repeat(INTERVAL_US, self._forge)
 
     def see(self, event: Event) -> bool:

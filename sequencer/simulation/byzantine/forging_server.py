@@ -8,10 +8,17 @@ from sequencer.simulation.byzantine.behaviour import Behaviour
 from sequencer.types.batch import Batch, encode_payload
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.effects import Effect, Send
-from sequencer.types.messages import Batches, BlockHeaders, Hello, Message, SyncBlocks
+from sequencer.types.peer_messages import (
+    Batches,
+    BlockHeaders,
+    Hello,
+    PeerMessage,
+    SnapshotChunk,
+    SnapshotOffer,
+    SyncResponse,
+)
 from sequencer.types.signing import SignatureKind
-from sequencer.types.snapshot import compute_manifest
-from sequencer.types.snapshot_messages import SnapshotChunk, SnapshotOffer
+from sequencer.types.snapshot import compute_chunk_digests
 from sequencer.types.vote import Certificate, VoteKind
 
 LEAD_HEIGHTS = 50
@@ -32,24 +39,24 @@ class ForgingServer(Behaviour):
             return (Send(effect.peer, replace(message, finalized_height=message.finalized_height + LEAD_HEIGHTS)),)
         if isinstance(message, SnapshotOffer | SnapshotChunk):
             return (Send(effect.peer, self.mark(self._spoil_snapshot(message))),)
-        if isinstance(message, Batches | BlockHeaders | SyncBlocks):
+        if isinstance(message, Batches | BlockHeaders | SyncResponse):
             return (Send(effect.peer, self.mark(self._spoil(message))),)
         return (effect,)
 
-    def _spoil(self, message: Batches | BlockHeaders | SyncBlocks) -> Message:
+    def _spoil(self, message: Batches | BlockHeaders | SyncResponse) -> PeerMessage:
         if isinstance(message, Batches):
             return Batches(message.lane, tuple(self._spoil_batch(batch) for batch in message.batches))
         if isinstance(message, BlockHeaders):
             headers = tuple(replace(header, time_ms=header.time_ms + 1) for header in message.headers)
             return BlockHeaders(self.rng.choice((headers, (), message.headers[:1] * 8)))
         oldest = self.rng.choice((0, message.newest + LEAD_HEIGHTS))
-        return SyncBlocks(self._spoil_blocks(message.blocks), message.commitment, oldest, message.newest)
+        return SyncResponse(self._spoil_blocks(message.blocks), message.commitment, oldest, message.newest)
 
-    def _spoil_snapshot(self, message: SnapshotOffer | SnapshotChunk) -> Message:
+    def _spoil_snapshot(self, message: SnapshotOffer | SnapshotChunk) -> PeerMessage:
         """Change a byte of a chunk, or what a claim says of the chunks, its height or its proof."""
         if isinstance(message, SnapshotChunk):
             return replace(message, data=self.rng.choice((b"", message.data[:-1] + b"?", message.data[1:])))
-        claim = message.claim
+        claim = message.manifest
         if claim is None:
             return message
         certificate = claim.chain.certificate
@@ -57,12 +64,12 @@ class ForgingServer(Behaviour):
         spoilt = self.rng.choice(
             (
                 claim,  # its chunks will lie
-                replace(claim, chunks=compute_manifest(bytes(claim.size))),
+                replace(claim, chunks=compute_chunk_digests(bytes(claim.size))),
                 replace(claim, chain=replace(claim.chain, certificate=weak)),
                 replace(claim, header=replace(claim.header, height=claim.height + LEAD_HEIGHTS)),
             )
         )
-        return replace(message, claim=spoilt)
+        return replace(message, manifest=spoilt)
 
     def _spoil_batch(self, batch: Batch) -> Batch:
         other = self.make_batch(batch.header.position, batch.header.parent, encode_payload(()), 0)

@@ -52,7 +52,7 @@ class ForkingLane(Behaviour):
     def _break(self, batch: Batch) -> Batch:
         """Return a batch with a gap below it, with another payload than it signs, or larger than B_MAX."""
         position, parent = batch.header.position, self.draw_digest()
-        oversize = b"\xc6" + bytes(self.node.config.genesis.parameters.batch_bytes_max)
+        oversize = b"\xc6" + bytes(self.node.config.genesis.parameters.max_batch_bytes)
         return self.rng.choice(
             [
                 self._place(position + self.rng.randint(1, 6), parent),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from sequencer.simulation.byzantine.behaviour import Behaviour, get_own_proposal
-from sequencer.simulation.scheduler import MILLISECOND
+from sequencer.simulation.runtime.scheduler import MILLISECOND
 from sequencer.types.effects import Effect
 
 PATIENCE_FACTORS = (2.0, 2.8, 3.0, 3.2, 4.8, 5.2)

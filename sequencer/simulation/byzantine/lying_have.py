@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from sequencer.simulation.byzantine.behaviour import Behaviour
 from sequencer.types.effects import Broadcast, Effect, Send
-from sequencer.types.messages import Have, HaveEntry
+from sequencer.types.peer_messages import Have, HaveEntry
 from sequencer.types.primitives import ValidatorIndex
 
-POSITION_LEAD_MAX = 6
+MAX_POSITION_LEAD = 6
 """How far above the truth a claim goes, at most."""
 
 
@@ -46,4 +46,4 @@ class LyingHave(Behaviour):
         return tuple(HaveEntry(entry.lane, entry.position, self.draw_digest()) for entry in self._newest.values())
 
     def _draw_lead(self) -> int:
-        return self.rng.randint(1, POSITION_LEAD_MAX)
+        return self.rng.randint(1, MAX_POSITION_LEAD)

@@ -6,13 +6,13 @@ import random
 from collections.abc import Callable
 from typing import Any
 
-from sequencer.replica.configuration import ReplicaConfig
+from sequencer.replica.config import ReplicaConfig
 from sequencer.simulation.byzantine.behaviour import Behaviour
 from sequencer.simulation.byzantine.conspiracy import Conspiracy
-from sequencer.simulation.node import Machine, SimulatedNode
+from sequencer.simulation.runtime.node import Environment, SimulatedNode
 from sequencer.types.effects import Effect
 from sequencer.types.events import Event
-from sequencer.types.messages import Message
+from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.primitives import ValidatorIndex
 
 
@@ -21,7 +21,7 @@ class ByzantineNode(SimulatedNode):
 
     def __init__(
         self,
-        machine: Machine,
+        machine: Environment,
         config: ReplicaConfig,
         index: ValidatorIndex,
         wall_offset_ms: int,
@@ -56,7 +56,7 @@ class ByzantineNode(SimulatedNode):
         if not is_kept:
             super().handle(event)
 
-    def send(self, peer: ValidatorIndex, message: Message) -> None:
+    def send(self, peer: ValidatorIndex, message: PeerMessage) -> None:
         """Send at once, past the durability gate; lost while the node is down."""
         if self.is_running:
             self.machine.observer.on_sent(self, peer, message)

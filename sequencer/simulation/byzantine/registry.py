@@ -50,7 +50,7 @@ BEHAVIOURS: dict[str, type[Behaviour]] = {
     )
 }
 """Every behaviour by the name that the command line takes, in the order of specs/threats.md."""
-AT_ONCE_MAX = 2
+MAX_AT_ONCE = 2
 """Behaviours that one validator shows in one seed, at most, while they are drawn."""
 
 
@@ -69,5 +69,5 @@ def draw_behaviours(
 
 def _draw_names(rng: random.Random, names: tuple[str, ...]) -> tuple[str, ...]:
     """Return one or two names, in the order of the table."""
-    drawn = rng.sample(names, rng.randint(1, min(AT_ONCE_MAX, len(names))))
+    drawn = rng.sample(names, rng.randint(1, min(MAX_AT_ONCE, len(names))))
     return tuple(name for name in BEHAVIOURS if name in drawn)

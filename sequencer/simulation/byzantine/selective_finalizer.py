@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from sequencer.simulation.byzantine.behaviour import Behaviour
 from sequencer.types.effects import Broadcast, Effect, Send
-from sequencer.types.messages import Hello
+from sequencer.types.peer_messages import Hello
 from sequencer.types.primitives import ValidatorIndex, View
 from sequencer.types.vote import Certificate, Vote, VoteKind
 

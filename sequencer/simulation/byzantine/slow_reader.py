@@ -7,11 +7,11 @@ counted in messages here.
 from __future__ import annotations
 
 from sequencer.simulation.byzantine.behaviour import Behaviour
-from sequencer.simulation.scheduler import SECOND
+from sequencer.simulation.runtime.scheduler import SECOND
 from sequencer.types.events import Event, MessageReceived
 from sequencer.types.primitives import ValidatorIndex
 
-QUEUE_MESSAGES_MAX = 48
+MAX_QUEUE_MESSAGES = 48
 """Unread messages of one peer after which that peer gives the connection up."""
 SLEEP_SECONDS = (3, 12)
 """Shortest and longest time without reading."""
@@ -35,7 +35,7 @@ class SlowReader(Behaviour):
         if not self._is_asleep or not isinstance(event, MessageReceived):
             return True
         self._unread.append(event)
-        if sum(unread.peer == event.peer for unread in self._unread) > QUEUE_MESSAGES_MAX:
+        if sum(unread.peer == event.peer for unread in self._unread) > MAX_QUEUE_MESSAGES:
             self._overflow(event.peer)
         return False
 

@@ -6,14 +6,14 @@ from collections import deque
 from dataclasses import replace
 
 from sequencer.simulation.byzantine.behaviour import Behaviour
-from sequencer.simulation.scheduler import MILLISECOND
+from sequencer.simulation.runtime.scheduler import MILLISECOND
 from sequencer.types.effects import Broadcast, Effect, Send
 from sequencer.types.events import Event, MessageReceived
-from sequencer.types.messages import Hello, Message
+from sequencer.types.peer_messages import Hello, PeerMessage
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from sequencer.types.vote import Vote
 
-REMEMBERED_MAX = 400
+MAX_REMEMBERED = 400
 """Old messages kept to be sent again."""
 INTERVAL_US = 400 * MILLISECOND
 
@@ -25,7 +25,7 @@ class StaleReplayer(Behaviour):
 
     def start(self) -> None:
         """Begin to replay."""
-        self._heard: deque[Message] = deque(maxlen=REMEMBERED_MAX)
+        self._heard: deque[PeerMessage] = deque(maxlen=MAX_REMEMBERED)
         self.repeat(INTERVAL_US, self._replay)
 
     def see(self, event: Event) -> bool:
@@ -45,7 +45,7 @@ class StaleReplayer(Behaviour):
             message = self._heard[self.rng.randrange(len(self._heard))]
             self.send(self.rng.choice(self.peers), self._transplant(message))
 
-    def _transplant(self, message: Message) -> Message:
+    def _transplant(self, message: PeerMessage) -> PeerMessage:
         """Return the message as it was, or moved to another epoch or network."""
         choice = self.rng.random()
         if choice < 0.7 or not isinstance(message, Vote | Hello):

@@ -6,11 +6,11 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from sequencer.simulation.byzantine.behaviour import Behaviour
-from sequencer.simulation.node import SimulatedNode
-from sequencer.simulation.scheduler import SECOND
+from sequencer.simulation.runtime.node import SimulatedNode
+from sequencer.simulation.runtime.scheduler import SECOND
 from sequencer.types.effects import Broadcast, Effect, Send
 from sequencer.types.events import Event, ItemsGossiped, ItemsSubmitted, MessageReceived
-from sequencer.types.messages import Message
+from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.primitives import ValidatorIndex
 
 if TYPE_CHECKING:
@@ -55,7 +55,7 @@ class Twins(Behaviour):
             return ()
         return (effect,)
 
-    def _send_from_second(self, peers: tuple[ValidatorIndex, ...], message: Message) -> None:
+    def _send_from_second(self, peers: tuple[ValidatorIndex, ...], message: PeerMessage) -> None:
         for peer in peers:
             if peer in self._with_second:
                 self.send(peer, message)
@@ -70,7 +70,7 @@ class Twins(Behaviour):
 class SecondNode(SimulatedNode):
     """The other process: everything but its connections is its own."""
 
-    def __init__(self, first: ByzantineNode, send: Callable[[tuple[ValidatorIndex, ...], Message], None]) -> None:
+    def __init__(self, first: ByzantineNode, send: Callable[[tuple[ValidatorIndex, ...], PeerMessage], None]) -> None:
         super().__init__(first.machine, first.config, first.index, 0)
         self._peers = tuple(index for index in range(first.config.genesis.committee.size) if index != first.index)
         self._send = send

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from sequencer.simulation.byzantine.behaviour import Behaviour
-from sequencer.simulation.scheduler import SECOND
+from sequencer.simulation.runtime.scheduler import SECOND
 from sequencer.types.block import BlockHeader
 from sequencer.types.events import Event, MessageReceived
 from sequencer.types.vote import Proposal

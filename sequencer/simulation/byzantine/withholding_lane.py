@@ -6,7 +6,7 @@ from sequencer.simulation.byzantine.behaviour import Behaviour
 from sequencer.types.batch import Batch
 from sequencer.types.effects import Effect, LoadBatches, Send
 from sequencer.types.events import Event, MessageReceived
-from sequencer.types.messages import Batches, Have
+from sequencer.types.peer_messages import Batches, Have
 from sequencer.types.primitives import Position, ValidatorIndex
 
 WHIM_BATCHES = 8

@@ -6,15 +6,15 @@ from hashlib import sha256
 from typing import TYPE_CHECKING
 
 from sequencer.simulation.checkers.ledger import Ledger
-from sequencer.simulation.node import Observer
+from sequencer.simulation.runtime.node import Observer
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.commitment import Commitment
 from sequencer.types.primitives import Digest, Height, Tip, View
 from sequencer.types.vote import VoteKind
 
 if TYPE_CHECKING:
-    from sequencer.simulation.node import SimulatedNode
-    from sequencer.simulation.store import StoreRecord
+    from sequencer.simulation.runtime.node import SimulatedNode
+    from sequencer.simulation.runtime.store import StoreRecord
 
 
 class CertificateChecker(Observer):
@@ -138,7 +138,7 @@ class PrefixChecker(Observer):
         self._ledger = ledger
         self._newest: list[BlockHeader] = [ledger.genesis.header] * validators
         self._wall_base_ms = ledger.genesis.time_ms
-        self._drift_ms = ledger.genesis.parameters.clock_drift_ms_max
+        self._drift_ms = ledger.genesis.parameters.max_clock_drift_ms
 
     def on_boot(self, node: SimulatedNode) -> None:
         """A node that lost unsynced blocks delivers them again."""

@@ -6,40 +6,43 @@ from collections import deque
 from typing import TYPE_CHECKING
 
 from sequencer.simulation.checkers.ledger import Ledger
-from sequencer.simulation.node import Observer
+from sequencer.simulation.runtime.node import Observer
 from sequencer.types.effects import Broadcast, Effect, Send
-from sequencer.types.messages import (
-    SYNC_BLOCKS_MAX,
-    SYNC_HEADERS_MAX,
+from sequencer.types.peer_messages import (
+    MAX_SYNC_BLOCKS,
+    MAX_SYNC_HEADERS,
     Batches,
     BlockHeaders,
     GetBatches,
-    GetBlocks,
-    Message,
-    Sync,
-    SyncBlocks,
+    GetBlockHeaders,
+    GetSnapshot,
+    GetSnapshotChunk,
+    PeerMessage,
+    SnapshotChunk,
+    SnapshotOffer,
+    SyncRequest,
+    SyncResponse,
 )
-from sequencer.types.snapshot_messages import GetSnapshot, GetSnapshotChunk, SnapshotChunk, SnapshotOffer
 
 if TYPE_CHECKING:
-    from sequencer.simulation.node import SimulatedNode
+    from sequencer.simulation.runtime.node import SimulatedNode
 
-REQUESTS_MAX = 80
+MAX_REQUESTS = 80
 """Requests for one batch, header or height within `TRIES` times T_FETCH: two peers at a time. # L6"""
 TRIES = 40
-OPEN_REQUESTS_MAX = 64
+MAX_OPEN_REQUESTS = 64
 """Requests of one peer that a validator could still answer; older ones are forgotten by it, and here."""
 
 _ANSWERS: dict[type, type] = {
     Batches: GetBatches,
-    BlockHeaders: GetBlocks,
-    SyncBlocks: Sync,
+    BlockHeaders: GetBlockHeaders,
+    SyncResponse: SyncRequest,
     SnapshotOffer: GetSnapshot,
     SnapshotChunk: GetSnapshotChunk,
 }
 
 
-_BARE_BLOCKS = (SYNC_HEADERS_MAX + 1) // SYNC_BLOCKS_MAX + 1
+_BARE_BLOCKS = (MAX_SYNC_HEADERS + 1) // MAX_SYNC_BLOCKS + 1
 """Blocks without batches that an answer may hold in place of one with them."""
 
 
@@ -67,26 +70,28 @@ class AmplificationChecker(Observer):
         self._asked[node.index] = {}
 
     def on_effect(self, node: SimulatedNode, effect: Effect) -> None:
-        if isinstance(effect, (Send, Broadcast)) and isinstance(effect.message, (GetBatches, GetBlocks, Sync)):
+        if isinstance(effect, (Send, Broadcast)) and isinstance(
+            effect.message, (GetBatches, GetBlockHeaders, SyncRequest)
+        ):
             self._count_request(node, effect.message)
 
-    def on_received(self, node: SimulatedNode, peer: int, message: Message) -> None:
+    def on_received(self, node: SimulatedNode, peer: int, message: PeerMessage) -> None:
         waiting = self._open[node.index].setdefault((peer, type(message)), [])
         waiting.append(_get_size_asked(message))
-        del waiting[:-OPEN_REQUESTS_MAX]
+        del waiting[:-MAX_OPEN_REQUESTS]
 
-    def on_sent(self, node: SimulatedNode, peer: int | None, message: Message) -> None:
+    def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
         self._check_answer(node.index, peer, message)
 
-    def _count_request(self, node: SimulatedNode, message: GetBatches | GetBlocks | Sync) -> None:
+    def _count_request(self, node: SimulatedNode, message: GetBatches | GetBlockHeaders | SyncRequest) -> None:
         name, now_ms = _get_name(message), node.get_instant().mono_ms
-        times = self._asked[node.index].setdefault(name, deque(maxlen=REQUESTS_MAX))
-        if len(times) == REQUESTS_MAX and now_ms - times[0] < self._window_ms:
-            detail = f"asked {REQUESTS_MAX} times for {name.hex()[:16]} in {self._window_ms} ms"
+        times = self._asked[node.index].setdefault(name, deque(maxlen=MAX_REQUESTS))
+        if len(times) == MAX_REQUESTS and now_ms - times[0] < self._window_ms:
+            detail = f"asked {MAX_REQUESTS} times for {name.hex()[:16]} in {self._window_ms} ms"
             self._ledger.report("I14", 0, node.index, detail)
         times.append(now_ms)
 
-    def _check_answer(self, node: int, peer: int | None, message: Message) -> None:
+    def _check_answer(self, node: int, peer: int | None, message: PeerMessage) -> None:
         """Match the answer with the smallest request that it fits. # I14"""
         name = type(message).__name__
         waiting = [] if peer is None else self._open[node].get((peer, _ANSWERS[type(message)]), [])
@@ -102,38 +107,38 @@ class AmplificationChecker(Observer):
             waiting.remove(min(fitting))
 
 
-def _get_name(request: GetBatches | GetBlocks | Sync) -> bytes:
+def _get_name(request: GetBatches | GetBlockHeaders | SyncRequest) -> bytes:
     """Return what a request is about: a digest, or the first height asked for."""
     match request:
         case GetBatches():
             return request.tip_digest
-        case GetBlocks():
+        case GetBlockHeaders():
             return request.digest
-        case Sync():
+        case SyncRequest():
             return request.from_height.to_bytes(8, "big")
 
 
-def _get_size_asked(message: Message) -> int:
+def _get_size_asked(message: PeerMessage) -> int:
     """Return how many batches, headers, blocks or chunks a request allows."""
     match message:
         case GetBatches():
             return message.high - message.low + 1
-        case GetBlocks():
+        case GetBlockHeaders():
             return message.count
-        case Sync():
+        case SyncRequest():
             return message.count * _BARE_BLOCKS
         case _:
             return 1
 
 
-def _get_size(message: Message) -> int:
+def _get_size(message: PeerMessage) -> int:
     match message:
         case Batches():
             return len(message.batches)
         case BlockHeaders():
             return len(message.headers)
-        case SyncBlocks():  # without batches they are small, and as many as prove the first of them # R2
-            is_bare = len(message.blocks) > SYNC_BLOCKS_MAX and not any(block.batches for block in message.blocks)
+        case SyncResponse():  # without batches they are small, and as many as prove the first of them # R2
+            is_bare = len(message.blocks) > MAX_SYNC_BLOCKS and not any(block.batches for block in message.blocks)
             return len(message.blocks) * (1 if is_bare else _BARE_BLOCKS)
         case _:
             return 1

@@ -6,18 +6,18 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
 from sequencer.simulation.checkers.ledger import Ledger
-from sequencer.simulation.node import Observer
+from sequencer.simulation.runtime.node import Observer
 from sequencer.types.batch import Batch, decode_payload
 from sequencer.types.bundle import Bundle
-from sequencer.types.effects import Answer, Submission, SubmissionStatus
+from sequencer.types.effects import RespondToSubmission, SubmissionResult, SubmissionStatus
 from sequencer.types.item import CheckedItem, compute_item_id
 from sequencer.types.outcome import Reason
 from sequencer.types.primitives import Digest
 
 if TYPE_CHECKING:
-    from sequencer.execution.executor import Executor
-    from sequencer.simulation.node import SimulatedNode
-    from sequencer.simulation.store import StoreRecord
+    from sequencer.execution.engine.engine import ExecutionEngine
+    from sequencer.simulation.runtime.node import SimulatedNode
+    from sequencer.simulation.runtime.store import StoreRecord
 
 
 class AnswerChecker(Observer):
@@ -32,7 +32,7 @@ class AnswerChecker(Observer):
         self._ledger = ledger
         self._bundles = bundles
         self._check_item = check
-        self._funded = frozenset(payer for payer, _ in ledger.genesis.deposits)
+        self._funded = frozenset(payer for payer, _ in ledger.genesis.fee_balances)
         self._batched: list[set[Digest]] = [set() for _ in range(validators)]
         """Per validator: items in its own durable batches."""
 
@@ -43,14 +43,14 @@ class AnswerChecker(Observer):
     def _list_ids(self, batch: Batch) -> list[Digest]:
         return [compute_item_id(item, self._check_item(item)) for item in decode_payload(batch.payload)]
 
-    def on_response(self, node: SimulatedNode, answer: Answer) -> None:
+    def on_response(self, node: SimulatedNode, answer: RespondToSubmission) -> None:
         for submission in answer.submissions:
             wrong = self._find_wrong(node, submission)
             if wrong:
                 name = submission.item_id.hex()[:8]
                 self._ledger.report("O5", answer.request, node.index, f"tells a client that {name} is {wrong}")
 
-    def _find_wrong(self, node: SimulatedNode, submission: Submission) -> str:
+    def _find_wrong(self, node: SimulatedNode, submission: SubmissionResult) -> str:
         """Return what is false of an answer; empty if it is true, or if nobody can tell."""
         if submission.status is SubmissionStatus.ACCEPTED:
             is_batched = submission.item_id in self._batched[node.index]
@@ -62,14 +62,14 @@ class AnswerChecker(Observer):
         reason = None if submission.rejection is None else submission.rejection.reason
         if reason is None:
             return "rejected, but not why"
-        return "" if self._is_true(reason, bundle, node.replica.executor) else f"rejected as {reason.value}"
+        return "" if self._is_true(reason, bundle, node.replica.engine) else f"rejected as {reason.value}"
 
     def _is_final(self, node: SimulatedNode, item_id: Digest) -> bool:
         """Tell whether a durable block of this validator has the item, from whatever lane."""
         blocks = reversed(list(node.store.durable.blocks.values()))
         return any(item_id in self._list_ids(batch) for block in blocks for batch in block.batches)
 
-    def _is_true(self, reason: Reason, bundle: Bundle, executor: Executor) -> bool:
+    def _is_true(self, reason: Reason, bundle: Bundle, executor: ExecutionEngine) -> bool:
         """Tell whether a well-formed bundle may be refused so; how full the validator is nobody else can tell. # A3"""
         match reason:
             case Reason.SEQUENCE_USED:

@@ -6,17 +6,17 @@ from typing import TYPE_CHECKING
 
 from sequencer.simulation.checkers.knowledge import DecisionMonitor, Mind
 from sequencer.simulation.checkers.ledger import Ledger
-from sequencer.simulation.node import Observer
+from sequencer.simulation.runtime.node import Observer
 from sequencer.types.block import BlockHeader
 from sequencer.types.effects import Effect, PersistBatch, PersistBlock, PersistVote
 from sequencer.types.evidence import Evidence, EvidenceKind
-from sequencer.types.messages import Have, HaveEntry, Hello, Message
+from sequencer.types.peer_messages import Have, HaveEntry, Hello, PeerMessage
 from sequencer.types.primitives import Digest, Tip, View
-from sequencer.types.records import RecordKind
+from sequencer.types.recovery import RecordKind
 from sequencer.types.vote import Proposal, VoteKind
 
 if TYPE_CHECKING:
-    from sequencer.simulation.node import SimulatedNode
+    from sequencer.simulation.runtime.node import SimulatedNode
 
 
 class AvailabilityChecker(Observer):
@@ -50,10 +50,10 @@ class HaveChecker(Observer):
 
     def on_boot(self, node: SimulatedNode) -> None:
         """Whose vote log is lost cannot know what it chose."""
-        if node.store.is_damaged:
+        if node.store.is_corrupted:
             self._said[node.index].clear()
 
-    def on_sent(self, node: SimulatedNode, peer: int | None, message: Message) -> None:
+    def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
         have = message.have if isinstance(message, Hello) else message
         if isinstance(have, Have):
             for entry in have.entries:
@@ -101,7 +101,7 @@ class VoteAvailabilityChecker(Observer):
             assert effect.header is not None  # as every record of a notarize
             self._check(node.index, effect.header)
 
-    def on_received(self, node: SimulatedNode, peer: int, message: Message) -> None:
+    def on_received(self, node: SimulatedNode, peer: int, message: PeerMessage) -> None:
         have = message.have if isinstance(message, Hello) else message
         if isinstance(have, Have):
             heard = self._heard[node.index]
@@ -120,7 +120,7 @@ class VoteAvailabilityChecker(Observer):
         return len(chain) == tip.position - low + 1 and all(h.digest in self._written[node] for h in chain)
 
     def _is_heard(self, node: int, lane: int, tip: Tip) -> bool:
-        return self._ledger.is_weak(self.get_voices(node, lane, tip))
+        return self._ledger.is_weak_quorum(self.get_voices(node, lane, tip))
 
     def get_voices(self, node: int, lane: int, tip: Tip) -> set[int]:
         """Return who told `node` HAVE of the tip or of a descendant; linking headers are taken as known. # L5"""
@@ -135,7 +135,7 @@ class VoteAvailabilityChecker(Observer):
         return voices - {node}
 
 
-CALM_VIEWS_MAX = 3
+MAX_CALM_VIEWS = 3
 """A leader orders unsupported tips only in views at most this far above the finalized one. # P2"""
 
 
@@ -154,7 +154,7 @@ class SupportMonitor(DecisionMonitor, Observer):
 
     def on_evidence(self, node: SimulatedNode, evidence: Evidence) -> None:
         """The lane is nobody's to order any more who knows this. # L8 X5"""
-        if evidence.kind is EvidenceKind.TWO_BATCHES:
+        if evidence.kind is EvidenceKind.DOUBLE_BATCH:
             self._forked[node.index].add(evidence.signer)
 
     def on_proposal(self, node: SimulatedNode, mind: Mind, proposal: Proposal) -> None:
@@ -165,9 +165,9 @@ class SupportMonitor(DecisionMonitor, Observer):
             if lane in self._forked[node.index]:
                 report("L8", header.view, node.index, f"orders more of lane {lane}, which it knows to be forked")
             voices = self._heard.get_voices(node.index, lane, tip) | {node.index}
-            is_calm = header.view - mind.finalized_view <= CALM_VIEWS_MAX
+            is_calm = header.view - mind.finalized_view <= MAX_CALM_VIEWS
             is_own = lane == node.index or (is_calm and self._heard.is_held(node.index, tip, low))
-            if not is_own and not self._ledger.is_strong(voices):
+            if not is_own and not self._ledger.is_quorum(voices):
                 detail = f"orders {tip.position} of lane {lane}, of which only {len(voices)} validators said HAVE"
                 report("P2", header.view, node.index, detail)
 

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from sequencer.simulation.checkers.ledger import Ledger
-from sequencer.types.primitives import Bounds
+from sequencer.types.primitives import TableBounds
 
 if TYPE_CHECKING:
-    from sequencer.simulation.node import SimulatedNode
+    from sequencer.simulation.runtime.node import SimulatedNode
 
 
 class BoundsChecker:
@@ -18,7 +18,7 @@ class BoundsChecker:
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
-        self.largest: Bounds = defaultdict(lambda: (0, 1))
+        self.largest: TableBounds = defaultdict(lambda: (0, 1))
         """By table: the fullest it was, and its bound at that moment."""
 
     def check(self, nodes: Sequence[SimulatedNode]) -> None:
@@ -27,7 +27,7 @@ class BoundsChecker:
             if node.replica is not None and node.is_running:
                 self.check_tables(node.index, node.replica.get_bounds(node.get_instant()))
 
-    def check_tables(self, node: int, bounds: Bounds) -> None:
+    def check_tables(self, node: int, bounds: TableBounds) -> None:
         """Compare what one replica holds with what it may hold."""
         for name, (size, bound) in bounds.items():
             if size > bound:

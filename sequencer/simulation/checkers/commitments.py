@@ -6,21 +6,21 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from sequencer.simulation.checkers.ledger import Ledger
-from sequencer.simulation.node import Observer
+from sequencer.simulation.runtime.node import Observer
 from sequencer.types.block import BlockHeader
 from sequencer.types.commitment import CommitmentCertificate, CommitmentVote
 from sequencer.types.effects import Broadcast, Effect, PersistBlock, StoreExecution
 from sequencer.types.events import Event
-from sequencer.types.messages import Message
+from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.primitives import Height
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 
 if TYPE_CHECKING:
-    from sequencer.simulation.node import SimulatedNode
+    from sequencer.simulation.runtime.node import SimulatedNode
 
 CERTIFIED_WITHIN_MS = 10_000
 """At the end no scheduled height older than this lacks a certificate; seeds without a bug stay below 3 s."""
-SNAPSHOTS_BEHIND_MAX = 2
+MAX_SNAPSHOTS_BEHIND = 2
 """Intervals between the newest snapshot and the newest block: one is open, and a crash may have taken the last."""
 
 
@@ -33,13 +33,13 @@ class CommitmentChecker(Observer):
         self._ledger = ledger
         self._genesis = ledger.genesis
 
-    def on_sent(self, node: SimulatedNode, peer: int | None, message: Message) -> None:
+    def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
         if isinstance(message, CommitmentVote) and self._is_scheduled(message.height) is False:
             detail = "signs the commitment of a height that is not scheduled"
             self._ledger.report("E2", message.height, node.index, detail)
 
     def on_certified(self, node: SimulatedNode, certificate: CommitmentCertificate) -> None:
-        if not self._ledger.is_strong(set(certificate.signers)):
+        if not self._ledger.is_quorum(set(certificate.signers)):
             self._ledger.report("E2", certificate.height, node.index, f"certified by {len(certificate.signers)} only")
         message = compute_signing_bytes(
             self._genesis.chain_id, certificate.epoch, SignatureKind.COMMITMENT, certificate.height, certificate.digest
@@ -59,7 +59,7 @@ class CommitmentChecker(Observer):
                 detail = f"certified up to {durable.certified_height}, though {due} is scheduled and old"
                 self._ledger.report("E2", due, node.index, detail)
             newest, saved = max(durable.blocks, default=0), max(durable.snapshots, default=0)
-            if newest > saved + SNAPSHOTS_BEHIND_MAX * interval:
+            if newest > saved + MAX_SNAPSHOTS_BEHIND * interval:
                 self._ledger.report("L7", newest, node.index, f"the newest snapshot is of height {saved}")
 
     def _find_due(self) -> Height:
@@ -110,8 +110,8 @@ class CommitmentMonitor(Observer):
             self._ledger.report("E2", unsigned[-1], node.index, "does not sign the commitment of a scheduled height")
 
     def _get_settled_height(self) -> Height:
-        """Return a height that no certificate leaves more than LAG_MAX behind: all that is certified is durable."""
-        return max(self._ledger.log, default=0) - self._ledger.genesis.parameters.delivery_lag_max
+        """Return a height that no certificate leaves more than MAX_LAG behind: all that is certified is durable."""
+        return max(self._ledger.log, default=0) - self._ledger.genesis.parameters.max_delivery_lag
 
 
 def _can_sign(node: SimulatedNode) -> bool:

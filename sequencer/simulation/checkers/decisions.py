@@ -10,13 +10,13 @@ from sequencer.simulation.checkers.ledger import Ledger
 from sequencer.types.block import BlockHeader
 from sequencer.types.effects import Broadcast, Effect, PersistVote
 from sequencer.types.events import Event
-from sequencer.types.messages import Hello, Message
+from sequencer.types.peer_messages import Hello, PeerMessage
 from sequencer.types.primitives import View
-from sequencer.types.records import RecordKind
+from sequencer.types.recovery import RecordKind
 from sequencer.types.vote import Proposal, Vote, VoteKind
 
 if TYPE_CHECKING:
-    from sequencer.simulation.node import SimulatedNode
+    from sequencer.simulation.runtime.node import SimulatedNode
 
 SLOTS_PER_VALIDATOR = 16
 
@@ -173,7 +173,7 @@ class ProposalMonitor(DecisionMonitor):
         """Who stands on a snapshot may lack the finalization of the block that it builds on; else all is shown. # P3"""
         header, report = proposal.header, self._ledger.report
         shown = {(certificate.kind, certificate.view) for certificate in proposal.justification}
-        if len(shown) >= self._parameters.justification_certificates_max:
+        if len(shown) >= self._parameters.max_justification_certificates:
             return
         kinds = (VoteKind.NOTARIZE, VoteKind.FINALIZE)
         is_held = any(mind.held_before(kind, header.parent_view) for kind in kinds)
@@ -189,7 +189,7 @@ class ProposalMonitor(DecisionMonitor):
 
     def _check_cut(self, node: int, header: BlockHeader, parent: BlockHeader) -> None:
         for lane, (new, old) in enumerate(zip(header.cut, parent.cut, strict=True)):
-            if not old.position <= new.position <= old.position + self._parameters.lane_advance_max:
+            if not old.position <= new.position <= old.position + self._parameters.max_lane_advance:
                 detail = f"moves lane {lane} from {old.position} to {new.position}"
                 self._ledger.report("V5", header.view, node, detail)
 
@@ -209,7 +209,9 @@ class ProposalMonitor(DecisionMonitor):
         """Return how long a leader waits for data: not for what a weak set holds and it cannot lead to. # P4"""
         committee = self._ledger.genesis.committee
         for lane, before in enumerate(parent.cut):
-            if committee.is_weak(peer for peer, held in mind.claims.get(lane, {}).items() if held > before.position):
+            if committee.is_weak_quorum(
+                peer for peer, held in mind.claims.get(lane, {}).items() if held > before.position
+            ):
                 return min(self._parameters.idle_ms, self._parameters.view_timeout_base_ms)
         return self._parameters.idle_ms
 
@@ -220,13 +222,13 @@ def find_cause(ledger: Ledger, mind: Mind, view: View) -> tuple[str, str]:
         return mind.missigned[view], "it counts a vote that the peer it came from has not signed"
     if view in mind.forged:
         return "C2", "it believes a certificate that not everybody signed whom it names"
-    counts = [len(voters) for key, voters in mind.votes.items() if key[1] == view and ledger.is_weak(voters)]
+    counts = [len(voters) for key, voters in mind.votes.items() if key[1] == view and ledger.is_weak_quorum(voters)]
     if counts:
         return "G1", f"it takes {max(counts)} votes for a strong set"
     return "C3", "there is no certificate of the view before"
 
 
-def _get_fact(message: Message) -> tuple[RecordKind, View] | None:
+def _get_fact(message: PeerMessage) -> tuple[RecordKind, View] | None:
     if isinstance(message, Vote) and not message.is_resend:
         return RecordKind(message.kind), message.view
     return (RecordKind.PROPOSAL, message.header.view) if isinstance(message, Proposal) else None

@@ -10,21 +10,21 @@ from sequencer.crypto.signatures import Verifier
 from sequencer.errors import VerificationError
 from sequencer.light import verify_evidence
 from sequencer.simulation.checkers.ledger import Ledger
-from sequencer.simulation.node import Observer
-from sequencer.simulation.scheduler import SECOND
+from sequencer.simulation.runtime.node import Observer
+from sequencer.simulation.runtime.scheduler import SECOND
 from sequencer.types.batch import Batch
 from sequencer.types.evidence import Evidence, EvidenceKind, encode_evidence
-from sequencer.types.messages import Message
+from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.primitives import Digest
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from sequencer.types.vote import Proposal, Vote
 
 if TYPE_CHECKING:
-    from sequencer.simulation.node import SimulatedNode
+    from sequencer.simulation.runtime.node import SimulatedNode
 
 SignedMessage: TypeAlias = Vote | Proposal | Batch
 
-OFFENCES_MIN = 3
+MIN_OFFENCES = 3
 """Contradictions heard by one node of which at least one must be proven."""
 _RULES = {
     SignatureKind.PROPOSAL: ("X4",),
@@ -93,7 +93,7 @@ class OffenceChecker(Observer):
         self._offences: dict[tuple[int, int, tuple[str, ...]], set[int]] = defaultdict(set)
         """Numbers of which a node soon heard something else."""
 
-    def on_received(self, node: SimulatedNode, peer: int, message: Message) -> None:
+    def on_received(self, node: SimulatedNode, peer: int, message: PeerMessage) -> None:
         meant = self._meant.get(peer)
         if not meant or not isinstance(message, Vote | Proposal | Batch):
             return
@@ -109,7 +109,7 @@ class OffenceChecker(Observer):
     def check_end(self) -> None:
         """Demand that somebody can prove what was heard."""
         for (node, peer, rules), numbers in self._offences.items():
-            if len(numbers) >= OFFENCES_MIN and not self._evidence.is_proven(peer, rules):
+            if len(numbers) >= MIN_OFFENCES and not self._evidence.is_proven(peer, rules):
                 detail = f"heard validator {peer} contradict itself {len(numbers)} times, and nobody can prove it"
                 self._ledger.report(rules[0], min(numbers), node, detail)
 

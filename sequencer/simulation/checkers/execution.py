@@ -6,11 +6,11 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
+from sequencer.simulation.allocation import GenesisAllocation
 from sequencer.simulation.checkers.ledger import Ledger
 from sequencer.simulation.clients import Clients
-from sequencer.simulation.economy import Economy
-from sequencer.simulation.node import Observer
 from sequencer.simulation.reference import ReferenceInterpreter
+from sequencer.simulation.runtime.node import Observer
 from sequencer.types.batch import decode_payload
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.commitment import Commitment, CommitmentCertificate
@@ -20,8 +20,8 @@ from sequencer.types.outcome import ItemResult, Status
 from sequencer.types.primitives import Digest, Height
 
 if TYPE_CHECKING:
-    from sequencer.execution.executor import Executor
-    from sequencer.simulation.node import SimulatedNode
+    from sequencer.execution.engine.engine import ExecutionEngine
+    from sequencer.simulation.runtime.node import SimulatedNode
 
 
 _RULE_BY_REASON = {"DEP:": "A16", "ACCESS@": "A7", "SEQUENCE_": "A6", "UNFUNDED": "A17"}
@@ -105,11 +105,11 @@ class ExecutionChecker(Observer):
     def check_end(self, nodes: Sequence[SimulatedNode]) -> None:
         """Compare every key that the reference holds with what each node's executor holds. # A11"""
         for node in nodes:
-            executor = None if node.replica is None else node.replica.executor
+            executor = None if node.replica is None else node.replica.engine
             if executor is not None and executor.height == self._height:
                 self._compare_states(node.index, executor)
 
-    def _compare_states(self, node: int, executor: Executor) -> None:
+    def _compare_states(self, node: int, executor: ExecutionEngine) -> None:
         for rollup, state in self._reference.states.items():
             for key, value in state.items():
                 if executor.get_state_value(rollup, key) != value:
@@ -120,13 +120,13 @@ class ExecutionChecker(Observer):
 class AtomicityChecker(Observer):
     """A bundle marks all its rollups or none, and no asset is made or lost. # A11 A17 A20"""
 
-    def __init__(self, ledger: Ledger, economy: Economy, clients: Clients, counts: Counter[str]) -> None:
+    def __init__(self, ledger: Ledger, economy: GenesisAllocation, clients: Clients, counts: Counter[str]) -> None:
         self._ledger = ledger
         self._conserved = economy.get_conserved()
         self._clients = clients
         self._counts = counts
         self._height = 0
-        self._deposits = sum(amount for _, amount in ledger.genesis.deposits)
+        self._deposits = sum(amount for _, amount in ledger.genesis.fee_balances)
         self._burned = 0
 
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
@@ -135,10 +135,10 @@ class AtomicityChecker(Observer):
             self._height = height
             self._burned += sum(result.fee for result in block.results)
             self._count_bundles(block)
-            if node.replica is not None and node.replica.executor.height == height:
-                self._check_results(node.replica.executor, block)
+            if node.replica is not None and node.replica.engine.height == height:
+                self._check_results(node.replica.engine, block)
                 if block.results:  # what an empty block may have done is seen at the next one
-                    self._check_sums(node.replica.executor)
+                    self._check_sums(node.replica.engine)
 
     def _count_bundles(self, block: ExecutedBlock) -> None:
         for result in block.results:
@@ -147,7 +147,7 @@ class AtomicityChecker(Observer):
                 name = "bundles_committed" if result.status is Status.COMMIT else "bundles_aborted"
                 self._counts[name] += 1
 
-    def _check_results(self, executor: Executor, block: ExecutedBlock) -> None:
+    def _check_results(self, executor: ExecutionEngine, block: ExecutedBlock) -> None:
         for result in block.results:
             marker = self._clients.get_marker(result.item_id)
             if result.status is Status.INADMISSIBLE or marker is None:
@@ -157,26 +157,26 @@ class AtomicityChecker(Observer):
             if marked != [result.status is Status.COMMIT] * len(marked):
                 self._ledger.report_shared("A11", executor.height, f"{result.status.name} with markers {marked}")
 
-    def _check_sums(self, executor: Executor) -> None:
+    def _check_sums(self, executor: ExecutionEngine) -> None:
         for rollup, asset, keys, total in self._conserved:
             if sum(_get_amount(executor, rollup, key) for key in keys) != total:
                 self._ledger.report_shared("A20", executor.height, f"{asset} of rollup {rollup} is not {total} in sum")
-        deposits = sum(executor.get_deposit(payer) for payer, _ in self._ledger.genesis.deposits)
+        deposits = sum(executor.get_fee_balance(payer) for payer, _ in self._ledger.genesis.fee_balances)
         if deposits + self._burned != self._deposits:
             self._ledger.report_shared("A17", executor.height, "deposits and burned fees do not add up")
 
     def check_end(self, nodes: Sequence[SimulatedNode]) -> None:
         """Check the sums on every node."""
         for node in nodes:
-            if node.replica is not None and node.replica.executor.height == self._height:
-                self._check_sums(node.replica.executor)
+            if node.replica is not None and node.replica.engine.height == self._height:
+                self._check_sums(node.replica.engine)
 
 
 def _get_items(block: FinalizedBlock) -> list[bytes]:
     return [item for batch in block.batches for item in decode_payload(batch.payload)]
 
 
-def _get_amount(executor: Executor, rollup: int, key: str) -> int:
+def _get_amount(executor: ExecutionEngine, rollup: int, key: str) -> int:
     value = executor.get_state_value(rollup, key)
     return value if isinstance(value, int) else 0
 

@@ -8,13 +8,13 @@ from sequencer.simulation.checkers.knowledge import DecisionMonitor, Mind, is_la
 from sequencer.simulation.checkers.ledger import Ledger
 from sequencer.types.effects import Broadcast, Effect
 from sequencer.types.events import Event, MessageReceived
-from sequencer.types.messages import HELLO_CERTIFICATES_MAX, HELLO_VOTES_MAX, Hello
+from sequencer.types.peer_messages import MAX_HELLO_CERTIFICATES, MAX_HELLO_VOTES, Hello
 from sequencer.types.primitives import View
-from sequencer.types.records import RecordKind
+from sequencer.types.recovery import RecordKind
 from sequencer.types.vote import Certificate, Vote, VoteKind
 
 if TYPE_CHECKING:
-    from sequencer.simulation.node import SimulatedNode
+    from sequencer.simulation.runtime.node import SimulatedNode
 
 RETRY_FACTOR = 5
 LEAST_WAIT_FACTOR = 3
@@ -34,7 +34,7 @@ class ForwardingMonitor(DecisionMonitor):
         """A nullify carries what let its sender in. # F3"""
         if vote.kind is not VoteKind.NULLIFY or vote.view != mind.view or not mind.is_entered_by_certificate:
             return
-        if vote.entry is None or vote.entry.view != vote.view - 1:
+        if vote.entry_certificate is None or vote.entry_certificate.view != vote.view - 1:
             self._ledger.report("F3", vote.view, node.index, "nullifies without showing what let it into the view")
 
     def _check_leader_told(self, node: SimulatedNode, mind: Mind, effects: tuple[Effect, ...]) -> None:
@@ -65,13 +65,13 @@ class ForwardingMonitor(DecisionMonitor):
             report("F5", view, node.index, "says hello without the finalization of its finalized view")
         held = [key for key in mind.certain if key[1] > view and key[0] is not VoteKind.FINALIZE]
         missing = [key for key in held if key not in shown]
-        if missing and len(shown) < HELLO_CERTIFICATES_MAX:
+        if missing and len(shown) < MAX_HELLO_CERTIFICATES:
             report("F5", missing[0][1], node.index, f"says hello without the certificate {missing[0][0].name} it holds")
         said = {(RecordKind(vote.kind), vote.view) for vote in hello.votes}
         own = {key for key in mind.decided if key[1] > view and key[0] is not RecordKind.PROPOSAL}
         if (
             own - said
-            and len(said) < HELLO_VOTES_MAX
+            and len(said) < MAX_HELLO_VOTES
             and node.replica is not None
             and node.replica.observer_reason is None
         ):

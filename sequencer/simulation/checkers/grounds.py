@@ -12,7 +12,7 @@ from sequencer.types.primitives import View
 from sequencer.types.vote import VoteKind
 
 if TYPE_CHECKING:
-    from sequencer.simulation.node import SimulatedNode
+    from sequencer.simulation.runtime.node import SimulatedNode
 
 
 class GroundMonitor(DecisionMonitor):

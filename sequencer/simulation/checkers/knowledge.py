@@ -14,24 +14,24 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from sequencer.simulation.checkers.ledger import Ledger
-from sequencer.simulation.node import Observer
+from sequencer.simulation.runtime.node import Observer
 from sequencer.types.batch import Batch
 from sequencer.types.block import BlockHeader
 from sequencer.types.commitment import Commitment
 from sequencer.types.effects import Broadcast, Effect, InstallSnapshot, PersistBatch, Send
 from sequencer.types.events import Event, MessageReceived, PeerDisconnected, SnapshotInstalled
-from sequencer.types.messages import GetBatches, Have, Hello, Message, Sync, SyncBlocks
+from sequencer.types.peer_messages import GetBatches, Have, Hello, PeerMessage, SyncRequest, SyncResponse
 from sequencer.types.primitives import Digest, Position, View
-from sequencer.types.records import RecordKind, VoteRecord
+from sequencer.types.recovery import RecordKind, VoteRecord
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from sequencer.types.vote import Certificate, Proposal, Vote, VoteKind
 
 if TYPE_CHECKING:
-    from sequencer.simulation.node import SimulatedNode
+    from sequencer.simulation.runtime.node import SimulatedNode
 
-FUTURE_VIEWS_MAX = 16
+MAX_FUTURE_VIEWS = 16
 """Votes and proposals of views further ahead are dropped by whom they reach. # C1"""
-ANSWER_MS_MAX = 2_000
+MAX_ANSWER_MS = 2_000
 """Blocks that come later than this after they were asked for may be dropped. # R2"""
 NOBODY = (-1, 0)
 _NOTABLE = frozenset({Hello, Batch, PeerDisconnected, type(None)})
@@ -114,11 +114,11 @@ class Mind:
         What only a Byzantine peer said may have been refused: neither the finality nor the view that rests on it
         takes anything away from what counts, or makes it sure that something does. # C1 C4
         """
-        return self.sure_finalized_view < view <= self.view + FUTURE_VIEWS_MAX
+        return self.sure_finalized_view < view <= self.view + MAX_FUTURE_VIEWS
 
     def is_surely_near(self, view: View) -> bool:
         """Tell whether the view is not too far ahead to be looked at, wherever the validator is. # C1"""
-        return view <= self.sure_view + FUTURE_VIEWS_MAX
+        return view <= self.sure_view + MAX_FUTURE_VIEWS
 
     def held_before(self, kind: VoteKind, view: View) -> bool:
         """Tell whether the certificate was surely held before the event that is being handled."""
@@ -170,7 +170,7 @@ class Knowledge(Observer):
             Proposal: self._learn_proposal,
             Hello: self._learn_hello,
             Have: self._learn_have,
-            SyncBlocks: self._learn_blocks,
+            SyncResponse: self._learn_blocks,
         }
         self._follow: dict[type, Callable[..., bool]] = {
             Send: self._follow_send,
@@ -246,7 +246,7 @@ class Knowledge(Observer):
             mind.assembled = []
         if mind.kept:
             mind.kept = []
-        news: Message | Event | None = event
+        news: PeerMessage | Event | None = event
         if isinstance(event, MessageReceived):
             news = event.message
             learn = self._learn.get(type(news))
@@ -280,8 +280,8 @@ class Knowledge(Observer):
                 hook(node, mind, event, effects)
 
     def _follow_send(self, node: SimulatedNode, mind: Mind, effect: Send, is_judged: bool) -> bool:
-        if isinstance(effect.message, Sync):
-            mind.asked = (effect.peer, node.get_instant().mono_ms + ANSWER_MS_MAX)
+        if isinstance(effect.message, SyncRequest):
+            mind.asked = (effect.peer, node.get_instant().mono_ms + MAX_ANSWER_MS)
         return self._on_said(node, mind, effect.peer, effect.message, is_judged)
 
     def _follow_broadcast(self, node: SimulatedNode, mind: Mind, effect: Broadcast, is_judged: bool) -> bool:
@@ -297,7 +297,9 @@ class Knowledge(Observer):
         mind.is_adopting = True
         return False
 
-    def _on_said(self, node: SimulatedNode, mind: Mind, peer: int | None, message: Message, is_judged: bool) -> bool:
+    def _on_said(
+        self, node: SimulatedNode, mind: Mind, peer: int | None, message: PeerMessage, is_judged: bool
+    ) -> bool:
         """Judge what is said, and take it to the validator's own mind; tell whether it is a vote or a proposal."""
         if isinstance(message, (Vote, Proposal)):
             if not is_judged:
@@ -342,8 +344,10 @@ class Knowledge(Observer):
     def _learn_vote(self, node: SimulatedNode, mind: Mind, peer: int, vote: Vote) -> None:
         reached = vote.view + (vote.kind is VoteKind.FINALIZE)
         mind.peer_views[peer] = max(reached, mind.peer_views.get(peer, 0))
-        if vote.entry is not None and vote.entry.view + 1 > mind.sure_view:
-            self._learn_certificate(node, mind, peer, vote.entry, is_surely_read=vote.entry.view + 1 > mind.view)
+        if vote.entry_certificate is not None and vote.entry_certificate.view + 1 > mind.sure_view:
+            self._learn_certificate(
+                node, mind, peer, vote.entry_certificate, is_surely_read=vote.entry_certificate.view + 1 > mind.view
+            )
         is_signed = self._ledger.is_signed(peer, vote)
         if is_signed:
             mind.heard[peer] = mind.views_entered
@@ -421,7 +425,7 @@ class Knowledge(Observer):
         if before is not None:
             mind.reported[peer] = (max(before[0], have.delivered[node.index]), max(before[1], held))
 
-    def _learn_blocks(self, node: SimulatedNode, mind: Mind, peer: int, answer: SyncBlocks) -> None:
+    def _learn_blocks(self, node: SimulatedNode, mind: Mind, peer: int, answer: SyncResponse) -> None:
         """Only the answer that is waited for is surely read. # R2"""
         asked, until_ms = mind.asked
         is_surely_read = peer == asked and node.get_instant().mono_ms < until_ms
@@ -436,10 +440,10 @@ class Knowledge(Observer):
             return
         voters = mind.votes[kind, view, digest]
         voters.add(signer)
-        if self._ledger.is_strong(voters):
+        if self._ledger.is_quorum(voters):
             doubtful = mind.doubtful.get((kind, view, digest), set()) if mind.doubtful else set()
             sure = voters - self._ledger.faulty - doubtful
-            is_certain = not mind.is_adopting and self._ledger.is_strong(sure)
+            is_certain = not mind.is_adopting and self._ledger.is_quorum(sure)
             # A finalization that a Byzantine voter may have spoiled may as well be held: then nobody counts here. # C4
             is_open = view > mind.finalized_view and (kind, view) not in mind.certificates
             if kind is VoteKind.NULLIFY and is_certain and is_open:

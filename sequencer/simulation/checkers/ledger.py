@@ -12,20 +12,20 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from sequencer.crypto.signatures import Verifier
-from sequencer.simulation.node import Observer
-from sequencer.simulation.scheduler import Scheduler
+from sequencer.simulation.runtime.node import Observer
+from sequencer.simulation.runtime.scheduler import Scheduler
 from sequencer.types.batch import Batch, BatchHeader
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.genesis import Genesis
-from sequencer.types.messages import BlockHeaders, Hello, Message
+from sequencer.types.peer_messages import BlockHeaders, Hello, PeerMessage
 from sequencer.types.primitives import Digest, Height, View
-from sequencer.types.records import RecordKind, VoteRecord
+from sequencer.types.recovery import RecordKind, VoteRecord
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from sequencer.types.vote import Certificate, Proposal, Vote, VoteKind
 
 if TYPE_CHECKING:
-    from sequencer.simulation.node import SimulatedNode
-    from sequencer.simulation.store import StoreRecord
+    from sequencer.simulation.runtime.node import SimulatedNode
+    from sequencer.simulation.runtime.store import StoreRecord
 
 _KIND_BY_RECORD = {
     RecordKind.NOTARIZE: VoteKind.NOTARIZE,
@@ -119,11 +119,11 @@ class Ledger(Observer):
         digests = self.certificates.get((kind, view), ())
         return bool(digests) if digest is None else digest in digests
 
-    def is_strong(self, validators: Iterable[int]) -> bool:
+    def is_quorum(self, validators: Iterable[int]) -> bool:
         """Tell whether distinct validators have power ≥ W-F; computed here, not by the code under test. # G1"""
         return self._get_power(validators) >= self._strong
 
-    def is_weak(self, validators: Iterable[int]) -> bool:
+    def is_weak_quorum(self, validators: Iterable[int]) -> bool:
         """Tell whether distinct validators have power ≥ F+1. # G1"""
         return self._get_power(validators) >= self._fault_power + 1
 
@@ -154,7 +154,7 @@ class Ledger(Observer):
                 certificate.digest,
             )
             pairs = zip(certificate.signers, certificate.signatures, strict=False)
-            is_genuine = self.is_strong(set(certificate.signers)) and all(self.verify(s, message, t) for s, t in pairs)
+            is_genuine = self.is_quorum(set(certificate.signers)) and all(self.verify(s, message, t) for s, t in pairs)
             known = self._genuine[id(certificate)] = (certificate, is_genuine)
         return known[1]
 
@@ -184,7 +184,7 @@ class Ledger(Observer):
             if record.kind in _KIND_BY_RECORD and record.epoch == self.genesis.committee.epoch:
                 self._add_vote(node.index, _KIND_BY_RECORD[record.kind], record.number, record.digest)
 
-    def on_sent(self, node: SimulatedNode, peer: int | None, message: Message) -> None:
+    def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
         if isinstance(message, Vote):
             self._add_vote(node.index, message.kind, message.view, message.digest)
         elif isinstance(message, Hello):
@@ -198,7 +198,7 @@ class Ledger(Observer):
         if kind in (SignatureKind.NOTARIZE, SignatureKind.NULLIFY, SignatureKind.FINALIZE):
             self._add_vote(node, VoteKind(kind), number, digest)
 
-    def add_shown(self, message: Message) -> None:
+    def add_shown(self, message: PeerMessage) -> None:
         """Remember headers and batches that somebody showed; their digests name them, whoever it was."""
         if isinstance(message, Proposal):
             self.headers.setdefault(message.header.digest, message.header)

@@ -11,7 +11,7 @@ from sequencer.simulation.checkers.ledger import Ledger
 from sequencer.simulation.checkers.pushing import PushMonitor
 from sequencer.simulation.checkers.signing import SigningMonitor
 from sequencer.simulation.checkers.timing import TimeMonitor
-from sequencer.simulation.node import Observer
+from sequencer.simulation.runtime.node import Observer
 
 
 def make_monitors(ledger: Ledger, validators: int) -> tuple[Observer, ...]:

@@ -7,21 +7,21 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from sequencer.simulation.checkers.ledger import Ledger
-from sequencer.simulation.node import Observer
-from sequencer.types.messages import Message
-from sequencer.types.records import RecordKind, VoteRecord
+from sequencer.simulation.runtime.node import Observer
+from sequencer.types.peer_messages import PeerMessage
+from sequencer.types.recovery import RecordKind, VoteRecord
 from sequencer.types.vote import Certificate
 
 if TYPE_CHECKING:
     from sequencer.errors import SequencerError
-    from sequencer.simulation.node import SimulatedNode
-    from sequencer.simulation.store import StoreRecord
+    from sequencer.simulation.runtime.node import SimulatedNode
+    from sequencer.simulation.runtime.store import StoreRecord
 
 HEIGHTS_AFTER_HEAL = 3
 """New heights that every validator delivers within the time allowed after the healing."""
 STANDSTILL_MS = 16_000
 """At the end as many heights are younger than this, though clients rest; healthy seeds have twice as many. # P4"""
-FORGED_MAX = 12
+MAX_FORGED = 12
 """Wrong certificates of one validator of which at least one must lead to a ban."""
 DRAINING_BLOCKS = 8
 """Newest blocks by which a lane with a backlog shows that it moves."""
@@ -80,7 +80,7 @@ class InclusionChecker(Observer):
         """Demand that the newest delivered cut covers every lane up to what it owes."""
         newest = self._ledger.log[max(self._ledger.log)].header.cut if self._ledger.log else ()
         for lane, owed in sorted(self._owed.items()):
-            if nodes[lane].store.is_damaged:
+            if nodes[lane].store.is_corrupted:
                 continue
             has_batch = any(
                 header.lane == lane and header.position == owed
@@ -95,7 +95,7 @@ class InclusionChecker(Observer):
         log = self._ledger.log
         newest = log[max(log)].header
         before = log.get(newest.height - DRAINING_BLOCKS)
-        allowed = DRAINING_BLOCKS * self._ledger.genesis.parameters.lane_advance_max
+        allowed = DRAINING_BLOCKS * self._ledger.genesis.parameters.max_lane_advance
         return before is not None and 2 * (newest.cut[lane].position - before.header.cut[lane].position) >= allowed
 
 
@@ -107,7 +107,7 @@ class HonestyChecker(Observer):
 
     def on_started(self, node: SimulatedNode) -> None:
         is_observer = node.replica is not None and node.replica.observer_reason is not None
-        if node.replica is not None and is_observer and not node.store.is_damaged:
+        if node.replica is not None and is_observer and not node.store.is_corrupted:
             detail = f"a crash alone makes an observer: {node.replica.observer_reason}"
             self._ledger.report("D1", 0, node.index, detail)
 
@@ -139,7 +139,7 @@ class BanChecker(Observer):
         """Receiver, sender and time of the newest wrong one."""
         self._banned: set[int] = set()
 
-    def on_received(self, node: SimulatedNode, peer: int, message: Message) -> None:
+    def on_received(self, node: SimulatedNode, peer: int, message: PeerMessage) -> None:
         if not isinstance(message, Certificate) or peer not in self._ledger.faulty:
             return
         if not self._ledger.is_genuine(message):
@@ -154,6 +154,6 @@ class BanChecker(Observer):
     def check_end(self) -> None:
         """Demand a ban of everybody who forged many."""
         for peer, count in self._forged.items():
-            if count >= FORGED_MAX and peer not in self._banned:
+            if count >= MAX_FORGED and peer not in self._banned:
                 detail = f"{count} wrong certificates came from validator {peer}, and nobody has banned it"
                 self._ledger.report("C2", 0, -1, detail)

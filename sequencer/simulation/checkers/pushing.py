@@ -10,13 +10,13 @@ from sequencer.simulation.checkers.ledger import Ledger
 from sequencer.types.batch import Batch
 from sequencer.types.effects import Effect, PersistVote, Send
 from sequencer.types.events import Event, MessageReceived, PeerDisconnected
-from sequencer.types.messages import GetBatches, Hello
+from sequencer.types.peer_messages import GetBatches, Hello
 from sequencer.types.primitives import Digest, Position, Tip
-from sequencer.types.records import RecordKind
+from sequencer.types.recovery import RecordKind
 from sequencer.types.vote import VoteKind
 
 if TYPE_CHECKING:
-    from sequencer.simulation.node import SimulatedNode
+    from sequencer.simulation.runtime.node import SimulatedNode
 
 
 class PushMonitor(DecisionMonitor):
@@ -92,7 +92,7 @@ class PushMonitor(DecisionMonitor):
             return
         self._kept.add(batch.digest)
         limit = self._get_floor(mind, header.lane) + self._parameters.lane_window + self._parameters.lane_window_slack
-        is_right = batch.is_payload_intact and header.payload_bytes <= self._parameters.batch_bytes_max
+        is_right = batch.is_payload_intact and header.payload_bytes <= self._parameters.max_batch_bytes
         is_signed = self._ledger.verify(
             header.lane, header.compute_signing_bytes(self._ledger.genesis.chain_id), batch.signature
         )

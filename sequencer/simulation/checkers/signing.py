@@ -6,15 +6,15 @@ import struct
 from typing import TYPE_CHECKING
 
 from sequencer.simulation.checkers.ledger import Ledger
-from sequencer.simulation.node import Observer
+from sequencer.simulation.runtime.node import Observer
 from sequencer.types.batch import Batch
 from sequencer.types.commitment import CommitmentVote
-from sequencer.types.messages import Hello, Message
+from sequencer.types.peer_messages import Hello, PeerMessage
 from sequencer.types.primitives import Digest
 from sequencer.types.vote import Certificate, Proposal, Vote
 
 if TYPE_CHECKING:
-    from sequencer.simulation.node import SimulatedNode
+    from sequencer.simulation.runtime.node import SimulatedNode
 
 _LAYOUT = struct.Struct(">4s32sQBQ32s")
 PROPOSAL, BATCH_HEADER, COMMITMENT = 1, 5, 6
@@ -30,7 +30,7 @@ class SigningMonitor(Observer):
         self._checked: set[bytes] = set()
         self._certificates: set[tuple[object, ...]] = set()
 
-    def on_sent(self, node: SimulatedNode, peer: int | None, message: Message) -> None:
+    def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
         if isinstance(message, Vote):
             self._check_vote(node.index, message)
         elif isinstance(message, Batch):
@@ -51,8 +51,8 @@ class SigningMonitor(Observer):
 
     def _check_vote(self, node: int, vote: Vote) -> None:
         self._check(node, vote.epoch, vote.kind, vote.view, vote.digest, vote.signature)
-        if vote.entry is not None:
-            self._check_certificates(node, (vote.entry,))
+        if vote.entry_certificate is not None:
+            self._check_certificates(node, (vote.entry_certificate,))
 
     def _check(self, signer: int, epoch: int, kind: int, number: int, digest: Digest, signature: bytes) -> None:
         if signature in self._checked:
@@ -86,5 +86,5 @@ class SigningMonitor(Observer):
             else:
                 report("C2", view, node, f"uses a certificate that validator {signer} has not signed")
             return
-        if not self._ledger.is_strong(set(certificate.signers)):
+        if not self._ledger.is_quorum(set(certificate.signers)):
             report("G1", view, node, f"holds a certificate of {len(certificate.signers)} signers to be strong")

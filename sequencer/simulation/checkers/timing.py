@@ -8,15 +8,15 @@ from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.simulation.checkers.knowledge import DecisionMonitor, Mind
 from sequencer.simulation.checkers.ledger import Ledger
 from sequencer.simulation.faults.fault import HEAL_US
-from sequencer.simulation.scheduler import MILLISECOND
+from sequencer.simulation.runtime.scheduler import MILLISECOND
 from sequencer.types.primitives import View
 from sequencer.types.vote import Vote, VoteKind
 
 if TYPE_CHECKING:
-    from sequencer.simulation.node import SimulatedNode
+    from sequencer.simulation.runtime.node import SimulatedNode
 
 PROPOSAL_FACTOR, ADVANCE_FACTOR, RETRY_FACTOR = 3, 5, 5
-LATE_MS_MAX = 300
+MAX_LATE_MS = 300
 """A vote may leave this much later than it is due, once no fault delays anything."""
 
 
@@ -27,7 +27,7 @@ class TimeMonitor(DecisionMonitor):
         self._ledger = ledger
         self._committee = ledger.genesis.committee
         self._parameters = ledger.genesis.parameters
-        self._growth_views = min(max(1, self._committee.leader_gap_max) + 1, 4)
+        self._growth_views = min(max(1, self._committee.max_faulty_leader_run) + 1, 4)
         self._said: list[tuple[View, int]] = [(0, 0)] * validators
         """Per validator: the newest view that it closed, and when it said so last."""
 
@@ -47,7 +47,7 @@ class TimeMonitor(DecisionMonitor):
         k = view - 1 - mind.finalized_view
         exponent = min(max(0, k - 2) // self._growth_views, 40)
         grown_ms = self._parameters.view_timeout_base_ms * int(3**exponent) // (1 << exponent)
-        return min(grown_ms, self._parameters.view_timeout_max_ms)
+        return min(grown_ms, self._parameters.max_view_timeout_ms)
 
     def _check_repetition(self, node: int, mind: Mind, vote: Vote, now_ms: int) -> None:
         view, said_ms = self._said[node]
@@ -74,7 +74,7 @@ class TimeMonitor(DecisionMonitor):
         if view != mind.sure_view or self._ledger.now_us - waited_ms * MILLISECOND < HEAL_US:
             return
         factor = ADVANCE_FACTOR if view in mind.proposals else PROPOSAL_FACTOR
-        most_ms = self._parameters.idle_ms + factor * self._parameters.view_timeout_max_ms + LATE_MS_MAX
+        most_ms = self._parameters.idle_ms + factor * self._parameters.max_view_timeout_ms + MAX_LATE_MS
         if waited_ms > most_ms:
             rule = "T3" if view in mind.proposals else "T2"
             self._ledger.report(rule, view, node, f"gives the view up after {waited_ms} ms, {most_ms} are allowed")

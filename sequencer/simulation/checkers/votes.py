@@ -6,19 +6,19 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from sequencer.simulation.checkers.ledger import Ledger
-from sequencer.simulation.node import Observer
+from sequencer.simulation.runtime.node import Observer
 from sequencer.types.batch import Batch
 from sequencer.types.block import BlockHeader
 from sequencer.types.commitment import CommitmentVote
 from sequencer.types.effects import Effect, PersistVote
-from sequencer.types.messages import Hello, Message
+from sequencer.types.peer_messages import Hello, PeerMessage
 from sequencer.types.primitives import Digest, Epoch, View
-from sequencer.types.records import RecordKind, VoteRecord
+from sequencer.types.recovery import RecordKind, VoteRecord
 from sequencer.types.vote import Proposal, Vote, VoteKind
 
 if TYPE_CHECKING:
-    from sequencer.simulation.node import SimulatedNode
-    from sequencer.simulation.store import StoreRecord
+    from sequencer.simulation.runtime.node import SimulatedNode
+    from sequencer.simulation.runtime.store import StoreRecord
 
 _VIEW_KINDS = (RecordKind.PROPOSAL, RecordKind.NOTARIZE, RecordKind.NULLIFY, RecordKind.FINALIZE)
 
@@ -56,7 +56,7 @@ class SignatureChecker(Observer):
             if before != record.digest:
                 self._ledger.report("I9", record.number, node.index, f"logged two {_name(record)} for one number")
 
-    def on_sent(self, node: SimulatedNode, peer: int | None, message: Message) -> None:
+    def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
         if isinstance(message, Vote):
             self._on_vote(node, message)
         elif isinstance(message, Proposal):
@@ -119,8 +119,8 @@ class VotingRulesChecker(Observer):
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
-        self._advance_max = ledger.genesis.parameters.lane_advance_max
-        self._drift_ms = ledger.genesis.parameters.clock_drift_ms_max
+        self._max_advance = ledger.genesis.parameters.max_lane_advance
+        self._drift_ms = ledger.genesis.parameters.max_clock_drift_ms
         self._checked: set[tuple[int, Digest]] = set()
         self._decided_ms: dict[tuple[int, Digest], int] = {}
         """What a voter's wall clock showed when it decided to notarize a block: until it may send the vote, a slow disk
@@ -134,7 +134,7 @@ class VotingRulesChecker(Observer):
             assert effect.header is not None  # as every record of a proposal
             self._ledger.headers.setdefault(effect.record.digest, effect.header)
 
-    def on_sent(self, node: SimulatedNode, peer: int | None, message: Message) -> None:
+    def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
         """A vote that a crash kept back is first said in a HELLO."""
         for vote in message.votes if isinstance(message, Hello) else (message,):
             if isinstance(vote, Vote) and vote.kind is VoteKind.NOTARIZE:
@@ -166,7 +166,7 @@ class VotingRulesChecker(Observer):
             report("V4", view, node.index, "the height is not the parent's plus 1")
             return
         for lane, (new, old) in enumerate(zip(header.cut, parent.cut, strict=True)):
-            if not old.position <= new.position <= old.position + self._advance_max:
+            if not old.position <= new.position <= old.position + self._max_advance:
                 report("V5", view, node.index, f"lane {lane} moves from {old.position} to {new.position}")
             if new.position == old.position and new.digest != old.digest:
                 report("V5", view, node.index, f"lane {lane} changes its tip at {new.position}")

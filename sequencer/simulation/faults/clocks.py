@@ -7,7 +7,7 @@ from functools import partial
 from sequencer.simulation.faults.fault import Fault, FaultKind, Ground, Site
 
 Draw = tuple[int, int, tuple[int, ...], tuple[int, ...], int]
-SKEW_MS_MAX = 150
+MAX_SKEW_MS = 150
 """How far a correct clock is wrong beside its usual offset: all stay within the drift of each other."""
 RATES = (700, 1_400)
 """Slowest and fastest monotonic clock, in thousandths."""
@@ -19,7 +19,7 @@ def _draw_skew(ground: Ground) -> Draw:
     if ground.fragile and ground.rng.random() < 0.5:
         size_ms = ground.rng.choice((ground.drift_ms, 2 * ground.drift_ms, 10_000, 60_000))
         return (*span, ground.draw_fragile(), (), ground.rng.choice((-1, 1)) * size_ms)
-    return (*span, (ground.draw_node(),), (), ground.rng.choice((-1, 1)) * ground.rng.randint(50, SKEW_MS_MAX))
+    return (*span, (ground.draw_node(),), (), ground.rng.choice((-1, 1)) * ground.rng.randint(50, MAX_SKEW_MS))
 
 
 def _inflict_skew(fault: Fault, site: Site) -> None:

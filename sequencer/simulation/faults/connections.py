@@ -30,16 +30,16 @@ def _inflict_duplicate(fault: Fault, site: Site) -> None:
     """What arrived last before the connection broke arrives once more on the next one."""
     left, right = sorted((*fault.nodes, *fault.targets))
     for source, target in ((left, right), (right, left)):
-        site.network.get_link(source, target).remember(site.hit)
-        site.scheduler.call_at(fault.end_us + 2_000_000, site.network.get_link(source, target).forget)
+        site.network.get_link(source, target).start_recording(site.hit)
+        site.scheduler.call_at(fault.end_us + 2_000_000, site.network.get_link(source, target).stop_recording)
     site.scheduler.call_at((fault.start_us + fault.end_us) // 2, site.network.break_connection, left, right)
 
 
 def _separate(site: Site, pairs: Iterable[tuple[int, int]], end_us: int) -> None:
     """Cut every pair until the end."""
     chosen = sorted({(min(pair), max(pair)) for pair in pairs if pair[0] != pair[1]})
-    cut = site.network.cut(chosen, site.hit)
-    site.scheduler.call_at(end_us, site.network.mend, cut)
+    cut = site.network.partition(chosen, site.hit)
+    site.scheduler.call_at(end_us, site.network.heal, cut)
 
 
 def _draw_partition(ground: Ground) -> Draw:

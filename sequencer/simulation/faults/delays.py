@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from sequencer.simulation.faults.fault import END_US_MAX, Fault, FaultKind, Ground, Site
-from sequencer.simulation.network import Impairment
-from sequencer.simulation.scheduler import MILLISECOND, SECOND
-from sequencer.types.messages import Channel
+from sequencer.simulation.faults.fault import MAX_END_US, Fault, FaultKind, Ground, Site
+from sequencer.simulation.runtime.network import Impairment
+from sequencer.simulation.runtime.scheduler import MILLISECOND, SECOND
+from sequencer.types.peer_messages import Channel
 
 Draw = tuple[int, int, tuple[int, ...], tuple[int, ...], int]
 
@@ -41,7 +41,7 @@ def _draw_one_way_slow(ground: Ground) -> Draw:
 def _draw_gst(ground: Ground) -> Draw:
     """Everything is slow from the start until a moment that nobody knows."""
     everybody = tuple(range(ground.size))
-    end_us = ground.rng.randint(4 * SECOND, END_US_MAX // 2)
+    end_us = ground.rng.randint(4 * SECOND, MAX_END_US // 2)
     return 0, end_us, everybody, everybody, ground.rng.randint(300, 3_000) * MILLISECOND
 
 
@@ -54,7 +54,7 @@ def _draw_reorder(ground: Ground) -> Draw:
 
 def _inflict_reorder(fault: Fault, site: Site) -> None:
     channel = site.rng.choice((Channel.VOTES, Channel.DATA))
-    _impair(fault, site, Impairment(site.rng, site.hit, fault.size, channel=channel, is_felt_late_only=True))
+    _impair(fault, site, Impairment(site.rng, site.hit, fault.size, channel=channel, counts_reordering_only=True))
 
 
 def _draw_asymmetric(ground: Ground) -> Draw:

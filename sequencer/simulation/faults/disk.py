@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from functools import partial
 
-from sequencer.simulation.crash_points import Survival
 from sequencer.simulation.faults.fault import Fault, FaultKind, Ground, Site
-from sequencer.simulation.node import SlowSync
-from sequencer.simulation.scheduler import MILLISECOND
-from sequencer.simulation.store import make_empty_disk
+from sequencer.simulation.runtime.crash_points import Survival
+from sequencer.simulation.runtime.node import SlowSync
+from sequencer.simulation.runtime.scheduler import MILLISECOND
+from sequencer.simulation.runtime.store import make_empty_disk
 
 Draw = tuple[int, int, tuple[int, ...], tuple[int, ...], int]
 
@@ -64,16 +64,16 @@ def _inflict_vote_log_rot(fault: Fault, site: Site) -> None:
     for node in fault.nodes:
         store = site.nodes[node].store
         site.crash(node, Survival.PREFIX, fault.end_us)
-        if store.rot_vote_log(site.rng):
+        if store.corrupt_vote_log(site.rng):
             site.hit(node)
-            if store.has_forgotten:
+            if store.has_lost_votes:
                 site.make_faulty(node)
 
 
 def _inflict_bit_rot(fault: Fault, site: Site) -> None:
     """A durable record of the block store can no longer be read; often the node starts again on what is left."""
     for node in fault.nodes:
-        if site.nodes[node].store.rot_record(site.rng):
+        if site.nodes[node].store.corrupt_record(site.rng):
             site.hit(node)
             if site.rng.random() < 0.5:
                 site.crash(node, Survival.PREFIX, fault.end_us)

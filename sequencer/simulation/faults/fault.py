@@ -13,17 +13,17 @@ from typing import TYPE_CHECKING
 
 from sequencer.codec import U64_MAX
 from sequencer.errors import LocalError
-from sequencer.simulation.scheduler import MILLISECOND, SECOND, Scheduler
+from sequencer.simulation.runtime.scheduler import MILLISECOND, SECOND, Scheduler
 
 if TYPE_CHECKING:
-    from sequencer.simulation.crash_points import Survival
-    from sequencer.simulation.network import Network
-    from sequencer.simulation.node import SimulatedNode
+    from sequencer.simulation.runtime.crash_points import Survival
+    from sequencer.simulation.runtime.network import SimulatedNetwork
+    from sequencer.simulation.runtime.node import SimulatedNode
 
 HEAL_US = 30 * SECOND
 """All faults have ended and every node runs by then."""
-START_US_MAX = HEAL_US - 3 * SECOND
-END_US_MAX = HEAL_US - 1 * SECOND
+MAX_START_US = HEAL_US - 3 * SECOND
+MAX_END_US = HEAL_US - 1 * SECOND
 ANY_PAIR_SHARE = 0.2
 """Chance that the ends of a faulty connection are drawn from all validators and not from the correct ones."""
 
@@ -96,8 +96,8 @@ class Ground:
 
     def draw_span(self, shortest_ms: int, longest_ms: int) -> tuple[int, int]:
         """Return start and end, within the time of faults."""
-        start_us = self.rng.randint(1 * SECOND, START_US_MAX)
-        return start_us, min(END_US_MAX, start_us + self.rng.randint(shortest_ms, longest_ms) * MILLISECOND)
+        start_us = self.rng.randint(1 * SECOND, MAX_START_US)
+        return start_us, min(MAX_END_US, start_us + self.rng.randint(shortest_ms, longest_ms) * MILLISECOND)
 
     def draw_node(self) -> int:
         """Return any node."""
@@ -126,7 +126,7 @@ class Site:
     scheduler: Scheduler
     rng: random.Random
     """The fault's own stream."""
-    network: Network
+    network: SimulatedNetwork
     nodes: Sequence[SimulatedNode]
     hit: Callable[..., None]
     """`hit(*nodes)`: the fault was felt by these; counts if all of them are correct."""

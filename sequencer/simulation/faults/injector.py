@@ -7,19 +7,24 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from sequencer.simulation.crash_points import Survival
 from sequencer.simulation.faults.fault import HEAL_US, Fault, Site
 from sequencer.simulation.faults.plan import ALL_FAULTS, CATALOGUE
-from sequencer.simulation.network import Network
-from sequencer.simulation.node import SimulatedNode
-from sequencer.simulation.scheduler import Scheduler
+from sequencer.simulation.runtime.crash_points import Survival
+from sequencer.simulation.runtime.network import SimulatedNetwork
+from sequencer.simulation.runtime.node import SimulatedNode
+from sequencer.simulation.runtime.scheduler import Scheduler
 
 
 class FaultInjector:
     """The hand that hurts and heals; `faulty` are those whom no rule holds, and it may add to them."""
 
     def __init__(
-        self, seed: int, scheduler: Scheduler, network: Network, nodes: Sequence[SimulatedNode], faulty: set[int]
+        self,
+        seed: int,
+        scheduler: Scheduler,
+        network: SimulatedNetwork,
+        nodes: Sequence[SimulatedNode],
+        faulty: set[int],
     ) -> None:
         self.fired: Counter[str] = Counter()
         """How often each kind was felt by correct validators."""
@@ -58,7 +63,7 @@ class FaultInjector:
         if not node.is_running:
             self.restarts += 1
             node.boot()
-            self._network.admit_node(node.index)
+            self._network.reconnect_node(node.index)
 
     def _heal(self) -> None:
         """All planned ends lie before this; what still is down starts now."""

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from functools import partial
 
-from sequencer.simulation.crash_points import BOUNDARIES, Boundary, Doom, Survival
 from sequencer.simulation.faults.fault import Fault, FaultKind, Ground, Site
-from sequencer.simulation.scheduler import MILLISECOND, SECOND
+from sequencer.simulation.runtime.crash_points import CRASH_POINTS, CrashPoint, ScheduledCrash, Survival
+from sequencer.simulation.runtime.scheduler import MILLISECOND, SECOND
 
-SKIP_MAX = 12
+MAX_SKIP = 12
 """Boundaries that a crash point lets pass at most."""
 
 Draw = tuple[int, int, tuple[int, ...], tuple[int, ...], int]
@@ -41,18 +41,18 @@ def _draw_crash_all(ground: Ground) -> Draw:
 
 
 def _draw_crash_point(ground: Ground) -> Draw:
-    number = ground.rng.randrange(len(BOUNDARIES)) + len(BOUNDARIES) * ground.rng.randint(0, SKIP_MAX)
+    number = ground.rng.randrange(len(CRASH_POINTS)) + len(CRASH_POINTS) * ground.rng.randint(0, MAX_SKIP)
     return (*ground.draw_span(300, 4_000), (ground.draw_node(),), (), number)
 
 
 def _inflict_crash_point(fault: Fault, site: Site) -> None:
     """`size` names the boundary and how many of its kind pass before."""
-    skip, place = divmod(fault.size, len(BOUNDARIES))
+    skip, place = divmod(fault.size, len(CRASH_POINTS))
     for node in fault.nodes:
         peers = [peer for peer in range(len(site.nodes)) if peer != node]
         reached = tuple(site.rng.sample(peers, site.rng.randint(1, max(1, len(peers) - 1))))
         kill = partial(_kill, site, fault, node)
-        site.nodes[node].doom = Doom(BOUNDARIES[place], skip, kill, reached)
+        site.nodes[node].scheduled_crash = ScheduledCrash(CRASH_POINTS[place], skip, kill, reached)
 
 
 def _draw_in_sync(ground: Ground) -> Draw:
@@ -62,7 +62,7 @@ def _draw_in_sync(ground: Ground) -> Draw:
 def _inflict_in_sync(survival: Survival, fault: Fault, site: Site) -> None:
     for node in fault.nodes:
         kill = partial(_kill_if_lossy, survival, site, fault, node)
-        site.nodes[node].doom = Doom(Boundary.SYNCING, fault.size, kill)
+        site.nodes[node].scheduled_crash = ScheduledCrash(CrashPoint.SYNCING, fault.size, kill)
 
 
 def _kill_if_lossy(survival: Survival, site: Site, fault: Fault, node: int) -> None:

@@ -40,7 +40,7 @@ def submit_requests_that_wait(hall: Hall) -> None:
 def submit_fat_transactions(hall: Hall) -> None:
     """Transactions of the largest size to a validator that hears nobody, so that nothing becomes final."""
     victim = hall.victim.index
-    hall.simulation.network.cut([(min(victim, peer), max(victim, peer)) for peer in hall.lanes if peer != victim])
+    hall.simulation.network.partition([(min(victim, peer), max(victim, peer)) for peer in hall.lanes if peer != victim])
     request = 0
     for sequence in range(2):
         for account in range(RICH_ACCOUNTS):

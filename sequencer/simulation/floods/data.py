@@ -10,9 +10,16 @@ from sequencer.simulation.floods.hall import Hall
 from sequencer.types.batch import Batch, encode_payload
 from sequencer.types.effects import Effect, Send
 from sequencer.types.events import Event, MessageReceived
-from sequencer.types.messages import Batches, GetBatches, Have, HaveEntry, Sync
+from sequencer.types.peer_messages import (
+    Batches,
+    GetBatches,
+    GetSnapshot,
+    GetSnapshotChunk,
+    Have,
+    HaveEntry,
+    SyncRequest,
+)
 from sequencer.types.primitives import Digest, Tip
-from sequencer.types.snapshot_messages import GetSnapshot, GetSnapshotChunk
 
 EMPTY = encode_payload(())
 FAT = encode_payload(tuple(bytes(60_000) for _ in range(4)))
@@ -77,7 +84,7 @@ def ask_without_end(hall: Hall) -> None:
     """Every peer asks for blocks, old batches and snapshots, again before it is answered."""
     for _ in range(20):
         for peer in (index for index in hall.lanes if index != hall.victim.index):
-            hall.receive(Sync(1, 32), peer)
+            hall.receive(SyncRequest(1, 32), peer)
             hall.receive(GetBatches(peer, hall.attacker.draw_digest(), 1, 16), peer)
             hall.receive(GetSnapshot(0), peer)
             hall.receive(GetSnapshotChunk(16, 0), peer)

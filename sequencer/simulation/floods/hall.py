@@ -8,19 +8,19 @@ from dataclasses import replace
 from sequencer.simulation.byzantine.behaviour import Behaviour
 from sequencer.simulation.byzantine.node import ByzantineNode
 from sequencer.simulation.checkers.bounds import BoundsChecker
-from sequencer.simulation.node import SimulatedNode
 from sequencer.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
-from sequencer.simulation.scheduler import MILLISECOND
+from sequencer.simulation.runtime.node import SimulatedNode
+from sequencer.simulation.runtime.scheduler import MILLISECOND
+from sequencer.simulation.runtime.signatures import SimulatedScheme
 from sequencer.simulation.simulator import Simulation
-from sequencer.simulation.tokens import TokenScheme
+from sequencer.types.attestation import Attestation, ExecutorVote, compute_attestation_signing_bytes
 from sequencer.types.block import BlockHeader
 from sequencer.types.bundle import Bundle, Leg, Operation
-from sequencer.types.events import VotesReceived
+from sequencer.types.events import ExecutorVotesReceived
 from sequencer.types.item import SignedBundle
-from sequencer.types.messages import Message
 from sequencer.types.parameters import Parameters
+from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.primitives import ValidatorIndex, View
-from sequencer.types.verdict import ExecutorStatement, ExecutorVote, compute_statement_signing_bytes
 
 STEP_US = 20 * MILLISECOND
 PARAMETERS = replace(SIMULATION_PARAMETERS, view_timeout_base_ms=200, pace_ms=100, idle_ms=300)
@@ -44,7 +44,7 @@ class Hall:
         options = SimulationOptions(faults=(), parameters=parameters, byzantine=1, behaviours=("flooding_peer",))
         self.simulation = _RichSimulation(1, options)
         self.checker = BoundsChecker(self.simulation.ledger)
-        (index,) = self.simulation.cast.byzantine
+        (index,) = self.simulation.roles.byzantine
         node = self.simulation.nodes[index]
         assert isinstance(node, ByzantineNode)  # the cast says so
         node.corrupt((behaviour,), "flood")
@@ -55,12 +55,12 @@ class Hall:
         self.simulation.start()
         self.advance(1_000)
 
-    def receive(self, message: Message, peer: ValidatorIndex | None = None) -> None:
+    def receive(self, message: PeerMessage, peer: ValidatorIndex | None = None) -> None:
         """Let the victim have a message of the attacker, or of another peer, and look at its tables."""
         self.give(self.victim, message, peer)
         self.look()
 
-    def give(self, node: SimulatedNode, message: Message, peer: ValidatorIndex | None = None) -> None:
+    def give(self, node: SimulatedNode, message: PeerMessage, peer: ValidatorIndex | None = None) -> None:
         """Let a validator have a message as the network would deliver it."""
         self.simulation.ledger.add_shown(message)
         node.on_message(self.attacker.node.index if peer is None else peer, message)
@@ -75,11 +75,11 @@ class Hall:
             self.simulation.advance(STEP_US)
             self.look()
 
-    def hear(self, statement: ExecutorStatement, executor: int) -> None:
+    def hear(self, statement: Attestation, executor: int) -> None:
         """Let the victim have an executor's vote as gossip would bring it."""
-        message = compute_statement_signing_bytes(self.simulation.genesis.chain_id, statement)
-        signature = TokenScheme().make_signer(f"executor{executor}").sign(message)
-        self.victim.handle(VotesReceived((ExecutorVote(statement, executor, signature),)))
+        message = compute_attestation_signing_bytes(self.simulation.genesis.chain_id, statement)
+        signature = SimulatedScheme().make_signer(f"executor{executor}").sign(message)
+        self.victim.handle(ExecutorVotesReceived((ExecutorVote(statement, executor, signature),)))
 
     @property
     def view(self) -> View:
@@ -91,7 +91,7 @@ class Hall:
     def head(self) -> BlockHeader:
         """Newest block that the victim executed."""
         assert self.victim.replica is not None  # it never dies here
-        return self.victim.replica.executor.header
+        return self.victim.replica.engine.header
 
     def leads(self, view: View) -> bool:
         """Tell whether the attacker leads a view."""
@@ -99,7 +99,7 @@ class Hall:
 
     def make_item(self, account: int, channel: int, sequence: int, operations: int = 1) -> bytes:
         """Return a transaction that writes `operations` values; 60 of them nearly fill an item."""
-        signer = TokenScheme().make_signer(f"account{account}")
+        signer = SimulatedScheme().make_signer(f"account{account}")
         blob = bytes(BLOB_BYTES if operations > 1 else 1)
         writes = tuple(Operation("set", (f"kv/{number}", blob)) for number in range(operations))
         leg = Leg(3, signer.public_key, (), writes, None)

@@ -10,7 +10,7 @@ from sequencer.simulation.checkers.ledger import Violation
 from sequencer.simulation.floods import clients, data, votes
 from sequencer.simulation.floods.hall import PARAMETERS, Hall
 from sequencer.types.parameters import Parameters
-from sequencer.types.primitives import Bounds
+from sequencer.types.primitives import TableBounds
 
 FULL_SHARE = 0.9
 """An attacked table is filled to this share of its bound at least, so that the bound is what stopped it."""
@@ -20,7 +20,7 @@ QUICK = replace(PARAMETERS, view_timeout_base_ms=60, pace_ms=10, idle_ms=60)
 SLOW_FETCH = replace(QUICK, fetch_retry_ms=1_500)
 """What a view lacked is asked for during dozens of further views."""
 
-SLOW_LANE = replace(PARAMETERS, batch_delay_ms_max=2_000, batch_target_bytes=1 << 30)
+SLOW_LANE = replace(PARAMETERS, max_batch_delay_ms=2_000, batch_target_bytes=1 << 30)
 """Batches that wait for more."""
 
 
@@ -42,19 +42,19 @@ FLOODS: dict[str, Flood] = {
         Flood(votes.propose_in_far_views, ("future_proposals_per_leader",)),
         Flood(votes.sign_every_commitment, ("commitment_votes_per_signer",)),
         Flood(votes.accuse_without_end, ("evidence_per_signer",)),
-        Flood(votes.grow_old, ("headers_finalized", "commitments_remembered"), parameters=QUICK),
+        Flood(votes.grow_old, ("headers_finalized", "own_commitments"), parameters=QUICK),
         Flood(votes.vote_on_what_nobody_ordered, ("votes_per_executor", "votes_per_bundle_and_executor")),
         Flood(data.push_a_long_lane, ("lane_chain",)),
-        Flood(data.push_with_gaps, ("lane_early",)),
+        Flood(data.push_with_gaps, ("lane_reorder_buffer",)),
         Flood(data.push_fat_batches, ("lane_retained_bytes",)),
         Flood(data.push_empty_batches, ("lane_positions_signed",)),
         Flood(data.push_fat_batches_to_one, ("lane_pushed_bytes",)),
-        Flood(data.claim_everything, ("have_heard_per_peer",)),
+        Flood(data.claim_everything, ("haves_per_peer",)),
         Flood(
             data.ask_without_end,
             ("sync_requests_open", "stored_fetches_open", "snapshot_requests_open", "peers", "peer_views"),
         ),
-        Flood(data.name_tips_of_its_own, ("batches_wanted", "batch_requests_per_peer"), data.FalseLeader, SLOW_FETCH),
+        Flood(data.name_tips_of_its_own, ("batch_fetches", "batch_requests_per_peer"), data.FalseLeader, SLOW_FETCH),
         # Fills nothing: once its first fork is proven nothing more is fetched of its lane. # L6 X5
         Flood(data.name_tips_of_its_own, (), data.ForkingLeader, QUICK),
         Flood(clients.submit_at_once, ("submissions_checked",)),
@@ -72,7 +72,7 @@ class FloodReport:
     """How full the tables were."""
 
     violations: list[Violation] = field(default_factory=list)
-    largest: Bounds = field(default_factory=dict)
+    largest: TableBounds = field(default_factory=dict)
     """By table: the fullest that any flood made it, and its bound at that moment."""
     not_filled: list[str] = field(default_factory=list)
     """Attacked tables that stayed below `FULL_SHARE`: something else stopped the flood."""
@@ -84,7 +84,7 @@ def is_full(seen: tuple[int, int]) -> bool:
 
 
 def run_floods(
-    names: tuple[str, ...] = tuple(FLOODS), on_done: Callable[[str, Bounds], None] | None = None
+    names: tuple[str, ...] = tuple(FLOODS), on_done: Callable[[str, TableBounds], None] | None = None
 ) -> FloodReport:
     """Run floods one after the other; `on_done` sees what each did to the tables that it attacks."""
     report = FloodReport()

@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import replace
 
 from sequencer.crypto.hashing import ZERO_DIGEST, Tag, hash_tagged
-from sequencer.simulation.economy import SPLIT
+from sequencer.simulation.allocation import EXTERNAL_ROLLUP
 from sequencer.simulation.floods.hall import Hall
+from sequencer.types.attestation import Verdict, VerdictAttestation
 from sequencer.types.commitment import CommitmentVote
-from sequencer.types.evidence import Statement, find_contradiction
-from sequencer.types.messages import Accusation
+from sequencer.types.evidence import SignedDigest, find_equivocation
+from sequencer.types.peer_messages import EvidenceMessage
 from sequencer.types.primitives import Digest
 from sequencer.types.signing import SignatureKind
-from sequencer.types.verdict import Verdict, VerdictStatement
 from sequencer.types.vote import VoteKind
 
 FAR_VIEWS = 40
@@ -59,15 +59,15 @@ def accuse_without_end(hall: Hall) -> None:
     """Prove itself faulty, thirty times for each kind of contradiction."""
     for one, other in PAIRS:
         for number in range(1, 31):
-            found = find_contradiction(_state(hall, one, number), _state(hall, other, number))
+            found = find_equivocation(_state(hall, one, number), _state(hall, other, number))
             assert found is not None  # PAIRS says so
-            hall.receive(Accusation(found))
+            hall.receive(EvidenceMessage(found))
 
 
-def _state(hall: Hall, kind: SignatureKind, number: int) -> Statement:
+def _state(hall: Hall, kind: SignatureKind, number: int) -> SignedDigest:
     digest: Digest = ZERO_DIGEST if kind is SignatureKind.NULLIFY else hall.attacker.draw_digest()
     index, epoch = hall.attacker.node.index, hall.attacker.committee.epoch
-    return Statement(kind, epoch, index, number, digest, hall.attacker.sign(kind, number, digest))
+    return SignedDigest(kind, epoch, index, number, digest, hall.attacker.sign(kind, number, digest))
 
 
 def grow_old(hall: Hall) -> None:
@@ -88,6 +88,6 @@ def vote_on_what_nobody_ordered(hall: Hall) -> None:
             hall.advance(2_000)  # no more votes on unknown bundles are verified between two blocks
 
 
-def _make_verdict(bundle: int, past: int) -> VerdictStatement:
+def _make_verdict(bundle: int, past: int) -> VerdictAttestation:
     bundle_id, assumption = (hash_tagged(Tag.ITEM, number.to_bytes(4, "big")) for number in (bundle, past))
-    return VerdictStatement(SPLIT, bundle_id, Verdict.YES, "", (), assumption)
+    return VerdictAttestation(EXTERNAL_ROLLUP, bundle_id, Verdict.YES, "", (), assumption)

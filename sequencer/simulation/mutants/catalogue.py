@@ -16,8 +16,8 @@ from sequencer.simulation.faults.fault import Fault
 from sequencer.simulation.mutants.edits import ALWAYS, DROP, NEVER, Edit
 from sequencer.simulation.mutants.runner import HALT, Mutant
 from sequencer.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
-from sequencer.simulation.scheduler import SECOND
-from tests.simulation.plays import (
+from sequencer.simulation.runtime.scheduler import SECOND
+from sequencer.simulation.scenarios import (
     play_fork_above_finality,
     play_forwarding_deadlock,
     play_gap_below_tip,
@@ -37,7 +37,7 @@ def _byzantine(behaviour: str) -> SimulationOptions:
 
 
 _LOST_BLOCK = SimulationOptions(
-    parameters=replace(SIMULATION_PARAMETERS, lane_window=2, lane_window_slack=1, lane_advance_max=4),
+    parameters=replace(SIMULATION_PARAMETERS, lane_window=2, lane_window_slack=1, max_lane_advance=4),
     plan=(
         Fault("empty_disk", 0, 2 * SECOND, 3 * SECOND, (2,)),
         Fault("isolation", 0, 12 * SECOND, 22 * SECOND, (2,)),
@@ -230,7 +230,7 @@ _LIVENESS = (
         (Edit("$A // $_", "$A"), NEVER, ALWAYS),
         killed_by=("I12",),
         options=replace(
-            _byzantine("silent_leader"), parameters=replace(SIMULATION_PARAMETERS, view_timeout_max_ms=60_000)
+            _byzantine("silent_leader"), parameters=replace(SIMULATION_PARAMETERS, max_view_timeout_ms=60_000)
         ),
     ),
     Mutant("timeout_constant", "T1", Edit("$_ + $_", "0")),
@@ -276,19 +276,19 @@ _EVIDENCE = (
     Mutant(
         "double_notarize_missed",
         "X1",
-        Edit("$KIND is None", "$KIND in (None, EvidenceKind.TWO_NOTARIZES)"),
+        Edit("$KIND is None", "$KIND in (None, EvidenceKind.DOUBLE_NOTARIZE)"),
         options=_byzantine("conflicting_voter"),
     ),
     Mutant(
         "double_proposal_missed",
         "X4",
-        Edit("$KIND is None", "$KIND in (None, EvidenceKind.TWO_PROPOSALS)"),
+        Edit("$KIND is None", "$KIND in (None, EvidenceKind.DOUBLE_PROPOSAL)"),
         options=_byzantine("equivocating_leader"),
     ),
     Mutant(
         "lane_fork_missed",
         "X5",
-        Edit("$KIND is None", "$KIND in (None, EvidenceKind.TWO_BATCHES)"),
+        Edit("$KIND is None", "$KIND in (None, EvidenceKind.DOUBLE_BATCH)"),
         options=_byzantine("forking_lane"),
     ),
 )

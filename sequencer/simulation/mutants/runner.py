@@ -11,11 +11,11 @@ from contextlib import AbstractContextManager
 from dataclasses import KW_ONLY, dataclass, field, replace
 from functools import cache
 
+from sequencer.simulation.directed import COMES_THROUGH, Play, perform
+from sequencer.simulation.external.case import find_broken
 from sequencer.simulation.mutants.edits import Edit, apply_edits
 from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.runner import run_seed
-from tests.properties.split.case import find_broken
-from tests.simulation.directed import COMES_THROUGH, Play, perform
 
 HALT = "HALT"
 """Reported in place of a rule id when a scenario fails to complete although no checker found a violation."""

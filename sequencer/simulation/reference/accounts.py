@@ -11,7 +11,7 @@ class Accounts:
     """deposits + held + burned never change in sum."""
 
     def __init__(self, genesis: Genesis) -> None:
-        self.deposits = dict(genesis.deposits)
+        self.deposits = dict(genesis.fee_balances)
         self.sequences: dict[tuple[Address, int], int] = {}
         self.held = 0
         self.burned = 0

@@ -8,11 +8,11 @@ from typing import TypeAlias
 
 from sequencer.simulation.reference.legs import get_inputs, pick
 from sequencer.simulation.reference.machine import Exports, Place
+from sequencer.types.attestation import VerdictAttestation, compute_assumption
 from sequencer.types.bundle import AccessMode, Bundle
-from sequencer.types.message import CrossMessage
+from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.outcome import Status
 from sequencer.types.primitives import Digest, Height, RollupId, StateValue
-from sequencer.types.verdict import VerdictStatement, compute_assumption
 
 Access: TypeAlias = dict[str, bool] | None
 """Key → is it written; None is the whole rollup."""
@@ -28,7 +28,7 @@ class Entry:
     """Of the block: what conditions on height and time look at. # A10"""
     access: dict[RollupId, Access]
     bundle: Bundle | None = None
-    message: CrossMessage | None = None
+    message: CrossRollupMessage | None = None
     status: Status = Status.PENDING
     hold: int = 0
     parents: dict[RollupId, list[Entry]] = field(default_factory=dict)
@@ -37,7 +37,7 @@ class Entry:
     """Deps that were undecided at this position. # A16"""
     unmet: Digest | None = None
     """The first dep that had not committed and never will."""
-    certificates: dict[tuple[RollupId, Digest], VerdictStatement] = field(default_factory=dict)
+    certificates: dict[tuple[RollupId, Digest], VerdictAttestation] = field(default_factory=dict)
     """By rollup and assumption. # A9"""
     verdicts: dict[RollupId, str] = field(default_factory=dict)
     """Attested: empty is YES, else the reason of the NO."""

@@ -11,23 +11,23 @@ from sequencer.simulation.reference.entry import Entry
 from sequencer.simulation.reference.legs import Rollups, Run, get_inputs, get_outputs, run_legs
 from sequencer.simulation.reference.machine import Place, State
 from sequencer.simulation.reference.mail import Mail
+from sequencer.types.attestation import (
+    ExecutorCertificate,
+    HeartbeatAttestation,
+    RootAttestation,
+    Verdict,
+    VerdictAttestation,
+)
 from sequencer.types.block import BlockHeader
-from sequencer.types.bundle import Bundle, Reference
+from sequencer.types.bundle import Bundle, OutputReference
+from sequencer.types.cross_rollup import MessageDelivery
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import CheckedItem, SignedBundle, compute_item_id
-from sequencer.types.message import Delivery
 from sequencer.types.outcome import ItemResult, Rejection, Status
 from sequencer.types.primitives import Address, Digest, Height, RollupId
-from sequencer.types.verdict import (
-    BeatStatement,
-    ExecutorCertificate,
-    RootStatement,
-    Verdict,
-    VerdictStatement,
-)
 
 LOOK_BACK_HEIGHTS = 1_024
-ASSUMPTIONS_MAX = 8
+MAX_ASSUMPTIONS = 8
 LINKS_PER_WAITING = 16
 WORK_PER_WAITING = 16
 
@@ -48,7 +48,7 @@ class ReferenceInterpreter:
 
     def __init__(self, genesis: Genesis) -> None:
         self.parameters = genesis.parameters
-        self.grace = genesis.item_rules.decide_within_min
+        self.grace = genesis.item_rules.min_decide_within
         """A rollup that had all it needed for so many heights before a TIMEOUT is to blame for it. # A13 A21"""
         self.rollups = Rollups.of(genesis)
         self.accounts = Accounts(genesis)
@@ -58,7 +58,7 @@ class ReferenceInterpreter:
         """Of the newest block, in the order in which they fell."""
         self.committed: dict[Digest, Height] = {}
         self.suspended: dict[RollupId, Height] = {}
-        self.roots: dict[RollupId, RootStatement] = {}
+        self.roots: dict[RollupId, RootAttestation] = {}
         """Newest certified row of each split rollup."""
         self.frozen: dict[RollupId, Digest] = {}
         """Rollups with a committed bundle that they refuse, and the first such bundle. # A12"""
@@ -105,7 +105,7 @@ class ReferenceInterpreter:
                 write_all(state, entry.writes.get(rollup, {}))
         return state
 
-    def get_settled_height(self, rollup: RollupId) -> Height:
+    def get_resolved_height(self, rollup: RollupId) -> Height:
         """Return the highest height at or below which nothing of the rollup is undecided."""
         waiting = [entry.place.height for entry in self.undecided if rollup in entry.access]
         return min(waiting) - 1 if waiting else self.height
@@ -126,7 +126,7 @@ class ReferenceInterpreter:
             return ItemResult(index, item_id, Status.INADMISSIBLE, checked.reason.value, 0)
         if isinstance(checked, SignedBundle):
             return self._apply_bundle(place, index, checked.bundle)
-        if isinstance(checked, Delivery):
+        if isinstance(checked, MessageDelivery):
             return self._deliver(place, index, checked)
         refusal = self._certify(checked)
         self._examine()
@@ -179,13 +179,13 @@ class ReferenceInterpreter:
         for rollup in entry.rollups:
             others = [other for other in self.entries if rollup in other.access and not other.is_settled(rollup)]
             crossing = [other for other in others if is_crossing(other)]
-            waiting_max = self.parameters.waiting_per_rollup_max
-            if len(others) >= waiting_max:
+            max_waiting = self.parameters.max_pending_items_per_rollup
+            if len(others) >= max_waiting:
                 return "PENDING_FULL"
-            if _get_work(entry) > WORK_PER_WAITING and sum(map(_get_work, others)) >= WORK_PER_WAITING * waiting_max:
+            if _get_work(entry) > WORK_PER_WAITING and sum(map(_get_work, others)) >= WORK_PER_WAITING * max_waiting:
                 return "PENDING_FULL"
             links = sum(len(other.parents[rollup]) for other in others)
-            if entry.parents[rollup] and links >= LINKS_PER_WAITING * waiting_max:
+            if entry.parents[rollup] and links >= LINKS_PER_WAITING * max_waiting:
                 return "PENDING_FULL"
             if is_crossing(entry) and self._is_crowded(entry, rollup, crossing):
                 return "PENDING_FULL"
@@ -193,12 +193,12 @@ class ReferenceInterpreter:
 
     def _is_crowded(self, entry: Entry, rollup: RollupId, crossing: Sequence[Entry]) -> bool:
         """Tell whether too many cross already, or too many to the same other split rollup, or to several. # A3"""
-        left = self.parameters.pending_per_rollup_max - len(crossing)
+        left = self.parameters.max_joint_bundles_per_rollup - len(crossing)
         ends = [self.rollups.split.intersection(each.access) - {rollup} for each in (entry, *crossing)]
         alike = [end for end in ends[1:] if end == ends[0] or min(len(end), len(ends[0])) > 1]
         return left <= 0 or (bool(ends[0]) and len(alike) >= 3 * left)
 
-    def _deliver(self, place: Place, index: int, delivery: Delivery) -> ItemResult:
+    def _deliver(self, place: Place, index: int, delivery: MessageDelivery) -> ItemResult:
         """Take a message in, which its source's outbox proves; it waits for its turn like a bundle. # A19"""
         message = delivery.message
         key = f"balance/{message.asset}/{message.to.hex()}"
@@ -215,10 +215,10 @@ class ReferenceInterpreter:
 
     def _certify(self, certificate: ExecutorCertificate) -> str:
         """Take in what f_r + 1 executors said; returns why it is of no use. # A9 A13"""
-        statement = certificate.statement
-        if isinstance(statement, VerdictStatement):
+        statement = certificate.attestation
+        if isinstance(statement, VerdictAttestation):
             return self._take_verdict(statement)
-        if isinstance(statement, BeatStatement):
+        if isinstance(statement, HeartbeatAttestation):
             if not self.suspended.get(statement.rollup, self.height) < statement.height < self.height:
                 return "STALE"
             del self.suspended[statement.rollup]
@@ -230,7 +230,7 @@ class ReferenceInterpreter:
         self.mail.record(statement.rollup, statement.height, statement.outbox_root)
         return ""
 
-    def _take_verdict(self, statement: VerdictStatement) -> str:
+    def _take_verdict(self, statement: VerdictAttestation) -> str:
         found = [entry for entry in self.undecided if entry.item_id == statement.bundle_id]
         if not found or found[0].bundle is None or statement.rollup not in found[0].access:
             return "STALE"
@@ -242,7 +242,7 @@ class ReferenceInterpreter:
         if statement.rollup in found[0].ready:
             if statement.assumption != found[0].compute_assumption(statement.rollup):
                 return "STALE"
-        elif sum(rollup == statement.rollup for rollup, _ in known) >= ASSUMPTIONS_MAX:
+        elif sum(rollup == statement.rollup for rollup, _ in known) >= MAX_ASSUMPTIONS:
             return "PENDING_FULL"
         known[statement.rollup, statement.assumption] = statement
         return ""
@@ -295,7 +295,7 @@ class ReferenceInterpreter:
                 entry.exports.update({leg: {n: v for at, n, v in statement.outputs if at == leg} for leg in legs})
             self._compare(entry, rollup, statement)
 
-    def _compare(self, entry: Entry, rollup: RollupId, statement: VerdictStatement) -> None:
+    def _compare(self, entry: Entry, rollup: RollupId, statement: VerdictAttestation) -> None:
         """Note a certified verdict that is false; no correct majority signs one. # A9"""
         assert entry.bundle is not None
         run = self.run(entry, rollup)
@@ -373,7 +373,7 @@ class ReferenceInterpreter:
             self._decide(entry, Status.ABORT, f"DEP:{waiting.hex()}")
 
 
-def is_read(statement: VerdictStatement, bundle: Bundle) -> bool:
+def is_read(statement: VerdictAttestation, bundle: Bundle) -> bool:
     """Tell whether legs of other rollups refer to all outputs that are stated. # A9"""
     others = [rollup for rollup in bundle.rollups if rollup != statement.rollup]
     read = [found for rollup in others for found in get_inputs(bundle, rollup)]
@@ -404,7 +404,7 @@ def _get_work(entry: Entry) -> int:
     """Return one, and one more for every four operations and conditions, or 16 references and declared keys. # A3"""
     legs = () if entry.bundle is None else entry.bundle.legs
     arguments = [argument for leg in legs for operation in leg.operations for argument in operation.arguments]
-    sixteenths = sum(isinstance(argument, Reference) for argument in arguments)
+    sixteenths = sum(isinstance(argument, OutputReference) for argument in arguments)
     for leg in legs:
         sixteenths += 4 * len(leg.operations) + 4 * len(leg.conditions) + len(leg.access or ())
     return 1 + sixteenths // 16

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 from sequencer.simulation.reference.machine import OPERATIONS, Exports, No, Place, State, View, demand, meets, shape
-from sequencer.types.bundle import Bundle, Leg, Operation, Reference
+from sequencer.types.bundle import Bundle, Leg, Operation, OutputReference
 from sequencer.types.genesis import Genesis
 from sequencer.types.primitives import RollupId
 
@@ -40,7 +40,7 @@ class Rollups:
         """Read the genesis."""
         rollups = genesis.rollups
         split = frozenset(rollup.id for rollup in rollups if rollup.kind.value == "external")
-        return cls({r.id: r.name for r in rollups}, {r.id: r.machine for r in rollups}, split)
+        return cls({r.id: r.name for r in rollups}, {r.id: r.vm for r in rollups}, split)
 
 
 def run_legs(
@@ -93,15 +93,15 @@ def _run_operation(operation: Operation, view: View, known: Mapping[int, Exports
 
 def _resolve(argument: object, known: Mapping[int, Exports]) -> object:
     """Replace a reference by the producer's export. # A15"""
-    if not isinstance(argument, Reference):
+    if not isinstance(argument, OutputReference):
         return argument
     demand(argument.name in known[argument.leg], "NO_OUTPUT")
     return known[argument.leg][argument.name]
 
 
-def get_references(leg: Leg) -> list[Reference]:
+def get_references(leg: Leg) -> list[OutputReference]:
     """Return the references in a leg's arguments."""
-    return [x for operation in leg.operations for x in operation.arguments if isinstance(x, Reference)]
+    return [x for operation in leg.operations for x in operation.arguments if isinstance(x, OutputReference)]
 
 
 def get_inputs(bundle: Bundle, rollup: RollupId) -> list[tuple[int, str]]:

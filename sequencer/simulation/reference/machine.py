@@ -22,7 +22,7 @@ from sequencer.types.bundle import (
     TimeWindow,
     read_key,
 )
-from sequencer.types.message import CrossMessage
+from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.primitives import Address, Digest, Height, RollupId, StateValue
 
 State: TypeAlias = dict[str, StateValue]
@@ -30,7 +30,7 @@ Exports: TypeAlias = dict[str, int]
 
 OUTBOX = "outbox/"
 """Keys of messages that wait; no leg may touch them. # A19"""
-SENDS_PER_LEG_MAX = 16
+MAX_SENDS_PER_LEG = 16
 _KINDS: Mapping[str, tuple[type, ...]] = {"i": (int,), "b": (bytes,), "v": (int, bytes)}
 BALANCE_MACHINES = ("transfer", "amm")
 """Machines whose rollups can receive a message."""
@@ -87,9 +87,9 @@ class View:
     def send(self, destination: RollupId, asset: str, to: Address, amount: int) -> None:
         """Put a message into the outbox, which no declaration covers: nothing can read it. # A19"""
         self._sent += 1
-        demand(self._sent <= SENDS_PER_LEG_MAX, "TOO_MANY_MESSAGES")
+        demand(self._sent <= MAX_SENDS_PER_LEG, "TOO_MANY_MESSAGES")
         place = (self._bundle_id, self._index, self.operation)
-        message = CrossMessage(self.rollup, destination, asset, self.signer, to, amount, *place)
+        message = CrossRollupMessage(self.rollup, destination, asset, self.signer, to, amount, *place)
         self.state[OUTBOX + message.id.hex()] = message.to_bytes()
 
 

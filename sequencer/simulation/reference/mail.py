@@ -9,13 +9,13 @@ from sequencer.codec import U64_MAX
 from sequencer.simulation.reference.legs import Rollups
 from sequencer.simulation.reference.machine import OUTBOX, State
 from sequencer.types.bundle import Bundle
-from sequencer.types.message import CrossMessage, Delivery
+from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.types.primitives import Digest, Height, RollupId, StateValue
 from sequencer.types.receipt import MerklePath
 
-ROOTS_MAX = 256
+MAX_ROOTS = 256
 """Roots of a source that a delivery may be proven by, one per height modulo this."""
-IN_FLIGHT_MAX = 1_024
+MAX_IN_FLIGHT = 1_024
 """Messages of a source that are not delivered, and sends of its undecided bundles."""
 
 
@@ -27,13 +27,13 @@ class Mail:
         self.delivered: set[Digest] = set()
         self.in_flight: Counter[RollupId] = Counter()
         self.roots: dict[tuple[RollupId, int], tuple[Height, Digest]] = {}
-        """By source and height modulo `ROOTS_MAX`."""
+        """By source and height modulo `MAX_ROOTS`."""
         self._newest: dict[RollupId, Digest | None] = {}
 
     def refuse_full(self, bundle: Bundle, is_waiting: bool) -> str:
         """Return why the bundle may not send so many messages, or nothing; one that waits leaves a quarter free."""
         sends = count_sends(bundle)
-        limit = IN_FLIGHT_MAX - IN_FLIGHT_MAX // 4 * is_waiting
+        limit = MAX_IN_FLIGHT - MAX_IN_FLIGHT // 4 * is_waiting
         full = any(self.in_flight[rollup] + count > limit for rollup, count in sends.items())
         return "OUTBOX_FULL" if full else ""
 
@@ -45,22 +45,22 @@ class Mail:
         """Forget what an aborted bundle would have sent."""
         self.in_flight.subtract(count_sends(bundle))
 
-    def refuse(self, delivery: Delivery) -> str:
+    def refuse(self, delivery: MessageDelivery) -> str:
         """Return why the delivery is inadmissible, or nothing."""
         if delivery.message.id in self.delivered:
             return "DELIVERED"
         source = delivery.message.source
-        known = self.roots.get((source, delivery.height % ROOTS_MAX))
+        known = self.roots.get((source, delivery.height % MAX_ROOTS))
         if known is None or known != (delivery.height, delivery.path.compute_root(delivery.message.to_bytes())):
             return "NO_PROOF"
         return "" if self.in_flight[source] > 0 else "DELIVERED"
 
-    def take(self, message: CrossMessage) -> None:
+    def take(self, message: CrossRollupMessage) -> None:
         """Note that the message has arrived."""
         self.delivered.add(message.id)
         self.in_flight[message.source] -= 1
 
-    def move(self, message: CrossMessage, destination: State) -> dict[RollupId, dict[str, StateValue]]:
+    def move(self, message: CrossRollupMessage, destination: State) -> dict[RollupId, dict[str, StateValue]]:
         """Return what a delivery writes: away from the source's outbox, onto the receiver's balance."""
         key = f"balance/{message.asset}/{message.to.hex()}"
         balance = destination.get(key, 0)
@@ -72,7 +72,7 @@ class Mail:
 
     def record(self, rollup: RollupId, height: Height, root: Digest) -> None:
         """Remember a root that a delivery may be proven by."""
-        self.roots[rollup, height % ROOTS_MAX] = (height, root)
+        self.roots[rollup, height % MAX_ROOTS] = (height, root)
 
     def close(self, height: Height, states: Mapping[RollupId, State]) -> None:
         """Note the outbox roots of native rollups that have changed in this block."""

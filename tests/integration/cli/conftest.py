@@ -13,28 +13,28 @@ from typing import Any
 import pytest
 import trio
 
-from sequencer.cli.cluster.blueprint import Blueprint, Wish, draw
-from sequencer.cli.cluster.rollups import ROLLUPS_DEFAULT
 from sequencer.cli.main import main
 from sequencer.crypto.signatures import Ed25519Signer
-from sequencer.rpc.queries import BlockRecord, DevelopmentAccount
+from sequencer.devnet.network import DevnetConfig, NetworkSpec, generate_network
+from sequencer.devnet.rollups import DEFAULT_ROLLUPS
+from sequencer.rpc.backend import BlockRecord, DevAccount
 from sequencer.rpc.server import RpcAddress, serve_rpc
 from sequencer.types.commitment import CommitmentCertificate
-from sequencer.types.effects import Submission
+from sequencer.types.effects import SubmissionResult
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
-from tests.integration.rpc.chain import ChainNode
+from tests.support.rpc_backend import InMemoryBackend
 
 
-class EagerNode(ChainNode):
+class InstantNode(InMemoryBackend):
     """A node of a drawn devnet that orders, executes and certifies what it gets, at once."""
 
-    def __init__(self, drawn: Blueprint) -> None:
+    def __init__(self, drawn: NetworkSpec) -> None:
         super().__init__(drawn.genesis)
-        self.drawn = drawn
+        self.network = drawn
         self.is_ordering = True
         self.advance()
 
-    async def submit_items(self, items: Sequence[bytes]) -> tuple[Submission, ...]:
+    async def submit_items(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
         submissions = await super().submit_items(items)
         if self.is_ordering:
             self.advance()
@@ -45,17 +45,17 @@ class EagerNode(ChainNode):
         message = compute_signing_bytes(
             self.genesis.chain_id, commitment.epoch, SignatureKind.COMMITMENT, commitment.height, commitment.digest
         )
-        keys = [self.drawn.keys[index].vote for index in signers]
+        keys = [self.network.keys[index].vote for index in signers]
         signatures = tuple(Ed25519Signer(key).sign(message) for key in keys if key is not None)
         certificate = CommitmentCertificate(commitment.epoch, height, commitment.digest, tuple(signers), signatures)
         self.records[height - 1] = BlockRecord(self.records[height - 1].block, certificate)
 
-    def get_development_accounts(self) -> tuple[DevelopmentAccount, ...] | None:
-        return self.drawn.accounts
+    def get_dev_accounts(self) -> tuple[DevAccount, ...] | None:
+        return self.network.accounts
 
 
 @dataclass(frozen=True)
-class Done:
+class CommandResult:
     """What one command did."""
 
     status: int
@@ -72,11 +72,11 @@ class Done:
 class Shell:
     """Types commands against one node."""
 
-    node: EagerNode
+    node: InstantNode
     url: str
-    folder: Path
+    directory: Path
 
-    async def run(self, *words: str) -> Done:
+    async def run(self, *words: str) -> CommandResult:
         """Run a command in a thread, where it has an event loop of its own."""
         out, err = StringIO(), StringIO()
 
@@ -86,15 +86,15 @@ class Shell:
 
         with trio.fail_after(60):
             status = await trio.to_thread.run_sync(run)
-        return Done(status, out.getvalue(), err.getvalue())
+        return CommandResult(status, out.getvalue(), err.getvalue())
 
-    async def ask(self, *words: str) -> Done:
+    async def run_json(self, *words: str) -> CommandResult:
         """Run a command with --rpc and --json."""
         return await self.run(*words, "--rpc", self.url, "--json")
 
     def write_genesis(self) -> str:
         """Write the genesis file and return its path."""
-        path = self.folder / "genesis.bin"
+        path = self.directory / "genesis.bin"
         path.write_bytes(self.node.genesis.to_bytes())
         return str(path)
 
@@ -102,6 +102,6 @@ class Shell:
 @pytest.fixture
 async def shell(nursery: trio.Nursery, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Shell:
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
-    node = EagerNode(draw(Wish(4, ROLLUPS_DEFAULT, 5, None)))
+    node = InstantNode(generate_network(DevnetConfig(4, DEFAULT_ROLLUPS, 5, None)))
     port = await nursery.start(serve_rpc, node, RpcAddress())
     return Shell(node, f"http://127.0.0.1:{port}", tmp_path)

@@ -8,7 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.integration.devnet.running import start_devnet
+from tests.support.devnet import start_devnet
 
 SMALL = ("--validators", "2")
 """Two validators stop like four, and start in half the time."""
@@ -45,13 +45,13 @@ def test_home_is_resumed_with_the_same_chain_and_ports(tmp_path: Path) -> None:
     """Stopping keeps everything: the chain goes on where it was."""
     home = ("--home", str(tmp_path / "net"))
     with start_devnet(tmp_path, *SMALL, *home) as first:
-        height = first.ask("status")["height"]
+        height = first.run_json("status")["height"]
         first.stop(signal.SIGINT)
     with start_devnet(tmp_path, *home) as second:
         assert second.ready["chain_id"] == first.ready["chain_id"]
         ports = [[validator["p2p"] for validator in run.ready["validators"]] for run in (first, second)]
         assert ports[0] == ports[1]
-        assert second.ask("status")["height"] >= height
+        assert second.run_json("status")["height"] >= height
         second.stop(signal.SIGINT)
 
 

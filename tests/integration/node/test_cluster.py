@@ -12,19 +12,19 @@ import trio
 from sequencer.errors import LocalError, StoreError
 from sequencer.node.home import read_home
 from sequencer.node.node import run_node
-from sequencer.sdk.building import BundleBuilder, operation, sign_bundle
+from sequencer.sdk.builder import BundleBuilder, operation, sign_bundle
 from sequencer.store.disk import sync_data
 from sequencer.types.outcome import Status
-from sequencer.types.records import RecordKind, VoteRecord
-from tests.integration.node.cluster import NAMES, Cluster, find_contradictions
-from tests.unit.store.chain import FlakySync, make_vote
+from sequencer.types.recovery import RecordKind, VoteRecord
+from tests.support.node_cluster import NAMES, NodeCluster, find_equivocations
+from tests.support.store import FlakySync, make_vote
 
 SEEN = RecordKind.NOTARIZE
 
 
 async def test_four_nodes_order_and_execute_a_transaction(nursery: trio.Nursery, tmp_path: Path) -> None:
     """A transfer sent to one node is proven final, and every node computed the same state and commitments."""
-    cluster = Cluster(tmp_path, nursery)
+    cluster = NodeCluster(tmp_path, nursery)
     await cluster.start()
 
     receipt = await cluster.transfer("val0", 100)
@@ -39,7 +39,7 @@ async def test_four_nodes_order_and_execute_a_transaction(nursery: trio.Nursery,
 
 async def test_all_nodes_killed_at_once_resume_with_the_same_chain(nursery: trio.Nursery, tmp_path: Path) -> None:
     """No commitment changes, no proven transaction is lost, no vote contradicts another, and the chain goes on."""
-    cluster = Cluster(tmp_path, nursery)
+    cluster = NodeCluster(tmp_path, nursery)
     await cluster.start()
     votes: dict[str, set[VoteRecord]] = {name: set() for name in NAMES}
     for round_number in range(3):
@@ -59,7 +59,7 @@ async def test_all_nodes_killed_at_once_resume_with_the_same_chain(nursery: trio
         assert await cluster.get_gold("val3", "bob") == 1_000_001 + round_number
     await cluster.kill()
     for name in NAMES:
-        assert find_contradictions(votes[name] | cluster.read_votes(name)) == []
+        assert find_equivocations(votes[name] | cluster.read_votes(name)) == []
     nursery.cancel_scope.cancel()
 
 
@@ -70,7 +70,7 @@ async def test_accepted_transaction_is_never_unknown(nursery: trio.Nursery, tmp_
         threading.Event().wait(0.05)  # a slow disk
         sync_data(descriptor)
 
-    cluster = Cluster(tmp_path, nursery)
+    cluster = NodeCluster(tmp_path, nursery)
     await cluster.start("val1", "val2", "val3")
     await cluster.start("val0", sync_file=sync_slowly)
     await cluster.wait_for_height(2)
@@ -92,7 +92,7 @@ async def test_accepted_transaction_is_never_unknown(nursery: trio.Nursery, tmp_
 
 async def test_killed_node_catches_up_with_the_others(nursery: trio.Nursery, tmp_path: Path) -> None:
     """Three go on without the fourth; it comes back in step and computes the same."""
-    cluster = Cluster(tmp_path, nursery)
+    cluster = NodeCluster(tmp_path, nursery)
     await cluster.start()
     await cluster.wait_for_height(3)
     await cluster.kill("val3")
@@ -110,7 +110,7 @@ async def test_killed_node_catches_up_with_the_others(nursery: trio.Nursery, tmp
 
 async def test_node_without_vote_log_observes(nursery: trio.Nursery, tmp_path: Path) -> None:
     """It follows and serves, says why it does not sign, and the others go on without its votes. # D1"""
-    cluster = Cluster(tmp_path, nursery)
+    cluster = NodeCluster(tmp_path, nursery)
     await cluster.start()
     await cluster.wait_for_height(3)
     await cluster.kill("val2")
@@ -130,7 +130,7 @@ async def test_node_without_vote_log_observes(nursery: trio.Nursery, tmp_path: P
 
 async def test_failed_sync_stops_only_the_node_whose_disk_failed(nursery: trio.Nursery, tmp_path: Path) -> None:
     """An injected EIO ends one node with a clear error; the other three go on. # D2"""
-    cluster = Cluster(tmp_path, nursery)
+    cluster = NodeCluster(tmp_path, nursery)
     sync = FlakySync()
     await cluster.start("val0", "val1", "val2")
     await cluster.start("val3", sync_file=sync)
@@ -152,7 +152,7 @@ async def test_failed_sync_stops_only_the_node_whose_disk_failed(nursery: trio.N
 
 async def test_second_node_on_one_home_is_refused(nursery: trio.Nursery, tmp_path: Path) -> None:
     """The first goes on undisturbed."""
-    cluster = Cluster(tmp_path, nursery)
+    cluster = NodeCluster(tmp_path, nursery)
     await cluster.start()
     await cluster.wait_for_height(1)
 
@@ -165,7 +165,7 @@ async def test_second_node_on_one_home_is_refused(nursery: trio.Nursery, tmp_pat
 
 async def test_every_height_rests_on_synced_votes(nursery: trio.Nursery, tmp_path: Path) -> None:
     """With durability fsync a node gains no height without at least one sync. # D2"""
-    cluster = Cluster(tmp_path, nursery)
+    cluster = NodeCluster(tmp_path, nursery)
     sync = FlakySync()
     await cluster.start("val0", "val1", "val2")
     await cluster.start("val3", sync_file=sync)
@@ -181,7 +181,7 @@ async def test_every_height_rests_on_synced_votes(nursery: trio.Nursery, tmp_pat
 
 def test_planted_double_votes_are_found() -> None:
     """The check of vote logs fails when it must."""
-    assert find_contradictions({make_vote(SEEN, 4, 1), make_vote(SEEN, 4, 2)}) == [(SEEN, 4)]
+    assert find_equivocations({make_vote(SEEN, 4, 1), make_vote(SEEN, 4, 2)}) == [(SEEN, 4)]
     nullify, finalize = make_vote(RecordKind.NULLIFY, 4, 0), make_vote(RecordKind.FINALIZE, 4, 1)
-    assert find_contradictions({nullify, finalize}) == [(RecordKind.FINALIZE, 4)]
-    assert find_contradictions({make_vote(SEEN, 4), nullify}) == []
+    assert find_equivocations({nullify, finalize}) == [(RecordKind.FINALIZE, 4)]
+    assert find_equivocations({make_vote(SEEN, 4), nullify}) == []

@@ -15,21 +15,21 @@ from sequencer.cli.main import main
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.node.home import read_home
-from sequencer.node.identity import make_network_configuration
-from sequencer.types.messages import encode_message
+from sequencer.node.identity import make_network_config
+from sequencer.types.peer_messages import encode_message
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from sequencer.types.vote import Vote, VoteKind
-from tests.integration.node.cluster import Cluster
+from tests.support.node_cluster import NodeCluster
 
 FULL, LIAR, HONEST = "full0", "val3", ("val0", "val1", "val2")
 VIEW_AHEAD = 10
 """Both votes are for a view that is not finalized when they come."""
 
 
-async def connect_liar(cluster: Cluster, nursery: trio.Nursery) -> Network:
+async def connect_liar(cluster: NodeCluster, nursery: trio.Nursery) -> Network:
     """Join as val3 without being a node; returns once all honest validators are connected."""
     home = read_home(cluster.get_home(LIAR))
-    network = cluster.hub.create(make_network_configuration(home, 3))
+    network = cluster.hub.create(make_network_config(home, 3))
     await nursery.start(network.run)
     connected: set[str] = set()
     all_up = trio.Event()
@@ -47,7 +47,7 @@ async def connect_liar(cluster: Cluster, nursery: trio.Nursery) -> Network:
     return network
 
 
-def sign_vote(cluster: Cluster, kind: VoteKind, view: int, digest: bytes) -> bytes:
+def sign_vote(cluster: NodeCluster, kind: VoteKind, view: int, digest: bytes) -> bytes:
     """Return a vote of val3 as it travels."""
     key = read_home(cluster.get_home(LIAR)).keys.vote
     assert key is not None
@@ -55,7 +55,7 @@ def sign_vote(cluster: Cluster, kind: VoteKind, view: int, digest: bytes) -> byt
     return encode_message(Vote(kind, 0, view, digest, Ed25519Signer(key).sign(message)))
 
 
-async def wait_for_evidence(cluster: Cluster, name: str) -> Any:
+async def wait_for_evidence(cluster: NodeCluster, name: str) -> Any:
     """Return what a node serves, once it holds something."""
     async with cluster.nodes[name].client as client:
         with trio.fail_after(20):
@@ -73,7 +73,7 @@ def verify_file(path: Path, genesis: Path) -> tuple[int, dict[str, Any]]:
 
 async def test_double_voter_is_proven_to_everybody_and_after_a_restart(nursery: trio.Nursery, tmp_path: Path) -> None:
     """One validator hears both votes; all and a full node prove it, offline too, and no restart forgets it."""
-    cluster = Cluster(tmp_path, nursery)
+    cluster = NodeCluster(tmp_path, nursery)
     await cluster.start(*HONEST)
     await cluster.start_full_node(FULL)
     network = await connect_liar(cluster, nursery)

@@ -8,27 +8,27 @@ from typing import Any
 import pytest
 import trio
 
-from sequencer.light import ReceiptView
-from sequencer.replica.parts import TOO_LATE
-from sequencer.sdk.building import BundleBuilder, operation, sign_bundle
-from sequencer.sdk.errors import AnswerError
+from sequencer.light import VerifiedReceipt
+from sequencer.replica.components import EXECUTOR_TOO_FAR_BEHIND
+from sequencer.sdk.builder import BundleBuilder, operation, sign_bundle
+from sequencer.sdk.errors import ResponseError
 from sequencer.types.bundle import AccessMode, Equals
 from sequencer.types.outcome import Status
-from tests.integration.node.cluster import NAMES, Cluster
+from tests.support.node_cluster import NAMES, NodeCluster
 
 ROLLUPS = "alpha,gamma:key_value:split=3"
 DECIDE_WITHIN = 256
 
 
-async def start(directory: Path, nursery: trio.Nursery, **options: object) -> Cluster:
+async def start(directory: Path, nursery: trio.Nursery, **options: object) -> NodeCluster:
     """Start four validators and three executors of gamma."""
-    cluster = Cluster(directory, nursery, rollups=ROLLUPS, **options)  # type: ignore[arg-type]  # by name
+    cluster = NodeCluster(directory, nursery, rollups=ROLLUPS, **options)  # type: ignore[arg-type]  # by name
     await cluster.start()
     await cluster.start(*cluster.executor_names)
     return cluster
 
 
-async def send(cluster: Cluster, key: str, *, is_true: bool = True, channel: int = 0) -> ReceiptView:
+async def send(cluster: NodeCluster, key: str, *, is_true: bool = True, channel: int = 0) -> VerifiedReceipt:
     """Let alice leave a mark on both rollups, on a condition of gamma's; returns the proven outcome."""
     alice = cluster.accounts["alice"]
     conditions = () if is_true else (Equals(key, 7),)
@@ -44,7 +44,7 @@ async def send(cluster: Cluster, key: str, *, is_true: bool = True, channel: int
         return await client.send_and_wait(sign_bundle(bundle, [alice]), seconds=30)
 
 
-async def read(cluster: Cluster, name: str, rollup: str, key: str) -> str | None:
+async def read(cluster: NodeCluster, name: str, rollup: str, key: str) -> str | None:
     """Return what a node says that a key holds."""
     async with cluster.nodes[name].client as client:
         value: str | None = (await client.call("seq_getState", {"rollup": rollup, "key": key}))["value"]
@@ -94,22 +94,22 @@ async def test_executors_killed_in_mid_log_come_to_the_same_commitments(nursery:
     nursery.cancel_scope.cancel()
 
 
-async def send_and_note(cluster: Cluster, outcomes: list[Status]) -> None:
+async def send_and_note(cluster: NodeCluster, outcomes: list[Status]) -> None:
     outcomes.append((await send(cluster, "kv/1", channel=1)).status)
 
 
-async def is_waiting(cluster: Cluster, name: str) -> bool:
+async def is_waiting(cluster: NodeCluster, name: str) -> bool:
     """Tell whether a bundle on gamma is undecided, as an executor sees it."""
     height = await cluster.get_height(name)
-    return bool((await get_rollup_status(cluster, name))["settled_height"] < height)
+    return bool((await get_rollup_status(cluster, name))["resolved_height"] < height)
 
 
-async def get_rollup_status(cluster: Cluster, name: str) -> Any:
+async def get_rollup_status(cluster: NodeCluster, name: str) -> Any:
     """Return what a node's status says of gamma."""
     return (await get_status(cluster, name))["rollups"][1]
 
 
-async def get_status(cluster: Cluster, name: str) -> Any:
+async def get_status(cluster: NodeCluster, name: str) -> Any:
     async with cluster.nodes[name].client as client:
         return await client.call("seq_status", {})
 
@@ -138,7 +138,7 @@ async def test_two_liars_of_three_freeze_their_rollup_and_nobody_else(nursery: t
     assert (await get_rollup_status(cluster, "gamma-0"))["is_frozen"]
     assert not (await get_rollup_status(cluster, "val0"))["is_frozen"]
     assert await read(cluster, "val0", "alpha", "kv/false") == "1"
-    with pytest.raises(AnswerError, match="gamma"):
+    with pytest.raises(ResponseError, match="gamma"):
         await read(cluster, "gamma-0", "gamma", "kv/false")
     nursery.cancel_scope.cancel()
 
@@ -153,7 +153,7 @@ async def test_node_says_which_rollups_it_executes(nursery: trio.Nursery, tmp_pa
     assert (status["role"], status["executes"]) == (role, "gamma" if role == "executor" else None)
     assert [row["is_executed"] for row in status["rollups"]] == [True, role == "executor"]
     if role == "validator":
-        with pytest.raises(AnswerError, match=r"code -32006"):
+        with pytest.raises(ResponseError, match=r"code -32006"):
             await read(cluster, name, "gamma", "kv/x")
     nursery.cancel_scope.cancel()
 
@@ -162,7 +162,7 @@ async def test_executor_that_was_away_too_long_says_that_nothing_leads_further(
     nursery: trio.Nursery, tmp_path: Path
 ) -> None:
     """Blocks that it missed are pruned, and nobody else's snapshot holds its rollup's state. # A9 L7"""
-    cluster = Cluster(tmp_path, nursery, ("val0",), retain_heights=20, rollups="alpha,gamma:key_value:split=1")
+    cluster = NodeCluster(tmp_path, nursery, ("val0",), retain_heights=20, rollups="alpha,gamma:key_value:split=1")
     await cluster.start("val0", "gamma-0")
     await cluster.wait_for_height(3, "gamma-0")
     await cluster.kill("gamma-0")
@@ -174,7 +174,7 @@ async def test_executor_that_was_away_too_long_says_that_nothing_leads_further(
     await cluster.start("gamma-0")
 
     with trio.fail_after(20):
-        while (status := await get_status(cluster, "gamma-0"))["sync"] != TOO_LATE:
+        while (status := await get_status(cluster, "gamma-0"))["sync"] != EXECUTOR_TOO_FAR_BEHIND:
             await trio.lowlevel.checkpoint()
     assert status["height"] <= height + 1
     nursery.cancel_scope.cancel()

@@ -12,14 +12,14 @@ from pathlib import Path
 
 import pytest
 
-from sequencer.cli.cluster.blueprint import Wish, build, draw
+from sequencer.devnet.network import DevnetConfig, generate_network, write_homes
 from sequencer.node.home import NodeSettings
 
 
 @pytest.fixture
 def home(tmp_path: Path) -> Path:
-    blueprint = draw(Wish(1, "alpha", None, None))
-    build(blueprint, tmp_path, [NodeSettings("val0", "127.0.0.1:0")])
+    blueprint = generate_network(DevnetConfig(1, "alpha", None, None))
+    write_homes(blueprint, tmp_path, [NodeSettings("val0", "127.0.0.1:0")])
     return tmp_path / "val0"
 
 

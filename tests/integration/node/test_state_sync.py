@@ -12,7 +12,7 @@ import trio
 from scripts.fault_injection.bit_rot import BitRot
 from sequencer.node.node import EVENT_LOG_FILE
 from sequencer.store import block_store
-from tests.integration.node.cluster import NAMES, Cluster
+from tests.support.node_cluster import NAMES, NodeCluster
 
 FULL = "full0"
 RETAIN = 8
@@ -24,34 +24,34 @@ def _prune_often(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(block_store, "PRUNE_INTERVAL_HEIGHTS", 2)
 
 
-async def start_pruned(nursery: trio.Nursery, directory: Path, *names: str) -> Cluster:
+async def start_pruned(nursery: trio.Nursery, directory: Path, *names: str) -> NodeCluster:
     """Return validators, all or some of them, that keep no block of the first heights."""
-    cluster = Cluster(directory, nursery, retain_heights=RETAIN)
+    cluster = NodeCluster(directory, nursery, retain_heights=RETAIN)
     await cluster.start(*names)
     await cluster.transfer("val0", 5)
     await wait_until_pruned(cluster, names or NAMES)
     return cluster
 
 
-async def wait_until_pruned(cluster: Cluster, names: tuple[str, ...]) -> None:
+async def wait_until_pruned(cluster: NodeCluster, names: tuple[str, ...]) -> None:
     with trio.fail_after(60):
         for name in names:
             while (await get_status(cluster, name))["oldest_height"] < RETAIN:
                 await trio.lowlevel.checkpoint()
 
 
-async def get_status(cluster: Cluster, name: str) -> dict[str, Any]:
+async def get_status(cluster: NodeCluster, name: str) -> dict[str, Any]:
     async with cluster.nodes[name].client as client:
         return dict(await client.call("seq_status", {}))
 
 
-def read_snapshot_height(cluster: Cluster, name: str) -> int:
+def read_snapshot_height(cluster: NodeCluster, name: str) -> int:
     """Return the height of the first snapshot that the node took from others."""
     lines = (cluster.get_home(name) / EVENT_LOG_FILE).read_text().splitlines()
     return next(int(line["height"]) for line in map(json.loads, lines) if line["event"] == "snapshot_installed")
 
 
-async def get_commitment(cluster: Cluster, name: str, height: int) -> str:
+async def get_commitment(cluster: NodeCluster, name: str, height: int) -> str:
     async with cluster.nodes[name].client as client:
         return str((await client.call("seq_getBlock", {"height": height}))["commitment"]["digest"])
 
@@ -77,7 +77,7 @@ async def test_validator_that_was_away_for_longer_than_blocks_are_kept_signs_aga
     nursery: trio.Nursery, tmp_path: Path
 ) -> None:
     """Its vote log, its blocks and the snapshot fit together, also after another restart. # R1 R2"""
-    cluster = Cluster(tmp_path, nursery, retain_heights=RETAIN)
+    cluster = NodeCluster(tmp_path, nursery, retain_heights=RETAIN)
     await cluster.start()
     await cluster.wait_for_height(3)
     await cluster.kill("val3")

@@ -12,35 +12,35 @@ from p2p.connection import Connection
 from p2p.errors import ListenError
 from p2p.libp2p_network import Libp2pNetwork
 from p2p.network import (
+    FollowerDown,
+    FollowerUp,
     MessageArrived,
-    NetworkConfiguration,
+    NetworkConfig,
     PeerUp,
-    StrangerDown,
-    StrangerUp,
 )
 from p2p.protocols import ChannelName, get_protocol_id
-from tests.integration.p2p.cluster import (
+from tests.support.p2p_cluster import (
     NETWORK_ID,
-    SECONDS_MAX,
     SEEDS,
-    Node,
+    TIMEOUT_SECONDS,
+    RunningNetwork,
     create_configuration,
     create_remote,
     get_peer,
     run_node,
     run_raw_host,
 )
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 STRANGER = bytes([99]) * 32
 
 
-def create_lone() -> NetworkConfiguration:
+def create_lone() -> NetworkConfig:
     """Return a validator that knows nobody."""
     return replace(create_configuration(1, 2, {}), peers=())
 
 
-def create_full_node(addresses: dict[ChannelName, str]) -> NetworkConfiguration:
+def create_full_node(addresses: dict[ChannelName, str]) -> NetworkConfig:
     """Return a node without votes and data hosts that follows node 1."""
     configuration = create_configuration(0, 2, {})
     return replace(configuration, name="full", votes=None, data=None, peers=(create_remote(1, addresses),))
@@ -92,7 +92,7 @@ async def test_identity_of_another_host_does_not_open_the_votes_host() -> None:
 async def test_strangers_above_the_bound_are_closed() -> None:
     """With no place for strangers the first one is refused, and an allowed id is not."""
     allowed = frozenset({get_peer(4, "open").peer_id})
-    configuration = replace(create_configuration(1, 2, {}), strangers_max=0, open_peer_ids_allowed=allowed)
+    configuration = replace(create_configuration(1, 2, {}), max_untrusted_peers=0, allowed_peer_ids=allowed)
     async with run_node(configuration) as node:
         await knock(node, "open", STRANGER)
         assert node.count("stranger_refused") == 1
@@ -109,10 +109,10 @@ async def test_third_bad_item_closes_a_stranger_and_refuses_it_afterwards() -> N
     async with run_node(create_lone()) as node:
         async with run_node(create_full_node(node.network.get_listen_addresses())):
             name = get_peer(0, "open").peer_id
-            await node.wait_for_event(StrangerUp(name))
+            await node.wait_for_event(FollowerUp(name))
             for _ in range(3):
-                node.network.report_bad_item(name)
-            await node.wait_for_event(StrangerDown(name))
+                node.network.report_misbehaviour(name)
+            await node.wait_for_event(FollowerDown(name))
         await knock(node, "open", SEEDS["open"][0])
         assert node.count("banned_refused") >= 1
 
@@ -123,13 +123,13 @@ async def test_full_node_follows_over_the_open_host() -> None:
         name = get_peer(0, "open").peer_id
         async with run_node(create_full_node(node.network.get_listen_addresses())) as follower:
             await follower.wait_for_event(PeerUp("node1"))
-            await node.wait_for_event(StrangerUp(name))
+            await node.wait_for_event(FollowerUp(name))
             assert follower.network.send("node1", "open", b"question")
             await node.wait_for_event(MessageArrived(name, "open", b"question"))
             assert node.network.send(name, "open", bytes(1 << 20))
             await follower.wait_for_event(MessageArrived("node1", "open", bytes(1 << 20)))
             assert not node.network.send(name, "votes", b"x")
-        await node.wait_for_event(StrangerDown(name))
+        await node.wait_for_event(FollowerDown(name))
 
 
 async def test_nodes_of_two_networks_do_not_connect() -> None:
@@ -169,7 +169,7 @@ async def test_connections_without_a_handshake_are_evicted_oldest_first() -> Non
             await stream.aclose()
 
 
-async def knock(node: Node, channel: ChannelName, seed: bytes) -> None:
+async def knock(node: RunningNetwork, channel: ChannelName, seed: bytes) -> None:
     """Connect to one host with the identity of `seed` and return when the other side has closed."""
     protocol = get_protocol_id(channel, NETWORK_ID)
 
@@ -178,5 +178,5 @@ async def knock(node: Node, channel: ChannelName, seed: bytes) -> None:
         return True
 
     async with run_raw_host(seed, protocol) as host:
-        with trio.fail_after(SECONDS_MAX):
+        with trio.fail_after(TIMEOUT_SECONDS):
             assert await host.dial(get_peer(1, channel, node.network.get_listen_addresses()[channel]), serve)

@@ -12,15 +12,15 @@ from libp2p.exceptions import BaseLibp2pError
 
 from p2p import session
 from p2p.connection import Connection, ConnectionLost, Stream
-from p2p.framing import RecordKind, encode_record
+from p2p.framing import RecordType, encode_record
 from p2p.network import MessageArrived, PeerDown, PeerUp
 from p2p.protocols import CREDIT_BYTES, LIMITS, ChannelName, get_protocol_id
-from tests.integration.p2p.cluster import (
+from tests.support.p2p_cluster import (
     NETWORK_ID,
-    SECONDS_MAX,
     SEEDS,
-    Node,
-    Proxy,
+    TIMEOUT_SECONDS,
+    FreezableProxy,
+    RunningNetwork,
     create_configuration,
     get_peer,
     run_cluster,
@@ -50,16 +50,14 @@ async def test_peer_that_reaches_us_on_one_host_is_dialed_at_once_on_the_others(
     """A pause of half a minute ends when the peer shows that it is there."""
     async with run_node(create_configuration(1, 2, {})) as gone:
         addresses = gone.network.get_listen_addresses()
-    patient = replace(
-        create_configuration(0, 2, {1: addresses}), dial_delay_seconds_min=30.0, dial_delay_seconds_max=60.0
-    )
+    patient = replace(create_configuration(0, 2, {1: addresses}), min_backoff_seconds=30.0, max_backoff_seconds=60.0)
 
     async def leave(connection: Connection) -> bool:
-        return connection.is_dialed
+        return connection.is_outbound
 
     async with run_node(patient) as node, run_raw_host(SEEDS["open"][1], VOTES) as host:
         own = node.network.get_listen_addresses()["open"]
-        with trio.fail_after(SECONDS_MAX):
+        with trio.fail_after(TIMEOUT_SECONDS):
             await node.wait_for_count("dial_failed", 3)
             await host.dial(get_peer(0, "open", own), leave)
             await node.wait_for_count("dial_failed", 6)
@@ -100,7 +98,7 @@ async def test_frozen_peer_is_closed_although_a_write_is_stuck_and_comes_back_af
     """Hazard (f): nothing moves and nothing closes, writes block; silence ends it, and thaw brings the peer back."""
     async with trio.open_nursery() as nursery, run_node(create_configuration(1, 2, {})) as second:
         addresses = second.network.get_listen_addresses()
-        proxy = Proxy(addresses["data"])
+        proxy = FreezableProxy(addresses["data"])
         await nursery.start(proxy.run)
         through_proxy: dict[ChannelName, str] = {**addresses, "data": proxy.address}
         async with run_node(create_configuration(0, 2, {1: through_proxy})) as first:
@@ -131,7 +129,7 @@ async def test_peer_that_beats_is_kept() -> None:
     async def beat(connection: Connection, stream: Stream) -> None:
         with trio.move_on_after(1.5):
             while True:
-                await stream.write(encode_record(RecordKind.HEARTBEAT))
+                await stream.write(encode_record(RecordType.HEARTBEAT))
                 with trio.move_on_after(0.1):
                     await connection.wait_closed()
                     pytest.fail("the peer was closed")
@@ -157,8 +155,8 @@ async def test_broken_framing_closes_the_connection(data: bytes) -> None:
     assert (await meet_raw_peer(break_framing)).count("votes_violation") == 1
 
 
-@pytest.mark.parametrize("kind", [RecordKind.LAST, RecordKind.PIECE])
-async def test_flood_closes_the_connection_at_the_bound(kind: RecordKind) -> None:
+@pytest.mark.parametrize("kind", [RecordType.LAST, RecordType.PIECE])
+async def test_flood_closes_the_connection_at_the_bound(kind: RecordType) -> None:
     """Hazard (g): messages above the credit, or one above 1 MiB, are cut off while they arrive.
 
     The peer never comes up, as its data host is missing: nothing takes its messages.
@@ -175,14 +173,14 @@ async def test_flood_closes_the_connection_at_the_bound(kind: RecordKind) -> Non
 
     assert (await meet_raw_peer(flood)).count("votes_violation") == 1
     # What left beyond the bound is what sockets and one look of the reader hold.
-    assert sent < LIMITS["votes"].message_bytes_max + 32 * CREDIT_BYTES
+    assert sent < LIMITS["votes"].max_message_bytes + 32 * CREDIT_BYTES
 
 
 async def test_flood_of_heartbeats_is_cut_off() -> None:
     """They take no credit, so they are counted: a peer cannot keep the reader busy with them."""
 
     async def flood(connection: Connection, stream: Stream) -> None:
-        beats = encode_record(RecordKind.HEARTBEAT) * 1_000
+        beats = encode_record(RecordType.HEARTBEAT) * 1_000
         with contextlib.suppress(ConnectionLost):
             while True:
                 await stream.write(beats)
@@ -197,7 +195,7 @@ async def test_message_that_trickles_is_cut_off(monkeypatch: pytest.MonkeyPatch)
     async def trickle(connection: Connection, stream: Stream) -> None:
         with contextlib.suppress(ConnectionLost):
             while not connection.is_closed:
-                await stream.write(encode_record(RecordKind.PIECE, b"x"))
+                await stream.write(encode_record(RecordType.PIECE, b"x"))
                 with trio.move_on_after(0.1):
                     await connection.wait_closed()
 
@@ -217,8 +215,8 @@ async def test_peer_that_opens_streams_without_end_is_closed() -> None:
 
 
 async def meet_raw_peer(
-    act: Callable[[Connection, Stream], Awaitable[None]], silence_seconds: float = SECONDS_MAX
-) -> Node:
+    act: Callable[[Connection, Stream], Awaitable[None]], silence_seconds: float = TIMEOUT_SECONDS
+) -> RunningNetwork:
     """Let node 0, driven by hand, reach the votes host of node 1; return node 1 after `act` ended.
 
     Unless a test is about silence, silence must not close the peer before what it does.
@@ -233,6 +231,6 @@ async def meet_raw_peer(
             return True
 
         async with run_raw_host(SEEDS["votes"][0], VOTES) as host:
-            with trio.fail_after(SECONDS_MAX):
+            with trio.fail_after(TIMEOUT_SECONDS):
                 assert await host.dial(get_peer(1, "votes", address), serve)
     return node

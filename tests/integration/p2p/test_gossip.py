@@ -10,12 +10,12 @@ import trio
 
 from p2p.errors import ConfigurationError
 from p2p.network import GossipArrived, NetworkEvent
-from p2p.protocols import GOSSIP_BYTES_MAX, GOSSIP_PUBLISH_QUEUE_MAX
-from tests.integration.p2p.cluster import SECONDS_MAX, Node, get_peer, run_cluster
-from tests.waiting import wait_until
+from p2p.protocols import MAX_GOSSIP_BYTES, MAX_GOSSIP_PUBLISH_QUEUE
+from tests.support.p2p_cluster import TIMEOUT_SECONDS, RunningNetwork, get_peer, run_cluster
+from tests.support.waiting import wait_until
 
 
-async def wait_for_mesh(nodes: list[Node]) -> None:
+async def wait_for_mesh(nodes: list[RunningNetwork]) -> None:
     await wait_until(lambda: all(node.network.get_statistics().gossip_peers >= len(nodes) - 1 for node in nodes))
 
 
@@ -23,7 +23,7 @@ def get_gossip(log: list[NetworkEvent]) -> list[bytes]:
     return [event.data for event in log if isinstance(event, GossipArrived)]
 
 
-async def publish_all(node: Node, messages: list[bytes]) -> None:
+async def publish_all(node: RunningNetwork, messages: list[bytes]) -> None:
     for data in messages:
         await wait_until(partial(node.network.publish, data))
 
@@ -47,10 +47,10 @@ async def test_largest_message_arrives_and_a_larger_one_is_the_callers_error() -
     """64 KiB is the bound."""
     async with run_cluster(2) as nodes:
         await wait_for_mesh(nodes)
-        await publish_all(nodes[0], [bytes(GOSSIP_BYTES_MAX)])
-        await nodes[1].wait_for(lambda log: get_gossip(log) == [bytes(GOSSIP_BYTES_MAX)])
+        await publish_all(nodes[0], [bytes(MAX_GOSSIP_BYTES)])
+        await nodes[1].wait_for(lambda log: get_gossip(log) == [bytes(MAX_GOSSIP_BYTES)])
         with pytest.raises(ConfigurationError, match="data"):
-            nodes[0].network.publish(bytes(GOSSIP_BYTES_MAX + 1))
+            nodes[0].network.publish(bytes(MAX_GOSSIP_BYTES + 1))
 
 
 async def test_same_content_of_two_origins_is_one_message() -> None:
@@ -78,9 +78,9 @@ async def test_gossip_goes_on_both_ways_after_every_break(size: int) -> None:
                 await publish_until_heard(node, other, b"%d %d" % (number, way) + bytes(size))
 
 
-async def publish_until_heard(node: Node, other: Node, data: bytes) -> None:
+async def publish_until_heard(node: RunningNetwork, other: RunningNetwork, data: bytes) -> None:
     """Publish `data` under ever new numbers, more slowly than its budget fills, until one of them arrives."""
-    with trio.fail_after(SECONDS_MAX):
+    with trio.fail_after(TIMEOUT_SECONDS):
         for number in itertools.count():
             node.network.publish(data + b"%d" % number)
             with trio.move_on_after(0.3):
@@ -103,8 +103,8 @@ async def test_banned_origin_is_not_heard() -> None:
 async def test_publications_that_wait_are_bounded() -> None:
     """Above the bound a publication is refused at once."""
     async with run_cluster(2) as nodes:
-        accepted = [nodes[0].network.publish(b"%d" % number) for number in range(GOSSIP_PUBLISH_QUEUE_MAX + 1)]
-        assert accepted == [True] * GOSSIP_PUBLISH_QUEUE_MAX + [False]
+        accepted = [nodes[0].network.publish(b"%d" % number) for number in range(MAX_GOSSIP_PUBLISH_QUEUE + 1)]
+        assert accepted == [True] * MAX_GOSSIP_PUBLISH_QUEUE + [False]
 
 
 def is_short(data: bytes) -> bool:

@@ -25,8 +25,8 @@ from trio.testing import wait_all_tasks_blocked
 
 from p2p import gossip
 from p2p.connection import Connection, ConnectionLost
+from p2p.gossip_router import MAX_PACKET_PARTS
 from p2p.network import GossipArrived, PeerUp
-from p2p.packets import PARTS_MAX
 from p2p.protocols import (
     GOSSIP_FORWARDER_BURST_BYTES,
     GOSSIP_MESSAGE_COST_BYTES,
@@ -34,16 +34,16 @@ from p2p.protocols import (
     get_gossip_topic,
     get_protocol_id,
 )
-from tests.integration.p2p.cluster import (
+from tests.support.p2p_cluster import (
     NETWORK_ID,
-    SECONDS_MAX,
     SEEDS,
-    Node,
+    TIMEOUT_SECONDS,
+    RunningNetwork,
     get_peer,
     run_cluster,
     run_raw_host,
 )
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 FOLLOW = get_protocol_id("open", NETWORK_ID)
 TOPIC = get_gossip_topic("items", NETWORK_ID)
@@ -115,7 +115,7 @@ GOSSIP = {
 
 
 @asynccontextmanager
-async def survive() -> AsyncIterator[Node]:
+async def survive() -> AsyncIterator[RunningNetwork]:
     """Give a node with a peer; afterwards both must still talk and gossip."""
     async with run_cluster(2) as (first, second):
         yield first
@@ -125,7 +125,7 @@ async def survive() -> AsyncIterator[Node]:
 
 
 @asynccontextmanager
-async def write_and_stay(node: Node, data: bytes, protocol: str | None = MESHSUB) -> AsyncIterator[None]:
+async def write_and_stay(node: RunningNetwork, data: bytes, protocol: str | None = MESHSUB) -> AsyncIterator[None]:
     """Open a stream as a stranger, with or without negotiating, and write `data` to it.
 
     The stranger stays while the context lasts: what a node has not read of a peer that left, it may never read.
@@ -142,20 +142,20 @@ async def write_and_stay(node: Node, data: bytes, protocol: str | None = MESHSUB
 
     async with run_raw_host(STRANGER_SEED, FOLLOW) as host, trio.open_nursery() as nursery:
         nursery.start_soon(host.dial, get_peer(0, "open", node.network.get_listen_addresses()["open"]), serve)
-        with trio.fail_after(SECONDS_MAX):
+        with trio.fail_after(TIMEOUT_SECONDS):
             await written.wait()
         yield
         left.set()
 
 
-async def write_and_leave(node: Node, data: bytes, protocol: str | None = MESHSUB) -> None:
+async def write_and_leave(node: RunningNetwork, data: bytes, protocol: str | None = MESHSUB) -> None:
     """Write what may leave no trace to wait for; leave when the node is idle, or after a second."""
     async with write_and_stay(node, data, protocol):
         with trio.move_on_after(1):
             await wait_all_tasks_blocked(0.02)
 
 
-async def wait_for_malformed(node: Node) -> None:
+async def wait_for_malformed(node: RunningNetwork) -> None:
     """Return when a malformed message has come, and so all that was sent before it."""
     await node.wait_for_count("gossip_malformed")
 
@@ -252,7 +252,7 @@ async def test_who_subscribes_again_and_again_is_told_recent_messages_once() -> 
     async with survive() as node, run_raw_host(STRANGER_SEED, FOLLOW) as host:
         host.libp2p_host.set_stream_handler(TProtocol(MESHSUB), listen)
         assert node.network.publish(b"recent")
-        with trio.fail_after(SECONDS_MAX):
+        with trio.fail_after(TIMEOUT_SECONDS):
             assert await host.dial(get_peer(0, "open", node.network.get_listen_addresses()["open"]), serve)
         assert told.count(b"recent") <= 2
 
@@ -262,8 +262,8 @@ async def test_flood_of_gossip_is_dropped_before_its_signatures_are_checked(monk
     monkeypatch.setattr(gossip, "GOSSIP_FORWARDER_BYTES_PER_SECOND", 0)  # else a slow machine hears more
     heard = GOSSIP_FORWARDER_BURST_BYTES // (GOSSIP_MESSAGE_COST_BYTES + 1)
     message = rpc_pb2.Message(topicIDs=[TOPIC], data=b"x", from_id=bytes(34), key=b"\xff" * 10, signature=b"s")
-    async with survive() as node, write_and_stay(node, encode_packet(publish=[message] * PARTS_MAX) * 10):
-        await node.wait_for_count("gossip_forwarder_over_budget", 10 * PARTS_MAX - heard)
+    async with survive() as node, write_and_stay(node, encode_packet(publish=[message] * MAX_PACKET_PARTS) * 10):
+        await node.wait_for_count("gossip_forwarder_over_budget", 10 * MAX_PACKET_PARTS - heard)
         await node.wait_for_count("gossip_malformed", heard)
         assert node.count("gossip_malformed") == heard
 
@@ -273,9 +273,9 @@ async def test_packet_of_too_many_parts_ends_its_connection(name: str) -> None:
     """libp2p would go through half a million of them before a vote is read."""
     async with survive() as node:
         part = b"\x12\x00" if name != "idontwant" else b"\x2a\x00"  # an empty one, as it stands in its list
-        parts = part * (PARTS_MAX + 1)
+        parts = part * (MAX_PACKET_PARTS + 1)
         if name == "subscriptions":
-            parts = b"\x0a\x00" * (PARTS_MAX + 1)
+            parts = b"\x0a\x00" * (MAX_PACKET_PARTS + 1)
         packet = parts if name in ("publish", "subscriptions") else b"\x1a" + encode_uvarint(len(parts)) + parts
         async with write_and_stay(node, encode_varint_prefixed(packet)):
             await node.wait_for_count("gossip_connections_renewed")
@@ -301,7 +301,7 @@ async def test_peer_that_begins_packets_on_many_streams_is_read_on_two() -> None
             return True
 
         async with run_raw_host(STRANGER_SEED, FOLLOW) as host:
-            with trio.fail_after(SECONDS_MAX):
+            with trio.fail_after(TIMEOUT_SECONDS):
                 assert await host.dial(get_peer(0, "open", node.network.get_listen_addresses()["open"]), serve)
 
 
@@ -321,7 +321,7 @@ async def test_nothing_is_kept_for_a_subscriber_that_took_no_stream_and_left() -
             return True
 
         async with run_raw_host(STRANGER_SEED, FOLLOW) as host:
-            with trio.fail_after(SECONDS_MAX):
+            with trio.fail_after(TIMEOUT_SECONDS):
                 assert await host.dial(get_peer(0, "open", node.network.get_listen_addresses()["open"]), serve)
                 await wait_until(lambda: not any(router._pending_messages.values()))
 
@@ -378,7 +378,7 @@ async def test_hostile_handshake_harms_nobody(data: bytes) -> None:
         stream = await trio.open_tcp_stream("127.0.0.1", port)
         await stream.send_all(data)
         await stream.send_eof()
-        with trio.fail_after(SECONDS_MAX), suppress(trio.BrokenResourceError):
+        with trio.fail_after(TIMEOUT_SECONDS), suppress(trio.BrokenResourceError):
             while await stream.receive_some():
                 pass
         await stream.aclose()

@@ -7,12 +7,12 @@ import trio
 from libp2p.stream_muxer.yamux import yamux
 
 from p2p import libp2p_network, session
+from p2p.connection import tune_socket
 from p2p.errors import ConfigurationError
-from p2p.framing import BODY_BYTES_MAX
+from p2p.framing import MAX_BODY_BYTES
 from p2p.network import MessageArrived, PeerDown
-from p2p.protocols import CREDIT_BYTES, LIMITS, RECORD_BYTES_MAX
-from p2p.tcp import tune_socket
-from tests.integration.p2p.cluster import SECONDS_MAX, run_cluster
+from p2p.protocols import CREDIT_BYTES, LIMITS, MAX_RECORD_BYTES
+from tests.support.p2p_cluster import TIMEOUT_SECONDS, run_cluster
 
 
 async def test_four_nodes_reach_each_other_and_a_burst_of_300_arrives_in_order() -> None:
@@ -29,7 +29,7 @@ async def test_four_nodes_reach_each_other_and_a_burst_of_300_arrives_in_order()
 async def test_message_of_any_size_up_to_the_limit_arrives() -> None:
     """Empty, one byte, around the credit, and the limit of the channel."""
     async with run_cluster(2) as (first, second):
-        sizes = [0, 1, CREDIT_BYTES - 1, CREDIT_BYTES, 3 * CREDIT_BYTES + 7, LIMITS["data"].message_bytes_max]
+        sizes = [0, 1, CREDIT_BYTES - 1, CREDIT_BYTES, 3 * CREDIT_BYTES + 7, LIMITS["data"].max_message_bytes]
         assert all(first.network.send("node1", "data", bytes(size)) for size in sizes)
         assert [len(payload) for payload in await second.wait_for_messages(len(sizes))] == sizes
 
@@ -54,8 +54,8 @@ async def test_sockets_hold_the_credit_of_a_peer_that_does_not_read() -> None:
     [listener] = await trio.open_tcp_listeners(0, host="127.0.0.1")
     sender = tune_socket(await trio.open_tcp_stream("127.0.0.1", listener.socket.getsockname()[1]))
     async with listener, sender, await listener.accept():
-        with trio.fail_after(SECONDS_MAX):
-            await sender.send_all(bytes(CREDIT_BYTES + RECORD_BYTES_MAX))
+        with trio.fail_after(TIMEOUT_SECONDS):
+            await sender.send_all(bytes(CREDIT_BYTES + MAX_RECORD_BYTES))
 
 
 async def test_vote_overtakes_bulk() -> None:
@@ -76,7 +76,7 @@ async def test_owner_that_does_not_read_events_slows_its_peer_and_bounds_memory(
         while first.network.send("node1", "data", bytes(1 << 20)):
             accepted += 1
         assert first.count("data_queue_full") == 1
-        assert accepted <= LIMITS["data"].queue_bytes_max // (1 << 20) + 1
+        assert accepted <= LIMITS["data"].max_queue_bytes // (1 << 20) + 1
         second.resume()
         assert len(await second.wait_for_messages(accepted)) == accepted
 
@@ -84,10 +84,10 @@ async def test_owner_that_does_not_read_events_slows_its_peer_and_bounds_memory(
 async def test_peer_is_not_blamed_for_a_message_that_its_reader_holds_up(monkeypatch: pytest.MonkeyPatch) -> None:
     """A node whose disk stands still takes nothing; its peers stop where their credit ends, in the sixth message."""
     monkeypatch.setattr(session, "PARTIAL_MESSAGE_SECONDS", 0.3)
-    monkeypatch.setattr(libp2p_network, "EVENTS_MAX", 1)
+    monkeypatch.setattr(libp2p_network, "MAX_QUEUED_EVENTS", 1)
     async with run_cluster(2) as (first, second):
         second.pause()
-        sent = [bytes([number]) * BODY_BYTES_MAX for number in range(5)] + [bytes(3 * BODY_BYTES_MAX)]
+        sent = [bytes([number]) * MAX_BODY_BYTES for number in range(5)] + [bytes(3 * MAX_BODY_BYTES)]
         for payload in sent:
             assert first.network.send("node1", "data", payload)
         with trio.move_on_after(1):
@@ -101,7 +101,7 @@ async def test_message_above_the_limit_is_the_callers_error() -> None:
     """The bound is the channel's; nothing is sent."""
     async with run_cluster(2) as (first, _):
         with pytest.raises(ConfigurationError, match="payload"):
-            first.network.send("node1", "votes", bytes(LIMITS["votes"].message_bytes_max + 1))
+            first.network.send("node1", "votes", bytes(LIMITS["votes"].max_message_bytes + 1))
 
 
 async def test_send_to_a_stranger_or_on_a_channel_that_is_not_shared_is_refused() -> None:
@@ -113,7 +113,7 @@ async def test_send_to_a_stranger_or_on_a_channel_that_is_not_shared_is_refused(
 
 async def test_cancel_ends_quickly_and_leaves_no_task() -> None:
     """A cluster in the middle of its traffic ends within two seconds."""
-    with trio.fail_after(SECONDS_MAX):
+    with trio.fail_after(TIMEOUT_SECONDS):
         async with run_cluster(2) as (first, second):
             for _ in range(4):
                 first.network.send("node1", "data", bytes(1 << 20))

@@ -11,14 +11,14 @@ import trio
 
 from sequencer.rpc.limits import RpcLimits
 from sequencer.rpc.server import RpcAddress, serve_rpc
-from tests.integration.rpc.chain import ChainNode
+from tests.support.rpc_backend import InMemoryBackend
 
 
 @dataclass(frozen=True)
-class Served:
+class RunningServer:
     """A node and where it answers."""
 
-    node: ChainNode
+    node: InMemoryBackend
     port: int
 
     @property
@@ -53,11 +53,11 @@ class Served:
         return error
 
 
-async def serve(nursery: trio.Nursery, node: ChainNode, limits: RpcLimits | None = None) -> Served:
+async def serve(nursery: trio.Nursery, node: InMemoryBackend, limits: RpcLimits | None = None) -> RunningServer:
     """Start a server that ends with the nursery."""
-    return Served(node, await nursery.start(serve_rpc, node, RpcAddress(), limits))
+    return RunningServer(node, await nursery.start(serve_rpc, node, RpcAddress(), limits))
 
 
 @pytest.fixture
-async def served(nursery: trio.Nursery) -> Served:
-    return await serve(nursery, ChainNode())
+async def served(nursery: trio.Nursery) -> RunningServer:
+    return await serve(nursery, InMemoryBackend())

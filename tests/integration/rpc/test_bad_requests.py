@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 import trio
 
-from sequencer.rpc.forms import make_rollup_namer, transaction_to_json
-from sequencer.rpc.json_values import to_hex
+from sequencer.api.encoding import to_hex
+from sequencer.api.transactions import make_rollup_namer, transaction_to_json
 from sequencer.types.bundle import AtLeast
 from sequencer.types.item import SignedBundle
-from tests.integration.rpc.chain import ALICE, ChainNode, make_genesis, make_signer, make_transfer
-from tests.integration.rpc.conftest import Served, serve
+from tests.integration.rpc.conftest import RunningServer, serve
+from tests.support.rpc_backend import ALICE, InMemoryBackend, make_genesis, make_signer, make_transfer
 
 STATUS = '"jsonrpc":"2.0","id":1,"method":"seq_status"'
 
@@ -35,7 +35,7 @@ UNREADABLE = {
 
 
 @pytest.mark.parametrize("kind", UNREADABLE)
-async def test_body_that_is_not_strict_json_gets_a_parse_error(served: Served, kind: str) -> None:
+async def test_body_that_is_not_strict_json_gets_a_parse_error(served: RunningServer, kind: str) -> None:
     """-32700, whatever is wrong with the text."""
     answer = (await served.post(UNREADABLE[kind])).json()
     assert (answer["id"], answer["error"]["code"]) == (None, -32700)
@@ -57,20 +57,20 @@ NO_REQUESTS: dict[str, object] = {
 
 
 @pytest.mark.parametrize("kind", NO_REQUESTS)
-async def test_json_that_is_no_request_gets_an_invalid_request_error(served: Served, kind: str) -> None:
+async def test_json_that_is_no_request_gets_an_invalid_request_error(served: RunningServer, kind: str) -> None:
     """-32600, for the whole batch if the batch is at fault."""
     answer = (await served.post(json.dumps(NO_REQUESTS[kind]).encode())).json()
     assert answer["error"]["code"] == -32600
 
 
-async def test_unknown_method_is_told(served: Served) -> None:
+async def test_unknown_method_is_told(served: RunningServer) -> None:
     """-32601."""
     assert (await served.error("seq_doesNotExist"))["code"] == -32601
 
 
 async def test_dev_methods_do_not_exist_off_a_devnet(nursery: trio.Nursery) -> None:
     """-32601, as if the method had never been there."""
-    served = await serve(nursery, ChainNode(is_devnet=False))
+    served = await serve(nursery, InMemoryBackend(is_devnet=False))
     assert (await served.error("dev_accounts"))["code"] == -32601
     assert (await served.error("dev_getEntries", {"rollup": "alpha"}))["code"] == -32601
 
@@ -99,7 +99,7 @@ PARAMETERS: dict[str, tuple[str, object, str]] = {
 
 
 @pytest.mark.parametrize("kind", PARAMETERS)
-async def test_wrong_parameter_is_named_by_its_path(served: Served, kind: str) -> None:
+async def test_wrong_parameter_is_named_by_its_path(served: RunningServer, kind: str) -> None:
     """-32602 with the path of the wrong field."""
     method, parameters, path = PARAMETERS[kind]
     error = await served.error(method, parameters)
@@ -149,7 +149,7 @@ MISSHAPEN: dict[str, tuple[Change, str]] = {
 
 
 @pytest.mark.parametrize("kind", MISSHAPEN)
-async def test_misshapen_transaction_is_named_by_path_and_not_submitted(served: Served, kind: str) -> None:
+async def test_misshapen_transaction_is_named_by_path_and_not_submitted(served: RunningServer, kind: str) -> None:
     """-32602 with the path inside the transaction; the node never sees it."""
     change, path = MISSHAPEN[kind]
     genesis = served.node.genesis
@@ -202,27 +202,27 @@ REJECTED: dict[str, tuple[bytes, str, str]] = {
 
 
 @pytest.mark.parametrize("kind", REJECTED)
-async def test_inadmissible_transaction_is_rejected_with_reason_and_path(served: Served, kind: str) -> None:
+async def test_inadmissible_transaction_is_rejected_with_reason_and_path(served: RunningServer, kind: str) -> None:
     """-32003 with the protocol's reason and the path of the wrong field; nothing is ordered, no root moves."""
     item, reason, path = REJECTED[kind]
     await served.node.submit_items((make_transfer(GENESIS, 0, channel=1).item_bytes,))
-    before = served.node.advance().block.rows
+    before = served.node.advance().block.exec_entries
     error = await served.error("seq_sendTransaction", {"transaction": {"item": to_hex(item)}})
     data = error["data"]
     assert isinstance(data, dict)
     assert (error["code"], data["reason"], data["path"]) == (-32003, reason, path)
     after = served.node.advance().block
     assert after.results == ()
-    assert [row.state_root for row in after.rows] == [row.state_root for row in before]
+    assert [row.state_root for row in after.exec_entries] == [row.state_root for row in before]
 
 
-async def test_oversize_item_is_refused_before_it_is_read(served: Served) -> None:
+async def test_oversize_item_is_refused_before_it_is_read(served: RunningServer) -> None:
     """An item has at most 65,536 bytes."""
     error = await served.error("seq_sendTransaction", {"transaction": {"item": "0x" + "00" * 65_537}})
     assert error["code"] == -32602
 
 
-async def test_batch_answers_each_call_on_its_own(served: Served) -> None:
+async def test_batch_answers_each_call_on_its_own(served: RunningServer) -> None:
     """One wrong call does not spoil the others, and a notification gets no answer."""
     body = f'[{{{STATUS}}},5,{{"jsonrpc":"2.0","method":"seq_status"}},{{"jsonrpc":"2.0","id":2,"method":"x"}}]'
     answers = (await served.post(body.encode())).json()
@@ -230,13 +230,13 @@ async def test_batch_answers_each_call_on_its_own(served: Served) -> None:
     assert [answer.get("error", {}).get("code") for answer in answers] == [None, -32600, -32601]
 
 
-async def test_notification_alone_gets_no_content(served: Served) -> None:
+async def test_notification_alone_gets_no_content(served: RunningServer) -> None:
     """JSON-RPC demands that a notification is not answered."""
     response = await served.post(b'{"jsonrpc":"2.0","method":"seq_status"}')
     assert (response.status_code, response.content) == (204, b"")
 
 
-async def test_mixed_submission_is_answered_item_by_item(served: Served) -> None:
+async def test_mixed_submission_is_answered_item_by_item(served: RunningServer) -> None:
     """Good, unreadable, misshapen and wrongly signed side by side; only the good one is taken."""
     genesis = served.node.genesis
     bad_form = transaction_to_json(GOOD, make_rollup_namer(genesis))

@@ -4,34 +4,34 @@ from __future__ import annotations
 
 from typing import Any
 
+from sequencer.api.encoding import to_hex
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.light import verify_receipt
-from sequencer.rpc.json_values import to_hex
+from sequencer.rpc.bundle_trace import BundleTrace, OrderedCertificate
 from sequencer.rpc.methods.bundles import story_to_json
-from sequencer.rpc.stories import BundleStory, OrderedCertificate
+from sequencer.types.attestation import Verdict, VerdictAttestation
 from sequencer.types.bundle import AtLeast, Bundle, Leg
 from sequencer.types.executed import Decision, RollupVerdict, VerdictSource
 from sequencer.types.item import SignedBundle
 from sequencer.types.outcome import ItemResult, Status
-from sequencer.types.verdict import Verdict, VerdictStatement
-from tests.execution_world import ALICE as PAYER
-from tests.execution_world import ALPHA
-from tests.integration.rpc.chain import ALICE, make_transfer
-from tests.integration.rpc.conftest import Served
-from tests.split_world import DELTA, SPLIT_GENESIS, sign_statement
+from tests.integration.rpc.conftest import RunningServer
+from tests.support.execution import ALICE as PAYER
+from tests.support.execution import ALPHA
+from tests.support.external_rollups import DELTA, EXTERNAL_GENESIS, sign_attestation
+from tests.support.rpc_backend import ALICE, make_transfer
 
 GOLD = f"balance/gold/{ALICE.public_key.hex()}"
 
 
-async def ask(served: Served, signed: SignedBundle) -> Any:
+async def ask(served: RunningServer, signed: SignedBundle) -> Any:
     return await served.result("seq_getBundleReceipt", {"id": to_hex(signed.id)})
 
 
-async def submit(served: Served, signed: SignedBundle) -> None:
+async def submit(served: RunningServer, signed: SignedBundle) -> None:
     await served.result("seq_sendBundle", {"transaction": {"item": to_hex(signed.item_bytes)}})
 
 
-async def test_bundle_goes_from_unknown_over_pending_to_committed_and_proven(served: Served) -> None:
+async def test_bundle_goes_from_unknown_over_pending_to_committed_and_proven(served: RunningServer) -> None:
     """Each step adds what is known by then."""
     signed = make_transfer(served.node.genesis, 0)
     answers = [await ask(served, signed)]
@@ -49,10 +49,10 @@ async def test_bundle_goes_from_unknown_over_pending_to_committed_and_proven(ser
     view = verify_receipt(bytes.fromhex(answers[3]["proof"][2:]), served.node.genesis, verify_ed25519)
     (leg,) = answers[3]["legs"]
     assert (view.status, view.bundle_id, leg["position"]) == (Status.COMMIT, signed.id, 0)
-    assert leg["roots"]["settled_height"] == 1
+    assert leg["roots"]["resolved_height"] == 1
 
 
-async def test_aborted_bundle_has_expected_and_found_at_the_leg(served: Served) -> None:
+async def test_aborted_bundle_has_expected_and_found_at_the_leg(served: RunningServer) -> None:
     """The reason is that of the outcome proof."""
     signed = make_transfer(served.node.genesis, 0, conditions=(AtLeast(GOLD, 5_000),))
     await submit(served, signed)
@@ -63,19 +63,19 @@ async def test_aborted_bundle_has_expected_and_found_at_the_leg(served: Served) 
     assert (leg["expected"], leg["found"]) == ("at least 5000", "1000")
 
 
-def make_split_story() -> BundleStory:
+def make_split_story() -> BundleTrace:
     """Delta says no by a certificate of two executors, after one that came too early; alpha says yes."""
     legs = (Leg(ALPHA, PAYER, (), (), None), Leg(DELTA, PAYER, (), (), None))
-    bundle = Bundle(SPLIT_GENESIS.chain_id, PAYER, 0, 0, 0, 99, 64, (), legs)
-    yes = VerdictStatement(DELTA, bundle.id, Verdict.YES, "", (), bytes(32))
-    no = VerdictStatement(DELTA, bundle.id, Verdict.NO, "TOO_LOW@legs[1].conditions[0]", (), bytes(31) + b"\x01")
+    bundle = Bundle(EXTERNAL_GENESIS.chain_id, PAYER, 0, 0, 0, 99, 64, (), legs)
+    yes = VerdictAttestation(DELTA, bundle.id, Verdict.YES, "", (), bytes(32))
+    no = VerdictAttestation(DELTA, bundle.id, Verdict.NO, "TOO_LOW@legs[1].conditions[0]", (), bytes(31) + b"\x01")
     reason = f"NO:delta:{no.reason}"
     verdicts = (
-        RollupVerdict(ALPHA, Verdict.YES, "", VerdictSource.NATIVE),
+        RollupVerdict(ALPHA, Verdict.YES, "", VerdictSource.EMBEDDED),
         RollupVerdict(DELTA, Verdict.NO, no.reason, VerdictSource.CERTIFICATE),
     )
     taken = ItemResult(4, bytes(32), Status.COMMIT, "", 0)
-    return BundleStory(
+    return BundleTrace(
         bundle.id,
         bundle,
         7,
@@ -83,15 +83,15 @@ def make_split_story() -> BundleStory:
         9,
         decision=Decision(bundle.id, 7, 2, Status.ABORT, reason, 12, verdicts),
         certificates=(
-            OrderedCertificate(8, 4, bytes(32), sign_statement(yes, (0, 1)), taken),
-            OrderedCertificate(9, 4, bytes(32), sign_statement(no, (0, 2)), taken),
+            OrderedCertificate(8, 4, bytes(32), sign_attestation(yes, (0, 1)), taken),
+            OrderedCertificate(9, 4, bytes(32), sign_attestation(no, (0, 2)), taken),
         ),
     )
 
 
 def test_verdict_of_a_split_rollup_names_the_signers_of_the_certificate_that_counted() -> None:
     """Both certificates are listed, the counted one stands at the leg."""
-    answer: Any = story_to_json(make_split_story(), None, SPLIT_GENESIS)
+    answer: Any = story_to_json(make_split_story(), None, EXTERNAL_GENESIS)
     alpha, delta = answer["legs"]
     assert (alpha["verdict"], alpha["source"], alpha["signers"]) == ("yes", "embedded", None)
     assert (delta["verdict"], delta["source"], delta["signers"]) == ("no", "certificate", ["executor-0", "executor-2"])

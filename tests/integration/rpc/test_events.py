@@ -11,8 +11,8 @@ import trio
 
 from sequencer.rpc.limits import RpcLimits
 from sequencer.types.commitment import CommitmentCertificate
-from tests.integration.rpc.chain import ChainNode
-from tests.integration.rpc.conftest import Served, serve
+from tests.integration.rpc.conftest import RunningServer, serve
+from tests.support.rpc_backend import InMemoryBackend
 
 
 class Events:
@@ -44,7 +44,7 @@ class Events:
 
 
 @asynccontextmanager
-async def listen(served: Served, query: str = "", header: str = "") -> AsyncIterator[Events]:
+async def listen(served: RunningServer, query: str = "", header: str = "") -> AsyncIterator[Events]:
     """Open the stream."""
     stream = await trio.open_tcp_stream("127.0.0.1", served.port)
     async with stream:
@@ -53,7 +53,7 @@ async def listen(served: Served, query: str = "", header: str = "") -> AsyncIter
         yield Events(stream)
 
 
-async def test_stream_gives_the_past_and_goes_on_with_the_present(served: Served) -> None:
+async def test_stream_gives_the_past_and_goes_on_with_the_present(served: RunningServer) -> None:
     """From a height on, without a gap; the certificate follows the blocks that it covers."""
     served.node.advance()
     served.node.advance()
@@ -67,7 +67,7 @@ async def test_stream_gives_the_past_and_goes_on_with_the_present(served: Served
     assert (present, certificate) == (("block", 3), ("certificate", 3))
 
 
-class SlowDisk(ChainNode):
+class SlowDisk(InMemoryBackend):
     """Knows of certificates before it has them on disk."""
 
     def __init__(self) -> None:
@@ -93,7 +93,7 @@ async def test_certificate_that_is_not_on_disk_yet_is_streamed_once_it_is(nurser
         assert await stream.next() == ("certificate", 1)
 
 
-async def test_stream_resumes_after_the_last_event_seen(served: Served) -> None:
+async def test_stream_resumes_after_the_last_event_seen(served: RunningServer) -> None:
     """`Last-Event-ID` wins over `from`, as browsers resend the same URL."""
     for _ in range(3):
         served.node.advance()
@@ -101,7 +101,7 @@ async def test_stream_resumes_after_the_last_event_seen(served: Served) -> None:
         assert await stream.next() == ("block", 3)
 
 
-async def test_stream_tells_a_gap_that_it_cannot_fill(served: Served) -> None:
+async def test_stream_tells_a_gap_that_it_cannot_fill(served: RunningServer) -> None:
     """Pruned blocks are said, then the oldest kept one follows."""
     for _ in range(4):
         served.node.advance()
@@ -110,14 +110,14 @@ async def test_stream_tells_a_gap_that_it_cannot_fill(served: Served) -> None:
         assert [await stream.next(), await stream.next()] == [("pruned", 3), ("block", 3)]
 
 
-async def test_bad_start_is_refused(served: Served) -> None:
+async def test_bad_start_is_refused(served: RunningServer) -> None:
     """400, and no stream is opened."""
     async with httpx.AsyncClient(trust_env=False) as http:
         for query in ("?from=-1", "?from=x", "?from=" + "9" * 30):
             assert (await http.get(served.url + "events" + query)).status_code == 400
 
 
-async def test_head_of_a_stream_is_refused(served: Served) -> None:
+async def test_head_of_a_stream_is_refused(served: RunningServer) -> None:
     """It would read the whole chain for a client that takes no byte of it, and keep its place."""
     async with httpx.AsyncClient(trust_env=False) as http:
         assert (await http.head(served.url + "events")).status_code == 405
@@ -126,7 +126,7 @@ async def test_head_of_a_stream_is_refused(served: Served) -> None:
 
 async def test_streams_are_bounded_and_give_their_place_back(nursery: trio.Nursery) -> None:
     """One too many gets 503; when one ends, the next is served."""
-    served = await serve(nursery, ChainNode(), RpcLimits(streams_max=1))
+    served = await serve(nursery, InMemoryBackend(), RpcLimits(max_streams=1))
     served.node.advance()
     async with httpx.AsyncClient(trust_env=False) as http:
         async with listen(served) as stream:

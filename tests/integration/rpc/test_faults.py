@@ -10,13 +10,13 @@ import pytest
 import trio
 
 from sequencer.errors import InvariantViolation
-from sequencer.rpc.queries import NodeStatus, UnavailableError
+from sequencer.rpc.backend import NodeStatus, UnavailableError
 from sequencer.rpc.server import RpcAddress, serve_rpc
-from tests.integration.rpc.chain import ChainNode
 from tests.integration.rpc.conftest import serve
+from tests.support.rpc_backend import InMemoryBackend
 
 
-class FaultyNode(ChainNode):
+class FaultyNode(InMemoryBackend):
     """Raises what it is told to."""
 
     def __init__(self, fault: Exception) -> None:

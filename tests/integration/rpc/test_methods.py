@@ -9,55 +9,55 @@ import httpx
 import pytest
 import trio
 
-from sequencer.codec import decode
+from sequencer.api.encoding import to_hex
+from sequencer.api.transactions import make_rollup_namer, transaction_to_json
+from sequencer.codec import decode_untyped
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.crypto.merkle import compute_root
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.errors import VerificationError
 from sequencer.light import (
-    AbsenceView,
-    CertificateView,
-    FileView,
-    InclusionView,
-    ListView,
-    MessageView,
+    VerifiedAbsence,
+    VerifiedCertificate,
+    VerifiedFile,
+    VerifiedInclusion,
+    VerifiedList,
+    VerifiedMessage,
     verify_evidence,
     verify_file,
     verify_receipt,
     verify_state_proof,
 )
-from sequencer.rpc.forms import make_rollup_namer, transaction_to_json
-from sequencer.rpc.json_values import to_hex
 from sequencer.rpc.methods import development
-from sequencer.state.claim import StateProof
-from sequencer.types.bundle import AtLeast, Leg, Operation
-from sequencer.types.genesis import GenesisExecutor, RollupKind
-from sequencer.types.item import SignedBundle
-from sequencer.types.leaves import encode_namespace_row
-from sequencer.types.message import CrossMessage
-from sequencer.types.outcome import OutcomeLeaf, Status
-from sequencer.types.verdict import (
+from sequencer.state.state_proof import StateProof
+from sequencer.types.attestation import (
     ExecutorCertificate,
     Verdict,
-    VerdictStatement,
+    VerdictAttestation,
     compute_assumption,
-    compute_statement_signing_bytes,
+    compute_attestation_signing_bytes,
 )
-from tests.integration.rpc.chain import ALICE, BOB, ChainNode, make_evidence, make_genesis, make_transfer
-from tests.integration.rpc.conftest import Served, serve
-from tests.split_world import SPLIT_GENESIS
+from sequencer.types.bundle import AtLeast, Leg, Operation
+from sequencer.types.cross_rollup import CrossRollupMessage
+from sequencer.types.genesis import GenesisExecutor, RollupKind
+from sequencer.types.item import SignedBundle
+from sequencer.types.leaves import encode_namespace_entry
+from sequencer.types.outcome import OutcomeLeaf, Status
+from tests.integration.rpc.conftest import RunningServer, serve
+from tests.support.external_rollups import EXTERNAL_GENESIS
+from tests.support.rpc_backend import ALICE, BOB, InMemoryBackend, make_evidence, make_genesis, make_transfer
 
 GOLD = f"balance/gold/{ALICE.public_key.hex()}"
 
 
-async def get(served: Served, method: str, **parameters: object) -> Any:
+async def get(served: RunningServer, method: str, **parameters: object) -> Any:
     return await served.result(method, parameters)
 
 
-async def send(served: Served, *amounts: int, **options: Any) -> list[str]:
+async def send(served: RunningServer, *amounts: int, **options: Any) -> list[str]:
     """Submit alice's transfers and execute them; returns their ids."""
     genesis = served.node.genesis
-    start = served.node.executor.get_sequence(ALICE.public_key, 0)
+    start = served.node.engine.get_sequence(ALICE.public_key, 0)
     signed = [make_transfer(genesis, start + index, amount, **options) for index, amount in enumerate(amounts)]
     items = [{"item": to_hex(one.item_bytes)} for one in signed]
     answer = await get(served, "seq_sendTransactions", transactions=items)
@@ -66,7 +66,7 @@ async def send(served: Served, *amounts: int, **options: Any) -> list[str]:
     return [to_hex(one.id) for one in signed]
 
 
-async def test_object_and_item_form_are_the_same_transaction(served: Served) -> None:
+async def test_object_and_item_form_are_the_same_transaction(served: RunningServer) -> None:
     """The server encodes the object canonically, so both have one id."""
     signed = make_transfer(served.node.genesis, 0)
     form = transaction_to_json(signed, make_rollup_namer(served.node.genesis))
@@ -75,7 +75,7 @@ async def test_object_and_item_form_are_the_same_transaction(served: Served) -> 
     assert served.node.pending[0][0] == signed.item_bytes
 
 
-async def test_receipt_goes_from_unknown_over_pending_to_final(served: Served) -> None:
+async def test_receipt_goes_from_unknown_over_pending_to_final(served: RunningServer) -> None:
     """The proof appears with the certificate and verifies against the genesis alone."""
     signed = make_transfer(served.node.genesis, 0)
     states = []
@@ -93,7 +93,7 @@ async def test_receipt_goes_from_unknown_over_pending_to_final(served: Served) -
     assert (view.status, view.height, receipt["legs"][0]["rollup"]) == (Status.COMMIT, 1, "alpha")
 
 
-async def test_aborted_bundle_says_why_and_proves_it(served: Served) -> None:
+async def test_aborted_bundle_says_why_and_proves_it(served: RunningServer) -> None:
     """The reason is under the outcome root; what was expected and found stands beside it."""
     (bundle_id,) = await send(served, 1, conditions=(AtLeast(GOLD, 5_000),))
     receipt = await get(served, "seq_getTransactionReceipt", id=bundle_id)
@@ -105,7 +105,7 @@ async def test_aborted_bundle_says_why_and_proves_it(served: Served) -> None:
     assert receipt["failures"][0]["path"] == "$.legs[0].conditions[0]"
 
 
-async def test_waiting_send_answers_when_final(served: Served, nursery: trio.Nursery) -> None:
+async def test_waiting_send_answers_when_final(served: RunningServer, nursery: trio.Nursery) -> None:
     """With `wait_ms` the answer is the receipt."""
     signed = make_transfer(served.node.genesis, 0)
 
@@ -119,7 +119,7 @@ async def test_waiting_send_answers_when_final(served: Served, nursery: trio.Nur
     assert (receipt["status"], receipt["is_final"]) == ("committed", True)
 
 
-async def test_waiting_send_that_is_not_final_in_time_gives_the_id(served: Served) -> None:
+async def test_waiting_send_that_is_not_final_in_time_gives_the_id(served: RunningServer) -> None:
     """Code 4: taken in, ask for the id later."""
     signed = make_transfer(served.node.genesis, 0)
     parameters = {"transaction": {"item": to_hex(signed.item_bytes)}, "wait_ms": 50}
@@ -127,7 +127,7 @@ async def test_waiting_send_that_is_not_final_in_time_gives_the_id(served: Serve
     assert (error["code"], error["data"]) == (4, {"id": to_hex(signed.id)})
 
 
-async def test_transaction_sent_again_is_told_with_its_record(served: Served) -> None:
+async def test_transaction_sent_again_is_told_with_its_record(served: RunningServer) -> None:
     """A client that resends learns that the first copy counts."""
     (bundle_id,) = await send(served, 1)
     signed = make_transfer(served.node.genesis, 0, 1)
@@ -139,12 +139,12 @@ async def test_transaction_sent_again_is_told_with_its_record(served: Served) ->
     )
 
 
-async def test_listed_leaves_give_the_roots_of_the_commitment(served: Served) -> None:
+async def test_listed_leaves_give_the_roots_of_the_commitment(served: RunningServer) -> None:
     """What `seq_getBlock` shows is enough to recompute block digest, batch root and outcome root."""
     await send(served, 1, 2, 3)
     block = await get(served, "seq_getBlock", height=1, items=True)
     rows = [
-        encode_namespace_row(entry["id"], len(leaves), compute_root(leaves))
+        encode_namespace_entry(entry["id"], len(leaves), compute_root(leaves))
         for entry in block["rollups"]
         if (leaves := [bytes.fromhex(leaf[2:]) for leaf in entry["leaves"]])
     ]
@@ -161,7 +161,7 @@ async def test_listed_leaves_give_the_roots_of_the_commitment(served: Served) ->
     assert len(block["items"]) == 3
 
 
-async def test_blocks_come_in_pages_that_say_where_to_go_on(served: Served) -> None:
+async def test_blocks_come_in_pages_that_say_where_to_go_on(served: RunningServer) -> None:
     """`until` is exclusive, a page has at most 100, the head is an empty page."""
     for _ in range(105):
         served.node.advance()
@@ -174,7 +174,7 @@ async def test_blocks_come_in_pages_that_say_where_to_go_on(served: Served) -> N
 
 
 @pytest.mark.parametrize(("height", "reason"), [(1, "pruned"), (9, "future")])
-async def test_block_that_is_not_there_says_why(served: Served, height: int, reason: str) -> None:
+async def test_block_that_is_not_there_says_why(served: RunningServer, height: int, reason: str) -> None:
     """-32001 with `pruned` or `future`."""
     for _ in range(4):
         served.node.advance()
@@ -183,7 +183,7 @@ async def test_block_that_is_not_there_says_why(served: Served, height: int, rea
     assert (error["code"], error["data"]["reason"]) == (-32001, reason)
 
 
-async def test_state_of_a_future_height_says_so(served: Served) -> None:
+async def test_state_of_a_future_height_says_so(served: RunningServer) -> None:
     """-32001 `future`, not `pruned`."""
     error: Any = await served.error("seq_getState", {"rollup": "alpha", "key": GOLD, "height": 9})
     assert (error["code"], error["data"]["reason"]) == (-32001, "future")
@@ -191,7 +191,7 @@ async def test_state_of_a_future_height_says_so(served: Served) -> None:
 
 async def test_state_of_a_split_rollup_that_is_not_executed_names_who_does(nursery: trio.Nursery) -> None:
     """-32006, never a value; a native rollup of the same network is told."""
-    served = await serve(nursery, ChainNode(SPLIT_GENESIS))
+    served = await serve(nursery, InMemoryBackend(EXTERNAL_GENESIS))
     error: Any = await served.error("seq_getState", {"rollup": "delta", "key": "kv/a"})
     native = await get(served, "seq_getState", rollup="alpha", key="kv/a")
     assert (error["code"], error["data"]) == (
@@ -201,7 +201,7 @@ async def test_state_of_a_split_rollup_that_is_not_executed_names_who_does(nurse
     assert native["value"] is None
 
 
-async def test_state_of_an_earlier_height_is_told(served: Served) -> None:
+async def test_state_of_an_earlier_height_is_told(served: RunningServer) -> None:
     """Each height that is kept has its own value."""
     await send(served, 40)
     await send(served, 10)
@@ -209,7 +209,7 @@ async def test_state_of_an_earlier_height_is_told(served: Served) -> None:
     assert values == ["1000", "960", "950"]
 
 
-async def test_pruned_start_of_a_range_is_told(served: Served) -> None:
+async def test_pruned_start_of_a_range_is_told(served: RunningServer) -> None:
     """A follower learns that it has missed blocks, instead of waiting for them."""
     for _ in range(4):
         served.node.advance()
@@ -218,14 +218,14 @@ async def test_pruned_start_of_a_range_is_told(served: Served) -> None:
     assert (error["code"], error["data"]["oldest_height"]) == (-32001, 3)
 
 
-async def test_state_and_account_are_those_after_the_newest_height(served: Served) -> None:
+async def test_state_and_account_are_those_after_the_newest_height(served: RunningServer) -> None:
     """Amounts are decimal strings, an absent key is null."""
     await send(served, 40)
     state = await get(served, "seq_getState", rollup="alpha", key=GOLD)
     absent = await get(served, "seq_getState", rollup="alpha", key="nothing")
     account = await get(served, "seq_getAccount", address=to_hex(ALICE.public_key))
-    assert state == {"height": 1, "settled_height": 1, "is_settled": True, "value": "960"}
-    assert absent == {"height": 1, "settled_height": 1, "is_settled": True, "value": None}
+    assert state == {"height": 1, "resolved_height": 1, "is_settled": True, "value": "960"}
+    assert absent == {"height": 1, "resolved_height": 1, "is_settled": True, "value": None}
     assert (account["deposit"], account["sequences"]) == ("9998999", [1] + [0] * 15)
 
 
@@ -247,7 +247,7 @@ PROOFS: dict[str, dict[str, object]] = {
     ],
 )
 async def test_proof_verifies_against_the_genesis_and_another_value_does_not(
-    served: Served, kind: str, key: str, value: int | None
+    served: RunningServer, kind: str, key: str, value: int | None
 ) -> None:
     """The same file with the value one higher proves nothing."""
     await send(served, 40)
@@ -256,12 +256,12 @@ async def test_proof_verifies_against_the_genesis_and_another_value_does_not(
     view = verify_state_proof(data, served.node.genesis, verify_ed25519)
     assert (view.key, view.value, view.height) == (key, value, 1)
     forged = StateProof.from_bytes(data)
-    object.__setattr__(forged.claim, "value", (value or 0) + 1)
+    object.__setattr__(forged.key_proof, "value", (value or 0) + 1)
     with pytest.raises(VerificationError):
         verify_state_proof(forged.to_bytes(), served.node.genesis, verify_ed25519)
 
 
-async def test_proof_of_an_older_height_chains_up_to_the_next_certificate(served: Served) -> None:
+async def test_proof_of_an_older_height_chains_up_to_the_next_certificate(served: RunningServer) -> None:
     """Height 1 is not certified itself; the certificate of height 3 covers it."""
     await send(served, 40)
     served.node.records[0] = type(served.node.records[0])(served.node.records[0].block, None)
@@ -272,43 +272,43 @@ async def test_proof_of_an_older_height_chains_up_to_the_next_certificate(served
     assert (view.height, view.certified_height) == (1, 3)
 
 
-async def test_proof_without_a_certificate_is_told(served: Served) -> None:
+async def test_proof_without_a_certificate_is_told(served: RunningServer) -> None:
     """-32001 until validators have signed."""
     served.node.advance(is_certified=False)
     error: Any = await served.error("seq_getProof", {"kind": "deposit", "address": to_hex(BOB.public_key)})
     assert (error["code"], error["data"]["reason"]) == (-32001, "future")
 
 
-async def get_file(served: Served, **question: object) -> FileView:
+async def get_file(served: RunningServer, **question: object) -> VerifiedFile:
     """Return what the proof file that answers a question proves."""
     answer = await get(served, "seq_getProof", **question)
     return verify_file(bytes.fromhex(answer["proof"][2:]), served.node.genesis, verify_ed25519)
 
 
-async def test_inclusion_is_proven_by_the_id(served: Served) -> None:
+async def test_inclusion_is_proven_by_the_id(served: RunningServer) -> None:
     """The second of three transfers, of any outcome."""
     ids = await send(served, 40, 41, 42)
     view = await get_file(served, kind="inclusion", id=ids[1])
-    assert isinstance(view, InclusionView)
+    assert isinstance(view, VerifiedInclusion)
     assert (to_hex(view.item_id), view.height, view.index, view.rollups) == (ids[1], 1, 1, (1,))
 
 
 @pytest.mark.parametrize("rollup", ["alpha", "system"])
-async def test_list_of_a_height_is_proven_whole(served: Served, rollup: str) -> None:
+async def test_list_of_a_height_is_proven_whole(served: RunningServer, rollup: str) -> None:
     """All three, in order, under alpha and among all items."""
     ids = await send(served, 40, 41, 42)
     view = await get_file(served, kind="list", rollup=rollup)
-    assert isinstance(view, ListView)
+    assert isinstance(view, VerifiedList)
     assert [to_hex(item_id) for item_id in view.item_ids] == ids
 
 
-async def test_list_of_a_rollup_without_items_is_proven_absence(served: Served) -> None:
+async def test_list_of_a_rollup_without_items_is_proven_absence(served: RunningServer) -> None:
     """Neither beta nor gamma has anything at height 1, which the certificate of height 2 covers."""
     await send(served, 40)
     served.node.records[0] = type(served.node.records[0])(served.node.records[0].block, None)
     served.node.advance()
     view = await get_file(served, kind="list", rollup="beta", height=1)
-    assert isinstance(view, AbsenceView)
+    assert isinstance(view, VerifiedAbsence)
     assert (view.namespaces, view.height, view.certified_height) == ((2, 3), 1, 2)
 
 
@@ -321,14 +321,16 @@ async def test_list_of_a_rollup_without_items_is_proven_absence(served: Served) 
         ({"kind": "message", "rollup": "alpha", "id": "0x" + "00" * 32}, "unknown"),
     ],
 )
-async def test_proof_of_what_is_not_there_is_refused(served: Served, question: dict[str, object], reason: str) -> None:
+async def test_proof_of_what_is_not_there_is_refused(
+    served: RunningServer, question: dict[str, object], reason: str
+) -> None:
     """An unknown id, and a height that does not exist yet."""
     await send(served, 40)
     error: Any = await served.error("seq_getProof", question)
     assert (error["code"], error["data"]["reason"]) == (-32001, reason)
 
 
-async def test_message_is_proven_by_the_id(served: Served) -> None:
+async def test_message_is_proven_by_the_id(served: RunningServer) -> None:
     """Alice sends 5 gold from alpha to bob on beta."""
     genesis = served.node.genesis
     leg = Leg(1, ALICE.public_key, (), (Operation("send", (2, "gold", BOB.public_key, 5)),), None)
@@ -336,9 +338,9 @@ async def test_message_is_proven_by_the_id(served: Served) -> None:
     signed = SignedBundle(bundle, (ALICE.sign(bundle.signing_bytes),))
     await get(served, "seq_sendTransaction", transaction={"item": to_hex(signed.item_bytes)})
     served.node.advance()
-    message_id = CrossMessage(1, 2, "gold", ALICE.public_key, BOB.public_key, 5, bundle.id, 0, 0).id
+    message_id = CrossRollupMessage(1, 2, "gold", ALICE.public_key, BOB.public_key, 5, bundle.id, 0, 0).id
     view = await get_file(served, kind="message", rollup="alpha", id=to_hex(message_id))
-    assert isinstance(view, MessageView)
+    assert isinstance(view, VerifiedMessage)
     assert (view.message.id, view.message.amount, view.height) == (message_id, 5, 1)
 
 
@@ -349,31 +351,31 @@ async def test_verdict_in_the_log_is_proven(nursery: trio.Nursery) -> None:
     """Gamma is split here: its only executor's certificate takes effect at height 2, and says YES."""
     alpha, beta, gamma = make_genesis().rollups
     executors = (GenesisExecutor("gamma-0", EXECUTOR.public_key),)
-    split = replace(gamma, kind=RollupKind.SPLIT, executors=executors)
-    node = ChainNode(replace(make_genesis(), rollups=(alpha, beta, split)))
+    split = replace(gamma, kind=RollupKind.EXTERNAL, executors=executors)
+    node = InMemoryBackend(replace(make_genesis(), rollups=(alpha, beta, split)))
     served = await serve(nursery, node)
     leg = Leg(3, ALICE.public_key, (), (Operation("set", ("kv/a", 1)),), None)
     bundle = replace(make_transfer(node.genesis, 0).bundle, legs=(leg,), decide_within=9)
     node.pending.append((b"", SignedBundle(bundle, (bytes(64),))))
     node.advance()
-    statement = VerdictStatement(3, bundle.id, Verdict.YES, "", (), compute_assumption((), ()))
-    signature = EXECUTOR.sign(compute_statement_signing_bytes(node.genesis.chain_id, statement))
+    statement = VerdictAttestation(3, bundle.id, Verdict.YES, "", (), compute_assumption((), ()))
+    signature = EXECUTOR.sign(compute_attestation_signing_bytes(node.genesis.chain_id, statement))
     certificate = ExecutorCertificate(statement, (0,), (signature,))
     node.pending.append((certificate.item_bytes, certificate))
     node.advance()
     view = await get_file(served, kind="verdict", id=to_hex(bundle.id), rollup="gamma")
-    assert isinstance(view, CertificateView)
-    assert (view.statement, view.executors) == (statement, ("gamma-0",))
+    assert isinstance(view, VerifiedCertificate)
+    assert (view.attestation, view.executors) == (statement, ("gamma-0",))
 
 
-async def test_verdict_of_a_native_rollup_is_not_in_the_log(served: Served) -> None:
+async def test_verdict_of_a_native_rollup_is_not_in_the_log(served: RunningServer) -> None:
     """Every validator executed it, so nobody certified anything."""
     (bundle_id,) = await send(served, 40)
     error: Any = await served.error("seq_getProof", {"kind": "verdict", "id": bundle_id, "rollup": "alpha"})
     assert "no verdict of this rollup" in error["message"]
 
 
-async def test_network_methods_tell_the_genesis(served: Served) -> None:
+async def test_network_methods_tell_the_genesis(served: RunningServer) -> None:
     """Validators, rollups, accounts and the genesis' own bytes."""
     genesis = served.node.genesis
     validators = await get(served, "seq_validators")
@@ -388,9 +390,9 @@ async def test_network_methods_tell_the_genesis(served: Served) -> None:
     assert await get(served, "seq_getEvidence") == []
 
 
-async def test_all_entries_of_a_state_are_told_in_pages(served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_all_entries_of_a_state_are_told_in_pages(served: RunningServer, monkeypatch: pytest.MonkeyPatch) -> None:
     """A prefix narrows them; one page says behind which key the next one begins. The system has a name too."""
-    monkeypatch.setattr(development, "ENTRIES_PER_QUERY_MAX", 1)
+    monkeypatch.setattr(development, "MAX_ENTRIES_PER_QUERY", 1)
     first = await get(served, "dev_getEntries", rollup="alpha", prefix="balance/gold/")
     assert len(first["entries"]) == 1
     second = await get(served, "dev_getEntries", rollup="alpha", prefix="balance/gold/", after=first["next"])
@@ -405,7 +407,7 @@ async def test_all_entries_of_a_state_are_told_in_pages(served: Served, monkeypa
     assert (await served.error("dev_getEntries", {"rollup": "alpha", "height": 10_000}))["code"] == -32001
 
 
-async def test_status_says_how_every_rollup_stands(served: Served) -> None:
+async def test_status_says_how_every_rollup_stands(served: RunningServer) -> None:
     """Native ones are executed here and settle at once."""
     await send(served, 5)
     status = await get(served, "seq_status")
@@ -417,7 +419,7 @@ async def test_status_says_how_every_rollup_stands(served: Served) -> None:
             "name": "",
             "kind": "embedded",
             "is_executed": True,
-            "settled_height": status["height"],
+            "resolved_height": status["height"],
             "certified_settled_height": None,
             "is_suspended": False,
             "is_frozen": False,
@@ -425,7 +427,7 @@ async def test_status_says_how_every_rollup_stands(served: Served) -> None:
     ]
 
 
-async def test_evidence_is_given_in_pages_with_the_bytes_that_prove_it(served: Served) -> None:
+async def test_evidence_is_given_in_pages_with_the_bytes_that_prove_it(served: RunningServer) -> None:
     """`index` is where a piece stands for ever; the next page starts above the last one."""
     genesis = served.node.genesis
     served.node.evidence = tuple(make_evidence(genesis, view) for view in (3, 5, 7))
@@ -440,19 +442,19 @@ async def test_evidence_is_given_in_pages_with_the_bytes_that_prove_it(served: S
     ("parameters", "path"), [({"from": -1}, "$.from"), ({"limit": 0}, "$.limit"), ({"limit": 101}, "$.limit")]
 )
 async def test_page_of_evidence_that_cannot_be_is_refused(
-    served: Served, parameters: dict[str, int], path: str
+    served: RunningServer, parameters: dict[str, int], path: str
 ) -> None:
     """The wrong parameter is named."""
     error: Any = await served.error("seq_getEvidence", parameters)
     assert (error["code"], error["data"]["path"]) == (-32602, path)
 
 
-async def test_subscription_says_where_the_stream_is(served: Served) -> None:
+async def test_subscription_says_where_the_stream_is(served: RunningServer) -> None:
     """-32004."""
     assert (await served.error("seq_subscribe"))["code"] == -32004
 
 
-async def test_health_tells_illness(served: Served) -> None:
+async def test_health_tells_illness(served: RunningServer) -> None:
     """503 before the first block, 200 after it."""
     async with httpx.AsyncClient(trust_env=False) as http:
         before = await http.get(served.url + "health")
@@ -462,7 +464,7 @@ async def test_health_tells_illness(served: Served) -> None:
     assert (before.json()["reason"], after.json()["reason"]) == ("no block yet", None)
 
 
-async def test_metrics_are_in_prometheus_format(served: Served) -> None:
+async def test_metrics_are_in_prometheus_format(served: RunningServer) -> None:
     """Each name has HELP and TYPE once; calls are counted by method."""
     await get(served, "seq_status")
     async with httpx.AsyncClient(trust_env=False) as http:
@@ -472,7 +474,7 @@ async def test_metrics_are_in_prometheus_format(served: Served) -> None:
     assert lines.count("# TYPE sequencer_rpc_calls_total counter") == 1
 
 
-async def test_other_network_has_another_chain_id(served: Served) -> None:
+async def test_other_network_has_another_chain_id(served: RunningServer) -> None:
     """Control for every check against the genesis: the name alone changes it."""
     assert make_genesis(name="other").chain_id != served.node.genesis.chain_id
-    assert decode(ChainNode().genesis.to_bytes(), "genesis")
+    assert decode_untyped(InMemoryBackend().genesis.to_bytes(), "genesis")

@@ -13,11 +13,11 @@ from typing import Any
 import pytest
 import trio
 
-from sequencer.rpc.errors import Code
+from sequencer.api.errors import ErrorCode
 from sequencer.rpc.limits import RpcLimits
 from sequencer.rpc.methods import METHODS
-from tests.integration.rpc.chain import make_transfer
-from tests.integration.rpc.conftest import Served
+from tests.integration.rpc.conftest import RunningServer
+from tests.support.rpc_backend import make_transfer
 from tests.unit.specs.markdown import get_section, read_document, read_fenced, read_tables, split_sections, strip_code
 
 DOCUMENT = read_document("specs/rpc.md")
@@ -49,7 +49,7 @@ def test_every_method_has_a_section_with_an_example_and_no_other() -> None:
 def test_error_codes_are_those_of_the_code() -> None:
     """Number and name of each."""
     (table,) = read_tables(get_section(DOCUMENT, "Errors"))
-    assert {strip_code(row[1]): int(row[0]) for row in table} == {code.name: int(code) for code in Code}
+    assert {strip_code(row[1]): int(row[0]) for row in table} == {code.name: int(code) for code in ErrorCode}
 
 
 def test_limits_are_the_defaults() -> None:
@@ -62,7 +62,7 @@ def test_limits_are_the_defaults() -> None:
 
 
 @pytest.mark.parametrize("method", sorted(METHODS))
-async def test_example_gets_the_answer_that_is_written(served: Served, method: str) -> None:
+async def test_example_gets_the_answer_that_is_written(served: RunningServer, method: str) -> None:
     """As it stands in the document, against a chain with a block."""
     await served.node.submit_items((make_transfer(served.node.genesis, 0).item_bytes,))
     served.node.advance()
@@ -71,7 +71,7 @@ async def test_example_gets_the_answer_that_is_written(served: Served, method: s
 
 
 async def test_client_from_nothing_proves_its_transaction_final(
-    served: Served, nursery: trio.Nursery, tmp_path: Path
+    served: RunningServer, nursery: trio.Nursery, tmp_path: Path
 ) -> None:
     """The program in the document imports nothing of this project and ends with a proven COMMIT."""
     (program,) = read_fenced(DOCUMENT, "python client")

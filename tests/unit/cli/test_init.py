@@ -9,7 +9,7 @@ import pytest
 
 from sequencer.cli.main import main
 from sequencer.node.home import compute_peer_ids, read_home
-from sequencer.node.identity import find_own_executor, find_own_index, make_network_configuration
+from sequencer.node.identity import find_executor_identity, find_validator_index, make_network_config
 
 
 @pytest.fixture(scope="module")
@@ -32,7 +32,7 @@ def test_full_node_follows_every_validator_of_its_genesis(
     assert init(genesis, tmp_path / "full") == 0
     told = json.loads(capsys.readouterr().out)
     home = read_home(tmp_path / "full")
-    network = make_network_configuration(home, find_own_index(home))
+    network = make_network_config(home, find_validator_index(home))
     assert told["follows"] == [peer.name for peer in network.peers] == ["a", "b", "c"]
     assert network.peers[1].open.address == "/ip4/10.0.0.2/tcp/21502"
     assert (network.votes, network.data, home.accounts) == (None, None, None)
@@ -45,7 +45,7 @@ def test_full_node_follows_whom_it_is_told(genesis: Path, tmp_path: Path) -> Non
         init(genesis, tmp_path / "full", "--peers", "c,a=192.0.2.7:99", "--rpc", "127.0.0.1:1", "--name", "mine") == 0
     )
     home = read_home(tmp_path / "full")
-    peers = make_network_configuration(home, None).peers
+    peers = make_network_config(home, None).peers
     assert [(peer.name, peer.open.address) for peer in peers] == [
         ("c", "/ip4/10.0.0.3/tcp/21502"),
         ("a", "/ip4/192.0.2.7/tcp/99"),
@@ -96,10 +96,10 @@ def test_homes_of_executors_are_written_with_the_network(tmp_path: Path, capsys:
     assert [home.settings.name for home in executors] == ["yan", "zoe"]
     assert [home.settings.open for home in executors] == ["127.0.0.1:0", "10.0.0.9:21000"]
     assert [home.settings.rpc for home in executors] == ["127.0.0.1:8700", "127.0.0.1:8701"]
-    identities = [find_own_executor(home) for home in executors]
+    identities = [find_executor_identity(home) for home in executors]
     assert [(one.rollup, one.index) if one else None for one in identities] == [(2, 0), (2, 1)]
     assert {home.accounts for home in executors} == {None}
-    assert set(validator.settings.peer_ids_allowed) == {compute_peer_ids(home.keys)["open"] for home in executors}
+    assert set(validator.settings.allowed_peer_ids) == {compute_peer_ids(home.keys)["open"] for home in executors}
 
 
 @pytest.mark.parametrize(

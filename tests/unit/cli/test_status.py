@@ -12,7 +12,7 @@ ROW: dict[str, Any] = {
     "name": "gamma",
     "kind": "external",
     "is_executed": False,
-    "settled_height": None,
+    "resolved_height": None,
     "certified_settled_height": 84,
     "is_suspended": False,
     "is_frozen": False,
@@ -24,9 +24,9 @@ ROW: dict[str, Any] = {
     [
         ({}, "split, not executed here, settled at 84 as certified"),
         ({"is_suspended": True}, "split, not executed here, settled at 84 as certified, suspended"),
-        ({"is_executed": True, "settled_height": 90}, "split, settled at 90"),
+        ({"is_executed": True, "resolved_height": 90}, "split, settled at 90"),
         ({"is_frozen": True}, "split, frozen: the log says COMMIT where this executor found NO"),
-        ({"kind": "embedded", "is_executed": True, "settled_height": 90}, "native, settled at 90"),
+        ({"kind": "embedded", "is_executed": True, "resolved_height": 90}, "native, settled at 90"),
     ],
 )
 def test_rollup_is_told_in_words(changes: dict[str, Any], text: str) -> None:

@@ -6,16 +6,16 @@ from pathlib import Path
 
 import pytest
 
-from p2p.identity import compute_peer_id, encode_base58, is_peer_id
-from sequencer.cli.cluster.blueprint import Wish, build, draw
-from sequencer.cli.cluster.directory import RPC_PORT_DEFAULT, Running, make_settings
-from sequencer.cli.command import CommandError
-from sequencer.cli.init import parse_seats
+from p2p.addresses import compute_peer_id, encode_base58, is_peer_id
+from sequencer.cli.common import CommandError
+from sequencer.cli.init import parse_validators
 from sequencer.cli.main import main
-from sequencer.cli.workload.schedule import Schedule
+from sequencer.devnet.directory import DEFAULT_RPC_PORT, RunOptions, make_settings
+from sequencer.devnet.load.schedule import LoadSchedule
+from sequencer.devnet.network import DevnetConfig, generate_network, write_homes
 from sequencer.errors import LocalError
 from sequencer.node.home import NodeSettings, read_home
-from sequencer.node.identity import find_own_index
+from sequencer.node.identity import find_validator_index
 
 
 @pytest.mark.parametrize(
@@ -31,26 +31,26 @@ from sequencer.node.identity import find_own_index
 def test_validators_that_cannot_run_are_refused(text: str, told: str) -> None:
     """A network whose ports or folders collide is never written."""
     with pytest.raises(CommandError, match=told):
-        parse_seats(text)
+        parse_validators(text)
 
 
 def test_validators_side_by_side_are_taken() -> None:
     """Control: four ports apart on one host, or the same ports on two hosts, is right."""
-    assert len(parse_seats("a=127.0.0.1:21500,b=127.0.0.1:21504,c=127.0.0.2:21500")) == 3
+    assert len(parse_validators("a=127.0.0.1:21500,b=127.0.0.1:21504,c=127.0.0.2:21500")) == 3
 
 
 @pytest.mark.parametrize("port", [-1, 65_533, 70_000])
 def test_devnet_port_without_room_for_all_is_refused(port: int) -> None:
     """Every node's RPC port must be one."""
     with pytest.raises(CommandError, match=r"--port must be 0\.\.65532"):
-        make_settings(["val0", "val1", "val2", "val3"], Running(port, "os", True, (), ()))
+        make_settings(["val0", "val1", "val2", "val3"], RunOptions(port, "os", True, (), ()))
 
 
 @pytest.mark.parametrize("peer_id", ["x", "", "0OIl", encode_base58(bytes(38)), "1" * 5_000])
 def test_allowed_peer_that_is_no_peer_id_is_refused(peer_id: str) -> None:
     """A misspelt id would silently never be served."""
     with pytest.raises(CommandError, match="is no peer id"):
-        make_settings(["val0"], Running(RPC_PORT_DEFAULT, "os", True, (), (peer_id,)))
+        make_settings(["val0"], RunOptions(DEFAULT_RPC_PORT, "os", True, (), (peer_id,)))
 
 
 def test_peer_ids_of_both_kinds_are_known() -> None:
@@ -61,17 +61,19 @@ def test_peer_ids_of_both_kinds_are_known() -> None:
 
 def test_validator_without_its_vote_key_is_told_which_file_is_missing(tmp_path: Path) -> None:
     """It is not taken for a full node."""
-    build(draw(Wish(1, "alpha", None, None)), tmp_path, [NodeSettings("val0", "127.0.0.1:9000")])
+    write_homes(
+        generate_network(DevnetConfig(1, "alpha", None, None)), tmp_path, [NodeSettings("val0", "127.0.0.1:9000")]
+    )
     (tmp_path / "val0" / "keys" / "vote.key").unlink()
     with pytest.raises(LocalError, match=r"keys/vote\.key is missing"):
-        find_own_index(read_home(tmp_path / "val0"))
+        find_validator_index(read_home(tmp_path / "val0"))
 
 
 @pytest.mark.parametrize("seconds", [0.0, -3.0, float("nan"), float("inf")])
 def test_load_without_a_finite_time_is_refused(seconds: float) -> None:
     """What is no number of seconds is named, not rounded."""
     with pytest.raises(LocalError, match="--seconds must be above 0"):
-        Schedule(50, seconds, 0.1, 4)
+        LoadSchedule(50, seconds, 0.1, 4)
 
 
 @pytest.mark.parametrize(

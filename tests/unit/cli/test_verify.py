@@ -9,26 +9,26 @@ from typing import Any, NoReturn
 
 import pytest
 
-from sequencer.cli.cluster.blueprint import Blueprint, Wish, draw
-from sequencer.cli.cluster.rollups import ROLLUPS_DEFAULT
 from sequencer.cli.main import main
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.crypto.signatures import Ed25519Signer
-from sequencer.types.evidence import Statement, encode_evidence, find_contradiction
+from sequencer.devnet.network import DevnetConfig, NetworkSpec, generate_network
+from sequencer.devnet.rollups import DEFAULT_ROLLUPS
+from sequencer.types.evidence import SignedDigest, encode_evidence, find_equivocation
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 
-DRAWN = draw(Wish(4, ROLLUPS_DEFAULT, 5, None))
+DRAWN = generate_network(DevnetConfig(4, DEFAULT_ROLLUPS, 5, None))
 
 
-def make_evidence(drawn: Blueprint, signer: int = 2, view: int = 9) -> bytes:
+def make_evidence(drawn: NetworkSpec, signer: int = 2, view: int = 9) -> bytes:
     """Return evidence X3 against a validator whose key is used twice."""
     key = drawn.keys[signer].vote
     assert key is not None
     statements = []
     for kind, digest in ((SignatureKind.NULLIFY, ZERO_DIGEST), (SignatureKind.FINALIZE, bytes(31) + b"1")):
         message = compute_signing_bytes(drawn.genesis.chain_id, 0, kind, view, digest)
-        statements.append(Statement(kind, 0, signer, view, digest, Ed25519Signer(key).sign(message)))
-    found = find_contradiction(*statements)
+        statements.append(SignedDigest(kind, 0, signer, view, digest, Ed25519Signer(key).sign(message)))
+    found = find_equivocation(*statements)
     assert found is not None
     return encode_evidence(found)
 
@@ -103,7 +103,7 @@ def test_one_false_piece_in_a_list_makes_the_file_fail(
     tmp_path: Path, genesis: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Each piece has its own answer, named by its place."""
-    other = draw(Wish(4, ROLLUPS_DEFAULT, 6, None))
+    other = generate_network(DevnetConfig(4, DEFAULT_ROLLUPS, 6, None))
     path = tmp_path / "evidence.json"
     path.write_text(json.dumps([make_element(make_evidence(DRAWN)), make_element(make_evidence(other))]))
     status, answers = verify(path, genesis, capsys)

@@ -7,7 +7,7 @@ import tracemalloc
 import msgpack
 import pytest
 
-from sequencer.codec import ARRAY_LENGTH_MAX, Fields, decode, encode, read_digest, read_signature
+from sequencer.codec import MAX_ARRAY_LENGTH, Fields, decode_untyped, encode, read_digest, read_signature
 from sequencer.errors import DecodeError
 
 VALUE = (1, b"two", "three", True, None, (2**64 - 1, ()))
@@ -15,7 +15,7 @@ VALUE = (1, b"two", "three", True, None, (2**64 - 1, ()))
 
 def test_encode_nested_value_comes_back_equal() -> None:
     """What is encoded is read back as the same tuples."""
-    assert decode(encode(VALUE), "value") == VALUE
+    assert decode_untyped(encode(VALUE), "value") == VALUE
 
 
 @pytest.mark.parametrize(
@@ -43,7 +43,7 @@ def test_encode_nested_value_comes_back_equal() -> None:
 def test_decode_other_than_the_one_canonical_form_is_refused(data: bytes, reason: str) -> None:
     """Every second spelling of a value, and every type that no message has, is refused with the path."""
     with pytest.raises(DecodeError) as raised:
-        decode(data, "thing")
+        decode_untyped(data, "thing")
     assert raised.value.path == "thing", reason
 
 
@@ -51,19 +51,19 @@ def test_decode_other_than_the_one_canonical_form_is_refused(data: bytes, reason
 def test_decode_deep_nesting_raises_decode_error(depth: int) -> None:
     """Arrays in arrays exhaust no stack."""
     with pytest.raises(DecodeError):
-        decode(b"\x91" * depth + b"\x90", "deep")
+        decode_untyped(b"\x91" * depth + b"\x90", "deep")
 
 
 def test_decode_claimed_length_beyond_limit_is_refused_before_allocation() -> None:
     """A length that the data does not hold is not believed."""
     with pytest.raises(DecodeError):
-        decode(b"\xdd\xff\xff\xff\xff", "huge")
+        decode_untyped(b"\xdd\xff\xff\xff\xff", "huge")
 
 
 def test_decode_array_above_limit_is_refused() -> None:
     """One array has at most 65,536 elements."""
     with pytest.raises(DecodeError):
-        decode(encode(tuple([0] * (ARRAY_LENGTH_MAX + 1))), "wide")
+        decode_untyped(encode(tuple([0] * (MAX_ARRAY_LENGTH + 1))), "wide")
 
 
 def test_fields_missing_element_is_named() -> None:
@@ -92,7 +92,7 @@ def test_uint_other_than_unsigned_64_bits_is_refused(value: object) -> None:
 @pytest.mark.parametrize("method", ["uint", "flag", "digest", "signature"])
 def test_float_is_no_value_of_any_field(method: str) -> None:
     """No reader takes a float, however it is spelled."""
-    read = Fields(decode(msgpack.packb((1.0,)), "message"), "message")
+    read = Fields(decode_untyped(msgpack.packb((1.0,)), "message"), "message")
     with pytest.raises(DecodeError, match=r"message\.field"):
         getattr(read, method)("field")
 
@@ -142,7 +142,7 @@ def test_decode_of_arrays_that_end_early_allocates_nothing_for_them() -> None:
     tracemalloc.start()
     try:
         with pytest.raises(DecodeError, match="No more data"):
-            decode(hollow, "item")
+            decode_untyped(hollow, "item")
         _, peak = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()

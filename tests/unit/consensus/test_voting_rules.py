@@ -9,8 +9,8 @@ import pytest
 from sequencer.consensus.view_record import ViewRecord
 from sequencer.consensus.voting_rules import (
     Accept,
-    Refuse,
-    Verdict,
+    Reject,
+    RuleResult,
     Wait,
     check_against_parent,
     check_cut,
@@ -22,9 +22,9 @@ from sequencer.consensus.voting_rules import (
 )
 from sequencer.types.block import FLAG_OPTIMISTIC
 from sequencer.types.primitives import Tip, View
-from sequencer.types.records import RecordKind
+from sequencer.types.recovery import RecordKind
 from sequencer.types.vote import Certificate
-from tests.unit.consensus.world import PARAMETERS, ROOT, N, Shelf, Z, at, certify, make_header
+from tests.support.consensus import NOTARIZE, NULLIFY, PARAMETERS, ROOT, FakeLanes, at, certify, make_header
 
 DIGEST = b"\x07" * 32
 
@@ -34,7 +34,7 @@ def make_record(
 ) -> ViewRecord:
     """Return what is known of a view."""
     record = ViewRecord(view)
-    record.own.update(dict.fromkeys(own, DIGEST))
+    record.signed.update(dict.fromkeys(own, DIGEST))
     record.certificates.update({certificate.kind: certificate for certificate in certificates})
     return record
 
@@ -81,7 +81,7 @@ def test_V11_nullify_excludes_finalize_but_not_notarize(own: tuple[RecordKind, .
         (make_record(5), 5, 4, 6, False),
         (make_record(5, (RecordKind.NULLIFY,)), 5, 4, 5, False),
         (make_record(5, (RecordKind.FINALIZE,)), 5, 4, 5, False),
-        (make_record(5, (), (certify(Z, 5),)), 5, 4, 5, False),
+        (make_record(5, (), (certify(NULLIFY, 5),)), 5, 4, 5, False),
     ],
     ids=["now", "jump", "view left", "finalized", "log ahead", "nullified", "finalized before", "Z held"],
 )
@@ -94,15 +94,15 @@ def test_V12_finalize_is_for_the_moment_of_notarization_only(
 
 PARENT = make_header(3, replace(ROOT, view=2))
 RECORDS = {
-    3: make_record(3, (), (certify(N, 3, PARENT.digest),)),
-    4: make_record(4, (), (certify(Z, 4),)),
-    5: make_record(5, (), (certify(Z, 5),)),
+    3: make_record(3, (), (certify(NOTARIZE, 3, PARENT.digest),)),
+    4: make_record(4, (), (certify(NULLIFY, 4),)),
+    5: make_record(5, (), (certify(NULLIFY, 5),)),
 }
 
 
 def check_parent(
     parent_view: View, parent_digest: bytes, missing: View | None = None, finalized_view: View = 2
-) -> Verdict:
+) -> RuleResult:
     """Apply V3 to a proposal of view 6."""
     header = replace(make_header(6, PARENT), parent_view=parent_view, parent_digest=parent_digest)
     records = {view: record for view, record in RECORDS.items() if view != missing}
@@ -127,7 +127,7 @@ def test_V3_other_block_of_the_notarized_view_is_not_accepted() -> None:
 
 def test_V3_other_block_of_the_finalized_view_is_refused_for_ever() -> None:
     """Nothing builds beside the finalized block."""
-    assert check_parent(2, DIGEST) == Refuse("V3")
+    assert check_parent(2, DIGEST) == Reject("V3")
 
 
 def test_V3_parent_below_the_finalized_view_is_not_accepted() -> None:
@@ -157,14 +157,14 @@ def test_V5_lane_only_grows_and_not_too_far(tip: Tip, allowed: bool) -> None:
 @pytest.mark.parametrize(
     ("time_ms", "expected"),
     [
-        (ROOT.time_ms, Refuse("V7")),
+        (ROOT.time_ms, Reject("V7")),
         (ROOT.time_ms + 1, Accept()),
         (ROOT.time_ms + 600, Accept()),
         (ROOT.time_ms + 601, Wait("its time", 101)),
     ],
     ids=["not after the parent", "just after", "at the drift", "beyond the drift"],
 )
-def test_V7_time_is_after_the_parent_and_within_the_drift(time_ms: int, expected: Verdict) -> None:
+def test_V7_time_is_after_the_parent_and_within_the_drift(time_ms: int, expected: RuleResult) -> None:
     """Too early is pending until a known moment, not after the parent is wrong for ever."""
     assert check_time(make_header(1, time_ms=time_ms), ROOT, 500, at(100)) == expected
 
@@ -172,19 +172,19 @@ def test_V7_time_is_after_the_parent_and_within_the_drift(time_ms: int, expected
 def test_V4_wrong_height_is_refused() -> None:
     """Heights count one by one."""
     header = replace(make_header(1), height=2)
-    assert check_against_parent(header, ROOT, PARAMETERS, Shelf(), at(10)) == Refuse("V4")
+    assert check_against_parent(header, ROOT, PARAMETERS, FakeLanes(), at(10)) == Reject("V4")
 
 
 def test_V9_header_with_a_flag_is_refused() -> None:
     """This version has no flags."""
     header = replace(make_header(1), flags=FLAG_OPTIMISTIC)
-    assert check_parent_certified(header, 0, ROOT.digest, lambda view: None) == Refuse("V9")
+    assert check_parent_certified(header, 0, ROOT.digest, lambda view: None) == Reject("V9")
 
 
 def test_V6_block_with_unavailable_batches_waits_and_names_the_lanes() -> None:
     """Only lanes that advance are asked for."""
-    shelf = Shelf()
-    shelf.is_full = False
+    shelf = FakeLanes()
+    shelf.has_batches = False
     header = make_header(1, cut=(ROOT.cut[0], Tip(1, DIGEST), *ROOT.cut[2:]))
     assert check_against_parent(header, ROOT, PARAMETERS, shelf, at(10)) == Wait(
         "batches", missing_batches=((1, ROOT.cut[1]),)

@@ -1,10 +1,13 @@
-"""A list's root binds every element, its place and the count."""
+"""A root built element by element is the root of the list.
+
+A list's root binds every element, its place and the count.
+"""
 
 from __future__ import annotations
 
 import pytest
 
-from sequencer.crypto.merkle import PATH_LENGTH_MAX, compute_path, compute_root, compute_root_from_path
+from sequencer.crypto.merkle import MAX_PATH_LENGTH, RootBuilder, compute_path, compute_root, compute_root_from_path
 
 
 def make_elements(count: int) -> list[bytes]:
@@ -45,7 +48,7 @@ def test_path_with_a_step_too_many_or_too_few_is_refused() -> None:
 
 def test_path_longer_than_the_bound_is_refused() -> None:
     """A verifier looks at no more than 40 steps."""
-    assert compute_root_from_path(b"", 0, 2**60, (bytes(32),) * (PATH_LENGTH_MAX + 1)) is None
+    assert compute_root_from_path(b"", 0, 2**60, (bytes(32),) * (MAX_PATH_LENGTH + 1)) is None
 
 
 def test_empty_list_has_a_root_of_its_own() -> None:
@@ -62,3 +65,13 @@ def test_node_cannot_pose_as_an_element() -> None:
     """Leaves and nodes are hashed in different domains."""
     two = compute_path([b"a", b"b"], 0) + compute_path([b"a", b"b"], 1)
     assert compute_root([b"".join(two)]) != compute_root([b"a", b"b"])
+
+
+def test_root_builder_agrees_with_the_whole_list_at_every_size() -> None:
+    """From the empty list through every shape of tree up to 70 elements."""
+    builder = RootBuilder()
+    elements = [b"element %d" % index for index in range(70)]
+    for count, element in enumerate(elements):
+        assert builder.compute_root() == compute_root(elements[:count])
+        builder.append(element)
+    assert builder.compute_root() == compute_root(elements)

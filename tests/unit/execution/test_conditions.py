@@ -14,7 +14,18 @@ from sequencer.types.bundle import (
     NonceIs,
     TimeWindow,
 )
-from tests.execution_world import ALICE, ALPHA, BALANCE, BOB, GAMMA, World, get_reason, make_leg, set_key, transfer
+from tests.support.execution import (
+    ALICE,
+    ALPHA,
+    BALANCE,
+    BOB,
+    GAMMA,
+    EngineHarness,
+    get_reason,
+    make_leg,
+    set_key,
+    transfer,
+)
 
 USD_ALICE = f"balance/USD/{ALICE.hex()}"
 FIRST_TIME_MS = 1_000_040
@@ -36,7 +47,7 @@ FIRST_TIME_MS = 1_000_040
 )
 def test_true_condition_lets_the_bundle_commit(condition: Condition) -> None:
     """Bounds are inclusive, absent counts as 0."""
-    assert get_reason(World(), make_leg(ALPHA, set_key("kv/m"), conditions=(condition,))) == ""
+    assert get_reason(EngineHarness(), make_leg(ALPHA, set_key("kv/m"), conditions=(condition,))) == ""
 
 
 @pytest.mark.parametrize(
@@ -61,14 +72,14 @@ def test_true_condition_lets_the_bundle_commit(condition: Condition) -> None:
 def test_false_condition_aborts_with_its_code_and_path(condition: Condition, code: str) -> None:
     """The second condition of the leg is named."""
     leg = make_leg(ALPHA, set_key("kv/m"), conditions=(Equals("kv/m", None), condition))
-    world = World()
+    world = EngineHarness()
     assert get_reason(world, leg) == f"NO:alpha:{code}@legs[0].conditions[1]"
     assert world.get(ALPHA, "kv/m") is None
 
 
 def test_amount_condition_on_bytes_is_not_an_amount() -> None:
     """Comparing bytes with a number is neither true nor an error of ours."""
-    world = World()
+    world = EngineHarness()
     world.execute(world.make_bundle(make_leg(GAMMA, set_key("kv/b", b"x"))))
     leg = make_leg(GAMMA, conditions=(AtLeast("kv/b", 0),))
     assert get_reason(world, leg) == "NO:gamma:NOT_AN_AMOUNT@legs[0].conditions[0]"
@@ -77,38 +88,38 @@ def test_amount_condition_on_bytes_is_not_an_amount() -> None:
 def test_condition_on_an_undeclared_key_is_refused() -> None:
     """Conditions count as access. # A7"""
     leg = make_leg(GAMMA, conditions=(Equals("kv/b", None),), access=(("kv/a", AccessMode.WRITE),))
-    assert get_reason(World(), leg) == "NO:gamma:ACCESS@legs[0].conditions[0]"
+    assert get_reason(EngineHarness(), leg) == "NO:gamma:ACCESS@legs[0].conditions[0]"
 
 
 def test_nonce_condition_needs_write_access() -> None:
     """It consumes, so reading is not enough. # A6 A7"""
     leg = make_leg(GAMMA, conditions=(NonceIs(ALICE, 0),), access=((f"nonce/{ALICE.hex()}", AccessMode.READ),))
-    assert get_reason(World(), leg) == "NO:gamma:ACCESS@legs[0].conditions[0]"
+    assert get_reason(EngineHarness(), leg) == "NO:gamma:ACCESS@legs[0].conditions[0]"
 
 
 def test_nonce_is_consumed_on_commit_and_untouched_on_abort() -> None:
     """A rollup's own nonce follows the outcome; the payer's sequence does not. # A6"""
-    world = World()
+    world = EngineHarness()
     false = make_leg(GAMMA, conditions=(NonceIs(ALICE, 0), AtLeast("kv/absent", 1)))
     true = make_leg(GAMMA, conditions=(NonceIs(ALICE, 0),))
     world.execute(world.make_bundle(false))
     after_abort = world.get(GAMMA, f"nonce/{ALICE.hex()}")
     world.execute(world.make_bundle(true))
     assert (after_abort, world.get(GAMMA, f"nonce/{ALICE.hex()}")) == (None, 1)
-    assert world.executor.get_sequence(ALICE, 0) == 2
+    assert world.engine.get_sequence(ALICE, 0) == 2
 
 
 def test_nonce_is_consumed_at_once_within_the_bundle() -> None:
     """A second leg on the rollup finds the next nonce."""
     legs = [make_leg(GAMMA, conditions=(NonceIs(ALICE, nonce),)) for nonce in (0, 1)]
-    world = World()
+    world = EngineHarness()
     assert get_reason(world, *legs) == ""
     assert world.get(GAMMA, f"nonce/{ALICE.hex()}") == 2
 
 
 def test_condition_sees_earlier_items_of_its_own_block() -> None:
     """It is evaluated at the bundle's position, not on the parent's state. # A8"""
-    world = World()
+    world = EngineHarness()
     spend = world.make_bundle(make_leg(ALPHA, transfer(BOB, 1)))
     strict = world.make_bundle(make_leg(ALPHA, conditions=(Equals(USD_ALICE, BALANCE),)))
     assert world.execute(spend, strict).results[1].reason == "NO:alpha:NOT_EQUAL@legs[0].conditions[0]"
@@ -116,8 +127,8 @@ def test_condition_sees_earlier_items_of_its_own_block() -> None:
 
 def test_explanation_cuts_long_values_short() -> None:
     """4,096 explanations of 1,024-byte values would be a lot of memory."""
-    world = World()
+    world = EngineHarness()
     bundle = world.make_bundle(make_leg(GAMMA, conditions=(Equals("kv/a", b"x" * 1_024),)))
     world.execute(bundle)
-    (failure,) = world.executor.get_failures(bundle.id)
-    assert (failure.expected, failure.found) == ("0x" + "78" * 32 + "…", "null")
+    (failure,) = world.engine.get_failures(bundle.id)
+    assert (failure.expected, failure.actual) == ("0x" + "78" * 32 + "…", "null")

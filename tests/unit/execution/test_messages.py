@@ -8,61 +8,68 @@ import pytest
 
 from sequencer.crypto.merkle import compute_root
 from sequencer.errors import LocalError
-from sequencer.execution.assets import sum_assets
-from sequencer.execution.deliveries import (
-    IN_FLIGHT_MAX,
-    ROOTS_REMEMBERED,
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.messaging.deliveries import (
+    MAX_IN_FLIGHT,
+    OUTBOX_ROOT_SLOTS,
     apply_delivery,
     check_delivery,
     check_sends,
     count_sends,
-    get_newest_root_height,
+    get_latest_root_height,
     get_outbox_root,
     make_in_flight_key,
+    record_delivery,
     record_outbox_root,
     release_sends,
     reserve_sends,
-    take_in,
 )
-from sequencer.execution.executor import Executor
-from sequencer.execution.machines import MACHINES
-from sequencer.execution.machines.access import SENDS_PER_LEG_MAX, LegOrigin, LegState, Revert, Value, make_outbox_key
-from sequencer.execution.outbox import OutboxBook
+from sequencer.execution.messaging.outbox import OutboxBook
+from sequencer.execution.vm.builtin.assets import sum_assets
+from sequencer.execution.vm.builtin.context import (
+    MAX_SENDS_PER_LEG,
+    LegContext,
+    LegOrigin,
+    Revert,
+    Value,
+    make_outbox_key,
+)
+from sequencer.execution.vm.builtin.interpreter import OPERATION_TABLES
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import build_tree
 from sequencer.types.bundle import Operation
+from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.types.genesis import Genesis
-from sequencer.types.message import CrossMessage, Delivery
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.primitives import StateValue
-from tests.execution_world import ALICE, ALPHA, BALANCE, BETA, BOB, GAMMA, GENESIS, RESERVE, World, make_leg
+from tests.support.execution import ALICE, ALPHA, BALANCE, BETA, BOB, GAMMA, GENESIS, RESERVE, EngineHarness, make_leg
 
 USD_ALICE, USD_BOB = f"balance/USD/{ALICE.hex()}", f"balance/USD/{BOB.hex()}"
 U64 = 2**64 - 1
 BUNDLE_ID = bytes(range(32))
-OPERATIONS = {ALPHA: MACHINES["transfer"], BETA: MACHINES["amm"], GAMMA: MACHINES["key_value"]}
+OPERATIONS = {ALPHA: OPERATION_TABLES["transfer"], BETA: OPERATION_TABLES["amm"], GAMMA: OPERATION_TABLES["key_value"]}
 
 
-def make_state(*entries: tuple[str, StateValue]) -> LegState:
-    return LegState(Journal(build_tree(entries)), ALICE, None, LegOrigin(ALPHA, BUNDLE_ID, 3, OPERATIONS))
+def make_state(*entries: tuple[str, StateValue]) -> LegContext:
+    return LegContext(Journal(build_tree(entries)), ALICE, None, LegOrigin(ALPHA, BUNDLE_ID, 3, OPERATIONS))
 
 
-def send(state: LegState, *arguments: Value) -> None:
-    MACHINES["transfer"]["send"](state, arguments)
+def send(state: LegContext, *arguments: Value) -> None:
+    OPERATION_TABLES["transfer"]["send"](state, arguments)
 
 
-def make_message(number: int = 0, amount: int = 7) -> CrossMessage:
-    return CrossMessage(ALPHA, BETA, "USD", ALICE, BOB, amount, BUNDLE_ID, 0, number)
+def make_message(number: int = 0, amount: int = 7) -> CrossRollupMessage:
+    return CrossRollupMessage(ALPHA, BETA, "USD", ALICE, BOB, amount, BUNDLE_ID, 0, number)
 
 
-def make_book(*messages: CrossMessage) -> OutboxBook:
+def make_book(*messages: CrossRollupMessage) -> OutboxBook:
     return OutboxBook({ALPHA: build_tree((make_outbox_key(message.id), message.to_bytes()) for message in messages)})
 
 
-def make_delivery(message: CrossMessage, book: OutboxBook, height: int = 5) -> Delivery:
+def make_delivery(message: CrossRollupMessage, book: OutboxBook, height: int = 5) -> MessageDelivery:
     proven = book.prove(ALPHA, message.id, book.get_root(ALPHA))
     assert proven is not None
-    return Delivery(proven[0], height, proven[1])
+    return MessageDelivery(proven[0], height, proven[1])
 
 
 def make_system(book: OutboxBook, height: int = 5) -> Journal:
@@ -72,11 +79,11 @@ def make_system(book: OutboxBook, height: int = 5) -> Journal:
     return system
 
 
-def admit_delivery(system: Journal, delivery: Delivery, height: int) -> Rejection | None:
+def admit_delivery(system: Journal, delivery: MessageDelivery, height: int) -> Rejection | None:
     """Do what the automaton does at the delivery's position."""
     rejection = check_delivery(system.get, delivery)
     if rejection is None:
-        take_in(system, delivery.message, height)
+        record_delivery(system, delivery.message, height)
     return rejection
 
 
@@ -87,9 +94,9 @@ def get_reason(rejection: Rejection | None) -> Reason | None:
 def test_send_debits_the_sender_and_puts_the_message_into_the_outbox() -> None:
     """The id is made of bundle, leg and operation; the amount is exported."""
     state = make_state((USD_ALICE, 10))
-    state.operation = 2
+    state.operation_index = 2
     send(state, BETA, "USD", BOB, 7)
-    message = CrossMessage(ALPHA, BETA, "USD", ALICE, BOB, 7, BUNDLE_ID, 3, 2)
+    message = CrossRollupMessage(ALPHA, BETA, "USD", ALICE, BOB, 7, BUNDLE_ID, 3, 2)
     assert dict(state.journal.writes) == {USD_ALICE: 3, make_outbox_key(message.id): message.to_bytes()}
     assert state.outputs == {"amount": 7}
 
@@ -119,11 +126,11 @@ def test_wrong_send_reverts_with_its_code_and_sends_nothing(arguments: tuple[Val
 def test_leg_that_sends_too_often_reverts() -> None:
     """Sixteen are allowed."""
     state = make_state((USD_ALICE, 100))
-    for _ in range(SENDS_PER_LEG_MAX):
+    for _ in range(MAX_SENDS_PER_LEG):
         send(state, BETA, "USD", BOB, 1)
     with pytest.raises(Revert) as caught:
         send(state, BETA, "USD", BOB, 1)
-    assert (caught.value.code, caught.value.found) == ("TOO_MANY_MESSAGES", "17")
+    assert (caught.value.code, caught.value.actual) == ("TOO_MANY_MESSAGES", "17")
 
 
 def test_no_leg_can_look_into_the_outbox() -> None:
@@ -193,11 +200,13 @@ def test_delivery_without_proof_has_no_effect(change: str) -> None:
     book = make_book(message, other)
     system, delivery = make_system(book), make_delivery(message, book)
     forged = {
-        "amount": Delivery(make_message(0, 8), delivery.height, delivery.path),
-        "height": Delivery(message, 6, delivery.path),
-        "source": Delivery(CrossMessage(BETA, ALPHA, "USD", ALICE, BOB, 7, BUNDLE_ID, 0, 0), 5, delivery.path),
-        "path": Delivery(message, 5, make_delivery(other, book).path),
-        "unsent": Delivery(make_message(2), 5, delivery.path),
+        "amount": MessageDelivery(make_message(0, 8), delivery.height, delivery.path),
+        "height": MessageDelivery(message, 6, delivery.path),
+        "source": MessageDelivery(
+            CrossRollupMessage(BETA, ALPHA, "USD", ALICE, BOB, 7, BUNDLE_ID, 0, 0), 5, delivery.path
+        ),
+        "path": MessageDelivery(message, 5, make_delivery(other, book).path),
+        "unsent": MessageDelivery(make_message(2), 5, delivery.path),
     }[change]
     rejection = admit_delivery(system, forged, 6)
     assert get_reason(rejection) is Reason.NO_PROOF
@@ -207,13 +216,13 @@ def test_delivery_without_proof_has_no_effect(change: str) -> None:
 def test_root_is_forgotten_when_a_newer_one_takes_its_slot() -> None:
     """The newest stays for as long as there is none newer; an empty outbox is not remembered."""
     system = Journal(build_tree([]))
-    roots = {height: bytes([height % 256]) * 32 for height in (5, 6, 5 + ROOTS_REMEMBERED)}
+    roots = {height: bytes([height % 256]) * 32 for height in (5, 6, 5 + OUTBOX_ROOT_SLOTS)}
     for height, root in roots.items():
         record_outbox_root(system, ALPHA, height, root)
-    record_outbox_root(system, ALPHA, 6 + ROOTS_REMEMBERED, compute_root(()))
+    record_outbox_root(system, ALPHA, 6 + OUTBOX_ROOT_SLOTS, compute_root(()))
     found = [get_outbox_root(system.get, ALPHA, height) for height in roots]
-    assert found == [None, roots[6], roots[5 + ROOTS_REMEMBERED]]
-    assert get_newest_root_height(system.get, ALPHA) == 5 + ROOTS_REMEMBERED
+    assert found == [None, roots[6], roots[5 + OUTBOX_ROOT_SLOTS]]
+    assert get_latest_root_height(system.get, ALPHA) == 5 + OUTBOX_ROOT_SLOTS
 
 
 def test_delivery_moves_the_amount_from_the_outbox_to_the_receiver() -> None:
@@ -240,14 +249,14 @@ def test_forged_amount_cannot_stop_a_delivery() -> None:
 def test_bundle_that_might_send_too_much_is_refused_until_others_arrive() -> None:
     """The cap counts what is sent or may be, per source; an abort gives back."""
     sending = make_leg(ALPHA, *[Operation("send", (BETA, "USD", BOB, 1))] * 2)
-    sends = count_sends(World().make_bundle(sending, make_leg(BETA, Operation("send", (ALPHA, "USD", BOB, 1)))))
-    system = Journal(build_tree([(make_in_flight_key(ALPHA), IN_FLIGHT_MAX - 2)]))
+    sends = count_sends(EngineHarness().make_bundle(sending, make_leg(BETA, Operation("send", (ALPHA, "USD", BOB, 1)))))
+    system = Journal(build_tree([(make_in_flight_key(ALPHA), MAX_IN_FLIGHT - 2)]))
     assert check_sends(system.get, sends, False) is None
     reserve_sends(system, sends)
-    assert [system.get(make_in_flight_key(rollup)) for rollup in (ALPHA, BETA)] == [IN_FLIGHT_MAX, 1]
+    assert [system.get(make_in_flight_key(rollup)) for rollup in (ALPHA, BETA)] == [MAX_IN_FLIGHT, 1]
     assert get_reason(check_sends(system.get, sends, False)) is Reason.OUTBOX_FULL
     release_sends(system, sends)
-    assert [system.get(make_in_flight_key(rollup)) for rollup in (ALPHA, BETA)] == [IN_FLIGHT_MAX - 2, None]
+    assert [system.get(make_in_flight_key(rollup)) for rollup in (ALPHA, BETA)] == [MAX_IN_FLIGHT - 2, None]
 
 
 def make_genesis_with(rollup: int, *entries: tuple[str, StateValue]) -> Genesis:
@@ -268,13 +277,13 @@ def make_genesis_with(rollup: int, *entries: tuple[str, StateValue]) -> Genesis:
 def test_genesis_in_which_a_delivery_could_fail_is_refused(key: str, value: StateValue, problem: str) -> None:
     """Every asset fits into one balance, balances are amounts, outboxes are empty."""
     with pytest.raises(LocalError, match=problem):
-        Executor(make_genesis_with(GAMMA, (key, value)))
+        ExecutionEngine(make_genesis_with(GAMMA, (key, value)))
 
 
 def test_genesis_with_the_largest_total_is_taken() -> None:
     """Control: one unit less than too much."""
     rest = U64 - 2 * 8 * BALANCE - RESERVE
-    assert Executor(make_genesis_with(GAMMA, (USD_ALICE, rest))).height == 0
+    assert ExecutionEngine(make_genesis_with(GAMMA, (USD_ALICE, rest))).height == 0
 
 
 def test_sum_of_assets_counts_balances_reserves_and_messages() -> None:

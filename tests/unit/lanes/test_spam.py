@@ -6,13 +6,13 @@ import random
 
 import pytest
 
-from sequencer.lanes.spam import WINDOW_BLOCKS, ItemMark, SpamWindow
+from sequencer.lanes.spam import WINDOW_BLOCKS, ItemClass, SpamWindow
 from sequencer.types.primitives import LaneLimits
 
 LAG, ADVANCE, LANES = 8, 4, 4
 FAST = (ADVANCE,) * LANES
 SLOW = (1,) * LANES
-Items = list[tuple[int, ItemMark]]
+Items = list[tuple[int, ItemClass]]
 
 
 def make_block(*counts: tuple[int, int]) -> Items:
@@ -20,7 +20,7 @@ def make_block(*counts: tuple[int, int]) -> Items:
     return [
         (lane, mark)
         for lane, (good, bad) in enumerate(counts)
-        for mark, count in ((ItemMark.FINE, good), (ItemMark.REFUSED, bad))
+        for mark, count in ((ItemClass.ADMITTED, good), (ItemClass.REJECTED, bad))
         for _ in range(count)
     ]
 
@@ -37,22 +37,22 @@ def make_window(blocks: list[Items], base: int = 0) -> SpamWindow:
 def test_L9_lane_is_slow_if_more_than_a_tenth_of_its_items_were_inadmissible(bad: int, limit: int) -> None:
     """Of twenty items two are a tenth, three are more; the other lanes stay fast."""
     window = make_window([make_block((20 - bad, bad), (5, 0)), *([[]] * LAG)])
-    assert window.get_limits(1 + LAG).leading == (limit, 4, 4, 4)
+    assert window.get_limits(1 + LAG).proposing == (limit, 4, 4, 4)
 
 
 @pytest.mark.parametrize(("late", "limit"), [(6, 4), (7, 4), (8, 1)])
 def test_L9_late_copies_are_spam_only_beyond_what_took_effect_in_all_lanes(late: int, limit: int) -> None:
     """Three took effect, in another lane: six are free; of fourteen items one more is below a tenth, two are not."""
-    shared = [(1, ItemMark.SHARED)] * 3
-    own = [(0, ItemMark.FINE)] * (14 - late) + [(0, ItemMark.LATE)] * late
+    shared = [(1, ItemClass.RELAYED)] * 3
+    own = [(0, ItemClass.ADMITTED)] * (14 - late) + [(0, ItemClass.DUPLICATE)] * late
     window = make_window([shared + own, *([[]] * LAG)])
-    assert window.get_limits(1 + LAG).leading == (limit, 4, 4, 4)
+    assert window.get_limits(1 + LAG).proposing == (limit, 4, 4, 4)
 
 
 def test_L9_window_ends_a_fixed_number_of_blocks_below_the_parent() -> None:
     """A block counts from then on, for 64 blocks."""
     window = make_window([make_block((0, 1)), *([[]] * (WINDOW_BLOCKS + LAG - 1))])
-    slow = [parent for parent in range(1, window.executed + 1) if window.get_limits(parent).leading[0] == 1]
+    slow = [parent for parent in range(1, window.executed + 1) if window.get_limits(parent).proposing[0] == 1]
     assert slow == list(range(1 + LAG, 1 + LAG + WINDOW_BLOCKS))[: len(slow)]
     window.on_executed([])
     assert window.get_limits(WINDOW_BLOCKS + LAG + 1) == LaneLimits(FAST, FAST)
@@ -91,4 +91,4 @@ def test_L9_all_who_know_the_window_decide_equally(seed: int) -> None:
 def test_L9_window_remembers_no_more_than_a_proposal_may_ask_about() -> None:
     """Memory is bounded. # I11"""
     window = make_window([make_block((1, 1))] * 500)
-    assert (window.size, window.executed) == (window.size_max, 500)
+    assert (window.size, window.executed) == (window.max_size, 500)

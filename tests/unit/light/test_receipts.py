@@ -8,20 +8,20 @@ import pytest
 
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import LocalError, VerificationError
-from sequencer.execution.receipts import build_receipt
+from sequencer.execution.proofs import build_receipt
 from sequencer.light import verify_file, verify_receipt
 from sequencer.light.chain import verify_chain
-from sequencer.light.receipts import ReceiptView
+from sequencer.light.receipts import VerifiedReceipt
 from sequencer.types.bundle import AtLeast
 from sequencer.types.outcome import Status
 from sequencer.types.receipt import CertifiedChain, Receipt
-from tests.execution_world import (
+from tests.support.execution import (
     ALPHA,
     BOB,
     CAROL,
     GAMMA,
     GENESIS,
-    World,
+    EngineHarness,
     make_genesis,
     make_leg,
     set_key,
@@ -37,7 +37,7 @@ class Case:
     """A block with commits and an abort, certified two heights later."""
 
     def __init__(self) -> None:
-        self.world = World()
+        self.world = EngineHarness()
         self.committed = self.world.make_bundle(LEG, make_leg(GAMMA, set_key("kv/m")), LEG)
         self.aborted = self.world.make_bundle(LEG, FALSE)
         others = [self.world.make_bundle(LEG, payer=CAROL) for _ in range(5)]
@@ -55,7 +55,7 @@ RECEIPT = CASE.build(CASE.committed.id)
 SMALL = build_receipt(CASE.block, (), sign_certificate(CASE.block.commitment), CASE.aborted.id)
 
 
-def verify(data: bytes) -> ReceiptView:
+def verify(data: bytes) -> VerifiedReceipt:
     return verify_receipt(data, GENESIS, verify_ed25519)
 
 
@@ -171,7 +171,7 @@ def test_receipt_with_another_outcome_is_refused() -> None:
 
 def test_receipt_names_the_admitted_copy_of_a_repeated_bundle() -> None:
     """A copy that came too early in the same block is inadmissible; the place is that of the second."""
-    world = World()
+    world = EngineHarness()
     first = world.make_bundle(LEG)
     second = world.make_bundle(make_leg(ALPHA, transfer(BOB, 1)), make_leg(GAMMA, set_key("kv/m")))
     block = world.execute(second, first, second, second)

@@ -9,10 +9,9 @@ import trio
 import trio.testing
 
 from sequencer.errors import StoreError
-from sequencer.node.driver import REQUESTS_MAX, TooManyRequests
+from sequencer.node.driver import MAX_PENDING_SUBMISSIONS, TooManyRequests
 from sequencer.store.interface import StoreEffect
 from sequencer.types.effects import (
-    Answer,
     BanPeer,
     CheckItems,
     Continue,
@@ -20,7 +19,8 @@ from sequencer.types.effects import (
     LoadBlocks,
     PersistVote,
     RaiseAlarm,
-    Submission,
+    RespondToSubmission,
+    SubmissionResult,
     SubmissionStatus,
 )
 from sequencer.types.events import (
@@ -34,9 +34,9 @@ from sequencer.types.events import (
     TimerFired,
 )
 from sequencer.types.outcome import Reason, Rejection
-from sequencer.types.records import RecordKind, VoteRecord
-from tests.unit.node.scripted import GatedStore, Notebook, ScriptedCore, make_driver, make_send
-from tests.waiting import wait_until
+from sequencer.types.recovery import RecordKind, VoteRecord
+from tests.support.node_fakes import GatedStore, RecordingSink, ScriptedCore, make_driver, make_send
+from tests.support.waiting import wait_until
 
 
 def make_persist(view: int) -> PersistVote:
@@ -45,7 +45,7 @@ def make_persist(view: int) -> PersistVote:
 
 async def test_effects_behind_a_persist_wait_until_it_is_durable(nursery: trio.Nursery) -> None:
     """What precedes every Persist leaves at once; nothing behind one leaves while the disk works."""
-    store, outside = GatedStore(), Notebook()
+    store, outside = GatedStore(), RecordingSink()
     store.gate.clear()
     core = ScriptedCore(first=[make_send(1), make_persist(1), make_send(2)])
     nursery.start_soon(make_driver(core, store, outside).run)
@@ -59,7 +59,7 @@ async def test_effects_behind_a_persist_wait_until_it_is_durable(nursery: trio.N
 
 async def test_turns_during_a_sync_keep_their_order_and_share_the_next_one(nursery: trio.Nursery) -> None:
     """The replica goes on while the disk works; its effects wait behind and cost one sync together."""
-    store, outside = GatedStore(), Notebook()
+    store, outside = GatedStore(), RecordingSink()
     store.gate.clear()
 
     def script(event: Event) -> list[Effect]:
@@ -85,7 +85,7 @@ async def test_turns_during_a_sync_keep_their_order_and_share_the_next_one(nurse
 
 async def test_failed_store_stops_the_node_before_anything_behind_it_is_sent() -> None:
     """An error of the disk ends the driver; what depended on it never leaves."""
-    store, outside = GatedStore(), Notebook()
+    store, outside = GatedStore(), RecordingSink()
     store.failure = StoreError("cannot sync: Input/output error")
     core = ScriptedCore(first=[make_send(1), make_persist(1), make_send(2)])
 
@@ -101,7 +101,7 @@ async def test_requests_are_answered_by_the_event_that_bears_their_number(nurser
     core = ScriptedCore(
         lambda event: [CheckItems(7, (b"bad",)), LoadBlocks(8, 1, 5), Continue()] if event == PeerConnected(1) else []
     )
-    driver = make_driver(core, GatedStore(), Notebook())
+    driver = make_driver(core, GatedStore(), RecordingSink())
     await driver.inbox.put(PeerConnected(1))
     await driver.inbox.put(PeerConnected(2))
     nursery.start_soon(driver.run)
@@ -127,7 +127,7 @@ async def test_timer_fires_once_and_never_early(nursery: trio.Nursery, autojump_
 
     core._script = script
     due = core.timer
-    nursery.start_soon(make_driver(core, GatedStore(), Notebook()).run)
+    nursery.start_soon(make_driver(core, GatedStore(), RecordingSink()).run)
 
     await wait_until_jumping(lambda: core.events)
 
@@ -139,7 +139,7 @@ async def test_timer_that_is_due_fires_behind_what_has_arrived(nursery: trio.Nur
     """A busy node looks at a proposal that it has before it gives its leader up."""
     core = ScriptedCore()
     core.timer = int(trio.current_time() * 1000) - 1
-    driver = make_driver(core, GatedStore(), Notebook())
+    driver = make_driver(core, GatedStore(), RecordingSink())
     await driver.inbox.put(PeerConnected(1))
     nursery.start_soon(driver.run)
     await wait_until(lambda: len(core.events) >= 2)
@@ -158,7 +158,7 @@ async def wait_until_jumping(condition: object) -> None:
 
 async def test_source_outside_waits_while_the_inbox_is_full(autojump_clock: trio.testing.MockClock) -> None:
     """A flood slows its source down; nothing is lost and memory stays bounded."""
-    driver = make_driver(ScriptedCore(), GatedStore(), Notebook())
+    driver = make_driver(ScriptedCore(), GatedStore(), RecordingSink())
     with trio.move_on_after(0.05) as scope:
         for peer in range(1_000):
             await driver.inbox.put(PeerConnected(peer))
@@ -168,38 +168,38 @@ async def test_source_outside_waits_while_the_inbox_is_full(autojump_clock: trio
 
 async def test_submission_returns_what_the_replica_answers(nursery: trio.Nursery) -> None:
     """One answer per request, and a request that its client gave up is forgotten."""
-    submission = Submission(SubmissionStatus.ACCEPTED, bytes(32))
+    submission = SubmissionResult(SubmissionStatus.ACCEPTED, bytes(32))
     core = ScriptedCore(
         lambda event: (
-            [Answer(event.request, (submission,))]
+            [RespondToSubmission(event.request, (submission,))]
             if isinstance(event, ItemsSubmitted) and event.items == (b"one",)
             else []
         )
     )
-    driver = make_driver(core, GatedStore(), Notebook())
+    driver = make_driver(core, GatedStore(), RecordingSink())
     nursery.start_soon(driver.run)
 
     assert await driver.submit([b"one"]) == (submission,)
     with trio.move_on_after(0.02):
         await driver.submit([b"never answered"])
 
-    assert driver._answers == {}
+    assert driver._pending == {}
 
 
 async def test_submissions_beyond_the_bound_are_refused(nursery: trio.Nursery) -> None:
     """A client is told at once when too many wait."""
-    driver = make_driver(ScriptedCore(), GatedStore(), Notebook())
+    driver = make_driver(ScriptedCore(), GatedStore(), RecordingSink())
     nursery.start_soon(driver.run)
-    for _ in range(REQUESTS_MAX):
+    for _ in range(MAX_PENDING_SUBMISSIONS):
         nursery.start_soon(driver.submit, [b"waits"])
-    await wait_until(lambda: len(driver._answers) == REQUESTS_MAX)
+    await wait_until(lambda: len(driver._pending) == MAX_PENDING_SUBMISSIONS)
     with pytest.raises(TooManyRequests):
         await driver.submit([b"too many"])
 
 
 async def test_bans_and_alarms_are_passed_on(nursery: trio.Nursery) -> None:
     """What the replica finds out about others reaches the network and the log."""
-    outside = Notebook()
+    outside = RecordingSink()
     core = ScriptedCore(first=[BanPeer(2, "bad"), RaiseAlarm("two finalizations")])
     nursery.start_soon(make_driver(core, GatedStore(), outside).run)
     await wait_until(lambda: outside.lines == ["ban 2", "alarm two finalizations"])
@@ -208,7 +208,7 @@ async def test_bans_and_alarms_are_passed_on(nursery: trio.Nursery) -> None:
 async def test_turn_is_bounded(nursery: trio.Nursery) -> None:
     """However much waits, other tasks run after 64 events."""
     core = ScriptedCore()
-    driver = make_driver(core, GatedStore(), Notebook())
+    driver = make_driver(core, GatedStore(), RecordingSink())
     for _ in range(200):
         await driver.inbox.put(ItemsGossiped((b"x",)))
     nursery.start_soon(driver.run)

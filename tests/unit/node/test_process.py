@@ -10,7 +10,7 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from sequencer.node.process import DESCRIPTORS, _stop_on_signal, allow_descriptors
+from sequencer.node.process import DESCRIPTOR_LIMIT, _stop_on_signal, raise_descriptor_limit
 
 
 def test_connections_leave_descriptors_to_the_store() -> None:
@@ -18,8 +18,8 @@ def test_connections_leave_descriptors_to_the_store() -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (256, hard))
     try:
-        allow_descriptors()
-        assert resource.getrlimit(resource.RLIMIT_NOFILE) == (min(DESCRIPTORS, hard), hard)
+        raise_descriptor_limit()
+        assert resource.getrlimit(resource.RLIMIT_NOFILE) == (min(DESCRIPTOR_LIMIT, hard), hard)
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from sequencer.ordering.delivery import Delivery
+from sequencer.ordering.delivery import DeliveryQueue
 from sequencer.types.batch import Batch
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.primitives import Digest, Position, Tip, ValidatorIndex
 from sequencer.types.vote import VoteKind
-from tests.unit.core_world import Group, at, set_tip, tip
+from tests.support.committee import SigningCommittee, at, set_tip, tip
 
-GROUP = Group()
+GROUP = SigningCommittee()
 CHAIN = GROUP.chain(1, 6)
 
 
@@ -47,15 +47,15 @@ def make_headers(*positions: int) -> list[BlockHeader]:
     return headers[1:]
 
 
-def deliver(shelf: Shelf, *headers: BlockHeader) -> Delivery:
-    delivery = Delivery(GROUP.committee.seed, GROUP.root, shelf)
+def deliver(shelf: Shelf, *headers: BlockHeader) -> DeliveryQueue:
+    delivery = DeliveryQueue(GROUP.committee.seed, GROUP.root, shelf)
     for header in headers:
         delivery.add(header, None)
     return delivery
 
 
-def take(delivery: Delivery, now_ms: int = 0) -> FinalizedBlock | None:
-    return delivery.take((2, 3), at(now_ms))
+def take(delivery: DeliveryQueue, now_ms: int = 0) -> FinalizedBlock | None:
+    return delivery.pop_ready((2, 3), at(now_ms))
 
 
 def test_O1_whole_block_is_handed_out_with_its_batches() -> None:
@@ -113,7 +113,7 @@ def test_C4_finalization_stays_with_its_block() -> None:
     """A block is stored with the certificate that it was handed in with."""
     (header,) = make_headers(0)
     certificate = GROUP.certify(VoteKind.FINALIZE, 1, header.digest)
-    delivery = Delivery(GROUP.committee.seed, GROUP.root, Shelf())
+    delivery = DeliveryQueue(GROUP.committee.seed, GROUP.root, Shelf())
     delivery.add(header, certificate)
     block = take(delivery)
     assert block is not None

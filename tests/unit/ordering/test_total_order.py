@@ -8,9 +8,9 @@ import pytest
 
 from sequencer.ordering.total_order import compute_batch_order, compute_lane_order
 from sequencer.types.block import BlockHeader
-from tests.unit.core_world import Group, name_digest
+from tests.support.committee import SigningCommittee, name_digest
 
-GROUP = Group()
+GROUP = SigningCommittee()
 HEADER = GROUP.child(GROUP.root)
 SEED = name_digest("seed")
 LANES = [GROUP.chain(lane, count) for lane, count in enumerate((3, 0, 1, 2))]

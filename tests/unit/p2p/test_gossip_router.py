@@ -10,8 +10,8 @@ from libp2p.pubsub.pb import rpc_pb2
 from libp2p.pubsub.rpc_queue import RpcQueue
 from trio.testing import wait_all_tasks_blocked
 
-from p2p.gossip_router import IHAVE_IDS_MAX, GuardedRouter, PeerQueue
-from p2p.protocols import GOSSIP_BYTES_MAX, GOSSIP_PEER_QUEUE_BYTES_MAX
+from p2p.gossip_router import MAX_IHAVE_IDS, HardenedRouter, PeerQueue
+from p2p.protocols import MAX_GOSSIP_BYTES, MAX_GOSSIP_PEER_QUEUE_BYTES
 
 STRANGER = ID(b"stranger")
 
@@ -20,7 +20,7 @@ class Line:
     """A router that has joined one topic, and what leaves it for the stranger."""
 
     def __init__(self) -> None:
-        self.router = GuardedRouter(frozenset())
+        self.router = HardenedRouter(frozenset())
         self.router.mesh["topic"] = set()
         self._queue = RpcQueue(max_size=1_000)
         seen = SimpleNamespace(has=lambda _: False)
@@ -35,7 +35,7 @@ class Line:
 
 
 def make_message(number: int) -> rpc_pb2.Message:
-    return rpc_pb2.Message(from_id=b"origin", seqno=b"%d" % number, data=bytes(GOSSIP_BYTES_MAX), topicIDs=["topic"])
+    return rpc_pb2.Message(from_id=b"origin", seqno=b"%d" % number, data=bytes(MAX_GOSSIP_BYTES), topicIDs=["topic"])
 
 
 async def test_message_that_is_asked_for_a_thousand_times_is_sent_once() -> None:
@@ -73,11 +73,11 @@ async def test_topics_that_a_stranger_makes_up_are_not_remembered() -> None:
 async def test_of_what_a_stranger_says_to_have_not_all_is_asked_for() -> None:
     """Its answers pile up here if it does not read them."""
     line = Line()
-    ids = [b"id %d" % number for number in range(IHAVE_IDS_MAX + 1)]
+    ids = [b"id %d" % number for number in range(MAX_IHAVE_IDS + 1)]
     control = rpc_pb2.ControlMessage(ihave=[rpc_pb2.ControlIHave(topicID="topic", messageIDs=ids)] * 2)
     await line.router.handle_rpc(rpc_pb2.RPC(control=control), STRANGER)
     [packet] = await line.take_all()
-    assert [len(asked.messageIDs) for asked in packet.control.iwant] == [IHAVE_IDS_MAX]
+    assert [len(asked.messageIDs) for asked in packet.control.iwant] == [MAX_IHAVE_IDS]
 
 
 async def test_heartbeat_stays_quick_where_peers_are_few(nursery: trio.Nursery) -> None:
@@ -98,6 +98,6 @@ async def test_peer_that_reads_nothing_costs_4_mib() -> None:
     taken = 0
     while queue.push(packet):
         taken += 1
-    assert taken == GOSSIP_PEER_QUEUE_BYTES_MAX // packet.ByteSize()
+    assert taken == MAX_GOSSIP_PEER_QUEUE_BYTES // packet.ByteSize()
     assert await queue.pop() == packet
     assert [queue.push(packet), queue.push(packet)] == [True, False]

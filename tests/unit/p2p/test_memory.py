@@ -14,13 +14,13 @@ from p2p.errors import ConfigurationError
 from p2p.memory import MemoryHub, MemoryNetwork
 from p2p.network import (
     GossipArrived,
-    HostPeer,
     LocalHost,
     MessageArrived,
-    NetworkConfiguration,
+    NetworkConfig,
     NetworkEvent,
     PeerDown,
     PeerUp,
+    RemoteHost,
     RemotePeer,
 )
 from p2p.protocols import LIMITS
@@ -29,11 +29,11 @@ ADDRESS = "/ip4/127.0.0.1/tcp/1"
 NAMES = ("a", "b", "c")
 
 
-def create_configuration(name: str) -> NetworkConfiguration:
-    host = HostPeer("unused", ADDRESS)
+def create_configuration(name: str) -> NetworkConfig:
+    host = RemoteHost("unused", ADDRESS)
     peers = tuple(RemotePeer(other, host, host, host) for other in NAMES if other != name)
     local = LocalHost(name.encode() * 32, ADDRESS)
-    return NetworkConfiguration(name, b"network1", local, local, local, peers)
+    return NetworkConfig(name, b"network1", local, local, local, peers)
 
 
 @asynccontextmanager
@@ -76,7 +76,7 @@ async def test_cut_after_hold_loses_the_suffix_and_both_sides_see_it() -> None:
         assert await take(networks["b"], 1) == [MessageArrived("a", "votes", b"kept")]
         hub.hold("a", "b")
         networks["a"].send("b", "votes", b"lost")
-        hub.cut("a", "b")
+        hub.partition("a", "b")
         assert await take(networks["a"], 1) == [PeerDown("b")]
         assert not networks["a"].send("b", "votes", b"refused")
         hub.release("a", "b")
@@ -90,7 +90,7 @@ async def test_full_votes_queue_breaks_the_connection() -> None:
     hub = MemoryHub()
     async with run_all(hub) as networks:
         hub.hold("a", "b")
-        size = LIMITS["votes"].message_bytes_max
+        size = LIMITS["votes"].max_message_bytes
         sent = [networks["a"].send("b", "votes", bytes(size)) for _ in range(5)]
         assert sent == [True] * 4 + [False]
         assert await take(networks["a"], 2) == [PeerDown("b"), PeerUp("b")]
@@ -101,7 +101,7 @@ async def test_full_data_queue_refuses_and_keeps_the_connection() -> None:
     hub = MemoryHub()
     async with run_all(hub) as networks:
         hub.hold("a", "b")
-        size = LIMITS["data"].message_bytes_max
+        size = LIMITS["data"].max_message_bytes
         assert [networks["a"].send("b", "data", bytes(size)) for _ in range(5)] == [True] * 4 + [False]
         assert networks["a"].get_statistics().counters["data_queue_full"] == 1
         assert networks["a"].get_statistics().peers_up == ("b", "c")
@@ -159,15 +159,15 @@ async def test_verdicts_are_judged_where_they_arrive() -> None:
     async with run_all(hub) as networks:
         assert not networks["a"].publish(b"verdict", "verdicts")
         for network in networks.values():
-            network.configuration = replace(network.configuration, is_verdict_message=lambda data: data == b"good")
+            network.configuration = replace(network.configuration, validate_verdicts=lambda data: data == b"good")
         assert networks["a"].publish(b"bad", "verdicts")
         assert networks["a"].publish(b"good", "verdicts")
         assert await take(networks["b"], 1) == [GossipArrived(networks["a"].peer_id, b"good", "verdicts")]
-        assert networks["b"].bad_items == {networks["a"].peer_id: 1}
+        assert networks["b"].strikes == {networks["a"].peer_id: 1}
 
 
 async def test_message_above_the_limit_is_the_callers_error() -> None:
     """The bound is the channel's."""
     async with run_all(MemoryHub()) as networks:
         with pytest.raises(ConfigurationError, match="payload"):
-            networks["a"].send("b", "votes", bytes(LIMITS["votes"].message_bytes_max + 1))
+            networks["a"].send("b", "votes", bytes(LIMITS["votes"].max_message_bytes + 1))

@@ -8,33 +8,41 @@ import pytest
 
 from sequencer.consensus import block_tree
 from sequencer.store import interface
-from sequencer.sync import descent
+from sequencer.sync import backward_sync
 from sequencer.types import effects as out
 from sequencer.types import events
 from sequencer.types.batch import Batch, decode_payload
-from sequencer.types.evidence import Statement
-from sequencer.types.messages import (
-    SYNC_BLOCKS_MAX,
-    Accusation,
+from sequencer.types.evidence import SignedDigest
+from sequencer.types.peer_messages import (
+    MAX_SYNC_BLOCKS,
     Batches,
+    EvidenceMessage,
     GetBatches,
     Have,
     HaveEntry,
-    Message,
-    SyncBlocks,
+    PeerMessage,
+    SyncResponse,
 )
 from sequencer.types.primitives import Tip
 from sequencer.types.vote import Certificate, Proposal, Vote, VoteKind
-from tests.unit.core_world import NOBODY, PARAMETERS, Group, make_genesis, name_digest, set_tip, tip
+from tests.support.committee import (
+    INVALID_SIGNATURE,
+    PARAMETERS,
+    SigningCommittee,
+    make_genesis,
+    name_digest,
+    set_tip,
+    tip,
+)
+from tests.support.replicas import ReplicaCluster, make_bundle
 from tests.unit.replica.test_cluster import assert_no_contradiction, assert_prefixes, is_executed
-from tests.unit.replica.world import Cluster, make_bundle
 
-GROUP = Group()
+GROUP = SigningCommittee()
 LIAR = 3
 HONEST = (0, 1, 2)
 
 
-class Scene(Cluster):
+class Scene(ReplicaCluster):
     """Three honest replicas and a scripted validator 3, which hears everything they send to it."""
 
     def __init__(self) -> None:
@@ -42,7 +50,7 @@ class Scene(Cluster):
         for index in HONEST:
             self.handle(index, events.PeerConnected(LIAR))
 
-    def say(self, message: Message, *targets: int) -> None:
+    def say(self, message: PeerMessage, *targets: int) -> None:
         """Let the liar send a message to some."""
         for target in targets or HONEST:
             self.handle(target, events.MessageReceived(LIAR, message))
@@ -69,7 +77,7 @@ def test_X5_forked_lane_becomes_one_lane_for_everybody(depth: int) -> None:
     second, third = (index for index in HONEST if index != first)
     left, right = GROUP.chain(LIAR, 4, "left"), GROUP.chain(LIAR, depth, "right")
     scene = Scene()
-    scene.is_dropped = lambda source, target, message: isinstance(message, Accusation | Statement)
+    scene.is_dropped = lambda source, target, message: isinstance(message, EvidenceMessage | SignedDigest)
     for batch in left[:3]:
         scene.say(batch, first, second)
     for batch in right:
@@ -97,7 +105,7 @@ def test_X5_forked_lane_that_is_proven_is_the_same_for_everybody(depth: int) -> 
         scene.say(make_have(left[2]), index)
     scene.run(12_000)
     assert {evidence.kind.rule for index in HONEST for evidence in scene.replicas[index].get_evidence()} == {"X5"}
-    assert min(replica.executor.height for replica in scene.replicas.values()) >= 5
+    assert min(replica.engine.height for replica in scene.replicas.values()) >= 5
     assert_prefixes(scene)
 
 
@@ -123,7 +131,7 @@ def test_L6_leader_that_names_a_forged_batch_of_another_gets_no_vote() -> None:
     scene = Scene()
     view = GROUP.find_view(LIAR)
     scene.run(60_000, lambda: all(r.get_statistics().view >= view for r in scene.replicas.values()))
-    forged = replace(GROUP.batch(0, 1, items=(b"forged",)), signature=NOBODY)
+    forged = replace(GROUP.batch(0, 1, items=(b"forged",)), signature=INVALID_SIGNATURE)
     head = scene.disks[0].blocks[-1].header if scene.disks[0].blocks else GROUP.root
     entered = scene.replicas[0].get_statistics().view
     header = GROUP.child(head, view=entered, cut=set_tip(head.cut, 0, tip(forged)))
@@ -190,13 +198,13 @@ def test_L6_tip_that_can_never_be_whole_is_not_asked_for(is_known: bool) -> None
 
 def test_L6_O1_batches_that_only_slow_voters_hold_are_found() -> None:
     """Two liars of seven give each lane to one honest validator, whose votes come too late for any certificate."""
-    cluster = Cluster(make_genesis((1,) * 7))
+    cluster = ReplicaCluster(make_genesis((1,) * 7))
     told = {5: (0, 6), 6: (1, 5)}
 
-    def is_dropped(source: int, target: int, message: Message) -> bool:
+    def is_dropped(source: int, target: int, message: PeerMessage) -> bool:
         if source in told and isinstance(message, Batch):
             return target not in told[source]
-        is_answer = isinstance(message, Batches | SyncBlocks)
+        is_answer = isinstance(message, Batches | SyncResponse)
         return (source in told and is_answer) or (source in (0, 1) and isinstance(message, Vote))
 
     def is_liar_next() -> bool:
@@ -216,10 +224,10 @@ def test_L6_O1_batches_that_only_slow_voters_hold_are_found() -> None:
 
 def test_L6_O1_batch_that_one_slow_voter_holds_is_asked_of_it_at_once() -> None:
     """A liar that withholds its lane from the others must not cost them T_FETCH for each block."""
-    cluster = Cluster()
+    cluster = ReplicaCluster()
 
-    def is_dropped(source: int, target: int, message: Message) -> bool:
-        is_withheld = isinstance(message, Batches | SyncBlocks) or (isinstance(message, Batch) and target != 2)
+    def is_dropped(source: int, target: int, message: PeerMessage) -> bool:
+        is_withheld = isinstance(message, Batches | SyncResponse) or (isinstance(message, Batch) and target != 2)
         return (source == LIAR and is_withheld) or (source == 2 and isinstance(message, Vote))
 
     def is_final() -> bool:
@@ -235,9 +243,9 @@ def test_L6_O1_batch_that_one_slow_voter_holds_is_asked_of_it_at_once() -> None:
     assert is_executed(cluster, bundle.id)
 
 
-def run_without_finality(away_ms: int) -> Cluster:
+def run_without_finality(away_ms: int) -> ReplicaCluster:
     """Return replicas of which one is away, while the liar notarizes with the others and finalizes nothing."""
-    cluster = Cluster()
+    cluster = ReplicaCluster()
     cluster.is_dropped = lambda source, target, message: (
         LIAR in (source, target) and isinstance(message, Vote | Certificate) and message.kind is VoteKind.FINALIZE
     )
@@ -252,7 +260,7 @@ def test_C4_chain_longer_than_the_table_of_headers_becomes_final(
     monkeypatch: pytest.MonkeyPatch, is_restarted: bool
 ) -> None:
     """What was notarized is pushed out nowhere, else nobody could ever deliver a block again."""
-    monkeypatch.setattr(block_tree, "OPEN_HEADERS_MAX", 8)
+    monkeypatch.setattr(block_tree, "MAX_UNFINALIZED_HEADERS", 8)
     cluster = run_without_finality(10_000)
     if is_restarted:
         recoveries = {index: cluster.stop(index).recover() for index in (0, 1)}
@@ -265,16 +273,16 @@ def test_C4_chain_longer_than_the_table_of_headers_becomes_final(
 
 def test_R2_validator_catches_up_with_a_run_longer_than_any_answer(monkeypatch: pytest.MonkeyPatch) -> None:
     """Peers hold neither its headers in memory, nor may the liar be needed for the next commitment."""
-    monkeypatch.setattr(block_tree, "FINALIZED_HEADERS_MAX", 8)
-    for module in (descent, interface):
-        monkeypatch.setattr(module, "SYNC_HEADERS_MAX", SYNC_BLOCKS_MAX)
+    monkeypatch.setattr(block_tree, "MAX_FINALIZED_HEADERS", 8)
+    for module in (backward_sync, interface):
+        monkeypatch.setattr(module, "MAX_SYNC_HEADERS", MAX_SYNC_BLOCKS)
     cluster = run_without_finality(90_000)
     cluster.stop(LIAR)
     cluster.start(2, cluster.disks[2].recover())
     cluster.run(cluster.now_ms + 10_000)
     certified = [cluster.disks[index].commitment for index in HONEST]
-    assert min(cluster.heights) > 4 * SYNC_BLOCKS_MAX
-    assert min(0 if newest is None else newest.height for newest in certified) > 4 * SYNC_BLOCKS_MAX
+    assert min(cluster.heights) > 4 * MAX_SYNC_BLOCKS
+    assert min(0 if newest is None else newest.height for newest in certified) > 4 * MAX_SYNC_BLOCKS
 
 
 @pytest.mark.parametrize("away_ms", [10_000, 60_000])

@@ -9,28 +9,28 @@ import pytest
 
 from sequencer.consensus import block_tree
 from sequencer.crypto.hashing import ZERO_DIGEST
-from sequencer.replica import settling
+from sequencer.replica import step_loop
 from sequencer.types import effects as out
-from sequencer.types.messages import Hello, Message
 from sequencer.types.outcome import Status
 from sequencer.types.parameters import Parameters
-from sequencer.types.records import RecordKind
+from sequencer.types.peer_messages import Hello, PeerMessage
+from sequencer.types.recovery import RecordKind
 from sequencer.types.vote import Certificate, Proposal, VoteKind
-from tests.unit.core_world import Group, make_genesis
-from tests.unit.replica.world import Cluster, make_bundle
+from tests.support.committee import SigningCommittee, make_genesis
+from tests.support.replicas import ReplicaCluster, make_bundle
 
 
-def get_chains(cluster: Cluster) -> list[list[bytes]]:
+def get_chains(cluster: ReplicaCluster) -> list[list[bytes]]:
     return [[block.header.digest for block in cluster.disks[index].blocks] for index in sorted(cluster.disks)]
 
 
-def assert_prefixes(cluster: Cluster) -> None:
+def assert_prefixes(cluster: ReplicaCluster) -> None:
     """Any two chains are prefixes of each other. # I5"""
     longest = max(get_chains(cluster), key=len)
     assert all(chain == longest[: len(chain)] for chain in get_chains(cluster))
 
 
-def assert_no_contradiction(cluster: Cluster) -> None:
+def assert_no_contradiction(cluster: ReplicaCluster) -> None:
     """No validator ever logged two digests for one thing, nor nullify with finalize. # I9"""
     for disk in cluster.disks.values():
         said: dict[tuple[RecordKind, int], bytes] = {}
@@ -40,7 +40,7 @@ def assert_no_contradiction(cluster: Cluster) -> None:
         assert not nullified & {number for kind, number in said if kind is RecordKind.FINALIZE}
 
 
-def is_executed(cluster: Cluster, *ids: bytes) -> bool:
+def is_executed(cluster: ReplicaCluster, *ids: bytes) -> bool:
     """Tell whether every running validator has executed these bundles."""
     return all(not replica.is_pending(i) for replica in cluster.replicas.values() for i in ids) and all(
         set(ids) <= {r.item_id for e in cluster.find(index, out.StoreExecution) for r in e.block.results}
@@ -51,7 +51,7 @@ def is_executed(cluster: Cluster, *ids: bytes) -> bool:
 @pytest.mark.parametrize("powers", [(1,), (1, 1), (1, 1, 1), (1, 1, 1, 1), (1,) * 5, (1,) * 7, (3, 2, 1, 1)])
 def test_G1_committees_of_every_size_run_and_agree(powers: tuple[int, ...]) -> None:
     """A transaction is executed by all, with one state."""
-    cluster = Cluster(make_genesis(powers))
+    cluster = ReplicaCluster(make_genesis(powers))
     bundle = make_bundle(cluster.genesis, 0)
     cluster.submit(0, bundle)
     cluster.run(3_000, lambda: is_executed(cluster, bundle.id))
@@ -61,7 +61,7 @@ def test_G1_committees_of_every_size_run_and_agree(powers: tuple[int, ...]) -> N
 
 def test_I1_transactions_through_all_lanes_come_out_in_one_order() -> None:
     """Four lanes, one chain, one state."""
-    cluster = Cluster()
+    cluster = ReplicaCluster()
     bundles = [make_bundle(cluster.genesis, sequence, payer) for payer in range(4) for sequence in range(5)]
     for number, bundle in enumerate(bundles):
         cluster.submit(number % 4, bundle, request=number + 1)
@@ -74,7 +74,7 @@ def test_I1_transactions_through_all_lanes_come_out_in_one_order() -> None:
 
 def test_L1_lane_of_which_blocks_take_few_batches_makes_no_more_than_those() -> None:
     """One per block, as of a lane under spam (L9): items gather instead of waiting behind a full window."""
-    cluster = Cluster(make_genesis(parameters=Parameters(lane_advance_max=1)))
+    cluster = ReplicaCluster(make_genesis(parameters=Parameters(max_lane_advance=1)))
     bundles = [make_bundle(cluster.genesis, number // 16, channel=number % 16) for number in range(240)]
     for number, bundle in enumerate(bundles):
         cluster.submit(0, bundle, request=number + 1)
@@ -85,7 +85,7 @@ def test_L1_lane_of_which_blocks_take_few_batches_makes_no_more_than_those() -> 
 
 def test_A6_sequences_sent_to_two_validators_all_take_effect() -> None:
     """What is ordered before its predecessor is queued again."""
-    cluster = Cluster()
+    cluster = ReplicaCluster()
     bundles = [make_bundle(cluster.genesis, sequence) for sequence in range(6)]
     for bundle in reversed(bundles):
         cluster.submit(bundle.bundle.sequence % 2, bundle, request=bundle.bundle.sequence + 1)
@@ -96,7 +96,7 @@ def test_A6_sequences_sent_to_two_validators_all_take_effect() -> None:
 
 def test_I12_one_of_four_dead_does_not_stop_the_others() -> None:
     """Its views are nullified and the others go on."""
-    cluster = Cluster()
+    cluster = ReplicaCluster()
     cluster.run(500)
     cluster.stop(2)
     before = max(cluster.heights)
@@ -109,7 +109,7 @@ def test_I12_one_of_four_dead_does_not_stop_the_others() -> None:
 
 def test_R1_restarted_validator_signs_nothing_twice_and_goes_on() -> None:
     """Killed in the middle of views, again and again."""
-    cluster = Cluster()
+    cluster = ReplicaCluster()
     for round_number in range(12):
         cluster.submit(round_number % 4, make_bundle(cluster.genesis, round_number), request=round_number + 1)
         cluster.run(cluster.now_ms + 83)
@@ -124,7 +124,7 @@ def test_R1_restarted_validator_signs_nothing_twice_and_goes_on() -> None:
 @pytest.mark.parametrize("kill_ms", [40, 301, 503, 505, 507, 509, 511, 540, 777, 1_003])
 def test_R1_all_killed_at_once_resume_with_the_same_chain(kill_ms: int) -> None:
     """Whatever was certified when the power failed stays."""
-    cluster = Cluster()
+    cluster = ReplicaCluster()
     cluster.submit(0, make_bundle(cluster.genesis, 0))
     cluster.run(kill_ms)
     disks = [cluster.stop(index) for index in range(4)]
@@ -140,7 +140,7 @@ def test_R1_all_killed_at_once_resume_with_the_same_chain(kill_ms: int) -> None:
 @pytest.mark.parametrize("kill_ms", [301, 505, 509, 777])
 def test_R1_all_killed_and_one_stays_dead(kill_ms: int) -> None:
     """Three of four are enough, though the fourth knew a certificate that made them move."""
-    cluster = Cluster()
+    cluster = ReplicaCluster()
     cluster.submit(0, make_bundle(cluster.genesis, 0))
     cluster.run(kill_ms)
     disks = [cluster.stop(index) for index in range(4)]
@@ -153,7 +153,7 @@ def test_R1_all_killed_and_one_stays_dead(kill_ms: int) -> None:
 
 def test_R2_validator_that_was_away_catches_up() -> None:
     """It asks for what it missed and goes on voting."""
-    cluster = Cluster()
+    cluster = ReplicaCluster()
     cluster.run(300)
     disk = cluster.stop(3)
     for number in range(20):
@@ -168,8 +168,8 @@ def test_R2_validator_that_was_away_catches_up() -> None:
 
 def test_R2_validator_further_behind_than_headers_are_kept_catches_up(monkeypatch: pytest.MonkeyPatch) -> None:
     """It hears of the newest final block first, and nobody has the headers in between in memory any more."""
-    monkeypatch.setattr(block_tree, "FINALIZED_HEADERS_MAX", 20)
-    cluster = Cluster(indices=(0, 1, 2))
+    monkeypatch.setattr(block_tree, "MAX_FINALIZED_HEADERS", 20)
+    cluster = ReplicaCluster(indices=(0, 1, 2))
     for number in range(80):
         cluster.submit(0, make_bundle(cluster.genesis, number), request=number + 1)
         cluster.run(cluster.now_ms + 45)
@@ -182,7 +182,7 @@ def test_R2_validator_further_behind_than_headers_are_kept_catches_up(monkeypatc
 
 def test_R2_restart_from_a_snapshot_goes_on_with_the_same_commitments() -> None:
     """Blocks below the snapshot need not be executed again, nor be there."""
-    cluster = Cluster(make_genesis(parameters=Parameters(snapshot_interval_heights=5)))
+    cluster = ReplicaCluster(make_genesis(parameters=Parameters(snapshot_interval_heights=5)))
     for number in range(8):
         cluster.submit(number % 4, make_bundle(cluster.genesis, number // 4, number % 4), request=number + 1)
         cluster.run(cluster.now_ms + 400)
@@ -200,7 +200,7 @@ def test_R2_restart_from_a_snapshot_goes_on_with_the_same_commitments() -> None:
 
 def test_R2_restart_without_any_finalization_stands_on_the_view_of_its_snapshot() -> None:
     """Blocks fetched as a range carry one in the last only, older ones are pruned: a snapshot is final."""
-    cluster = Cluster(make_genesis(parameters=Parameters(snapshot_interval_heights=5)))
+    cluster = ReplicaCluster(make_genesis(parameters=Parameters(snapshot_interval_heights=5)))
     for number in range(8):
         cluster.submit(number % 4, make_bundle(cluster.genesis, number // 4, number % 4), request=number + 1)
         cluster.run(cluster.now_ms + 400)
@@ -219,8 +219,8 @@ def test_R2_restart_without_any_finalization_stands_on_the_view_of_its_snapshot(
 
 def test_R2_full_blocks_bring_snapshots_closer_together(monkeypatch: pytest.MonkeyPatch) -> None:
     """A restart executes few items again, however many a height holds."""
-    monkeypatch.setattr(settling, "ITEMS_PER_SNAPSHOT_MAX", 3)
-    cluster = Cluster()
+    monkeypatch.setattr(step_loop, "MAX_ITEMS_PER_SNAPSHOT", 3)
+    cluster = ReplicaCluster()
     for number in range(8):
         cluster.submit(0, make_bundle(cluster.genesis, number), request=number + 1)
         cluster.run(cluster.now_ms + 400)
@@ -231,26 +231,26 @@ def test_R2_validator_that_catches_up_saves_a_snapshot_at_every_height_that_is_d
     """It finishes several blocks at once, and each is looked at by itself."""
     genesis = make_genesis()
     genesis = replace(genesis, parameters=replace(genesis.parameters, snapshot_interval_heights=10))
-    cluster = Cluster(genesis)
+    cluster = ReplicaCluster(genesis)
     disk = cluster.stop(3)
     cluster.run(10_000)
-    turns = len(cluster.turns)
+    turns = len(cluster.steps)
     cluster.start(3, disk.recover())
     cluster.run(cluster.now_ms + 1_000)
     saved = [
         effect.header.height
-        for turn in cluster.turns[turns:]
+        for turn in cluster.steps[turns:]
         if turn.replica == 3
         for effect in turn.effects
         if isinstance(effect, out.SaveSnapshot)
     ]
     assert len(saved) > 1
-    assert saved == list(range(10, cluster.replicas[3].executor.height + 1, 10))
+    assert saved == list(range(10, cluster.replicas[3].engine.height + 1, 10))
 
 
 def test_D1_observer_follows_and_signs_nothing() -> None:
     """With a damaged log a validator serves, and says why."""
-    cluster = Cluster()
+    cluster = ReplicaCluster()
     cluster.run(800)
     cluster.restart(1, observer_reason="vote log missing")
     logged = len(cluster.disks[1].votes)
@@ -265,11 +265,11 @@ def test_D1_observer_follows_and_signs_nothing() -> None:
 @pytest.mark.parametrize("is_against", [False, True])
 def test_E2_validator_that_a_stored_certificate_contradicts_signs_nothing_after_a_restart(is_against: bool) -> None:
     """The certificate came before the block was executed, then the process died: it votes in no view any more."""
-    cluster = Cluster()
+    cluster = ReplicaCluster()
     cluster.run(3_000, lambda: min(cluster.heights) >= 2)
-    executed = cluster.replicas[3].executor
+    executed = cluster.replicas[3].engine
     digest = ZERO_DIGEST if is_against else executed.commitment.digest
-    certificate = Group(cluster.genesis).commitment_certificate(executed.height, digest, (0, 1, 2))
+    certificate = SigningCommittee(cluster.genesis).commitment_certificate(executed.height, digest, (0, 1, 2))
     before = len(cluster.find(3, out.PersistVote))
     cluster.restart(3, commitment=certificate)
     cluster.run(cluster.now_ms + 3_000)
@@ -279,18 +279,18 @@ def test_E2_validator_that_a_stored_certificate_contradicts_signs_nothing_after_
 
 def test_L1_own_batch_signed_but_lost_makes_an_observer() -> None:
     """A validator that could sign a position twice signs nothing."""
-    cluster = Cluster()
+    cluster = ReplicaCluster()
     cluster.submit(1, make_bundle(cluster.genesis, 0))
     cluster.run(1_000, lambda: any(r.kind is RecordKind.OWN_BATCH for r in cluster.disks[1].votes))
     replica = cluster.restart(1, batches=())
     assert "own batch 1 was signed" in (replica.observer_reason or "")
 
 
-def drop_proposals(share: int) -> Callable[[int, int, Message], bool]:
+def drop_proposals(share: int) -> Callable[[int, int, PeerMessage], bool]:
     """Return a wire that loses every `share`-th proposal and certificate."""
     counted = 0
 
-    def is_dropped(source: int, target: int, message: Message) -> bool:
+    def is_dropped(source: int, target: int, message: PeerMessage) -> bool:
         nonlocal counted
         if isinstance(message, Proposal | Certificate):
             counted += 1
@@ -302,7 +302,7 @@ def drop_proposals(share: int) -> Callable[[int, int, Message], bool]:
 @pytest.mark.parametrize("share", [3, 5, 7])
 def test_I12_lost_proposals_and_certificates_cost_views_and_not_the_chain(share: int) -> None:
     """Header fetch, answers to stale votes and repeated votes make up for it."""
-    cluster = Cluster()
+    cluster = ReplicaCluster()
     cluster.is_dropped = drop_proposals(share)
     cluster.run(40_000, lambda: min(cluster.heights) >= 8)
     assert min(cluster.heights) >= 8
@@ -312,7 +312,7 @@ def test_I12_lost_proposals_and_certificates_cost_views_and_not_the_chain(share:
 
 def test_V12_finalize_votes_exist_only_for_notarized_blocks() -> None:
     """Whoever logged a finalize held the notarization."""
-    cluster = Cluster()
+    cluster = ReplicaCluster()
     cluster.run(3_000)
     for disk in cluster.disks.values():
         final = {r.number: r.digest for r in disk.votes if r.kind is RecordKind.FINALIZE}

@@ -8,16 +8,16 @@ from sequencer.types import effects as out
 from sequencer.types import events
 from sequencer.types.batch import Batch
 from sequencer.types.parameters import Parameters
-from sequencer.types.records import RecordKind
+from sequencer.types.recovery import RecordKind
 from sequencer.types.vote import VoteKind
-from tests.unit.core_world import Group, make_genesis
+from tests.support.committee import SigningCommittee, make_genesis
+from tests.support.replicas import ReplicaCluster, make_bundle
 from tests.unit.replica.test_cluster import assert_no_contradiction, assert_prefixes, is_executed
-from tests.unit.replica.world import Cluster, make_bundle
 
 
-def run_until_death(victims: tuple[int, ...], effect_count: int) -> Cluster:
+def run_until_death(victims: tuple[int, ...], effect_count: int) -> ReplicaCluster:
     """Let validators die each after so many effects, in the middle of whatever turn that is."""
-    cluster = Cluster()
+    cluster = ReplicaCluster()
     for victim in victims:
         cluster.effects_left[victim] = effect_count + 5 * victim
     for number in range(8):
@@ -57,7 +57,7 @@ def test_R1_all_killed_in_the_middle_of_their_turns_go_on(effect_count: int) -> 
 @pytest.mark.parametrize("size", [1, 4])
 def test_P4_without_a_pace_every_turn_still_ends(size: int) -> None:
     """With T_PACE 0 blocks follow each other as fast as messages travel, or as there is something to order."""
-    cluster = Cluster(make_genesis((1,) * size, Parameters(pace_ms=0, batch_delay_ms_max=1)))
+    cluster = ReplicaCluster(make_genesis((1,) * size, Parameters(pace_ms=0, max_batch_delay_ms=1)))
     bundles = [make_bundle(cluster.genesis, sequence, payer) for payer in range(4) for sequence in range(16)]
     cluster.submit(0, *bundles)
     cluster.run(5_000, lambda: is_executed(cluster, *(bundle.id for bundle in bundles)))
@@ -66,14 +66,14 @@ def test_P4_without_a_pace_every_turn_still_ends(size: int) -> None:
 
 def test_C2_alarm_ends_all_signing() -> None:
     """After a contradiction no vote, no batch and no commitment is signed."""
-    group = Group()
-    cluster = Cluster()
+    group = SigningCommittee()
+    cluster = ReplicaCluster()
     cluster.run(600)
     view = cluster.replicas[0].get_statistics().view + 50
     for kind in (VoteKind.NULLIFY, VoteKind.FINALIZE):
         digest = bytes(32) if kind is VoteKind.NULLIFY else group.root.digest
         cluster.handle(0, events.MessageReceived(1, group.certify(kind, view, digest, (1, 2, 3))))
-    cluster.turns.clear()
+    cluster.steps.clear()
     cluster.submit(0, make_bundle(cluster.genesis, 0))
     cluster.run(6_000)
     statistics = cluster.replicas[0].get_statistics()

@@ -7,26 +7,26 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.replica.evidence_pool import EVIDENCE_PER_KIND_MAX, TESTIMONIES_MAX
+from sequencer.consensus.evidence_pool import MAX_EVIDENCE_PER_KIND, MAX_REPORTS_PER_WINDOW
 from sequencer.types import effects as out
 from sequencer.types import events
 from sequencer.types.batch import Batch, compute_payload_hash
 from sequencer.types.commitment import CommitmentVote
 from sequencer.types.evidence import (
-    Contradiction,
+    Equivocation,
     Evidence,
-    FalseBatch,
-    Statement,
+    InvalidBatch,
+    SignedDigest,
     encode_evidence,
-    find_contradiction,
-    make_batch_statement,
-    make_proposal_statement,
+    find_equivocation,
+    make_signed_batch_digest,
+    make_signed_proposal_digest,
 )
-from sequencer.types.messages import Accusation, Have, HaveEntry
+from sequencer.types.peer_messages import EvidenceMessage, Have, HaveEntry
 from sequencer.types.primitives import Tip
 from sequencer.types.signing import SignatureKind
 from sequencer.types.vote import VoteKind
-from tests.unit.core_world import NOBODY, VERIFY, name_digest, set_tip
+from tests.support.committee import INVALID_SIGNATURE, VERIFY, name_digest, set_tip
 from tests.unit.replica.test_byzantine import GROUP, HONEST, LIAR, Scene
 
 A, B = sorted(name_digest(name) for name in "ab")
@@ -47,9 +47,11 @@ def say_votes(scene: Scene, votes: Sequence[tuple[VoteKind, bytes]], target: int
         scene.say(GROUP.vote(LIAR, kind, view, digest), target)
 
 
-def make_pair(view: int, kind: SignatureKind = SignatureKind.NOTARIZE, signer: int = LIAR) -> Contradiction:
-    one, other = (Statement(kind, 0, signer, view, digest, GROUP.sign(signer, kind, view, digest)) for digest in (A, B))
-    found = find_contradiction(one, other)
+def make_pair(view: int, kind: SignatureKind = SignatureKind.NOTARIZE, signer: int = LIAR) -> Equivocation:
+    one, other = (
+        SignedDigest(kind, 0, signer, view, digest, GROUP.sign(signer, kind, view, digest)) for digest in (A, B)
+    )
+    found = find_equivocation(one, other)
     assert found is not None
     return found
 
@@ -85,7 +87,7 @@ def test_forged_second_vote_accuses_nobody_and_bans_its_sender() -> None:
     """The channel says whose vote it is, so a wrong signature is the sender's own fault. # C1 G4"""
     scene = Scene()
     say_votes(scene, [(NOTARIZE, A)], 0)
-    scene.say(replace(GROUP.vote(LIAR, NOTARIZE, 5, B), signature=NOBODY), 0)
+    scene.say(replace(GROUP.vote(LIAR, NOTARIZE, 5, B), signature=INVALID_SIGNATURE), 0)
     assert get_rules(scene, 0) == []
     assert [ban.peer for ban in scene.find(0, out.BanPeer)] == [LIAR]
 
@@ -177,7 +179,7 @@ def test_X6_two_commitments_of_one_height_are_evidence(targets: tuple[int, int])
     """To one validator, or to two: who has executed the height sees that the digest is odd, and shows it. # E2"""
     scene = Scene()
     scene.is_dropped = lambda source, target, message: isinstance(message, CommitmentVote)
-    scene.run(5_000, lambda: min(replica.executor.height for replica in scene.replicas.values()) >= 1)
+    scene.run(5_000, lambda: min(replica.engine.height for replica in scene.replicas.values()) >= 1)
     for target, digest in zip(targets, (A, B), strict=True):
         scene.say(GROUP.commitment_vote(LIAR, 1, digest), target)
     scene.run(scene.now_ms + 1_000)
@@ -223,23 +225,23 @@ def test_X7_batch_with_another_payload_is_no_evidence() -> None:
     """Nobody signed the payload: whoever passed the batch on may have changed it."""
     scene = Scene()
     scene.say(make_false_batch(7, hashed=b"another"), 0)
-    scene.say(replace(make_false_batch(6), signature=NOBODY), 0)
+    scene.say(replace(make_false_batch(6), signature=INVALID_SIGNATURE), 0)
     assert get_rules(scene, 0) == []
 
 
 @pytest.mark.parametrize(
     "evidence",
     [
-        replace(make_pair(5), second=replace(make_pair(5).second, signature=NOBODY)),
-        replace(make_pair(5, signer=1), first=replace(make_pair(5, signer=1).first, signature=NOBODY)),
-        FalseBatch(GROUP.batch(1, 1).header, GROUP.batch(1, 1).signature, GROUP.batch(1, 1).payload),
+        replace(make_pair(5), second=replace(make_pair(5).second, signature=INVALID_SIGNATURE)),
+        replace(make_pair(5, signer=1), first=replace(make_pair(5, signer=1).first, signature=INVALID_SIGNATURE)),
+        InvalidBatch(GROUP.batch(1, 1).header, GROUP.batch(1, 1).signature, GROUP.batch(1, 1).payload),
     ],
     ids=["forged", "against an honest one", "of an honest batch"],
 )
 def test_false_accusation_bans_its_sender_and_is_not_kept(evidence: Evidence) -> None:
     """Who sends evidence vouches for it. # B20"""
     scene = Scene()
-    scene.say(Accusation(evidence), 0)
+    scene.say(EvidenceMessage(evidence), 0)
     assert [ban.peer for ban in scene.find(0, out.BanPeer)] == [LIAR]
     assert scene.replicas[0].get_evidence() == ()
 
@@ -249,7 +251,7 @@ def test_statement_that_nobody_signed_bans_its_sender() -> None:
     scene = Scene()
     batch = GROUP.batch(1, 1)
     scene.handle(0, events.MessageReceived(1, batch))
-    forged = replace(make_batch_statement(batch.header, NOBODY), digest=A)
+    forged = replace(make_signed_batch_digest(batch.header, INVALID_SIGNATURE), digest=A)
     scene.say(forged, 0)
     scene.say(replace(forged, number=2), 0)
     assert [ban.peer for ban in scene.find(0, out.BanPeer)] == [LIAR]
@@ -260,17 +262,17 @@ def test_X3_proof_that_nobody_could_read_is_neither_kept_nor_sent() -> None:
     """Decoding refuses its half; should one get past it, honest nodes must still not ban each other for the proof."""
     scene = Scene()
     scene.say(GROUP.vote(LIAR, FINALIZE, 5, A))
-    scene.say(Statement(SignatureKind.NULLIFY, 0, LIAR, 5, B, GROUP.sign(LIAR, SignatureKind.NULLIFY, 5, B)))
+    scene.say(SignedDigest(SignatureKind.NULLIFY, 0, LIAR, 5, B, GROUP.sign(LIAR, SignatureKind.NULLIFY, 5, B)))
     assert [get_rules(scene, index) for index in HONEST] == [[]] * 3
-    assert [e for e in scene.find(0, out.Broadcast) if isinstance(e.message, Accusation)] == []
-    assert (scene.replicas[0].get_statistics().counters["evidence_unreadable"], scene.find(0, out.BanPeer)) == (1, [])
+    assert [e for e in scene.find(0, out.Broadcast) if isinstance(e.message, EvidenceMessage)] == []
+    assert (scene.replicas[0].get_statistics().counters["evidence_undecodable"], scene.find(0, out.BanPeer)) == (1, [])
 
 
 def test_G4_statement_counts_for_no_certificate() -> None:
     """Votes are not relayed: a statement of a vote is never a vote."""
     scene = Scene()
     for signer in (1, 2):
-        statement = Statement(NOTARIZE_KIND, 0, signer, 1, A, GROUP.sign(signer, NOTARIZE_KIND, 1, A))
+        statement = SignedDigest(NOTARIZE_KIND, 0, signer, 1, A, GROUP.sign(signer, NOTARIZE_KIND, 1, A))
         scene.say(statement, 0)
     scene.say(GROUP.vote(LIAR, NOTARIZE, 1, A), 0)
     assert scene.replicas[0].get_statistics().view == 1
@@ -283,11 +285,11 @@ def test_evidence_per_signer_and_kind_is_bounded() -> None:
     """More would prove nothing new; it is not even verified, and counted. # I11"""
     scene = Scene()
     for view in range(1, 12):
-        scene.say(Accusation(make_pair(view)), 0)
+        scene.say(EvidenceMessage(make_pair(view)), 0)
     forged = make_pair(12)
-    scene.say(Accusation(replace(forged, first=replace(forged.first, signature=NOBODY))), 0)
-    assert get_rules(scene, 0) == ["X1"] * EVIDENCE_PER_KIND_MAX
-    assert scene.replicas[0].get_statistics().counters["evidence_refused"] == 8
+    scene.say(EvidenceMessage(replace(forged, first=replace(forged.first, signature=INVALID_SIGNATURE))), 0)
+    assert get_rules(scene, 0) == ["X1"] * MAX_EVIDENCE_PER_KIND
+    assert scene.replicas[0].get_statistics().counters["evidence_rejected"] == 8
     assert scene.find(0, out.BanPeer) == []
 
 
@@ -301,8 +303,8 @@ def test_statements_about_one_signer_are_bounded_in_time() -> None:
         if leader != 0:
             scene.handle(0, events.MessageReceived(leader, GROUP.propose(header)))
         scene.say(GROUP.vote(LIAR, NOTARIZE, number, name_digest(str(number))), 0)
-    sent = [e.message for e in scene.find(0, out.Broadcast) if isinstance(e.message, Statement)]
-    assert sum(statement.signer == LIAR for statement in sent) <= 2 * TESTIMONIES_MAX
+    sent = [e.message for e in scene.find(0, out.Broadcast) if isinstance(e.message, SignedDigest)]
+    assert sum(statement.signer == LIAR for statement in sent) <= 2 * MAX_REPORTS_PER_WINDOW
     assert get_rules(scene, 0) == []
 
 
@@ -312,8 +314,8 @@ def test_C1_vote_with_a_wrong_signature_is_passed_on_to_nobody() -> None:
     number = next(view for view in range(1, 20) if GROUP.committee.get_leader(view) not in (0, LIAR))
     leader = GROUP.committee.get_leader(number)
     scene.handle(0, events.MessageReceived(leader, GROUP.propose(GROUP.child(GROUP.root, number))))
-    scene.say(replace(GROUP.vote(LIAR, NOTARIZE, number, A), signature=NOBODY), 0)
-    said = [e.message for e in scene.find(0, out.Broadcast) if isinstance(e.message, Statement)]
+    scene.say(replace(GROUP.vote(LIAR, NOTARIZE, number, A), signature=INVALID_SIGNATURE), 0)
+    said = [e.message for e in scene.find(0, out.Broadcast) if isinstance(e.message, SignedDigest)]
     assert all(statement.signer != LIAR for statement in said)
     assert [ban.peer for ban in scene.find(0, out.BanPeer)] == [LIAR]
 
@@ -335,20 +337,20 @@ def test_damaged_evidence_in_the_store_is_not_taken_up() -> None:
     """Whatever the disk says, only what verifies accuses."""
     scene = Scene()
     pair = make_pair(5)
-    scene.disks[0].evidence = [replace(pair, first=replace(pair.first, signature=NOBODY)), make_pair(6)]
+    scene.disks[0].evidence = [replace(pair, first=replace(pair.first, signature=INVALID_SIGNATURE)), make_pair(6)]
     scene.restart(0)
     assert [evidence.number for evidence in scene.replicas[0].get_evidence()] == [6]
-    assert scene.replicas[0].get_statistics().counters["evidence_damaged"] == 1
+    assert scene.replicas[0].get_statistics().counters["evidence_corrupt"] == 1
 
 
 def test_accusation_is_passed_on_once() -> None:
     """Who learns of evidence tells the others, so a finder that reaches one validator reaches all."""
     scene = Scene()
-    scene.say(Accusation(make_pair(5)), 0)
-    scene.say(Accusation(make_pair(5)), 0)
+    scene.say(EvidenceMessage(make_pair(5)), 0)
+    scene.say(EvidenceMessage(make_pair(5)), 0)
     scene.run(500)
     assert [get_rules(scene, index) for index in HONEST] == [["X1"]] * 3
-    told = [e for e in scene.find(0, out.Broadcast) if isinstance(e.message, Accusation)]
+    told = [e for e in scene.find(0, out.Broadcast) if isinstance(e.message, EvidenceMessage)]
     assert len(told) == 1
 
 
@@ -356,15 +358,15 @@ def test_proposal_statement_is_what_a_stranger_verifies() -> None:
     """The header's own digest and view are what the leader's signature states."""
     proposal = GROUP.propose(GROUP.child(GROUP.root))
     leader = GROUP.committee.get_leader(1)
-    statement = make_proposal_statement(leader, proposal.header, proposal.signature)
-    assert statement.is_signed(GROUP.chain_id, GROUP.committee, VERIFY)
+    statement = make_signed_proposal_digest(leader, proposal.header, proposal.signature)
+    assert statement.has_valid_signature(GROUP.chain_id, GROUP.committee, VERIFY)
     assert len(encode_evidence(make_pair(5))) < 300
 
 
 def test_L8_lane_that_is_proven_to_fork_is_proposed_no_more_also_after_a_restart() -> None:
     """The proof may come from somebody else, or from the disk: a leader leaves the lane out for the epoch."""
     scene = Scene()
-    scene.say(Accusation(make_pair(1, SignatureKind.BATCH_HEADER)), 0)
+    scene.say(EvidenceMessage(make_pair(1, SignatureKind.BATCH_HEADER)), 0)
     scene.run(100)
     for index in HONEST:
         scene.restart(index)

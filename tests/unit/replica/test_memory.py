@@ -8,30 +8,29 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.consensus import block_tree
+from sequencer.consensus import block_tree, certifier
 from sequencer.errors import SequencerError
-from sequencer.lanes import held
-from sequencer.mempool import agenda
-from sequencer.replica import commitments
+from sequencer.lanes import state
+from sequencer.mempool import tables
 from sequencer.types import events
-from sequencer.types.messages import (
+from sequencer.types.peer_messages import (
     Batches,
     BlockHeaders,
     GetBatches,
-    GetBlocks,
+    GetBlockHeaders,
     Have,
     HaveEntry,
     Hello,
-    Message,
-    Sync,
-    SyncBlocks,
+    PeerMessage,
+    SyncRequest,
+    SyncResponse,
 )
 from sequencer.types.primitives import Tip
 from sequencer.types.vote import VoteKind
-from tests.unit.core_world import Group, at, make_genesis, name_digest, set_tip
-from tests.unit.replica.world import Cluster, make_bundle
+from tests.support.committee import SigningCommittee, at, make_genesis, name_digest, set_tip
+from tests.support.replicas import ReplicaCluster, make_bundle
 
-GROUP = Group()
+GROUP = SigningCommittee()
 SKIPPED = (
     "executor",
     "_accounts",
@@ -75,7 +74,7 @@ def get_fields(value: object) -> Iterator[object]:
     return (getattr(value, name) for name in names if name not in SKIPPED and hasattr(value, name))
 
 
-def make_flood(number: int) -> list[Message]:
+def make_flood(number: int) -> list[PeerMessage]:
     """Return what a Byzantine validator 1 may send as its `number`-th handful."""
     noise = name_digest(f"noise {number}")
     near, far = 1 + number % 40, 2**20 + number
@@ -92,16 +91,16 @@ def make_flood(number: int) -> list[Message]:
         GROUP.batch(1, 1 + number % 90, noise, (noise,)),
         GROUP.commitment_vote(1, 1 + number % 600, noise),
         GetBatches(number % 4, noise, 1, 3),
-        GetBlocks(noise, 64),
-        Sync(number, 32),
+        GetBlockHeaders(noise, 64),
+        SyncRequest(number, 32),
         Batches(1, (GROUP.batch(1, 1, noise, (noise,)),)),
         BlockHeaders((header,)),
-        SyncBlocks((), None),
+        SyncResponse((), None),
         Hello(2, GROUP.chain_id, 0, far, 2**60, 0, noise, (), (), have),
     ]
 
 
-def flood(cluster: Cluster, first: int, last: int) -> int:
+def flood(cluster: ReplicaCluster, first: int, last: int) -> int:
     """Send so many handfuls to validator 0 and return how large it is then."""
     for number in range(first, last):
         for message in make_flood(number):
@@ -113,7 +112,7 @@ def flood(cluster: Cluster, first: int, last: int) -> int:
 
 def test_I11_flood_by_one_validator_leaves_a_bounded_replica() -> None:
     """Three times the flood leaves hardly more than once."""
-    cluster = Cluster(indices=(0, 2, 3))
+    cluster = ReplicaCluster(indices=(0, 2, 3))
     once = flood(cluster, 0, 150)
     thrice = flood(cluster, 150, 450)
     assert thrice < once * 1.15, (once, thrice)
@@ -121,24 +120,24 @@ def test_I11_flood_by_one_validator_leaves_a_bounded_replica() -> None:
 
 def test_I11_the_count_sees_what_grows() -> None:
     """The control: an element more is counted, however deep."""
-    replica = Cluster(indices=(0,)).replicas[0]
+    replica = ReplicaCluster(indices=(0,)).replicas[0]
     before = count_elements(replica)
-    replica._lanes._held.holdings[2]._heard[3] = deque([Tip(1, name_digest("x"))])
+    replica._lanes._state.haves[2]._tips[3] = deque([Tip(1, name_digest("x"))])
     assert count_elements(replica) > before
 
 
 def test_I11_long_run_does_not_grow_once_its_windows_are_full(monkeypatch: pytest.MonkeyPatch) -> None:
     """Beyond the newest heights nothing is remembered of what was executed; the windows are made short here."""
-    monkeypatch.setattr(agenda, "_TICKETS_MIN", 100)
-    monkeypatch.setattr(held, "LANES_MEMORY_BYTES_MAX", 400_000)
-    monkeypatch.setattr(commitments, "REMEMBERED_MAX", 150)
-    monkeypatch.setattr(block_tree, "FINALIZED_HEADERS_MAX", 150)
-    cluster = Cluster(make_genesis((1,)))
+    monkeypatch.setattr(tables, "_MIN_SWEEP_SIZE", 100)
+    monkeypatch.setattr(state, "MAX_LANES_MEMORY_BYTES", 400_000)
+    monkeypatch.setattr(certifier, "MAX_OWN_DIGESTS", 150)
+    monkeypatch.setattr(block_tree, "MAX_FINALIZED_HEADERS", 150)
+    cluster = ReplicaCluster(make_genesis((1,)))
     sizes = []
     for sequence in range(600):
         cluster.submit(0, make_bundle(cluster.genesis, sequence), request=sequence + 1)
         cluster.run(cluster.now_ms + 41)
-        cluster.turns.clear()
+        cluster.steps.clear()
         if sequence % 195 == 194:
             sizes.append(count_elements(cluster.replicas[0]))
     assert cluster.heights[0] > 560
@@ -147,7 +146,7 @@ def test_I11_long_run_does_not_grow_once_its_windows_are_full(monkeypatch: pytes
 
 def test_flood_is_made_of_messages_that_travel() -> None:
     """The control: most of the flood is accepted without an error, so it reaches the tables."""
-    cluster = Cluster(indices=(0,))
+    cluster = ReplicaCluster(indices=(0,))
     refused = 0
     for message in make_flood(3):
         try:
@@ -159,7 +158,7 @@ def test_flood_is_made_of_messages_that_travel() -> None:
 
 def test_I11_every_table_of_a_running_replica_is_named_and_within_its_bound() -> None:
     """At every moment of a run with transactions, and for a replica that has only started."""
-    cluster = Cluster()
+    cluster = ReplicaCluster()
     for sequence in range(8):
         cluster.submit(sequence % 4, make_bundle(cluster.genesis, sequence // 4, payer=sequence % 4))
     for until_ms in range(100, 3_000, 100):

@@ -7,19 +7,19 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.execution.assets import sum_assets
-from sequencer.execution.machines.transfer import make_balance_key
-from sequencer.mempool.ranking import compute_rank
+from sequencer.execution.vm.builtin.assets import sum_assets
+from sequencer.execution.vm.builtin.transfer import make_balance_key
+from sequencer.mempool.mempool import compute_rank
 from sequencer.types import effects as out
 from sequencer.types.bundle import Leg, Operation
 from sequencer.types.genesis import Rollup
 from sequencer.types.item import SignedBundle
 from sequencer.types.outcome import ItemResult, Status
 from sequencer.types.primitives import Digest
-from tests.execution_world import get_message_id
-from tests.unit.core_world import make_payer
-from tests.unit.executors_world import ALPHA, EXECUTORS, GAMMA, GENESIS
-from tests.unit.replica.test_split_rollups import EXECUTOR, SplitCluster
+from tests.support.committee import make_payer
+from tests.support.execution import get_message_id
+from tests.support.executors import ALPHA, EXECUTORS, GAMMA, GENESIS
+from tests.unit.replica.test_external_rollups import EXECUTOR, SplitCluster
 
 BALANCE = 1_000
 PAYER, FRIEND = make_payer(0), make_payer(1)
@@ -27,7 +27,7 @@ PAYER, FRIEND = make_payer(0), make_payer(1)
 
 def make_rich(rollup: Rollup) -> Rollup:
     """Return the rollup with balances."""
-    return replace(rollup, machine="transfer", state=((make_balance_key("USD", PAYER), BALANCE),))
+    return replace(rollup, vm="transfer", state=((make_balance_key("USD", PAYER), BALANCE),))
 
 
 MONEY = replace(GENESIS, rollups=tuple(make_rich(rollup) for rollup in GENESIS.rollups))
@@ -74,10 +74,12 @@ class Post:
         results = Counter(result.reason or result.status.name for result in self.get_results(validator))
         assert results["COMMIT"] == 1
         assert set(results) <= {"COMMIT", "DELIVERED"}
-        witness = self.cluster.replicas[max(self.cluster.replicas)].executor
+        witness = self.cluster.replicas[max(self.cluster.replicas)].engine
         assert witness.get_state_value(self.destination, make_balance_key("USD", FRIEND)) == 5
-        total = sum((sum_assets(witness.get_state(rollup).get_entries()) for rollup in sorted(witness.runs)), Counter())
-        assert total == {"USD": BALANCE * len(witness.runs)}
+        total = sum(
+            (sum_assets(witness.get_state(rollup).get_entries()) for rollup in sorted(witness.local_rollups)), Counter()
+        )
+        assert total == {"USD": BALANCE * len(witness.local_rollups)}
 
 
 @pytest.mark.parametrize(("source", "destination"), [(ALPHA, GAMMA), (GAMMA, ALPHA)])

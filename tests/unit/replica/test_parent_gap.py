@@ -6,12 +6,12 @@ from collections.abc import Iterable
 
 from sequencer.types import effects as out
 from sequencer.types import events
-from sequencer.types.messages import Message
+from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.vote import VoteKind
-from tests.unit.core_world import Group
-from tests.unit.replica.world import Cluster, make_bundle
+from tests.support.committee import SigningCommittee
+from tests.support.replicas import ReplicaCluster, make_bundle
 
-GROUP = Group()
+GROUP = SigningCommittee()
 B, C, LIAR, A = (GROUP.committee.get_leader(view) for view in range(1, 5))
 PRESENT = (
     (A, B, C),
@@ -29,13 +29,13 @@ PRESENT = (
 """Who sees each view from 1 on; the third is shown a later certificate, and jumps."""
 
 
-class SlowCluster(Cluster):
+class SlowCluster(ReplicaCluster):
     """Messages between replicas wait while `is_slow`."""
 
     is_slow = False
 
     def __init__(self) -> None:
-        self._held: list[tuple[int, int, Message]] = []
+        self._held: list[tuple[int, int, PeerMessage]] = []
         super().__init__(GROUP.genesis, sorted((A, B, C)))
 
     def end_slowness(self) -> None:
@@ -54,7 +54,7 @@ class SlowCluster(Cluster):
         for target in targets:
             self.handle(target, events.MessageReceived(LIAR, certificate))
 
-    def _carry(self, source: int, targets: Iterable[int], message: Message) -> None:
+    def _carry(self, source: int, targets: Iterable[int], message: PeerMessage) -> None:
         if self.is_slow:
             self._held.extend((source, target, message) for target in targets if target in self.replicas)
         else:

@@ -4,18 +4,31 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from sequencer.replica.block_server import ANSWER_BYTES_MAX, BlockServer
-from sequencer.replica.item_checks import BATCHES_MAX, GOSSIP_MAX, SUBMISSIONS_MAX, BatchCheck, ItemChecks
+from sequencer.replica.item_checks import (
+    MAX_CHECKED_BATCHES,
+    MAX_GOSSIP_CHECKS,
+    MAX_SUBMISSION_CHECKS,
+    BatchCheck,
+    ItemChecks,
+)
+from sequencer.sync.servers import MAX_RESPONSE_BYTES, BlockServer
 from sequencer.types.batch import Batch
 from sequencer.types.block import FinalizedBlock
 from sequencer.types.effects import LoadBatches, LoadBlocks, Send
 from sequencer.types.events import BatchesLoaded, BlocksLoaded
-from sequencer.types.messages import MESSAGE_BYTES_MAX, Batches, GetBatches, Sync, SyncBlocks, encode_message
 from sequencer.types.outcome import Reason, Rejection
+from sequencer.types.peer_messages import (
+    MAX_MESSAGE_BYTES,
+    Batches,
+    GetBatches,
+    SyncRequest,
+    SyncResponse,
+    encode_message,
+)
 from sequencer.types.vote import VoteKind
-from tests.unit.core_world import Group, name_digest
+from tests.support.committee import SigningCommittee, name_digest
 
-GROUP = Group()
+GROUP = SigningCommittee()
 WRONG = Rejection(Reason.MALFORMED, "item")
 
 
@@ -30,47 +43,47 @@ def make_blocks(*finalized: bool, batches: tuple[Batch, ...] = ()) -> tuple[Fina
     return tuple(blocks)
 
 
-def serve(blocks: tuple[FinalizedBlock, ...]) -> SyncBlocks:
+def serve(blocks: tuple[FinalizedBlock, ...]) -> SyncResponse:
     """Return the answer to a request for which the store has these blocks."""
     server = BlockServer()
-    load = server.on_sync(2, Sync(1, 32), 100)
+    load = server.on_sync(2, SyncRequest(1, 32), 100)
     assert isinstance(load, LoadBlocks)
     send = server.on_loaded(BlocksLoaded(load.request, blocks, GROUP.commitment_certificate(1, name_digest("c"))))
     assert isinstance(send, Send)
-    assert isinstance(send.message, SyncBlocks)
+    assert isinstance(send.message, SyncResponse)
     assert send.peer == 2
     return send.message
 
 
 def test_R2_request_is_loaded_from_the_store() -> None:
     """The effect names heights as the peer did."""
-    assert BlockServer().on_sync(2, Sync(5, 9), 100) == LoadBlocks(1, 5, 9)
+    assert BlockServer().on_sync(2, SyncRequest(5, 9), 100) == LoadBlocks(1, 5, 9)
 
 
 def test_R2_request_above_what_is_executed_is_answered_empty() -> None:
     """The asker then knows that there is nothing."""
-    assert BlockServer().on_sync(2, Sync(101, 32), 100) == Send(2, SyncBlocks((), None))
+    assert BlockServer().on_sync(2, SyncRequest(101, 32), 100) == Send(2, SyncResponse((), None))
 
 
 def test_R2_request_for_no_blocks_is_answered_empty() -> None:
     """And costs no disk."""
-    assert BlockServer().on_sync(2, Sync(1, 0), 100) == Send(2, SyncBlocks((), None))
+    assert BlockServer().on_sync(2, SyncRequest(1, 0), 100) == Send(2, SyncResponse((), None))
 
 
 def test_I14_second_request_of_a_peer_waits_for_nothing() -> None:
     """One request per peer at a time; others are served meanwhile."""
     server = BlockServer()
-    server.on_sync(2, Sync(1, 32), 100)
-    second, other = server.on_sync(2, Sync(1, 32), 100), server.on_sync(3, Sync(1, 32), 100)
-    assert (second, isinstance(other, LoadBlocks), server.requests_refused) == (None, True, 1)
+    server.on_sync(2, SyncRequest(1, 32), 100)
+    second, other = server.on_sync(2, SyncRequest(1, 32), 100), server.on_sync(3, SyncRequest(1, 32), 100)
+    assert (second, isinstance(other, LoadBlocks), server.requests_rejected) == (None, True, 1)
 
 
 def test_R2_answered_peer_may_ask_again() -> None:
     """The next range."""
     server = BlockServer()
-    server.on_sync(2, Sync(1, 32), 100)
+    server.on_sync(2, SyncRequest(1, 32), 100)
     server.on_loaded(BlocksLoaded(1, (), None))
-    assert server.on_sync(2, Sync(33, 32), 100) == LoadBlocks(2, 33, 32)
+    assert server.on_sync(2, SyncRequest(33, 32), 100) == LoadBlocks(2, 33, 32)
 
 
 def test_R2_answer_ends_with_a_block_that_carries_its_finalization() -> None:
@@ -81,7 +94,7 @@ def test_R2_answer_ends_with_a_block_that_carries_its_finalization() -> None:
 
 def test_R2_answer_without_any_finalization_is_empty() -> None:
     """Nothing could be proven."""
-    assert serve(make_blocks(False, False)) == SyncBlocks((), None)
+    assert serve(make_blocks(False, False)) == SyncResponse((), None)
 
 
 def test_I14_answer_fits_into_a_message() -> None:
@@ -89,13 +102,13 @@ def test_I14_answer_fits_into_a_message() -> None:
     batch = GROUP.batch(1, 1, items=[bytes(65_000)] * 4)
     message = serve(make_blocks(*(True,) * 32, batches=(batch,) * 4))
     assert 0 < len(message.blocks) < 32
-    assert len(encode_message(message)) <= MESSAGE_BYTES_MAX
+    assert len(encode_message(message)) <= MAX_MESSAGE_BYTES
 
 
 def test_R2_single_block_larger_than_an_answer_travels_without_its_batches() -> None:
     """Nobody is left behind by a full block; its batches are fetched by digest."""
     batch = GROUP.batch(1, 1, items=[bytes(65_000)] * 4)
-    count = ANSWER_BYTES_MAX // len(batch.payload) + 1
+    count = MAX_RESPONSE_BYTES // len(batch.payload) + 1
     (block,) = serve(make_blocks(True, True, batches=(batch,) * count)).blocks
     assert (block.header.height, block.finalization is None, block.batches) == (1, False, ())
 
@@ -103,14 +116,16 @@ def test_R2_single_block_larger_than_an_answer_travels_without_its_batches() -> 
 def test_R2_large_blocks_before_the_first_finalization_travel_without_their_batches() -> None:
     """Blocks that only a later certificate proves leave nobody behind either, however large they are."""
     batch = GROUP.batch(1, 1, items=[bytes(65_000)] * 4)
-    blocks = serve(make_blocks(False, False, True, True, batches=(batch,) * (ANSWER_BYTES_MAX // 2 // 260_000))).blocks
+    blocks = serve(
+        make_blocks(False, False, True, True, batches=(batch,) * (MAX_RESPONSE_BYTES // 2 // 260_000))
+    ).blocks
     assert [(block.header.height, block.batches) for block in blocks] == [(1, ()), (2, ()), (3, ())]
     assert blocks[-1].finalization is not None
 
 
 def test_R2_run_without_finalization_that_is_larger_than_a_message_is_answered_empty() -> None:
     """What is sent always fits, also where nothing but headers goes."""
-    assert serve(make_blocks(*(False,) * 13_000, True)) == SyncBlocks((), None)
+    assert serve(make_blocks(*(False,) * 13_000, True)) == SyncResponse((), None)
 
 
 def test_loaded_blocks_nobody_waits_for_are_dropped() -> None:
@@ -124,7 +139,7 @@ def test_loaded_blocks_nobody_waits_for_are_dropped() -> None:
 def test_submissions_being_checked_are_bounded() -> None:
     """One too many is refused, and room comes back with an answer."""
     checks = ItemChecks()
-    first = [checks.check_submission(number, (b"x",)) for number in range(SUBMISSIONS_MAX)]
+    first = [checks.check_submission(number, (b"x",)) for number in range(MAX_SUBMISSION_CHECKS)]
     refused = checks.check_submission(0, (b"x",))
     assert first[0] is not None
     checks.on_checked(first[0].request, (WRONG,))
@@ -134,7 +149,7 @@ def test_submissions_being_checked_are_bounded() -> None:
 def test_gossip_being_checked_is_bounded() -> None:
     """One envelope too many is dropped."""
     checks = ItemChecks()
-    started = [checks.check_gossip((b"x",)) for _ in range(GOSSIP_MAX + 1)]
+    started = [checks.check_gossip((b"x",)) for _ in range(MAX_GOSSIP_CHECKS + 1)]
     assert started.count(None) == 1
 
 
@@ -172,7 +187,7 @@ def test_answer_of_another_length_is_not_taken() -> None:
 def test_I11_remembered_batches_are_bounded() -> None:
     """The oldest goes first and would be checked again if needed."""
     checks = ItemChecks()
-    batches = [replace(GROUP.batch(1, number + 1), payload=b"noise") for number in range(BATCHES_MAX + 1)]
+    batches = [replace(GROUP.batch(1, number + 1), payload=b"noise") for number in range(MAX_CHECKED_BATCHES + 1)]
     for batch in batches:
         checks.check_batch(batch)
     assert (checks.get_batch(batches[0].digest), checks.get_batch(batches[1].digest)) == (None, ())
@@ -200,4 +215,4 @@ def test_L6_second_fetch_from_the_store_waits_for_the_first() -> None:
     """One peer cannot keep the disk busy."""
     server, request = BlockServer(), GetBatches(1, GROUP.batch(1, 1).digest, 1, 1)
     server.on_fetch(2, request)
-    assert (server.on_fetch(2, request), server.requests_refused) == (None, 1)
+    assert (server.on_fetch(2, request), server.requests_rejected) == (None, 1)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from sequencer.errors import LocalError
-from sequencer.rpc.limits import ADDRESSES_MAX, Budget, RateLimiter
+from sequencer.rpc.limits import MAX_ADDRESSES, CapacityCounter, RateLimiter
 
 
 def test_burst_is_granted_and_then_the_rate() -> None:
@@ -34,7 +34,7 @@ def test_table_of_addresses_is_bounded() -> None:
     """The address that was quiet longest is forgotten, and starts anew."""
     limiter = RateLimiter(1, 1)
     limiter.take("first", 1, 0.0)
-    for number in range(ADDRESSES_MAX):
+    for number in range(MAX_ADDRESSES):
         limiter.take(str(number), 1, 0.0)
     assert limiter.take("first", 1, 0.0) == 0.0
 
@@ -47,7 +47,7 @@ def test_rate_of_zero_is_refused() -> None:
 
 def test_budget_refuses_beyond_its_limit_and_counts() -> None:
     """What is given back can be taken again."""
-    budget = Budget(2)
-    assert (budget.take(2), budget.take(), budget.refused) == (True, False, 1)
-    budget.give_back()
-    assert budget.take()
+    budget = CapacityCounter(2)
+    assert (budget.try_acquire(2), budget.try_acquire(), budget.rejected) == (True, False, 1)
+    budget.release()
+    assert budget.try_acquire()

@@ -16,8 +16,8 @@ def make_block(height: int, results: dict[str, str], outcomes: dict[str, tuple[s
         "results": [{"id": one, "status": status, "reason": "UNFUNDED"} for one, status in results.items()],
         "outcomes": [{"id": one, "outcome": told[0], "reason": told[1]} for one, told in outcomes.items()],
         "rollups": [
-            {"id": 0, "rollup": "system", "settled_height": None, "leaves": ["0x9201"] * len(results)},
-            {"id": 3, "rollup": "gamma", "settled_height": settled, "leaves": []},
+            {"id": 0, "rollup": "system", "resolved_height": None, "leaves": ["0x9201"] * len(results)},
+            {"id": 3, "rollup": "gamma", "resolved_height": settled, "leaves": []},
         ],
     }
 
@@ -58,7 +58,7 @@ def test_beat_counts_where_it_took_effect() -> None:
     log = DecisionLog()
     for height, status in ((1, "committed"), (2, "inadmissible")):
         block = make_block(height, {"a": status, "b": "committed"}, {}, 0)
-        envelopes = [encode((kind, bytes(32))) for kind in (ItemKind.BEAT, ItemKind.BUNDLE)]
+        envelopes = [encode((kind, bytes(32))) for kind in (ItemKind.HEARTBEAT, ItemKind.BUNDLE)]
         block["rollups"][0]["leaves"] = ["0x" + envelope.hex() for envelope in envelopes]
         log.add(block)
     assert log.beats == [1]

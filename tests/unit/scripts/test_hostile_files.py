@@ -8,12 +8,12 @@ import pytest
 
 from scripts.fault_injection.hostile_files import ALTERATIONS, Alteration
 from sequencer.errors import VerificationError
-from sequencer.execution.receipts import join_state_proof
+from sequencer.execution.proofs import build_state_proof_file
 from sequencer.types.outcome import Status
-from tests.execution_world import ALPHA, BOB, sign_certificate
-from tests.unit.light.proven_world import (
-    CASE,
-    FILES,
+from tests.support.execution import ALPHA, BOB, sign_certificate
+from tests.support.proof_files import (
+    PROOF_FILES,
+    PROOF_FIXTURE,
     make_late_receipt,
     make_message_proof,
     make_verdict,
@@ -23,18 +23,18 @@ from tests.unit.light.proven_world import (
 
 def prove_key(key: str) -> bytes:
     """Return the proof of one of alpha's keys at the newest height."""
-    world = CASE.world
-    claim = world.executor.prove_state(world.executor.height, ALPHA, key)
-    commitments = world.get_commitments(world.executor.height)
-    return join_state_proof(claim, commitments, sign_certificate(commitments[-1]))
+    world = PROOF_FIXTURE.world
+    claim = world.engine.prove_state(world.engine.height, ALPHA, key)
+    commitments = world.get_commitments(world.engine.height)
+    return build_state_proof_file(claim, commitments, sign_certificate(commitments[-1]))
 
 
 GENUINE: dict[str, Callable[[], bytes]] = {
-    "list": FILES["list of a rollup"],
-    "absence": FILES["absence between"],
+    "list": PROOF_FILES["list of a rollup"],
+    "absence": PROOF_FILES["absence between"],
     "committed": lambda: make_late_receipt(status=Status.COMMIT, reason=""),
     "aborted": make_late_receipt,
-    "inclusion": FILES["inclusion of a bundle"],
+    "inclusion": PROOF_FILES["inclusion of a bundle"],
     "state": lambda: prove_key(f"balance/USD/{BOB.hex()}"),
     "absent key": lambda: prove_key("kv/nobody"),
     "verdict": make_verdict,

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from scripts.fault_injection.vote_logs import Said, Transcript, find_contradictions, is_signed, read_wire
-from sequencer.cli.cluster.blueprint import Wish, draw
 from sequencer.crypto.signatures import Ed25519Signer
-from sequencer.types.records import RecordKind
+from sequencer.devnet.network import DevnetConfig, generate_network
+from sequencer.types.recovery import RecordKind
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 
 A, B = "aa" * 32, "bb" * 32
@@ -48,7 +48,7 @@ def test_wire_contradicting_a_log_is_found(tmp_path: Path) -> None:
     """Control: what others heard counts as much as what was written down; a torn last line does not."""
     entry = {"signer": 2, "kind": "FINALIZE", "epoch": 0, "number": 9, "digest": B, "signature": "00" * 64}
     (tmp_path / "wire.jsonl").write_text(json.dumps(entry) + "\n" + '{"signer": 2, "ki')
-    transcript = Transcript(draw(Wish(4, "alpha", 7, None)).genesis)
+    transcript = Transcript(generate_network(DevnetConfig(4, "alpha", 7, None)).genesis)
     transcript.logged.add(Said("val2", RecordKind.FINALIZE, 9, A))
     transcript.add_wire(tmp_path)
     assert transcript.find_contradictions() == ["val2 said FINALIZE for two digests at 9"]
@@ -57,7 +57,7 @@ def test_wire_contradicting_a_log_is_found(tmp_path: Path) -> None:
 
 def test_signature_counts_only_for_what_it_covers() -> None:
     """A good signature is accepted, and not for another view."""
-    blueprint = draw(Wish(4, "alpha", 7, None))
+    blueprint = generate_network(DevnetConfig(4, "alpha", 7, None))
     vote_key = blueprint.keys[1].vote
     assert vote_key is not None
     message = compute_signing_bytes(blueprint.genesis.chain_id, 0, SignatureKind.BATCH_HEADER, 3, bytes.fromhex(A))

@@ -7,24 +7,24 @@ from typing import Any
 
 import pytest
 
+from sequencer.api.results import BlockResponse
+from sequencer.api.transactions import make_rollup_namer
 from sequencer.codec import encode
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import VerificationError
-from sequencer.rpc.forms import make_rollup_namer
 from sequencer.rpc.views import block_to_json
 from sequencer.sdk.finality import FinalityTracker
-from sequencer.sdk.results import BlockAnswer
 from sequencer.types.bundle import AtLeast
 from sequencer.types.genesis import Genesis
 from sequencer.types.outcome import Status
-from tests.integration.rpc.chain import ALICE, ChainNode, make_genesis, make_transfer, sign_commitment
+from tests.support.rpc_backend import ALICE, InMemoryBackend, make_genesis, make_transfer, sign_commitment
 
 GENESIS = make_genesis()
 
 
-async def make_chain() -> ChainNode:
+async def make_chain() -> InMemoryBackend:
     """Block 1 commits two transfers and aborts one, block 2 repeats one of them, block 3 is empty."""
-    node = ChainNode(GENESIS)
+    node = InMemoryBackend(GENESIS)
     false = AtLeast(f"balance/gold/{ALICE.public_key.hex()}", 5_000)
     signed = [make_transfer(GENESIS, 0), make_transfer(GENESIS, 1), make_transfer(GENESIS, 2, conditions=(false,))]
     await node.submit_items([one.item_bytes for one in signed])
@@ -35,13 +35,15 @@ async def make_chain() -> ChainNode:
     return node
 
 
-def list_blocks(node: ChainNode) -> list[BlockAnswer]:
+def list_blocks(node: InMemoryBackend) -> list[BlockResponse]:
     """Return the blocks as the RPC lists them."""
     namer = make_rollup_namer(GENESIS)
-    return [BlockAnswer.from_json(block_to_json(record, namer), "$") for record in node.records]
+    return [BlockResponse.from_json(block_to_json(record, namer), "$") for record in node.records]
 
 
-def certify(node: ChainNode, height: int, signers: tuple[int, ...] = (0, 1, 2), genesis: Genesis = GENESIS) -> bytes:
+def certify(
+    node: InMemoryBackend, height: int, signers: tuple[int, ...] = (0, 1, 2), genesis: Genesis = GENESIS
+) -> bytes:
     """Return a certificate's bytes."""
     return encode(sign_commitment(genesis, node.records[height - 1].block.commitment, signers).to_value())
 
@@ -121,7 +123,7 @@ async def test_inadmissible_copy_cannot_be_passed_off_as_decided() -> None:
 async def test_changed_commitment_fits_no_certificate() -> None:
     """A block that is consistent in itself but was never signed stays unproven."""
     node, tracker = await make_chain(), make_tracker()
-    other = ChainNode(GENESIS)
+    other = InMemoryBackend(GENESIS)
     for _ in range(3):
         other.advance(is_certified=False)
     for block in list_blocks(other):
@@ -152,7 +154,7 @@ async def test_gap_and_foreign_network_are_refused() -> None:
 
 async def test_block_that_does_not_follow_its_parent_is_refused() -> None:
     """Two histories cannot be spliced."""
-    other = ChainNode(GENESIS)
+    other = InMemoryBackend(GENESIS)
     other.advance(is_certified=False)
     other.advance(is_certified=False)
     tracker = make_tracker()
@@ -170,7 +172,7 @@ async def test_reset_keeps_what_is_proven() -> None:
     tracker.add_certificate(certify(node, 1))
     tracker.reset()
     assert tracker.next_height == 2
-    other = ChainNode(GENESIS)
+    other = InMemoryBackend(GENESIS)
     other.advance(is_certified=False)
     other.advance(is_certified=False)
     with pytest.raises(VerificationError, match="does not follow"):

@@ -4,27 +4,26 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from sequencer.api.results import BlockResponse
+from sequencer.api.transactions import make_rollup_namer
 from sequencer.codec import encode
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
-from sequencer.rpc.forms import make_rollup_namer
-from sequencer.rpc.queries import BlockRecord
+from sequencer.rpc.backend import BlockRecord
 from sequencer.rpc.views import block_to_json
 from sequencer.sdk.finality import FinalityTracker
-from sequencer.sdk.results import BlockAnswer
+from sequencer.types.attestation import (
+    ExecutorVote,
+    RootAttestation,
+    compute_attestation_signing_bytes,
+    make_executor_certificate,
+)
 from sequencer.types.bundle import Bundle, Leg, Operation
 from sequencer.types.genesis import GenesisExecutor, Rollup, RollupKind
 from sequencer.types.item import SignedBundle
 from sequencer.types.outcome import Status
-from sequencer.types.verdict import (
-    ExecutorVote,
-    RootStatement,
-    compute_statement_signing_bytes,
-    make_certificate,
-)
-from tests.execution_world import ALPHA, sign_certificate
-from tests.integration.rpc.chain import ALICE, ChainNode, make_genesis, make_transfer
-from tests.split_chain import Chain, say_yes, touch
-from tests.split_world import SPLIT_GENESIS
+from tests.support.execution import ALPHA, sign_certificate
+from tests.support.external_rollups import EXTERNAL_GENESIS, ExternalHarness, write_leg, yes_verdict
+from tests.support.rpc_backend import ALICE, InMemoryBackend, make_genesis, make_transfer
 from tests.unit.sdk.test_finality import certify
 
 DELTA = 4
@@ -34,7 +33,7 @@ EXECUTOR = Ed25519Signer(b"executor".ljust(32))
 _SET = (GenesisExecutor("delta-0", EXECUTOR.public_key),)
 GENESIS = replace(
     make_genesis(),
-    rollups=(*make_genesis().rollups, Rollup(DELTA, "delta", "key_value", RollupKind.SPLIT, (), _SET)),
+    rollups=(*make_genesis().rollups, Rollup(DELTA, "delta", "key_value", RollupKind.EXTERNAL, (), _SET)),
 )
 
 
@@ -45,24 +44,24 @@ def make_split_bundle() -> SignedBundle:
     return SignedBundle(bundle, (ALICE.sign(bundle.signing_bytes),))
 
 
-async def make_chain() -> tuple[ChainNode, bytes]:
+async def make_chain() -> tuple[InMemoryBackend, bytes]:
     """Block 1 orders a bundle and a transfer, block 3 certifies a root, block 7 decides; returns the bundle's id."""
-    node, waiting = ChainNode(GENESIS), make_split_bundle()
+    node, waiting = InMemoryBackend(GENESIS), make_split_bundle()
     await node.submit_items([waiting.item_bytes, make_transfer(GENESIS, 1).item_bytes])
     for height in range(1, 2 + WITHIN):
         if height == 3:
-            root = RootStatement(DELTA, 2, 0, bytes(32), bytes(32), bytes(32))
-            signature = EXECUTOR.sign(compute_statement_signing_bytes(GENESIS.chain_id, root))
-            certificate = make_certificate([ExecutorVote(root, 0, signature)])
+            root = RootAttestation(DELTA, 2, 0, bytes(32), bytes(32), bytes(32))
+            signature = EXECUTOR.sign(compute_attestation_signing_bytes(GENESIS.chain_id, root))
+            certificate = make_executor_certificate([ExecutorVote(root, 0, signature)])
             node.pending = [(certificate.item_bytes, certificate)]
         node.advance(is_certified=False)
     return node, waiting.id
 
 
-def list_blocks(node: ChainNode) -> list[BlockAnswer]:
+def list_blocks(node: InMemoryBackend) -> list[BlockResponse]:
     """Return the blocks as the RPC lists them."""
     namer = make_rollup_namer(GENESIS)
-    return [BlockAnswer.from_json(block_to_json(record, namer), "$") for record in node.records]
+    return [BlockResponse.from_json(block_to_json(record, namer), "$") for record in node.records]
 
 
 async def test_bundle_is_pending_where_it_is_ordered_and_final_where_it_is_decided() -> None:
@@ -93,16 +92,16 @@ async def test_outcome_of_what_a_node_called_inadmissible_is_taken() -> None:
 
 def test_bundle_that_a_later_item_of_its_own_block_decides_is_final() -> None:
     """It waits for a bundle of the block before, whose certificate stands behind it."""
-    chain = Chain()
-    first = chain.bundle(touch(ALPHA, "x"), touch(DELTA, "y"))
-    second = chain.bundle(touch(ALPHA, "x", value=2))
+    chain = ExternalHarness()
+    first = chain.bundle(write_leg(ALPHA, "x"), write_leg(DELTA, "y"))
+    second = chain.bundle(write_leg(ALPHA, "x", value=2))
     chain.run(first)
-    chain.run(second, say_yes(first))
-    tracker = FinalityTracker(SPLIT_GENESIS, verify_ed25519)
-    namer = make_rollup_namer(SPLIT_GENESIS)
+    chain.run(second, yes_verdict(first))
+    tracker = FinalityTracker(EXTERNAL_GENESIS, verify_ed25519)
+    namer = make_rollup_namer(EXTERNAL_GENESIS)
     for block in chain.blocks:
-        tracker.add_block(BlockAnswer.from_json(block_to_json(BlockRecord(block, None), namer), "$"))
-    certificate = sign_certificate(chain.blocks[-1].commitment, genesis=SPLIT_GENESIS)
+        tracker.add_block(BlockResponse.from_json(block_to_json(BlockRecord(block, None), namer), "$"))
+    certificate = sign_certificate(chain.blocks[-1].commitment, genesis=EXTERNAL_GENESIS)
     final = tracker.add_certificate(encode(certificate.to_value()))
     late = [one for one in final[1].transactions if one.index is None]
     assert {(one.item_id, one.status) for one in late} == {(first.id, Status.COMMIT), (second.id, Status.COMMIT)}
@@ -122,6 +121,6 @@ async def test_blocks_taken_again_from_another_node_still_know_what_waits() -> N
     assert [one.item_id for one in final[WITHIN].transactions] == [waiting_id]
 
 
-def certify_of(node: ChainNode) -> bytes:
+def certify_of(node: InMemoryBackend) -> bytes:
     """Return a certificate of the newest block."""
     return certify(node, WITHIN + 1, genesis=GENESIS)

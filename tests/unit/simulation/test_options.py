@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from sequencer.simulation.cast import draw_cast
+from sequencer.simulation.faults.roles import draw_roles
 from sequencer.simulation.options import SimulationOptions, draw_parameters
 
 PROGRESS_MS = 10_000
@@ -21,22 +21,22 @@ def test_faulty_validators_are_as_many_as_power_F_allows(
     validators: int, powers: tuple[int, ...], expected: int
 ) -> None:
     """The weakest count, for most of them fit into F."""
-    assert SimulationOptions(validators, powers).count_faulty_max() == expected
+    assert SimulationOptions(validators, powers).count_tolerated_faulty() == expected
 
 
 @pytest.mark.parametrize("powers", [(1, 1, 1), (1, 1, 1, 1), (1, 2, 3, 4), (3, 1, 1, 1, 1), (5, 5, 5, 1), (1,) * 7])
 def test_fragile_validators_are_expected_exactly_where_some_seed_has_them(powers: tuple[int, ...]) -> None:
     """Whatever the number of Byzantine ones: a fault that can hit nobody is refused, any other is not."""
     for byzantine in range(len(powers) + 1):
-        casts = [draw_cast(random.Random(seed), powers, byzantine) for seed in range(100)]
+        casts = [draw_roles(random.Random(seed), powers, byzantine) for seed in range(100)]
         options = SimulationOptions(len(powers), powers, byzantine=byzantine)
-        assert options.has_fragile() == any(cast.fragile for cast in casts), byzantine
+        assert options.allows_unreliable() == any(cast.unreliable for cast in casts), byzantine
 
 
-@pytest.mark.parametrize("faulty_max", [1, 2, 3, 4])
-def test_I12_row_of_failed_views_leaves_time_for_three_heights(faulty_max: int) -> None:
+@pytest.mark.parametrize("max_faulty", [1, 2, 3, 4])
+def test_I12_row_of_failed_views_leaves_time_for_three_heights(max_faulty: int) -> None:
     """One view that the faults spoilt and a row of faulty leaders, with work at hand; then three paced blocks."""
     for seed in range(50):
-        parameters = draw_parameters(random.Random(seed), faulty_max)
-        failed_ms = (1 + faulty_max) * 5 * parameters.view_timeout_max_ms
+        parameters = draw_parameters(random.Random(seed), max_faulty)
+        failed_ms = (1 + max_faulty) * 5 * parameters.max_view_timeout_ms
         assert failed_ms + 3 * parameters.pace_ms < PROGRESS_MS

@@ -14,7 +14,7 @@ from tests.unit.specs.markdown import read_document, split_sections
 CHECKERS = "sequencer/simulation/checkers"
 WATCHES = "tests/properties/split"
 """What watches random logs over split rollups, which the simulator has none of."""
-TESTS_SHOWN_MAX = 2
+MAX_TESTS_SHOWN = 2
 
 NOT_WATCHED = {
     "G3": "the simulator signs with tokens; the acceptance set of Ed25519 is pinned by vectors",
@@ -116,7 +116,7 @@ def make_table() -> str:
     for rule, title in read_rules():
         monitors = ", ".join(f"`{name}`" for name in find_monitors(rule)) or "—"
         bugs = ", ".join(f"`{name}`" for name in find_bugs(rule)) or "—"
-        tests = ", ".join(f"`{name}`" for name in find_tests(rule)[:TESTS_SHOWN_MAX])
+        tests = ", ".join(f"`{name}`" for name in find_tests(rule)[:MAX_TESTS_SHOWN])
         why = NOT_WATCHED.get(rule) or ONE_SIDED.get(rule, "")
         lines.append(f"| {rule} {title} | {monitors} | {bugs} | {'; '.join(filter(None, (why, tests))) or '—'} |")
     return "\n".join(lines)

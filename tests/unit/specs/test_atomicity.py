@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import re
 
-from sequencer.execution import conditions, evaluation
-from sequencer.execution.machines import MACHINES, access, amm, arguments, guards, key_value, sending, transfer
+from sequencer.execution.vm import evaluation
+from sequencer.execution.vm.builtin import amm, conditions, context, guards, key_value, sending, transfer
+from sequencer.execution.vm.builtin.interpreter import OPERATION_TABLES
 from sequencer.types.outcome import Reason
 from tests.architecture.source import ROOT
 from tests.unit.specs.markdown import get_section, read_document, read_tables, strip_code
@@ -35,13 +36,13 @@ def test_operations_are_those_of_the_machines() -> None:
     own = {"key_value": (key_value, guards), "transfer": (transfer, sending), "amm": (amm,)}
     operations = {name: [name for module in modules for name in module.OPERATIONS] for name, modules in own.items()}
     assert stated == {(name, operation) for name, there in operations.items() for operation in there}
-    assert set(own) == set(MACHINES)
+    assert set(own) == set(OPERATION_TABLES)
 
 
 def test_revert_codes_are_those_of_the_code() -> None:
     """What an operation reverts with is stated."""
     stated = {row[0] for row in read_rows("Built-in VMs", 1)}
-    assert stated == find_codes(access, arguments, amm, guards, key_value, sending, transfer, evaluation)
+    assert stated == find_codes(context, context, amm, guards, key_value, sending, transfer, evaluation)
 
 
 def test_admission_reasons_are_reasons_of_the_protocol() -> None:

@@ -11,25 +11,24 @@ import pytest
 from sequencer.crypto.hashing import Tag
 from sequencer.store.encoding import FrameKind
 from sequencer.types import (
+    attestation,
     batch,
     block,
     bundle,
     commitment,
+    cross_rollup,
     evidence,
-    message,
-    messages,
     outcome,
+    peer_messages,
     snapshot,
-    snapshot_messages,
-    verdict,
     vote,
 )
 from sequencer.types.item import ItemKind
 from sequencer.types.parameters import Parameters
-from sequencer.types.records import RecordKind
+from sequencer.types.recovery import RecordKind
 from sequencer.types.signing import SignatureKind
-from tests.unit.core_world import at
-from tests.unit.replica.world import Cluster
+from tests.support.committee import at
+from tests.support.replicas import ReplicaCluster
 from tests.unit.specs.markdown import get_section, read_document, read_tables, split_sections, strip_code
 
 OBJECTS = {
@@ -49,27 +48,27 @@ OBJECTS = {
         commitment.CommitmentVote,
         commitment.CommitmentCertificate,
         outcome.OutcomeLeaf,
-        verdict.VerdictStatement,
-        verdict.BeatStatement,
-        verdict.RootStatement,
-        verdict.ExecutorVote,
-        message.CrossMessage,
-        message.Delivery,
-        evidence.Statement,
-        messages.Hello,
-        messages.Have,
-        messages.GetBlocks,
-        messages.GetCertificates,
-        messages.BlockHeaders,
-        messages.GetBatches,
-        messages.Batches,
-        messages.Sync,
-        messages.SyncBlocks,
-        snapshot_messages.GetSnapshot,
-        snapshot_messages.SnapshotOffer,
-        snapshot.SnapshotClaim,
-        snapshot_messages.GetSnapshotChunk,
-        snapshot_messages.SnapshotChunk,
+        attestation.VerdictAttestation,
+        attestation.HeartbeatAttestation,
+        attestation.RootAttestation,
+        attestation.ExecutorVote,
+        cross_rollup.CrossRollupMessage,
+        cross_rollup.MessageDelivery,
+        evidence.SignedDigest,
+        peer_messages.Hello,
+        peer_messages.Have,
+        peer_messages.GetBlockHeaders,
+        peer_messages.GetCertificates,
+        peer_messages.BlockHeaders,
+        peer_messages.GetBatches,
+        peer_messages.Batches,
+        peer_messages.SyncRequest,
+        peer_messages.SyncResponse,
+        peer_messages.GetSnapshot,
+        peer_messages.SnapshotOffer,
+        snapshot.SnapshotManifest,
+        peer_messages.GetSnapshotChunk,
+        peer_messages.SnapshotChunk,
     )
 }
 CONDITIONS = (
@@ -124,7 +123,7 @@ def test_bounds_in_ordering_name_the_tables_of_a_replica() -> None:
     """Each table that others can fill stands in the specification, and no other."""
     (table,) = read_tables(get_section(read_document("specs/ordering.md"), "Bounds"))
     named = [strip_code(row[0]) for row in table]
-    assert named == list(Cluster().replicas[0].get_bounds(at(0)))
+    assert named == list(ReplicaCluster().replicas[0].get_bounds(at(0)))
 
 
 def test_tags_in_objects_equal_the_code() -> None:
@@ -169,7 +168,8 @@ def test_messages_equal_the_code() -> None:
     _, rows = read_tables(split_sections(read_document("specs/messages.md"))[1])
     stated = [(int(row[0]), row[1], row[2], row[3].split(", ")) for row in rows]
     assert stated == [
-        (number, kind.__name__, channel.value, get_field_names(kind)) for number, kind, channel, _ in messages._TABLE
+        (number, kind.__name__, channel.value, get_field_names(kind))
+        for number, kind, channel, _ in peer_messages._TABLE
     ]
 
 
@@ -177,7 +177,7 @@ def test_message_limits_per_channel_equal_the_code() -> None:
     """The largest message of each channel is the decoder's."""
     rows, _ = read_tables(split_sections(read_document("specs/messages.md"))[1])
     stated = {row[0]: int(row[2].removesuffix(" bytes").replace(",", "")) for row in rows}
-    assert stated == {"votes": messages.VOTES_MESSAGE_BYTES_MAX, "data": messages.MESSAGE_BYTES_MAX}
+    assert stated == {"votes": peer_messages.MAX_VOTES_MESSAGE_BYTES, "data": peer_messages.MAX_MESSAGE_BYTES}
 
 
 @pytest.mark.parametrize("document", ["specs/objects.md", "specs/messages.md"])

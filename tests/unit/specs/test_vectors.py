@@ -8,8 +8,14 @@ from dataclasses import replace
 from sequencer.codec import encode
 from sequencer.crypto.merkle import compute_root
 from sequencer.crypto.signatures import Ed25519Signer
-from sequencer.state.proof import prove
 from sequencer.state.state_tree import build_tree
+from sequencer.state.tree_proof import prove
+from sequencer.types.attestation import (
+    Verdict,
+    VerdictAttestation,
+    compute_assumption,
+    compute_attestation_signing_bytes,
+)
 from sequencer.types.block import BlockHeader
 from sequencer.types.bundle import AtLeast, Bundle, Leg, Operation
 from sequencer.types.commitment import Commitment
@@ -17,7 +23,6 @@ from sequencer.types.outcome import Status
 from sequencer.types.primitives import Tip
 from sequencer.types.receipt import MerklePath
 from sequencer.types.signing import SIGNING_BYTES, SignatureKind, compute_client_signing_bytes, compute_signing_bytes
-from sequencer.types.verdict import Verdict, VerdictStatement, compute_assumption, compute_statement_signing_bytes
 from sequencer.types.vote import encode_signers
 from tests.unit.specs.markdown import get_section, read_document, read_hex, read_tables
 
@@ -119,12 +124,12 @@ def test_commitment_digest_is_that_of_the_worked_example() -> None:
 def test_statement_of_executors_is_that_of_the_worked_example() -> None:
     """A9: an executor in another language can check what it signs."""
     assumption = compute_assumption([(fill(0x33), Status.COMMIT, compute_assumption((), ()))], [(0, "amount", 5)])
-    statement = VerdictStatement(3, fill(0x22), Verdict.NO, "TOO_LOW@legs[1].conditions[0]", (), assumption)
+    statement = VerdictAttestation(3, fill(0x22), Verdict.NO, "TOO_LOW@legs[1].conditions[0]", (), assumption)
     assert [
         assumption,
         encode(statement.to_value()),
         statement.digest,
-        compute_statement_signing_bytes(fill(0x11), statement),
+        compute_attestation_signing_bytes(fill(0x11), statement),
     ] == [
         read_hex(OBJECTS, "assumption"),
         read_hex(OBJECTS, "statement"),

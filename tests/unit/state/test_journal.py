@@ -39,7 +39,7 @@ def test_revert_takes_back_exactly_what_followed_the_mark() -> None:
     """Writes before the mark stay, the second write to one key is undone to the first."""
     journal = make_journal()
     journal.set("a", 2)
-    mark = journal.mark()
+    mark = journal.checkpoint()
     journal.set("a", 3)
     journal.set("b", None)
     journal.set("c", 4)
@@ -59,4 +59,4 @@ def test_rebase_starts_an_empty_write_set() -> None:
     journal = make_journal()
     journal.set("a", 2)
     journal.rebase(build_tree([("a", 2)]))
-    assert (dict(journal.writes), journal.mark(), journal.get("a")) == ({}, 0, 2)
+    assert (dict(journal.writes), journal.checkpoint(), journal.get("a")) == ({}, 0, 2)

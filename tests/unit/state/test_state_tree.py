@@ -8,7 +8,7 @@ import pytest
 
 from sequencer.codec import encode
 from sequencer.crypto.hashing import ZERO_DIGEST, Tag, hash_tagged
-from sequencer.state.state_tree import BUCKET_ENTRIES_MAX, StateTree, build_tree, compute_ordered_root
+from sequencer.state.state_tree import MAX_BUCKET_ENTRIES, StateTree, build_tree, compute_ordered_root
 from sequencer.types.primitives import StateValue
 
 
@@ -29,7 +29,7 @@ def test_small_state_is_one_bucket_sorted_by_key() -> None:
 
 def test_ninth_key_makes_a_branch_and_its_removal_a_bucket_again() -> None:
     """The shape depends on the number of entries, not on their history."""
-    entries = make_entries(BUCKET_ENTRIES_MAX)
+    entries = make_entries(MAX_BUCKET_ENTRIES)
     small = build_tree(entries)
     large = small.update({"kv/more": 1})
     assert [len(tree.node[2]) for tree in (small, large)] == [0, 16]
@@ -67,7 +67,7 @@ def test_get_entries_yields_every_entry_in_an_order_of_content_alone() -> None:
     assert sorted(forward.get_entries()) == sorted(entries)
 
 
-@pytest.mark.parametrize("count", [0, 1, BUCKET_ENTRIES_MAX, BUCKET_ENTRIES_MAX + 1, 200, 5_000])
+@pytest.mark.parametrize("count", [0, 1, MAX_BUCKET_ENTRIES, MAX_BUCKET_ENTRIES + 1, 200, 5_000])
 def test_ordered_entries_have_the_root_of_their_tree(count: int) -> None:
     """A root can be computed without the tree."""
     tree = build_tree(make_entries(count))

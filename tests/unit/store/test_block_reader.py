@@ -8,16 +8,16 @@ from pathlib import Path
 import pytest
 
 from sequencer.errors import DecodeError
-from sequencer.replica.block_server import make_answer
-from sequencer.store.executed_encoding import decode_executed_block, encode_executed_block
+from sequencer.store.encoding import decode_executed_block, encode_executed_block
 from sequencer.store.interface import StoreEffect
+from sequencer.sync.servers import make_blocks_response
+from sequencer.types.attestation import Verdict
 from sequencer.types.effects import PersistBlock, StoreCommitmentCertificate, StoreExecution
 from sequencer.types.executed import Decision, RollupVerdict, VerdictSource
-from sequencer.types.messages import SYNC_BLOCKS_MAX, Channel, decode_message, encode_message
 from sequencer.types.outcome import ItemResult, Status
-from sequencer.types.verdict import Verdict
-from tests.unit.store.chain import (
-    Chain,
+from sequencer.types.peer_messages import MAX_SYNC_BLOCKS, Channel, decode_message, encode_message
+from tests.support.store import (
+    ChainBuilder,
     make_commitment_certificate,
     make_digest,
     make_executed,
@@ -47,7 +47,7 @@ def test_transaction_ordered_more_than_once_shows_its_first_effect(
     tmp_path: Path, occurrences: list[ItemResult], expected: tuple[int, ItemResult]
 ) -> None:
     """COMMIT or ABORT wins over inadmissible copies, before and after it; executing again changes nothing."""
-    store, chain = open_store(make_home(tmp_path)), Chain()
+    store, chain = open_store(make_home(tmp_path)), ChainBuilder()
     effects: list[StoreEffect] = []
     for block, result in zip(chain.grow(len(occurrences)), occurrences, strict=True):
         effects += [PersistBlock(block), StoreExecution(make_executed(block, result))]
@@ -59,7 +59,7 @@ def test_transaction_ordered_more_than_once_shows_its_first_effect(
 @pytest.mark.parametrize("is_backwards", [False, True])
 def test_decision_of_a_later_block_takes_over_the_row_of_what_waited(tmp_path: Path, is_backwards: bool) -> None:
     """Place of the order, result and height of the decision; in whichever order the frames are indexed."""
-    store, chain = open_store(make_home(tmp_path)), Chain()
+    store, chain = open_store(make_home(tmp_path)), ChainBuilder()
     first, second = chain.grow(2)
     decision = Decision(ID, 1, 4, Status.ABORT, "TIMEOUT:gamma", 5, ())
     ordered = make_executed(first, replace(WAITS, index=4), USED)
@@ -72,7 +72,7 @@ def test_decision_of_a_later_block_takes_over_the_row_of_what_waited(tmp_path: P
 
 def test_what_waits_has_no_height_of_decision_and_hides_inadmissible_copies(tmp_path: Path) -> None:
     """Control of the test before."""
-    store, chain = open_store(make_home(tmp_path)), Chain()
+    store, chain = open_store(make_home(tmp_path)), ChainBuilder()
     first, second = chain.grow(2)
     executions = [StoreExecution(make_executed(first, GAP)), StoreExecution(make_executed(second, WAITS, USED))]
     store.perform([PersistBlock(first), PersistBlock(second), *executions])
@@ -81,7 +81,7 @@ def test_what_waits_has_no_height_of_decision_and_hides_inadmissible_copies(tmp_
 
 def test_decision_in_the_block_that_ordered_it_is_found(tmp_path: Path) -> None:
     """It waited for a later item of the same block."""
-    store, chain = open_store(make_home(tmp_path)), Chain()
+    store, chain = open_store(make_home(tmp_path)), ChainBuilder()
     (first,) = chain.grow(1)
     decided = make_executed(first, replace(WAITS, index=0))
     decision = Decision(ID, 1, 0, Status.COMMIT, "", 9, ())
@@ -91,7 +91,7 @@ def test_decision_in_the_block_that_ordered_it_is_found(tmp_path: Path) -> None:
 
 def test_lookups_find_what_was_stored_and_nothing_else(tmp_path: Path) -> None:
     """Batch by digest, block and execution by height, certificate exact, covering and newest."""
-    store, chain = open_store(make_home(tmp_path)), Chain()
+    store, chain = open_store(make_home(tmp_path)), ChainBuilder()
     first, second = chain.grow(2)
     certificates = [make_commitment_certificate(height) for height in (3, 6)]
     store.perform([PersistBlock(first), PersistBlock(second), StoreExecution(make_executed(first, COMMIT))])
@@ -115,7 +115,7 @@ def test_lookups_find_what_was_stored_and_nothing_else(tmp_path: Path) -> None:
 
 def test_range_of_large_blocks_reaches_to_the_first_finalization(tmp_path: Path) -> None:
     """Who catches up can prove nothing with blocks that end before it. # R2"""
-    store, chain = open_store(make_home(tmp_path)), Chain()
+    store, chain = open_store(make_home(tmp_path)), ChainBuilder()
     chain.grow(3, is_finalized=False)
     chain.grow(2)
     store.perform([PersistBlock(block) for block in chain.blocks])
@@ -124,12 +124,12 @@ def test_range_of_large_blocks_reaches_to_the_first_finalization(tmp_path: Path)
 
 def test_R2_run_of_blocks_without_finalization_is_served_up_to_the_one_that_proves_it(tmp_path: Path) -> None:
     """One validator is away and a faulty one finalizes nothing: more blocks than an answer has pile up unproven."""
-    store, chain = open_store(make_home(tmp_path)), Chain()
-    chain.grow(3 * SYNC_BLOCKS_MAX, is_finalized=False)
+    store, chain = open_store(make_home(tmp_path)), ChainBuilder()
+    chain.grow(3 * MAX_SYNC_BLOCKS, is_finalized=False)
     chain.grow(2)
     store.perform([PersistBlock(block) for block in chain.blocks])
-    answer = make_answer(store.load_blocks(1, 2, SYNC_BLOCKS_MAX))
-    proven = chain.blocks[1 : 3 * SYNC_BLOCKS_MAX + 1]
+    answer = make_blocks_response(store.load_blocks(1, 2, MAX_SYNC_BLOCKS))
+    proven = chain.blocks[1 : 3 * MAX_SYNC_BLOCKS + 1]
     assert answer.blocks == tuple(replace(block, batches=()) for block in proven)
     assert decode_message(encode_message(answer), Channel.DATA) == answer
 
@@ -137,12 +137,12 @@ def test_R2_run_of_blocks_without_finalization_is_served_up_to_the_one_that_prov
 def test_executed_block_has_one_encoding() -> None:
     """Encoding and decoding are inverse, and bytes that are not canonical are refused."""
     verdicts = (
-        RollupVerdict(1, Verdict.YES, "", VerdictSource.NATIVE),
+        RollupVerdict(1, Verdict.YES, "", VerdictSource.EMBEDDED),
         RollupVerdict(2, Verdict.NO, "TOO_LOW@legs[1].conditions[0]", VerdictSource.CERTIFICATE),
         RollupVerdict(3, None, "", None),
     )
     decision = Decision(ID, 1, 4, Status.ABORT, "NO:beta:TOO_LOW@legs[1].conditions[0]", 9, verdicts)
-    block = replace(make_executed(Chain().grow()[0], COMMIT, USED), decisions=(decision,))
+    block = replace(make_executed(ChainBuilder().grow()[0], COMMIT, USED), decisions=(decision,))
     data = encode_executed_block(block)
     assert decode_executed_block(data) == block
     with pytest.raises(DecodeError):

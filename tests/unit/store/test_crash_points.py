@@ -17,7 +17,7 @@ import pytest
 from sequencer.store import block_store, vote_log
 from sequencer.store.block_store import BlockStore
 from sequencer.store.disk import AppendFile, Disk
-from sequencer.store.index import Index
+from sequencer.store.index import BlockIndex
 from sequencer.store.interface import StoreEffect
 from sequencer.store.node_store import NodeStore, StoreOptions
 from sequencer.store.segments import SegmentWriter
@@ -30,9 +30,9 @@ from sequencer.types.effects import (
     StoreCommitmentCertificate,
     StoreExecution,
 )
-from sequencer.types.records import RecordKind, Recovery, VoteRecord
-from tests.unit.store.chain import (
-    Chain,
+from sequencer.types.recovery import RecordKind, RecoveredState, VoteRecord
+from tests.support.store import (
+    ChainBuilder,
     make_batch,
     make_commitment_certificate,
     make_executed,
@@ -44,7 +44,7 @@ from tests.unit.store.chain import (
 HEIGHTS = 40
 STEPS_APART = 43
 """Every 43rd step of the disk: about 20 deaths of each kind."""
-OPTIONS = {"retain_heights": 15, "segment_bytes_max": 2_000}
+OPTIONS = {"retain_heights": 15, "max_segment_bytes": 2_000}
 
 
 class Killed(BaseException):
@@ -98,17 +98,17 @@ def grave(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.Mo
     surround(AppendFile, "write")
     surround(AppendFile, "sync", lambda file: grave.on_synced(file.path))
     surround(Disk, "replace", lambda disk, path, data: grave.on_synced(path))
-    surround(Index, "commit")
+    surround(BlockIndex, "commit")
     surround(SegmentWriter, "remove")
     surround(BlockStore, "prune")
     # What a sync achieves is simulated here, so the real one may be left out.
     monkeypatch.setattr(os, "fsync", lambda descriptor: None)
-    monkeypatch.setattr(vote_log, "SEGMENT_RECORDS_MAX", 12)
+    monkeypatch.setattr(vote_log, "MAX_SEGMENT_RECORDS", 12)
     monkeypatch.setattr(block_store, "PRUNE_INTERVAL_HEIGHTS", 4)
     return grave
 
 
-def plan(chain: Chain) -> Iterator[list[StoreEffect] | SaveSnapshot]:
+def plan(chain: ChainBuilder) -> Iterator[list[StoreEffect] | SaveSnapshot]:
     """Yield groups as a driver would perform them."""
     for block in chain.blocks:
         header = block.header
@@ -131,7 +131,7 @@ def open_store_unsynced(home: Path) -> NodeStore:
     return NodeStore(home, disk, options=StoreOptions(**OPTIONS))
 
 
-def perform_until_killed(grave: Grave, chain: Chain) -> tuple[list[StoreEffect | SaveSnapshot], bool]:
+def perform_until_killed(grave: Grave, chain: ChainBuilder) -> tuple[list[StoreEffect | SaveSnapshot], bool]:
     """Return what was performed, and whether the deadline came."""
     performed: list[StoreEffect | SaveSnapshot] = []
     try:
@@ -150,7 +150,9 @@ def perform_until_killed(grave: Grave, chain: Chain) -> tuple[list[StoreEffect |
     return performed, False
 
 
-def find_lost(performed: Sequence[StoreEffect | SaveSnapshot], recovery: Recovery) -> list[StoreEffect | SaveSnapshot]:
+def find_lost(
+    performed: Sequence[StoreEffect | SaveSnapshot], recovery: RecoveredState
+) -> list[StoreEffect | SaveSnapshot]:
     """Return what was performed and still matters, but is not recovered."""
     base = 0 if recovery.snapshot_header is None else recovery.snapshot_header.height
     blocks = {base + offset: block for offset, block in enumerate(recovery.blocks, 1)}
@@ -173,7 +175,7 @@ def find_lost(performed: Sequence[StoreEffect | SaveSnapshot], recovery: Recover
 
 def test_death_at_any_step_of_the_disk_loses_nothing_performed(grave: Grave) -> None:
     """Neither a kill nor a loss of power takes anything that `perform` returned from, nor makes an observer."""
-    chain = Chain()
+    chain = ChainBuilder()
     chain.grow(HEIGHTS)
     deaths, is_killed = 0, True
     while is_killed:
@@ -196,8 +198,8 @@ def test_death_at_any_step_of_the_disk_loses_nothing_performed(grave: Grave) -> 
 
 def test_checker_notices_a_lost_vote_and_a_lost_block() -> None:
     """Control: a store that recovers nothing is found out."""
-    chain = Chain()
+    chain = ChainBuilder()
     chain.grow(1)
     performed = [effect for group in plan(chain) if not isinstance(group, SaveSnapshot) for effect in group]
-    empty = Recovery(None, None, (), None, None, (), (), None, None, (), ())
+    empty = RecoveredState(None, None, (), None, None, (), (), None, None, (), ())
     assert [type(effect) for effect in find_lost(performed, empty)] == [PersistVote, PersistBlock, PersistVote]

@@ -22,12 +22,12 @@ from sequencer.types.effects import (
     StoreEvidence,
     StoreExecution,
 )
-from sequencer.types.evidence import Evidence, Statement, find_contradiction
+from sequencer.types.evidence import Evidence, SignedDigest, find_equivocation
 from sequencer.types.outcome import ItemResult, Status
-from sequencer.types.records import RecordKind
+from sequencer.types.recovery import RecordKind
 from sequencer.types.signing import SignatureKind
-from tests.unit.store.chain import (
-    Chain,
+from tests.support.store import (
+    ChainBuilder,
     make_batch,
     make_commitment_certificate,
     make_digest,
@@ -42,7 +42,7 @@ from tests.unit.store.chain import (
 VOTE = PersistVote(make_vote(RecordKind.NOTARIZE, 1))
 
 
-def perform_chain(store: NodeStore, chain: Chain) -> None:
+def perform_chain(store: NodeStore, chain: ChainBuilder) -> None:
     """Perform each block as a driver would: a vote, then the block, then its execution."""
     for block in chain.blocks:
         store.perform([PersistVote(make_vote(RecordKind.NOTARIZE, block.header.view))])
@@ -58,7 +58,7 @@ def test_new_store_recovers_nothing(tmp_path: Path) -> None:
 
 def test_store_after_restart_recovers_all_that_was_performed(tmp_path: Path) -> None:
     """Blocks, undelivered batches, votes above the finalized view, own batches, certificate: nothing is lost."""
-    home, chain = make_home(tmp_path), Chain()
+    home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(3)
     store = open_store(home)
     perform_chain(store, chain)
@@ -84,7 +84,7 @@ def test_store_after_restart_recovers_all_that_was_performed(tmp_path: Path) -> 
 
 def test_block_that_overtakes_a_fork_drops_the_losing_batch(tmp_path: Path) -> None:
     """A batch at a finalized position that lost is not handed to a restarted replica. # O2"""
-    home, chain = make_home(tmp_path), Chain()
+    home, chain = make_home(tmp_path), ChainBuilder()
     store = open_store(home)
     store.perform([PersistBatch(make_batch(0, 1, text=b"fork"))])
     chain.grow()
@@ -96,7 +96,7 @@ def test_I5_death_before_the_votes_are_durable_leaves_no_block_of_their_turn(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The block may be final only by the finalize vote beside it, which nobody has then."""
-    home, chain = make_home(tmp_path), Chain()
+    home, chain = make_home(tmp_path), ChainBuilder()
     (block,) = chain.grow(is_finalized=False)
     store = open_store(home)
 
@@ -124,7 +124,7 @@ def test_second_process_on_one_home_is_refused(tmp_path: Path) -> None:
 
 def test_deleted_vote_log_makes_an_observer(tmp_path: Path) -> None:
     """The node still has its blocks and serves them, but can sign nothing. # D1"""
-    home, chain = make_home(tmp_path), Chain()
+    home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(2)
     store = open_store(home)
     perform_chain(store, chain)
@@ -143,7 +143,7 @@ def test_deleted_vote_log_makes_an_observer(tmp_path: Path) -> None:
 
 def test_vote_log_from_a_backup_makes_an_observer(tmp_path: Path) -> None:
     """A log that is shorter than it was when the newest block was written has lost votes. # D1"""
-    home, chain = make_home(tmp_path), Chain()
+    home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(3)
     old = (home / "votes" / "00000001.log").read_bytes()
     store = open_store(home)
@@ -174,7 +174,7 @@ def test_store_after_failed_sync_performs_nothing_more(tmp_path: Path, failure: 
 
 def test_turn_of_many_effects_costs_one_sync_per_dirty_file(tmp_path: Path) -> None:
     """Group commit: votes share one sync, batches and blocks another."""
-    chain = Chain()
+    chain = ChainBuilder()
     chain.grow(4)
     store, sync = open_flaky_store(make_home(tmp_path))
     votes = [PersistVote(make_vote(RecordKind.NOTARIZE, view)) for view in range(1, 50)]
@@ -186,7 +186,7 @@ def test_turn_of_many_effects_costs_one_sync_per_dirty_file(tmp_path: Path) -> N
 
 def test_execution_and_certificate_cost_no_sync(tmp_path: Path) -> None:
     """What can be recomputed or fetched gates nothing."""
-    chain = Chain()
+    chain = ChainBuilder()
     chain.grow()
     store, sync = open_flaky_store(make_home(tmp_path))
     store.perform(
@@ -198,7 +198,7 @@ def test_execution_and_certificate_cost_no_sync(tmp_path: Path) -> None:
 
 def test_store_with_durability_os_never_syncs(tmp_path: Path) -> None:
     """`os` survives a killed process without waiting for the disk. # D2"""
-    home, chain = make_home(tmp_path), Chain()
+    home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(2)
     store = NodeStore(home, Disk(Durability.OS))
     perform_chain(store, chain)
@@ -209,7 +209,7 @@ def test_store_with_durability_os_never_syncs(tmp_path: Path) -> None:
 
 def test_snapshot_shortens_what_is_replayed(tmp_path: Path) -> None:
     """Only blocks above the newest snapshot are handed over."""
-    home, chain = make_home(tmp_path), Chain()
+    home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(5)
     store = open_store(home)
     perform_chain(store, chain)
@@ -224,7 +224,7 @@ def test_snapshot_shortens_what_is_replayed(tmp_path: Path) -> None:
 
 def test_damaged_snapshot_falls_back_to_the_older_one(tmp_path: Path) -> None:
     """A flipped byte anywhere in a snapshot costs replay time, never correctness."""
-    home, chain = make_home(tmp_path), Chain()
+    home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(4)
     store = open_store(home)
     perform_chain(store, chain)
@@ -245,7 +245,7 @@ def test_damaged_snapshot_falls_back_to_the_older_one(tmp_path: Path) -> None:
 
 def test_deleted_index_is_rebuilt_from_the_segments(tmp_path: Path) -> None:
     """sqlite is never the only copy."""
-    home, chain = make_home(tmp_path), Chain()
+    home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(3)
     result = ItemResult(0, make_digest(77), Status.COMMIT, "", 5)
     store = open_store(home)
@@ -266,7 +266,7 @@ def test_deleted_index_is_rebuilt_from_the_segments(tmp_path: Path) -> None:
 @pytest.mark.parametrize("intact_bytes", [0, 3 * 4_096], ids=["everywhere", "behind three pages"])
 def test_damaged_index_is_rebuilt_from_the_segments(tmp_path: Path, intact_bytes: int) -> None:
     """It is replaced, and counted, also if sqlite would open it and only fail later: at each start again."""
-    home, chain = make_home(tmp_path), Chain()
+    home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(2)
     store = open_store(home)
     perform_chain(store, chain)
@@ -282,7 +282,7 @@ def test_damaged_index_is_rebuilt_from_the_segments(tmp_path: Path, intact_bytes
 
 def test_torn_block_segment_keeps_the_blocks_before_and_goes_on(tmp_path: Path) -> None:
     """A loss of power may cut the last frame and leave the index ahead: the block is fetched again."""
-    home, chain = make_home(tmp_path), Chain()
+    home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(3)
     store = open_store(home)
     perform_chain(store, chain)
@@ -300,9 +300,9 @@ def test_torn_block_segment_keeps_the_blocks_before_and_goes_on(tmp_path: Path) 
     assert tuple(open_store(home).load().blocks) == tuple(chain.blocks)
 
 
-def make_damaged_home(directory: Path, count: int, height: int) -> tuple[Path, Chain]:
+def make_damaged_home(directory: Path, count: int, height: int) -> tuple[Path, ChainBuilder]:
     """Return a home with a chain of `count` blocks, one byte of the block at `height` altered on the disk."""
-    home, chain = make_home(directory), Chain()
+    home, chain = make_home(directory), ChainBuilder()
     chain.grow(count)
     store = open_store(home)
     perform_chain(store, chain)
@@ -334,7 +334,7 @@ def test_L1_batches_above_a_damaged_block_are_recovered(tmp_path: Path) -> None:
 
 def test_recovered_blocks_are_read_when_they_are_asked_for(tmp_path: Path) -> None:
     """A restart does not hold all blocks in memory at once."""
-    home, chain = make_home(tmp_path), Chain()
+    home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(2)
     store = open_store(home)
     perform_chain(store, chain)
@@ -347,8 +347,8 @@ def test_recovered_blocks_are_read_when_they_are_asked_for(tmp_path: Path) -> No
 
 def test_pruning_removes_old_heights_and_segments_and_keeps_waiting_batches(tmp_path: Path) -> None:
     """Disk use is bounded by the heights retained; a batch that waits for a block survives its segment."""
-    home, chain = make_home(tmp_path), Chain()
-    store = open_store(home, retain_heights=40, segment_bytes_max=20_000)
+    home, chain = make_home(tmp_path), ChainBuilder()
+    store = open_store(home, retain_heights=40, max_segment_bytes=20_000)
     waiting = make_batch(1, 1)
     store.perform([PersistBatch(waiting)])
     for _ in range(200):
@@ -363,7 +363,7 @@ def test_pruning_removes_old_heights_and_segments_and_keeps_waiting_batches(tmp_
     for path in home.glob("index.sqlite*"):
         path.unlink()
 
-    store = open_store(home, retain_heights=40, segment_bytes_max=20_000)
+    store = open_store(home, retain_heights=40, max_segment_bytes=20_000)
 
     assert store.load().batches == (waiting,)
     assert not get_segment_path(home / "blocks", 1).exists()
@@ -373,8 +373,8 @@ def test_pruning_removes_old_heights_and_segments_and_keeps_waiting_batches(tmp_
 
 def test_index_that_forgot_a_pruning_is_rebuilt(tmp_path: Path) -> None:
     """After a loss of power the index may name a segment that is gone; then it is not believed in anything."""
-    home, chain = make_home(tmp_path), Chain()
-    store = open_store(home, segment_bytes_max=2_000)
+    home, chain = make_home(tmp_path), ChainBuilder()
+    store = open_store(home, max_segment_bytes=2_000)
     chain.grow(20)
     perform_chain(store, chain)
     store.save_snapshot(make_snapshot(chain.blocks[9], b"state"))
@@ -389,15 +389,15 @@ def test_index_that_forgot_a_pruning_is_rebuilt(tmp_path: Path) -> None:
 
 def test_segment_whose_removal_a_crash_prevented_goes_at_the_next_start(tmp_path: Path) -> None:
     """The index forgets a segment before the file goes; a kill between the two must not keep the file for ever."""
-    home, chain = make_home(tmp_path), Chain()
-    store = open_store(home, segment_bytes_max=2_000)
+    home, chain = make_home(tmp_path), ChainBuilder()
+    store = open_store(home, max_segment_bytes=2_000)
     chain.grow(20)
     perform_chain(store, chain)
     store.close()
     with closing(sqlite3.connect(home / "index.sqlite")) as index, index:
         index.execute("DELETE FROM segments WHERE number = 1")
 
-    store = open_store(home, segment_bytes_max=2_000)
+    store = open_store(home, max_segment_bytes=2_000)
 
     assert not get_segment_path(home / "blocks", 1).exists()
     assert store.get_statistics().counters == {"segments_leftover": 1}
@@ -405,7 +405,7 @@ def test_segment_whose_removal_a_crash_prevented_goes_at_the_next_start(tmp_path
 
 def test_block_with_a_damaged_batch_is_whole_again_once_it_is_stored_again(tmp_path: Path) -> None:
     """What peers give back must take the place of what the disk lost, although the index knows the batch."""
-    home, chain = make_home(tmp_path), Chain()
+    home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(3, payload=b"fragile")
     store = open_store(home)
     perform_chain(store, chain)
@@ -426,7 +426,7 @@ def test_block_with_a_damaged_batch_is_whole_again_once_it_is_stored_again(tmp_p
 
 def test_pruning_keeps_the_blocks_that_a_restart_needs(tmp_path: Path) -> None:
     """Without a snapshot every block stays, whatever was asked for; look-ups are pruned all the same."""
-    home, chain = make_home(tmp_path), Chain()
+    home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(100)
     store = open_store(home, retain_heights=10)
     perform_chain(store, chain)
@@ -437,7 +437,7 @@ def test_pruning_keeps_the_blocks_that_a_restart_needs(tmp_path: Path) -> None:
 
 def test_load_blocks_reaches_to_the_newest_certificate_of_its_range(tmp_path: Path) -> None:
     """A peer that catches up gets the certificate that it can check its execution against. # R2"""
-    home, chain = make_home(tmp_path), Chain()
+    home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(5)
     store = open_store(home)
     perform_chain(store, chain)
@@ -452,8 +452,8 @@ def test_load_blocks_reaches_to_the_newest_certificate_of_its_range(tmp_path: Pa
 def make_evidence(view: int) -> Evidence:
     """Return evidence that is well formed; its signatures are nobody's."""
     digests = (make_digest(1), make_digest(2))
-    one, other = (Statement(SignatureKind.NOTARIZE, 0, 1, view, digest, bytes(64)) for digest in digests)
-    found = find_contradiction(one, other)
+    one, other = (SignedDigest(SignatureKind.NOTARIZE, 0, 1, view, digest, bytes(64)) for digest in digests)
+    found = find_equivocation(one, other)
     assert found is not None
     return found
 

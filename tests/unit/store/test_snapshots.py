@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from sequencer.errors import StoreError
-from sequencer.store import snapshot_claims
+from sequencer.store import snapshots
 from sequencer.store.disk import Disk
 from sequencer.store.node_store import NodeStore
 from sequencer.types.block import BlockHeader
@@ -27,16 +27,16 @@ from sequencer.types.effects import (
     StoreExecution,
 )
 from sequencer.types.receipt import CertifiedChain
-from sequencer.types.records import RecordKind
+from sequencer.types.recovery import RecordKind
 from sequencer.types.snapshot import (
     SNAPSHOT_CHUNK_BYTES,
-    SnapshotClaim,
+    SnapshotManifest,
     compute_chunk_digest,
-    compute_manifest,
+    compute_chunk_digests,
     split_snapshot,
 )
-from tests.unit.store.chain import (
-    Chain,
+from tests.support.store import (
+    ChainBuilder,
     make_batch,
     make_commitment_certificate,
     make_executed,
@@ -50,7 +50,7 @@ STATE = bytes(range(256)) * 2_500
 """Three chunks, the last one shorter."""
 
 
-def perform(store: NodeStore, chain: Chain, count: int) -> None:
+def perform(store: NodeStore, chain: ChainBuilder, count: int) -> None:
     """Add blocks with their executions."""
     for block in chain.grow(count):
         store.perform([PersistBlock(block), StoreExecution(make_executed(block))])
@@ -60,17 +60,17 @@ def certify(store: NodeStore, height: int) -> None:
     store.perform([StoreCommitmentCertificate(make_commitment_certificate(height))])
 
 
-def load_claim(store: NodeStore, above: int = 0) -> SnapshotClaim | None:
-    return store.load_snapshot(LoadSnapshot(1, above)).claim
+def load_claim(store: NodeStore, above: int = 0) -> SnapshotManifest | None:
+    return store.load_snapshot(LoadSnapshot(1, above)).manifest
 
 
 def load_chunk(store: NodeStore, height: int, index: int) -> bytes:
     return store.load_snapshot_chunk(LoadSnapshotChunk(1, height, index)).data
 
 
-def make_served_store(tmp_path: Path) -> tuple[NodeStore, Chain]:
+def make_served_store(tmp_path: Path) -> tuple[NodeStore, ChainBuilder]:
     """Return a store of seven blocks with the snapshot of the fourth, certified by the sixth."""
-    store, chain = open_store(make_home(tmp_path)), Chain()
+    store, chain = open_store(make_home(tmp_path)), ChainBuilder()
     perform(store, chain, 7)
     store.save_snapshot(make_snapshot(chain.blocks[3], STATE))
     certify(store, 6)
@@ -85,7 +85,11 @@ def test_R2_claim_carries_the_commitments_up_to_the_certified_one(tmp_path: Path
     store, chain = make_served_store(tmp_path)
     claim = load_claim(store)
     assert claim is not None
-    assert (claim.header, claim.size, claim.chunks) == (chain.blocks[3].header, len(STATE), compute_manifest(STATE))
+    assert (claim.header, claim.size, claim.chunks) == (
+        chain.blocks[3].header,
+        len(STATE),
+        compute_chunk_digests(STATE),
+    )
     assert [commitment.height for commitment in claim.chain.commitments] == [4, 5, 6]
     assert claim.chain.certificate == make_commitment_certificate(6)
     loaded = store.load_snapshot(LoadSnapshot(9, 0))
@@ -173,15 +177,15 @@ def test_disk_that_does_not_read_is_named(
         read(store)
 
 
-def make_foreign_claim(header: BlockHeader, certificate: CommitmentCertificate) -> SnapshotClaim:
-    commitment = make_executed(Chain(header).grow()[0]).commitment
+def make_foreign_claim(header: BlockHeader, certificate: CommitmentCertificate) -> SnapshotManifest:
+    commitment = make_executed(ChainBuilder(header).grow()[0]).commitment
     commitments = (commitment.__class__(**{**commitment.__dict__, "height": header.height}),)
-    return SnapshotClaim(header, len(STATE), compute_manifest(STATE), CertifiedChain(commitments, certificate))
+    return SnapshotManifest(header, len(STATE), compute_chunk_digests(STATE), CertifiedChain(commitments, certificate))
 
 
-def make_joined_store(tmp_path: Path) -> tuple[NodeStore, Chain]:
+def make_joined_store(tmp_path: Path) -> tuple[NodeStore, ChainBuilder]:
     """Return a store of two blocks, votes and batches on which a snapshot of height 30 was installed."""
-    store, chain = open_store(make_home(tmp_path)), Chain()
+    store, chain = open_store(make_home(tmp_path)), ChainBuilder()
     perform(store, chain, 2)
     store.perform([PersistBatch(make_batch(0, 20)), PersistBatch(make_batch(1, 5))])
     store.perform([PersistVote(make_vote(kind, number)) for kind, number in VOTES])
@@ -243,7 +247,7 @@ def test_R2_death_before_the_snapshot_stands_leaves_the_old_state(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It appears under its name whole or not at all."""
-    store, chain = open_store(make_home(tmp_path)), Chain()
+    store, chain = open_store(make_home(tmp_path)), ChainBuilder()
     perform(store, chain, 2)
     blocks = tuple(chain.blocks)
     chain.grow(28)
@@ -272,7 +276,7 @@ def test_R2_death_before_the_snapshot_stands_leaves_the_old_state(
 
 def grow_pruned(store: NodeStore, *, is_certified: bool) -> None:
     """Perform 400 blocks with a snapshot every 20 heights, where 40 are retained."""
-    chain = Chain()
+    chain = ChainBuilder()
     for _ in range(20):
         perform(store, chain, 20)
         store.save_snapshot(make_snapshot(chain.blocks[-1]))
@@ -332,7 +336,7 @@ def test_R2_state_too_large_for_a_claim_is_started_from_and_not_offered(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A node that could not read its own snapshot would start at genesis, without the blocks that it has pruned."""
-    monkeypatch.setattr(snapshot_claims, "SNAPSHOT_CHUNKS_MAX", 2)
+    monkeypatch.setattr(snapshots, "MAX_SNAPSHOT_CHUNKS", 2)
     store, chain = make_served_store(tmp_path)
     assert load_claim(store) is None
     store.close()
@@ -342,7 +346,7 @@ def test_R2_state_too_large_for_a_claim_is_started_from_and_not_offered(
 
 def test_L7_newest_block_with_its_own_finalization_stays(tmp_path: Path) -> None:
     """Without any finalization nobody can lead after a restart: if that were all validators, the network would stop."""
-    store, chain = open_store(make_home(tmp_path), retain_heights=40), Chain()
+    store, chain = open_store(make_home(tmp_path), retain_heights=40), ChainBuilder()
     perform(store, chain, 20)
     proven = chain.header
     for _ in range(20):

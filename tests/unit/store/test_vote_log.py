@@ -20,9 +20,9 @@ from sequencer.store.vote_log import (
     read_records,
 )
 from sequencer.types.primitives import Tip
-from sequencer.types.records import FinalizedMark, RecordKind, VoteRecord, compute_have_number
+from sequencer.types.recovery import FinalizedMark, RecordKind, VoteRecord, compute_have_number
 from sequencer.types.vote import Certificate, VoteKind
-from tests.unit.store.chain import GENESIS, Chain, FlakySync, make_digest, make_vote
+from tests.support.store import GENESIS, ChainBuilder, FlakySync, make_digest, make_vote
 
 NOTARIZE, NULLIFY, FINALIZE = RecordKind.NOTARIZE, RecordKind.NULLIFY, RecordKind.FINALIZE
 
@@ -111,7 +111,7 @@ def test_rot_of_what_an_earlier_process_wrote_is_noticed(tmp_path: Path) -> None
     """Whoever starts on a log speaks by all of it, so it closes the newest write. # D1"""
     make_log(tmp_path, views=3).close()
     log = open_vote_log(tmp_path / "votes", Disk())
-    log.close_newest_write()
+    log.seal_tail()
     log.close()
     path = subject.get_segment_path(tmp_path / "votes", 1)
     damaged = bytearray(path.read_bytes())
@@ -176,7 +176,7 @@ def test_nullify_after_notarize_is_allowed(tmp_path: Path) -> None:
 
 def test_full_segment_is_replaced_and_keeps_what_still_matters(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """After a roll one segment is left: mark, views from the mark on, own batches and commitments. # C4"""
-    monkeypatch.setattr(subject, "SEGMENT_RECORDS_MAX", 10)
+    monkeypatch.setattr(subject, "MAX_SEGMENT_RECORDS", 10)
     log = make_log(tmp_path, views=10)
     log.append(make_vote(RecordKind.OWN_BATCH, 1))
     log.append(make_vote(RecordKind.COMMITMENT, 1))
@@ -203,12 +203,12 @@ def test_L4_choice_above_the_marked_cut_moves_to_the_next_segment() -> None:
     mark = FinalizedMark(0, 8, 4, header.digest, None, header)
     numbers = [compute_have_number(*place) for place in ((0, 3), (0, 4), (1, 1))]
     records = [make_vote(RecordKind.HAVE, number) for number in numbers]
-    assert [record.number for record in subject.select_carried(records, mark)] == numbers[1:]
+    assert [record.number for record in subject.select_live_records(records, mark)] == numbers[1:]
 
 
 def test_crash_between_new_and_old_segment_uses_the_new_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Both segments on disk is a legal state after a crash; the newer is whole by then."""
-    monkeypatch.setattr(subject, "SEGMENT_RECORDS_MAX", 4)
+    monkeypatch.setattr(subject, "MAX_SEGMENT_RECORDS", 4)
     log = make_log(tmp_path, views=4)
     old = subject.get_segment_path(tmp_path / "votes", 1).read_bytes()
     log.roll_if_full(FinalizedMark(0, 2, 1, make_digest(2), None))
@@ -223,8 +223,8 @@ def test_crash_between_new_and_old_segment_uses_the_new_one(tmp_path: Path, monk
 
 def test_grounds_logged_with_a_vote_outlive_restart_and_roll(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Whoever voted for a block still has its header and the certificates below, even when all restart at once. # R1"""
-    monkeypatch.setattr(subject, "SEGMENT_RECORDS_MAX", 4)
-    headers = [block.header for block in Chain().grow(3)]
+    monkeypatch.setattr(subject, "MAX_SEGMENT_RECORDS", 4)
+    headers = [block.header for block in ChainBuilder().grow(3)]
     log = make_log(tmp_path)
     grounds = [Certificate(VoteKind.NULLIFY, 0, view, bytes(32), (0,), (bytes(64),)) for view in (1, 3, 5)]
     for header, ground in zip(headers, grounds, strict=True):
@@ -242,7 +242,7 @@ def test_grounds_logged_with_a_vote_outlive_restart_and_roll(tmp_path: Path, mon
 
 def test_full_segment_without_progress_is_not_replaced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Rolling frees nothing while no new view is final, so it waits."""
-    monkeypatch.setattr(subject, "SEGMENT_RECORDS_MAX", 4)
+    monkeypatch.setattr(subject, "MAX_SEGMENT_RECORDS", 4)
     log = make_log(tmp_path, views=4)
     log.roll_if_full(make_genesis_mark(GENESIS.digest))
     assert log.position.segment == 1

@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.codec import decode, encode
+from sequencer.codec import decode_untyped, encode
 from sequencer.errors import DecodeError
 from sequencer.types.batch import BatchHeader, decode_payload, encode_payload
-from sequencer.types.parameters import BATCH_ITEMS_MAX, ITEM_BYTES_MAX
-from tests.unit.core_world import Group, name_digest
+from sequencer.types.parameters import MAX_BATCH_ITEMS, MAX_ITEM_BYTES
+from tests.support.committee import SigningCommittee, name_digest
 
-BATCH = Group().batch(1, 3, name_digest("parent"), (b"a", b"b"))
+BATCH = SigningCommittee().batch(1, 3, name_digest("parent"), (b"a", b"b"))
 
 
 def test_payload_comes_back_as_its_items() -> None:
@@ -29,8 +29,8 @@ def test_payload_comes_back_as_its_items() -> None:
         encode(1),
         encode((b"a", 1)),
         encode(("a",)),
-        encode_payload([bytes(ITEM_BYTES_MAX + 1)]),
-        encode_payload([b""] * (BATCH_ITEMS_MAX + 1)),
+        encode_payload([bytes(MAX_ITEM_BYTES + 1)]),
+        encode_payload([b""] * (MAX_BATCH_ITEMS + 1)),
     ],
     ids=["nothing", "noise", "trailing", "number", "mixed", "text", "item too large", "too many"],
 )
@@ -41,8 +41,8 @@ def test_A4_payload_that_breaks_a_rule_holds_no_item(payload: bytes) -> None:
 
 def test_payload_at_its_limits_is_read() -> None:
     """4,096 items and an item of 64 KB are allowed."""
-    sizes = [len(decode_payload(encode_payload(items))) for items in ([b""] * BATCH_ITEMS_MAX, [bytes(ITEM_BYTES_MAX)])]
-    assert sizes == [BATCH_ITEMS_MAX, 1]
+    sizes = [len(decode_payload(encode_payload(items))) for items in ([b""] * MAX_BATCH_ITEMS, [bytes(MAX_ITEM_BYTES)])]
+    assert sizes == [MAX_BATCH_ITEMS, 1]
 
 
 @pytest.mark.parametrize(
@@ -62,6 +62,6 @@ def test_L3_payload_other_than_the_header_says_is_not_intact(payload: bytes) -> 
 
 def test_L1_position_zero_is_refused() -> None:
     """Lanes count from 1."""
-    array = decode(encode(replace(BATCH.header, position=0).to_value()), "h")
+    array = decode_untyped(encode(replace(BATCH.header, position=0).to_value()), "h")
     with pytest.raises(DecodeError, match=r"h\.position"):
         BatchHeader.from_value(array, "h")

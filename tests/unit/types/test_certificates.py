@@ -7,14 +7,14 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.codec import decode, encode
+from sequencer.codec import decode_untyped, encode
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.errors import DecodeError, PeerError
 from sequencer.types.commitment import CommitmentCertificate
 from sequencer.types.vote import Certificate, Proposal, Vote, VoteKind, decode_signers, encode_signers
-from tests.unit.core_world import NOBODY, VERIFY, Group, name_digest
+from tests.support.committee import INVALID_SIGNATURE, VERIFY, SigningCommittee, name_digest
 
-GROUP = Group()
+GROUP = SigningCommittee()
 BLOCK = name_digest("block")
 NOTARIZATION = GROUP.certify(VoteKind.NOTARIZE, 3, BLOCK)
 COMMITMENT = GROUP.commitment_certificate(9, BLOCK)
@@ -22,7 +22,7 @@ COMMITMENT = GROUP.commitment_certificate(9, BLOCK)
 
 def reread(value: Certificate | Vote | Proposal) -> object:
     """Return the array as a receiver sees it."""
-    return decode(encode(value.to_value()), "v")
+    return decode_untyped(encode(value.to_value()), "v")
 
 
 def verify(certificate: Certificate | CommitmentCertificate) -> None:
@@ -57,7 +57,9 @@ def test_I7_certificate_of_all_verifies() -> None:
         pytest.param(lambda c: replace(c, signers=(0, 1, 4)), "of a committee of 4", id="unknown signer"),
         pytest.param(lambda c: replace(c, signers=(0, 1, 3)), "wrong signature of validator 3", id="other signer"),
         pytest.param(
-            lambda c: replace(c, signatures=(*c.signatures[:2], NOBODY)), "wrong signature of validator 2", id="forged"
+            lambda c: replace(c, signatures=(*c.signatures[:2], INVALID_SIGNATURE)),
+            "wrong signature of validator 2",
+            id="forged",
         ),
     ],
 )
@@ -82,7 +84,7 @@ def test_E2_commitment_certificate_verifies() -> None:
 
 def test_G1_certificate_counts_power_not_signers() -> None:
     """Three small validators are no strong set beside a large one."""
-    group = Group(
+    group = SigningCommittee(
         replace(
             GROUP.genesis,
             validators=tuple(
@@ -109,7 +111,7 @@ def test_signer_bitmap_with_trailing_zero_is_refused() -> None:
 VALUES = [
     NOTARIZATION,
     GROUP.vote(1, VoteKind.FINALIZE, 2, BLOCK),
-    replace(GROUP.vote(1, VoteKind.NULLIFY, 4), is_resend=True, entry=NOTARIZATION),
+    replace(GROUP.vote(1, VoteKind.NULLIFY, 4), is_resend=True, entry_certificate=NOTARIZATION),
     GROUP.propose(GROUP.child(GROUP.root), NOTARIZATION),
 ]
 
@@ -126,7 +128,7 @@ def test_value_with_one_element_more_or_less_is_refused(value: Certificate | Vot
     array = value.to_value()
     for wrong in ((*array, 0), array[:-1]):
         with pytest.raises(DecodeError):
-            type(value).from_value(decode(encode(wrong), "v"), "v")
+            type(value).from_value(decode_untyped(encode(wrong), "v"), "v")
 
 
 @pytest.mark.parametrize("kind", [0, 1, 5, 6])
@@ -151,6 +153,6 @@ def test_nullification_with_a_digest_is_refused() -> None:
 
 def test_F3_entry_on_another_vote_than_nullify_is_refused() -> None:
     """Only a nullify carries the way into the view."""
-    vote = replace(GROUP.vote(0, VoteKind.NOTARIZE, 1, BLOCK), entry=NOTARIZATION)
+    vote = replace(GROUP.vote(0, VoteKind.NOTARIZE, 1, BLOCK), entry_certificate=NOTARIZATION)
     with pytest.raises(DecodeError, match=r"vote\.entry"):
         Vote.from_value(reread(vote), "vote")

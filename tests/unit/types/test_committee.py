@@ -9,7 +9,7 @@ import pytest
 
 from sequencer.errors import LocalError
 from sequencer.types.committee import Committee, Validator
-from tests.unit.core_world import make_signer, name_digest
+from tests.support.committee import make_signer, name_digest
 
 STRONG = {1: 1, 2: 2, 3: 3, 4: 3, 5: 4, 6: 5, 7: 5, 8: 6, 9: 7, 10: 7}
 WEAK = {1: 1, 2: 1, 3: 1, 4: 2, 5: 2, 6: 2, 7: 3, 8: 3, 9: 3, 10: 4}
@@ -24,14 +24,14 @@ def make_committee(*powers: int, seed: str = "seed") -> Committee:
 def test_G1_strong_threshold_for_equal_power(size: int, strong: int) -> None:
     """W - F validators are strong and one fewer is not."""
     committee = make_committee(*(1,) * size)
-    assert (committee.is_strong(range(strong)), committee.is_strong(range(strong - 1))) == (True, False)
+    assert (committee.is_quorum(range(strong)), committee.is_quorum(range(strong - 1))) == (True, False)
 
 
 @pytest.mark.parametrize(("size", "weak"), WEAK.items())
 def test_G1_weak_threshold_for_equal_power(size: int, weak: int) -> None:
     """F + 1 validators are weak and one fewer is not."""
     committee = make_committee(*(1,) * size)
-    assert (committee.is_weak(range(weak)), committee.is_weak(range(weak - 1))) == (True, False)
+    assert (committee.is_weak_quorum(range(weak)), committee.is_weak_quorum(range(weak - 1))) == (True, False)
 
 
 @pytest.mark.parametrize(
@@ -41,7 +41,7 @@ def test_G1_two_strong_sets_share_an_honest_member(powers: tuple[int, ...]) -> N
     """Any two strong sets overlap in more than F power."""
     committee = make_committee(*powers)
     sets = [set(c) for k in range(len(powers) + 1) for c in combinations(range(len(powers)), k)]
-    strong = [s for s in sets if committee.is_strong(s)]
+    strong = [s for s in sets if committee.is_quorum(s)]
     assert all(committee.get_power(a & b) > committee.fault_power for a in strong for b in strong)
 
 
@@ -50,13 +50,13 @@ def test_G1_honest_validators_alone_are_strong(powers: tuple[int, ...]) -> None:
     """Whoever is left when F power is silent can go on."""
     committee = make_committee(*powers)
     faulty = [i for i in range(len(powers)) if powers[i] <= committee.fault_power]
-    assert all(committee.is_strong(j for j in range(len(powers)) if j != i) for i in faulty)
+    assert all(committee.is_quorum(j for j in range(len(powers)) if j != i) for i in faulty)
 
 
 def test_G1_unequal_power_counts_power_not_heads() -> None:
     """One validator with 10 of 14 is strong alone; the other four are not even weak."""
     committee = make_committee(10, 1, 1, 1, 1)
-    assert (committee.is_strong([0]), committee.is_weak([1, 2, 3, 4])) == (True, False)
+    assert (committee.is_quorum([0]), committee.is_weak_quorum([1, 2, 3, 4])) == (True, False)
 
 
 @pytest.mark.parametrize("size", [1, 2, 3, 4, 7, 10])
@@ -92,7 +92,7 @@ def test_T1_leader_gap_bounds_every_faulty_run(powers: tuple[int, ...]) -> None:
         for leader in leaders:
             run = run + 1 if leader in chosen else 0
             longest = max(longest, run)
-    assert longest <= committee.leader_gap_max
+    assert longest <= committee.max_faulty_leader_run
 
 
 def test_committee_unknown_name_raises() -> None:

@@ -7,12 +7,12 @@ from dataclasses import fields, replace
 
 import pytest
 
-from sequencer.codec import decode, encode
+from sequencer.codec import decode_untyped, encode
 from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.errors import DecodeError, LocalError
-from sequencer.types.genesis import EXECUTORS_MAX, Genesis, GenesisExecutor, Rollup, RollupKind
-from sequencer.types.parameters import BATCH_OVERHEAD_BYTES, ITEM_BYTES_MAX, Parameters
-from tests.unit.core_world import make_genesis
+from sequencer.types.genesis import MAX_EXECUTORS, Genesis, GenesisExecutor, Rollup, RollupKind
+from sequencer.types.parameters import BATCH_OVERHEAD_BYTES, MAX_ITEM_BYTES, Parameters
+from tests.support.committee import make_genesis
 
 GENESIS = make_genesis((3, 2, 1, 1))
 FIRST, SECOND = GENESIS.validators[:2]
@@ -20,7 +20,7 @@ ALPHA = GENESIS.rollups[0]
 EXECUTORS = tuple(
     GenesisExecutor(f"beta-{index}", Ed25519Signer(bytes([100 + index]) * 32).public_key) for index in range(3)
 )
-BETA = Rollup(2, "beta", "amm", RollupKind.SPLIT, (("a", 1), ("b", b"x")), EXECUTORS)
+BETA = Rollup(2, "beta", "amm", RollupKind.EXTERNAL, (("a", 1), ("b", b"x")), EXECUTORS)
 
 
 def change_validator(**changes: object) -> Genesis:
@@ -68,17 +68,21 @@ def test_genesis_comes_back_from_its_bytes() -> None:
         pytest.param(
             replace(GENESIS, rollups=(ALPHA, replace(BETA, name="alpha"))), "genesis.rollups.name", id="rollup twice"
         ),
-        pytest.param(replace(GENESIS, deposits=GENESIS.deposits[::-1]), "genesis.deposits", id="deposits unsorted"),
-        pytest.param(replace(GENESIS, deposits=(GENESIS.deposits[0],) * 2), "genesis.deposits", id="deposit twice"),
+        pytest.param(
+            replace(GENESIS, fee_balances=GENESIS.fee_balances[::-1]), "genesis.deposits", id="deposits unsorted"
+        ),
+        pytest.param(
+            replace(GENESIS, fee_balances=(GENESIS.fee_balances[0],) * 2), "genesis.deposits", id="deposit twice"
+        ),
         pytest.param(change_executors(), "genesis.rollups[1].executors", id="split without executors"),
         pytest.param(
-            change_executors(*EXECUTORS, kind=RollupKind.NATIVE),
+            change_executors(*EXECUTORS, kind=RollupKind.EMBEDDED),
             "genesis.rollups[1].executors",
             id="native with executors",
         ),
         pytest.param(change_executors(*EXECUTORS[::-1]), "genesis.rollups[1].executors", id="executors unsorted"),
         pytest.param(
-            change_executors(*(replace(EXECUTORS[0], name=f"e{i:02}") for i in range(EXECUTORS_MAX + 1))),
+            change_executors(*(replace(EXECUTORS[0], name=f"e{i:02}") for i in range(MAX_EXECUTORS + 1))),
             "genesis.rollups[1].executors",
             id="too many executors",
         ),
@@ -98,24 +102,24 @@ def test_genesis_comes_back_from_its_bytes() -> None:
             id="executor with a small-order key",
         ),
         pytest.param(
-            change_parameters(waiting_per_rollup_max=255),
-            "genesis.parameters.waiting_per_rollup_max",
+            change_parameters(max_pending_items_per_rollup=255),
+            "genesis.parameters.max_pending_items_per_rollup",
             id="waiting below pending",
         ),
         pytest.param(
-            change_parameters(waiting_per_rollup_max=65_536),
-            "genesis.parameters.waiting_per_rollup_max",
+            change_parameters(max_pending_items_per_rollup=65_536),
+            "genesis.parameters.max_pending_items_per_rollup",
             id="waiting unbounded",
         ),
         pytest.param(change_parameters(lane_window=0), "genesis.parameters.lane_window", id="no window"),
         pytest.param(change_parameters(idle_ms=0), "genesis.parameters.idle_ms", id="no idle time"),
         pytest.param(
-            change_parameters(batch_bytes_max=ITEM_BYTES_MAX),
-            "genesis.parameters.batch_bytes_max",
+            change_parameters(max_batch_bytes=MAX_ITEM_BYTES),
+            "genesis.parameters.max_batch_bytes",
             id="batch below item",
         ),
         pytest.param(
-            change_parameters(view_timeout_max_ms=99), "genesis.parameters.view_timeout_max_ms", id="cap below base"
+            change_parameters(max_view_timeout_ms=99), "genesis.parameters.max_view_timeout_ms", id="cap below base"
         ),
     ],
 )
@@ -135,7 +139,7 @@ def test_genesis_of_other_bytes_is_refused(change: Callable[[bytes], bytes]) -> 
 
 def test_genesis_with_unknown_rollup_kind_is_refused() -> None:
     """A rollup is native or split."""
-    array = list(decode(GENESIS.to_bytes(), "genesis"))  # type: ignore[call-overload] # a genesis is an array
+    array = list(decode_untyped(GENESIS.to_bytes(), "genesis"))  # type: ignore[call-overload] # a genesis is an array
     array[4] = ((1, "alpha", "key_value", "other", (), ()),)
     with pytest.raises(DecodeError, match=r"genesis\.rollups\[0\]\.kind"):
         Genesis.from_bytes(encode(tuple(array)))
@@ -149,7 +153,7 @@ def test_chain_id_changes_with_every_field() -> None:
         change_validator(power=4),
         change_rollup(state=(("a", 1),)),
         change_parameters(idle_ms=501),
-        replace(GENESIS, deposits=()),
+        replace(GENESIS, fee_balances=()),
         change_executors(*EXECUTORS),
         change_executors(*EXECUTORS[:1]),
     ]
@@ -165,7 +169,7 @@ def test_A9_threshold_of_executors_outvotes_those_that_may_lie(count: int, fault
 
 def test_A21_split_bundles_get_the_heights_of_faulty_leaders_and_five_more() -> None:
     """Equal powers of 4 and of 7 have F = 1 and 2."""
-    sizes = [make_genesis((1,) * size).item_rules.decide_within_min for size in (4, 7)]
+    sizes = [make_genesis((1,) * size).item_rules.min_decide_within for size in (4, 7)]
     assert sizes == [6, 7]
 
 
@@ -192,7 +196,7 @@ def test_unknown_rollup_raises() -> None:
 
 
 @pytest.mark.parametrize(
-    "change", [{"batch_bytes_max": (1 << 20) + 1}, {"justification_certificates_max": 65}, {"lane_advance_max": 17}]
+    "change", [{"max_batch_bytes": (1 << 20) + 1}, {"max_justification_certificates": 65}, {"max_lane_advance": 17}]
 )
 def test_parameters_above_what_decoders_take_are_refused(change: dict[str, int]) -> None:
     """Such a batch or proposal is right for its sender and no message for the others: they would ban each other."""
@@ -210,6 +214,6 @@ def test_parameters_without_end_are_refused(name: str) -> None:
 def test_L3_batch_that_no_lane_has_memory_for_is_refused_by_the_genesis() -> None:
     """64 lanes share 64 MiB: of a batch of 1 MiB and its overhead none would ever be taken when it is pushed."""
     largest = (1 << 20) - BATCH_OVERHEAD_BYTES
-    make_genesis((1,) * 64, Parameters(batch_bytes_max=largest)).verify()
-    with pytest.raises(DecodeError, match=rf"batch_bytes_max: must be at most {largest} with 64 validators"):
-        make_genesis((1,) * 64, Parameters(batch_bytes_max=largest + 1)).verify()
+    make_genesis((1,) * 64, Parameters(max_batch_bytes=largest)).verify()
+    with pytest.raises(DecodeError, match=rf"max_batch_bytes: must be at most {largest} with 64 validators"):
+        make_genesis((1,) * 64, Parameters(max_batch_bytes=largest + 1)).verify()

@@ -7,22 +7,37 @@ from dataclasses import fields, replace
 import pytest
 
 from sequencer.codec import encode
-from sequencer.types.bundle import Leg, Operation, Reference
+from sequencer.types.attestation import (
+    ExecutorCertificate,
+    HeartbeatAttestation,
+    RootAttestation,
+    Verdict,
+    VerdictAttestation,
+)
+from sequencer.types.bundle import Leg, Operation, OutputReference
+from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.types.item import CheckedItem, SignedBundle, compute_item_id, get_item_kind
-from sequencer.types.message import CrossMessage, Delivery
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.receipt import MerklePath
-from sequencer.types.verdict import BeatStatement, ExecutorCertificate, RootStatement, Verdict, VerdictStatement
-from tests.execution_world import ALICE, ALPHA, BETA, BOB, make_leg
-from tests.split_world import DELTA, EPSILON, EXECUTOR_SIGNERS, burn, check, check_legs, mint, sign_statement
+from tests.support.execution import ALICE, ALPHA, BETA, BOB, make_leg
+from tests.support.external_rollups import (
+    DELTA,
+    EPSILON,
+    EXECUTOR_SIGNERS,
+    burn,
+    check,
+    check_legs,
+    mint,
+    sign_attestation,
+)
 
-VERDICT = VerdictStatement(DELTA, b"b" * 32, Verdict.YES, "", (), b"a" * 32)
-BEAT = BeatStatement(DELTA, 7)
-ROOT = RootStatement(DELTA, 7, 6, b"s" * 32, b"r" * 32, b"o" * 32)
-MESSAGE = CrossMessage(ALPHA, DELTA, "USD", ALICE, ALICE, 5, b"b" * 32, 0, 1)
-DELIVERY = Delivery(MESSAGE, 7, MerklePath(0, 2, (b"p" * 32,)))
-CERTIFICATE = sign_statement(ROOT)
-OUT, VALUE = Reference(0, "out"), Reference(1, "value")
+VERDICT = VerdictAttestation(DELTA, b"b" * 32, Verdict.YES, "", (), b"a" * 32)
+BEAT = HeartbeatAttestation(DELTA, 7)
+ROOT = RootAttestation(DELTA, 7, 6, b"s" * 32, b"r" * 32, b"o" * 32)
+MESSAGE = CrossRollupMessage(ALPHA, DELTA, "USD", ALICE, ALICE, 5, b"b" * 32, 0, 1)
+DELIVERY = MessageDelivery(MESSAGE, 7, MerklePath(0, 2, (b"p" * 32,)))
+CERTIFICATE = sign_attestation(ROOT)
+OUT, VALUE = OutputReference(0, "out"), OutputReference(1, "value")
 
 
 def get_refusal(checked: CheckedItem) -> tuple[Reason, str]:
@@ -30,17 +45,17 @@ def get_refusal(checked: CheckedItem) -> tuple[Reason, str]:
     return checked.reason, checked.path
 
 
-def use(rollup: int, *references: Reference) -> Leg:
+def use(rollup: int, *references: OutputReference) -> Leg:
     return make_leg(rollup, *(Operation("transfer", ("USD", ALICE, reference)) for reference in references))
 
 
 @pytest.mark.parametrize("statement", [VERDICT, BEAT, ROOT])
 @pytest.mark.parametrize("signers", [(0, 1), (1, 2), (0, 1, 2)])
 def test_A9_certificate_of_enough_executors_is_taken(
-    statement: VerdictStatement | BeatStatement | RootStatement, signers: tuple[int, ...]
+    statement: VerdictAttestation | HeartbeatAttestation | RootAttestation, signers: tuple[int, ...]
 ) -> None:
     """Any two of three executors speak for the rollup, and the item comes back as it was."""
-    certificate = sign_statement(statement, signers)
+    certificate = sign_attestation(statement, signers)
     checked = check(certificate.item_bytes)
     assert (checked, get_item_kind(checked)) == (certificate, statement.KIND)
 
@@ -48,20 +63,24 @@ def test_A9_certificate_of_enough_executors_is_taken(
 @pytest.mark.parametrize(
     ("certificate", "reason", "path"),
     [
-        (sign_statement(ROOT, (2,)), Reason.BAD_SIGNATURE, "item.body.signers"),
+        (sign_attestation(ROOT, (2,)), Reason.BAD_SIGNATURE, "item.body.signers"),
         (replace(CERTIFICATE, signers=(), signatures=()), Reason.BAD_SIGNATURE, "item.body.signers"),
         (replace(CERTIFICATE, signers=(0, 3)), Reason.BAD_SIGNATURE, "item.body.signers"),
         (replace(CERTIFICATE, signers=(0, 1, 2)), Reason.BAD_SIGNATURE, "item.signatures"),
         (replace(CERTIFICATE, signers=(0, 2)), Reason.BAD_SIGNATURE, "item.signatures[1]"),
         (replace(CERTIFICATE, signatures=CERTIFICATE.signatures[::-1]), Reason.BAD_SIGNATURE, "item.signatures[0]"),
-        (replace(CERTIFICATE, statement=replace(ROOT, height=8)), Reason.BAD_SIGNATURE, "item.signatures[0]"),
+        (replace(CERTIFICATE, attestation=replace(ROOT, height=8)), Reason.BAD_SIGNATURE, "item.signatures[0]"),
         (
-            replace(CERTIFICATE, statement=replace(ROOT, rollup=ALPHA)),
+            replace(CERTIFICATE, attestation=replace(ROOT, rollup=ALPHA)),
             Reason.UNKNOWN_ROLLUP,
             "item.body.statement.rollup",
         ),
-        (replace(CERTIFICATE, statement=replace(ROOT, rollup=9)), Reason.UNKNOWN_ROLLUP, "item.body.statement.rollup"),
-        (replace(CERTIFICATE, statement=replace(ROOT, rollup=EPSILON)), Reason.BAD_SIGNATURE, "item.body.signers"),
+        (
+            replace(CERTIFICATE, attestation=replace(ROOT, rollup=9)),
+            Reason.UNKNOWN_ROLLUP,
+            "item.body.statement.rollup",
+        ),
+        (replace(CERTIFICATE, attestation=replace(ROOT, rollup=EPSILON)), Reason.BAD_SIGNATURE, "item.body.signers"),
     ],
 )
 def test_A9_certificate_that_nobody_may_believe_is_refused(
@@ -85,9 +104,9 @@ def test_A9_vote_of_one_executor_counted_twice_has_no_encoding() -> None:
         (encode((4, (ROOT.to_fields(),), CERTIFICATE.signatures)), "item.body.signers"),
         (encode((2, b"body", ())), "item.body"),
         (encode((5, (MESSAGE.to_value(), 7, (0, 1, ())), (bytes(64),))), "item.signatures"),
-        (Delivery(replace(MESSAGE, amount=0), 7, DELIVERY.path).item_bytes, "item.body.message.amount"),
-        (Delivery(replace(MESSAGE, asset=""), 7, DELIVERY.path).item_bytes, "item.body.message.asset"),
-        (Delivery(replace(MESSAGE, source=DELTA), 7, DELIVERY.path).item_bytes, "item.body.message.destination"),
+        (MessageDelivery(replace(MESSAGE, amount=0), 7, DELIVERY.path).item_bytes, "item.body.message.amount"),
+        (MessageDelivery(replace(MESSAGE, asset=""), 7, DELIVERY.path).item_bytes, "item.body.message.asset"),
+        (MessageDelivery(replace(MESSAGE, source=DELTA), 7, DELIVERY.path).item_bytes, "item.body.message.destination"),
     ],
 )
 def test_malformed_item_is_refused_by_its_field(item: bytes, path: str) -> None:
@@ -111,20 +130,20 @@ def test_A19_delivery_needs_no_signature() -> None:
 def test_A19_delivery_between_unknown_rollups_is_refused(name: str) -> None:
     """Both ends must exist."""
     changed = replace(MESSAGE, source=9) if name == "source" else replace(MESSAGE, destination=9)
-    delivery = Delivery(changed, 7, DELIVERY.path)
+    delivery = MessageDelivery(changed, 7, DELIVERY.path)
     assert get_refusal(check(delivery.item_bytes)) == (Reason.UNKNOWN_ROLLUP, f"item.body.message.{name}")
 
 
 def test_message_id_binds_every_field() -> None:
     """Two messages of one bundle are two, no rollup can name another one's, and a forged copy is another one."""
-    other = CrossMessage(BETA, EPSILON, "ETH", BOB, BOB, 6, b"c" * 32, 1, 2)
+    other = CrossRollupMessage(BETA, EPSILON, "ETH", BOB, BOB, 6, b"c" * 32, 1, 2)
     changed = [replace(MESSAGE, **{field.name: getattr(other, field.name)}) for field in fields(MESSAGE)]
     assert len({message.id for message in (MESSAGE, *changed)}) == 1 + len(changed) == 10
 
 
 def test_certificate_has_an_item_id_of_its_bytes() -> None:
     """Another signer set is another item."""
-    items = [sign_statement(ROOT, signers).item_bytes for signers in ((0, 1), (1, 2))]
+    items = [sign_attestation(ROOT, signers).item_bytes for signers in ((0, 1), (1, 2))]
     assert len({compute_item_id(item, check(item)) for item in items}) == 2
 
 
@@ -179,10 +198,20 @@ def test_A20_bundle_that_does_not_balance_is_refused(legs: tuple[Leg, ...], path
 @pytest.mark.parametrize(
     "legs",
     [
-        (use(DELTA), use(ALPHA, Reference(0, "a")), use(ALPHA, Reference(1, "a")), use(EPSILON, Reference(2, "a"))),
-        (use(DELTA), use(DELTA, Reference(0, "a"))),
-        (use(DELTA), use(EPSILON), use(ALPHA, Reference(0, "a"), Reference(1, "a"))),
-        (use(ALPHA), use(BETA, Reference(0, "a")), use(ALPHA, Reference(1, "a")), use(DELTA, Reference(2, "a"))),
+        (
+            use(DELTA),
+            use(ALPHA, OutputReference(0, "a")),
+            use(ALPHA, OutputReference(1, "a")),
+            use(EPSILON, OutputReference(2, "a")),
+        ),
+        (use(DELTA), use(DELTA, OutputReference(0, "a"))),
+        (use(DELTA), use(EPSILON), use(ALPHA, OutputReference(0, "a"), OutputReference(1, "a"))),
+        (
+            use(ALPHA),
+            use(BETA, OutputReference(0, "a")),
+            use(ALPHA, OutputReference(1, "a")),
+            use(DELTA, OutputReference(2, "a")),
+        ),
     ],
 )
 def test_A15_values_that_flow_on_are_taken(legs: tuple[Leg, ...]) -> None:
@@ -193,10 +222,10 @@ def test_A15_values_that_flow_on_are_taken(legs: tuple[Leg, ...]) -> None:
 @pytest.mark.parametrize(
     "legs",
     [
-        (use(DELTA), use(EPSILON, Reference(0, "a")), use(DELTA, Reference(1, "a"))),
-        (use(DELTA), use(EPSILON), use(DELTA, Reference(1, "a")), use(EPSILON, Reference(0, "a"))),
-        (use(DELTA), use(ALPHA, Reference(0, "a")), use(DELTA, Reference(1, "a"))),
-        (use(ALPHA), use(DELTA, Reference(0, "a")), use(ALPHA, Reference(1, "a"))),
+        (use(DELTA), use(EPSILON, OutputReference(0, "a")), use(DELTA, OutputReference(1, "a"))),
+        (use(DELTA), use(EPSILON), use(DELTA, OutputReference(1, "a")), use(EPSILON, OutputReference(0, "a"))),
+        (use(DELTA), use(ALPHA, OutputReference(0, "a")), use(DELTA, OutputReference(1, "a"))),
+        (use(ALPHA), use(DELTA, OutputReference(0, "a")), use(ALPHA, OutputReference(1, "a"))),
     ],
 )
 def test_A15_values_that_flow_back_to_a_split_rollup_are_refused(legs: tuple[Leg, ...]) -> None:
@@ -206,17 +235,17 @@ def test_A15_values_that_flow_back_to_a_split_rollup_are_refused(legs: tuple[Leg
 
 def test_A9_executors_of_one_rollup_do_not_speak_for_another() -> None:
     """Epsilon's only executor signs for epsilon; delta's first one does not."""
-    certificate = sign_statement(BeatStatement(EPSILON, 7), (0,))
+    certificate = sign_attestation(HeartbeatAttestation(EPSILON, 7), (0,))
     assert get_refusal(check(certificate.item_bytes)) == (Reason.BAD_SIGNATURE, "item.signatures[0]")
     assert EXECUTOR_SIGNERS[3].public_key != EXECUTOR_SIGNERS[0].public_key
 
 
 @pytest.mark.parametrize("statement", [VERDICT, BEAT, ROOT])
 def test_A9_every_flipped_byte_of_a_certificate_is_refused(
-    statement: VerdictStatement | BeatStatement | RootStatement,
+    statement: VerdictAttestation | HeartbeatAttestation | RootAttestation,
 ) -> None:
     """Every byte is signed, or names who signed."""
-    item = sign_statement(statement).item_bytes
+    item = sign_attestation(statement).item_bytes
     for place in range(len(item)):
         damaged = item[:place] + bytes([item[place] ^ 0x01]) + item[place + 1 :]
         assert isinstance(check(damaged), Rejection), place
@@ -228,4 +257,4 @@ def test_A4_damaged_delivery_is_read_or_refused_but_raises_nothing() -> None:
     for bit in (0x01, 0x80):
         for place in range(len(item)):
             damaged = item[:place] + bytes([item[place] ^ bit]) + item[place + 1 :]
-            assert isinstance(check(damaged), Delivery | Rejection), place
+            assert isinstance(check(damaged), MessageDelivery | Rejection), place

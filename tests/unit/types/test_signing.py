@@ -13,7 +13,7 @@ from sequencer.types.signing import (
     compute_signing_bytes,
 )
 from sequencer.types.vote import Vote, VoteKind
-from tests.unit.core_world import Group
+from tests.support.committee import SigningCommittee
 
 CHAIN = bytes(range(32))
 DIGEST = bytes(range(32, 64))
@@ -52,7 +52,7 @@ def test_G2_every_field_changes_the_signing_bytes() -> None:
 
 def test_G2_vote_flags_are_not_signed() -> None:
     """A resend is the same vote: its signature stays valid."""
-    vote = Group().vote(0, VoteKind.NULLIFY, 3)
+    vote = SigningCommittee().vote(0, VoteKind.NULLIFY, 3)
     assert replace(vote, is_resend=True).compute_signing_bytes(CHAIN) == vote.compute_signing_bytes(CHAIN)
 
 

@@ -1,0 +1,196 @@
+"""Lead a view: choose what to build on and what to order, and propose it once. # P1-P6
+
+Choose what a leader builds on, and when it proposes. # P1 P3 P4
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import NamedTuple
+
+from sequencer.consensus import voting_rules as rules
+from sequencer.consensus.equivocation import inspect_proposal
+from sequencer.consensus.state import ConsensusState
+from sequencer.consensus.view_record import ViewRecord
+from sequencer.consensus.voter import Voter
+from sequencer.types.block import BlockHeader
+from sequencer.types.effects import Broadcast
+from sequencer.types.parameters import Parameters
+from sequencer.types.primitives import Cut, Digest, Instant, View
+from sequencer.types.vote import Certificate, Proposal, VoteKind
+
+
+class Parent(NamedTuple):
+    """What a proposal of a view may build on, with the certificates that justify it."""
+
+    view: View
+    digest: Digest
+    justification: tuple[Certificate, ...]
+
+
+def choose_parent(
+    view: View,
+    finalized_view: View,
+    finalized_digest: Digest,
+    finalization: Certificate | None,
+    get_record: Callable[[View], ViewRecord | None],
+) -> Parent | None:
+    """Return the highest notarized view below `view` over which every view is nullified, or None. # P1
+
+    If both N(u) and Z(u) are held, N is taken. The finalized block needs no notarization, but its finalization: a node
+    that stands on a snapshot (R2) may not hold it yet.
+    """
+    skipped: list[Certificate] = []
+    for below in range(view - 1, finalized_view, -1):
+        record = get_record(below)
+        # mutant: parent_too_low
+        notarization = record.get_certificate(VoteKind.NOTARIZE) if record else None
+        if notarization is not None:
+            return Parent(below, notarization.digest, (notarization, *skipped))
+        nullification = record.get_certificate(VoteKind.NULLIFY) if record else None
+        if nullification is None:
+            return None
+        skipped.append(nullification)
+    if finalization is None and finalized_view > 0:
+        return None
+    anchor = () if finalization is None else (finalization,)
+    return Parent(finalized_view, finalized_digest, (*anchor, *skipped))
+
+
+def compute_proposal_time(
+    is_cut_advanced: bool, parent_received_ms: int, entered_ms: int, parameters: Parameters
+) -> int:
+    """Return the monotonic time at which the leader proposes what it has now. # P4"""
+    if is_cut_advanced:
+        # mutant: pace_ignored
+        return max(entered_ms, parent_received_ms + parameters.pace_ms)
+    # mutant: no_idle_blocks
+    return entered_ms + parameters.idle_ms
+
+
+def make_header(parent_header: BlockHeader, cut: Cut, parent: Parent, view: View, now: Instant) -> BlockHeader:
+    """Return the header of `view` on `parent` with `cut`; its time is above the parent's. # P5"""
+    # mutant: block_time_ignores_clock, height_skipped.2
+    return replace(
+        parent_header,
+        view=view,
+        height=parent_header.height + 1,
+        parent_view=parent.view,
+        parent_digest=parent.digest,
+        time_ms=max(parent_header.time_ms + 1, now.wall_ms),
+        cut=cut,
+    )
+
+
+class Leader:
+    """What this validator does with the views that it leads, and the proposals of all views."""
+
+    def __init__(self, state: ConsensusState, voting: Voter) -> None:
+        self._state = state
+        self._voter = voting
+
+    def store_proposal(self, proposal: Proposal, now: Instant) -> None:
+        """Consider the first valid proposal of a view; a second one changes no vote. # V2"""
+        state = self._state
+        if proposal.header.view <= state.finality.view:
+            return
+        record = state.get_record(proposal.header.view)
+        inspect_proposal(state, record, proposal)
+        if record.proposal is None:
+            record.proposal = proposal
+            record.proposal_received_ms = now.mono_ms
+            record.mark_seen(now.mono_ms)
+            state.tree.add(proposal.header)
+            state.fetcher.on_received(proposal.header.digest)
+        else:
+            state.counters.proposals_redundant += 1
+
+    def start_timeout_if_work(self, now: Instant) -> None:
+        """Remember since when a leader could have ordered something; timeouts run from there. # T2 T3"""
+        clock = self._state.clock
+        if clock.work_since_ms is None and (self._state.record.proposal is not None or self._has_work()):
+            clock.work_since_ms = now.mono_ms
+
+    def _has_work(self) -> bool:
+        """Tell whether a leader that knows what this node knows would order something."""
+        state = self._state
+        if state.is_cut_frozen:
+            return False
+        parent = self._choose_parent()
+        header = None if parent is None else state.tree.get(parent.digest)
+        return state.availability.has_supported_tips_above((header or state.tree.head).cut)
+
+    def try_propose(self, now: Instant) -> None:
+        """Propose as soon as this leader may and its time has come. # P1 P2 P4 P5"""
+        state, record = self._state, self._state.record
+        state.clock.propose_ms = None
+        is_leader = state.leader == state.own_index and state.signer.can_sign
+        # mutant: leaders_stop_proposing
+        if not is_leader or not rules.may_propose(record, state.signer.highest_view):
+            return
+        parent = self._choose_parent()
+        header = None if parent is None else state.tree.get(parent.digest)
+        if parent is None or header is None:
+            self._wait_for_parent(record, parent, now)
+        else:
+            self._propose_when_due(record, parent, header, now)
+
+    def _propose_when_due(self, record: ViewRecord, parent: Parent, parent_header: BlockHeader, now: Instant) -> None:
+        """Propose now, or note when. # P2 P4"""
+        state, cut = self._state, parent_header.cut
+        if not state.is_cut_frozen:
+            limits = state.availability.get_lane_limits(parent_header.height).proposing
+            if not state.is_stable:
+                limits = (1,) * len(limits)  # votable for those, too, who have not executed what L9 reads
+            cut = state.availability.get_proposable_cut(cut, limits, state.is_stable, now.mono_ms)
+        received_ms = state.get_record(parent.view).proposal_received_ms
+        is_advanced = cut != parent_header.cut
+        due_ms = compute_proposal_time(is_advanced, received_ms, state.clock.entered_ms, state.parameters)
+        if not is_advanced and not state.is_halted and state.availability.has_weakly_held_batches_above(cut):
+            # The others see work, so they wait 3 T for this proposal and not T_IDLE. # T2 P4
+            due_ms = min(due_ms, state.clock.entered_ms + state.clock.timeout_ms)
+        if now.mono_ms < due_ms:
+            state.clock.propose_ms = due_ms
+        else:
+            self._propose(record, parent, make_header(parent_header, cut, parent, state.view, now), now)
+
+    def _wait_for_parent(self, record: ViewRecord, parent: Parent | None, now: Instant) -> None:
+        """Give what is missing one message delay to come; then say that there will be no proposal. # P1 P6"""
+        state = self._state
+        if parent is not None:
+            self._request_parent(parent, now)
+        else:
+            low, high = state.find_parent_gap()
+            for peer in state.exclude_self(range(state.committee.size)):
+                state.request_certificates(peer, low, high, now.mono_ms)
+        state.clock.propose_ms = state.clock.entered_ms + state.clock.timeout_ms
+        if now.mono_ms >= state.clock.propose_ms:
+            state.clock.propose_ms = None
+            self._voter.abandon_view(record, now)
+
+    def _request_parent(self, parent: Parent, now: Instant) -> None:
+        """Ask so many of its signers at once that one is honest: there is no time for a second try. # P6 C2"""
+        state = self._state
+        state.get_or_fetch_header(parent.digest, range(state.committee.size), now.mono_ms)
+        signers = next((each.signers for each in parent.justification if each.digest == parent.digest), ())
+        for count, signer in enumerate(signers):
+            state.get_or_fetch_header(parent.digest, (signer,), now.mono_ms)
+            if state.committee.is_weak_quorum(signers[: count + 1]):
+                break
+
+    def _propose(self, record: ViewRecord, parent: Parent, header: BlockHeader, now: Instant) -> None:
+        state = self._state
+        signature = state.signer.sign_proposal(record, header, state.effects)
+        justification = parent.justification[: state.parameters.max_justification_certificates]
+        # mutant: proposal_unjustified
+        proposal = Proposal(header, justification, signature)
+        state.effects.append(Broadcast(proposal))
+        self.store_proposal(proposal, now)
+        self.start_timeout_if_work(now)
+
+    def _choose_parent(self) -> Parent | None:
+        state = self._state
+        return choose_parent(
+            state.view, state.finality.view, state.finality.digest, state.finality.certificate, state.records.get
+        )

@@ -1,0 +1,175 @@
+"""Translate between the network, which knows names and bytes, and the replica, which knows validators and messages.
+
+Promises: bytes become typed messages here and nowhere else; a peer whose bytes are no message
+of the channel is banned for 60 s and counted, and nothing more of it is read; `Conversation`
+says what is not even decoded. A full node reaches validators over the open
+channel, on which only catch-up travels. # G4
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import trio
+
+from p2p.network import FollowerDown, FollowerUp, GossipArrived, MessageArrived, Network, PeerDown, PeerUp
+from p2p.protocols import ChannelName
+from sequencer.errors import DecodeError, PeerError
+from sequencer.node.driver import Inbox
+from sequencer.node.follower_server import FollowerServer
+from sequencer.node.gossip import GossipBatcher
+from sequencer.node.logs import EventLog, WireRecorder
+from sequencer.node.peer_limiter import PeerLimiter
+from sequencer.node.verdict_gossip import VerdictGossip
+from sequencer.types.events import (
+    ExecutorVotesReceived,
+    ItemsGossiped,
+    MessageReceived,
+    PeerConnected,
+    PeerDisconnected,
+)
+from sequencer.types.genesis import Genesis
+from sequencer.types.peer_messages import (
+    Channel,
+    PeerMessage,
+    decode_message,
+    encode_message,
+    get_channel,
+    peek_message_type,
+)
+from sequencer.types.primitives import ValidatorIndex
+
+BAN_SECONDS = 60.0
+"""How long a peer that broke the protocol is refused."""
+
+
+class MessageRouter:
+    """Both directions of one node's traffic."""
+
+    def __init__(
+        self,
+        network: Network,
+        genesis: Genesis,
+        *,
+        is_validator: bool,
+        gossip: GossipBatcher,
+        verdicts: VerdictGossip,
+        followers: FollowerServer,
+        event_log: EventLog,
+        recorder: WireRecorder,
+    ) -> None:
+        self.counters: Counter[str] = Counter()
+        self._network = network
+        self._names = [validator.name for validator in genesis.validators]
+        self._indices = {name: index for index, name in enumerate(self._names)}
+        self._is_validator = is_validator
+        self._gossip = gossip
+        self._verdicts = verdicts
+        self._followers = followers
+        self._event_log = event_log
+        self._recorder = recorder
+        self._limiters: dict[str, PeerLimiter] = {}
+        self._banned: set[str] = set()
+        """Who was banned and has not connected again; what is still queued of them is dropped."""
+
+    def send(self, peer: ValidatorIndex, message: PeerMessage) -> None:
+        """Queue a message for one validator; lost if its channel is down or full."""
+        if self._is_sendable(message):
+            name, channel, payload = self._names[peer], self._get_channel_name(message), encode_message(message)
+            if name in self._limiters:
+                self._limiters[name].on_sent(message, len(payload))
+            if not self._network.send(name, channel, payload):
+                self.counters[f"{channel}_not_sent"] += 1
+
+    def broadcast(self, message: PeerMessage) -> None:
+        """Queue a message for every other validator, encoded once."""
+        if self._is_sendable(message):
+            self._network.broadcast(self._get_channel_name(message), encode_message(message))
+
+    def ban(self, peer: ValidatorIndex, reason: str) -> None:
+        """Close the connections to a validator that broke the protocol."""
+        self._ban(self._names[peer], reason)
+
+    def _ban(self, name: str, reason: str) -> None:
+        if name in self._banned:
+            return
+        self._banned.add(name)
+        self.counters["peers_banned"] += 1
+        self._event_log.write("fault", {"peer": name, "text": f"banned for {BAN_SECONDS:g} s: {reason}"})
+        self._network.ban(name, BAN_SECONDS)
+
+    def _is_sendable(self, message: PeerMessage) -> bool:
+        """A full node only asks: nobody hears anything else of a stranger."""
+        return self._is_validator or self._followers.is_request(type(message))
+
+    def _get_channel_name(self, message: PeerMessage) -> ChannelName:
+        if not self._is_validator:
+            return "open"
+        return "votes" if get_channel(message) is Channel.VOTES else "data"
+
+    async def run(self, inbox: Inbox) -> None:
+        """Hand everything that arrives to the inbox, until the network stops."""
+        async for event in self._network.events:
+            match event:
+                case PeerUp(name):
+                    self._banned.discard(name)
+                    self._limiters[name] = PeerLimiter(self.counters, len(self._indices) - 1)
+                    self._event_log.write("peer_up", {"peer": name})
+                    await inbox.put(PeerConnected(self._indices[name]))
+                case PeerDown(name):
+                    del self._limiters[name]
+                    self._event_log.write("fault", {"peer": name, "text": "connection lost"})
+                    await inbox.put(PeerDisconnected(self._indices[name]))
+                case MessageArrived():
+                    await self._receive(event, inbox)
+                case GossipArrived(peer_id, data, "verdicts"):
+                    votes = self._verdicts.unpack(peer_id, data)
+                    if votes:
+                        await inbox.put(ExecutorVotesReceived(votes))
+                case GossipArrived(peer_id, data):
+                    items = self._gossip.unpack(peer_id, data)
+                    if items:
+                        await inbox.put(ItemsGossiped(items))
+                case FollowerUp(name):
+                    self._banned.discard(name)
+                    self.counters["followers_up"] += 1
+                case FollowerDown(name):
+                    self._banned.discard(name)
+                    self._followers.on_disconnected(name)
+                    self.counters["followers_down"] += 1
+
+    async def _receive(self, event: MessageArrived, inbox: Inbox) -> None:
+        if event.name in self._banned:
+            self.counters["messages_of_banned"] += 1
+            return
+        try:
+            message = self._decode(event)
+        except PeerError as error:
+            self._ban(event.name, str(error))
+            return
+        if message is None:
+            return
+        self.counters[f"{event.channel}_received"] += 1
+        sender = self._indices.get(event.name)
+        if sender is None:
+            self._followers.receive(event.name, message)
+            return
+        self._recorder.record(sender, message)
+        await inbox.put(MessageReceived(sender, message))
+
+    def _decode(self, event: MessageArrived) -> PeerMessage | None:
+        """Return the message, None if it is refused unread; raises `DecodeError` and `PeerError`."""
+        conversation = self._limiters.get(event.name)
+        kind = peek_message_type(event.payload)
+        if conversation is not None and not conversation.admit(kind, trio.current_time()):
+            return None
+        if event.name not in self._indices and not self._followers.is_request(kind):
+            self._followers.reject(event.name)
+            return None
+        # On the open channel only catch-up and evidence travel, as messages of the data channel.
+        channel = Channel.VOTES if event.channel == "votes" else Channel.DATA
+        try:
+            return decode_message(event.payload, channel)
+        except DecodeError:
+            self.counters["messages_undecodable"] += 1
+            raise

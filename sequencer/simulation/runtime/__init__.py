@@ -1,0 +1,1 @@
+"""The simulated machine on which replicas run: virtual time, clocks, network, disks and signatures."""

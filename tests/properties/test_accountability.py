@@ -1,0 +1,95 @@
+"""Whatever a liar signs, and however it is shown, all can read what honest replicas say of it. # X1-X7"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from random import Random
+
+from sequencer.crypto.hashing import ZERO_DIGEST
+from sequencer.errors import DecodeError
+from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.replica import Replica
+from sequencer.types.batch import Batch
+from sequencer.types.commitment import CommitmentVote
+from sequencer.types.effects import Broadcast, Send, StoreEvidence
+from sequencer.types.events import MessageReceived, PeerConnected
+from sequencer.types.evidence import EvidenceKind, SignedDigest, decode_evidence, encode_evidence
+from sequencer.types.peer_messages import EvidenceMessage, PeerMessage, decode_message, encode_message, get_channel
+from sequencer.types.primitives import Digest, Tip
+from sequencer.types.signing import SignatureKind
+from sequencer.types.vote import Vote, VoteKind
+from tests.support.committee import VERIFY, SigningCommittee, at, make_signer, name_digest, set_tip
+
+GROUP = SigningCommittee()
+LIAR = 3
+VIEW = GROUP.find_view(LIAR)
+NULLIFIED = [GROUP.certify(VoteKind.NULLIFY, view) for view in range(1, VIEW)]
+DIGESTS = (ZERO_DIGEST, name_digest("a"), name_digest("b"))
+TRIALS = 1_500
+
+
+def sign(kind: SignatureKind, digest: Digest) -> bytes:
+    """Return the liar's signature; all that it signs has one number, so that much of it is contradictory."""
+    return GROUP.sign(LIAR, kind, VIEW, digest)
+
+
+def draw_vote(random: Random) -> PeerMessage:
+    kind, digest = random.choice(list(VoteKind)), random.choice(DIGESTS)
+    return Vote(kind, 0, VIEW, digest, sign(SignatureKind(kind), digest))
+
+
+def draw_statement(random: Random) -> PeerMessage:
+    kind, digest = SignatureKind(random.randint(1, 6)), random.choice(DIGESTS)
+    return SignedDigest(kind, 0, LIAR, VIEW, digest, sign(kind, digest))
+
+
+def draw_commitment_vote(random: Random) -> PeerMessage:
+    digest = random.choice(DIGESTS)
+    return CommitmentVote(0, VIEW, digest, sign(SignatureKind.COMMITMENT, digest))
+
+
+def draw_proposal(random: Random) -> PeerMessage:
+    cut = set_tip(GROUP.root.cut, 0, Tip(random.choice((0, 9, 2**64 - 1)), random.choice(DIGESTS)))
+    return GROUP.propose(GROUP.child(GROUP.root, VIEW, cut, step_ms=random.randint(40, 41)), *NULLIFIED)
+
+
+def draw_batch(random: Random) -> PeerMessage:
+    batch = GROUP.batch(LIAR, VIEW)
+    stated = random.choice((len(batch.payload), 0, 2**32 - 1))
+    header = replace(batch.header, payload_bytes=stated, parent=random.choice(DIGESTS))
+    return Batch(header, sign(SignatureKind.BATCH_HEADER, header.digest), batch.payload)
+
+
+DRAWS = (draw_vote, draw_vote, draw_statement, draw_statement, draw_commitment_vote, draw_proposal, draw_batch)
+
+
+def hear(replica: Replica, message: PeerMessage) -> set[EvidenceKind]:
+    """Let a replica take in a message as it travels, read all that it sends and stores, and return what it proved."""
+    try:
+        message = decode_message(encode_message(message), get_channel(message))
+    except DecodeError:
+        return set()
+    proven = set()
+    for effect in replica.handle(MessageReceived(LIAR, message), at(10)):
+        if isinstance(effect, Send | Broadcast):
+            assert decode_message(encode_message(effect.message), get_channel(effect.message)) == effect.message
+        if isinstance(effect, StoreEvidence):
+            assert decode_evidence(encode_evidence(effect.evidence)) == effect.evidence
+            proven.add(effect.evidence.kind)
+    return proven
+
+
+def test_what_honest_replicas_say_of_a_liar_can_be_read() -> None:
+    """Who sends what others cannot read is banned for it; every kind of evidence is met on the way."""
+    random, proven = Random(1), set[EvidenceKind]()
+    for _ in range(TRIALS):
+        replica = Replica(ReplicaConfig(GROUP.genesis, 0, make_signer(0), VERIFY))
+        replica.start(at(0))
+        for peer in (1, 2, LIAR):
+            replica.handle(PeerConnected(peer), at(0))
+        for _ in range(4):
+            proven |= hear(replica, random.choice(DRAWS)(random))
+        accusations = [e.message for e in replica.handle(PeerConnected(1), at(20)) if isinstance(e, Send)]
+        assert all(decode_message(encode_message(m), get_channel(m)) == m for m in accusations)
+        assert sum(isinstance(m, EvidenceMessage) for m in accusations) == len(replica.get_evidence())
+    assert proven == set(EvidenceKind)

@@ -1,0 +1,45 @@
+"""What became of a bundle has one word, whatever happened to it; "partial" is none of them."""
+
+from __future__ import annotations
+
+import pytest
+
+from sequencer.mempool.tables import DroppedTx, DropReason
+from sequencer.rpc.bundle_trace import BundleStatus, BundleTrace
+from sequencer.types.outcome import ItemResult, Reason, Status
+from tests.support.rpc_backend import make_genesis, make_transfer
+
+ID, OTHER = bytes(32), bytes(31) + b"\x01"
+BUNDLE = make_transfer(make_genesis(), 0).bundle
+
+
+def make_result(status: Status, reason: str = "") -> ItemResult:
+    return ItemResult(0, ID, status, reason, 0)
+
+
+@pytest.mark.parametrize(
+    ("story", "status"),
+    [
+        (BundleTrace(ID), BundleStatus.UNKNOWN),
+        (BundleTrace(ID, BUNDLE), BundleStatus.PENDING),
+        (BundleTrace(ID, dropped=DroppedTx(DropReason.REPLACED, 3, OTHER)), BundleStatus.REPLACED),
+        (BundleTrace(ID, dropped=DroppedTx(DropReason.EXPIRED, 3, None)), BundleStatus.EXPIRED),
+        (BundleTrace(ID, BUNDLE, 4, make_result(Status.PENDING)), BundleStatus.PENDING),
+        (BundleTrace(ID, BUNDLE, 4, make_result(Status.COMMIT)), BundleStatus.COMMITTED),
+        (BundleTrace(ID, BUNDLE, 4, make_result(Status.ABORT, "TIMEOUT:gamma")), BundleStatus.ABORTED),
+        (BundleTrace(ID, None, 4, make_result(Status.INADMISSIBLE, "SEQUENCE_USED")), BundleStatus.REPLACED),
+        (BundleTrace(ID, None, 4, make_result(Status.INADMISSIBLE, "EXPIRED")), BundleStatus.EXPIRED),
+        (BundleTrace(ID, None, 4, make_result(Status.INADMISSIBLE, "SEQUENCE_GAP")), BundleStatus.INADMISSIBLE),
+    ],
+)
+def test_status_is_the_word_for_what_happened(story: BundleTrace, status: BundleStatus) -> None:
+    """One row per way in which a bundle can stand."""
+    assert story.status is status
+
+
+@pytest.mark.parametrize("reason", [reason.value for reason in Reason])
+@pytest.mark.parametrize("status", Status)
+def test_no_bundle_is_ever_partial(status: Status, reason: str) -> None:
+    """A8: every result has one of the stated words."""
+    told = BundleTrace(ID, BUNDLE, 1, make_result(status, reason)).status.value
+    assert told in {"pending", "committed", "aborted", "expired", "replaced", "inadmissible"}
