@@ -154,7 +154,7 @@ class Mempool:
             "mempool_bytes": (self._bytes, MAX_BYTES),
             "mempool_sequences_per_channel": (successors, MAX_SUCCESSORS + 1),
             "requests_waiting": (self._responses.size, MAX_PENDING_REQUESTS),
-            "departures": (self.dropped.size, MAX_DROPPED_TXS),
+            "dropped_transactions": (self.dropped.size, MAX_DROPPED_TXS),
         }
 
     def take_answers(self) -> list[RespondToSubmission]:
