@@ -1,17 +1,17 @@
-"""Order transactions of many rollups in a Byzantine environment.
+"""A shared sequencer that orders the transactions of many rollups and executes cross-rollup bundles atomically.
 
-The way of the data, which is also the order in which to read the packages:
+A transaction passes through these packages in order:
 
-    rpc         answer clients: admit or say why
-    mempool     hold admitted transactions until they are batched
-    lanes       disseminate batches and know who holds them
-    consensus   agree on one cut of lane tips per view
-    ordering    turn finalized cuts into one total order of atomic batches
-    execution   apply atomic batches: conditions, all-or-nothing, roots, outcomes
-    store       write-ahead log, block store, snapshots
+    rpc         receives it from a client
+    mempool     holds it until it can be batched
+    lanes       sends the batch to the other validators
+    consensus   agrees on the batches that each block includes
+    ordering    puts those batches into a total order
+    execution   commits or aborts each bundle and computes the roots that prove the result
+    store       persists votes, blocks and snapshots
 
-Everything from `replica` down is pure: `(event, now) → effects`. `node` runs a replica on a
-real machine, `simulation` runs many in one thread under one seed.
+`replica` combines mempool to execution into a pure state machine, `handle(event, now) -> effects`. `node` runs one
+replica on a real machine, and `simulation` runs many in virtual time. See docs/architecture.md.
 """
 
 __version__ = "0.1.0"

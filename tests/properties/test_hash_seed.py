@@ -6,7 +6,7 @@ import os
 import subprocess
 import sys
 
-from tests.architecture.source import ROOT
+from tests.support.repository import ROOT
 
 PROGRAM = """
 from tests.support.execution import World

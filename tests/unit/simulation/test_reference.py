@@ -9,8 +9,8 @@ import pytest
 
 from sequencer.simulation import reference
 from sequencer.simulation.workload import Workload
-from tests.architecture.source import ROOT, find_imports
 from tests.support.execution import ACCOUNTS, GENESIS, sign_token
+from tests.support.repository import ROOT, find_imports
 
 ALLOWED = ("sequencer.types", "sequencer.codec", "sequencer.errors", reference.__name__)
 JUDGES = [*sorted((ROOT / "sequencer/simulation/reference").glob("*.py")), ROOT / "sequencer/simulation/workload.py"]

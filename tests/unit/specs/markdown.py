@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
-from tests.architecture.source import ROOT
+from tests.support.repository import ROOT
 
 _HEADING = re.compile(r"(#{1,6}) +(.+?) *\Z")
 _CELL_BREAK = re.compile(r"(?<!\\)\|")
@@ -25,7 +25,7 @@ def read_document(name: str) -> str:
 
 
 def split_sections(text: str) -> list[Section]:
-    """Return the sections of a document in order; a `#` inside a fenced block is no heading."""
+    """Return the sections of a document in order; a `#` inside a fenced block is not a heading."""
     sections: list[Section] = []
     lines: list[str] = []
     level, title, is_fenced = 0, "", False
@@ -47,7 +47,7 @@ def get_section(text: str, title: str) -> Section:
 
 
 def read_tables(section: Section) -> list[list[list[str]]]:
-    """Return the tables of a section, each as rows of cells without the head."""
+    """Return the tables of a section, each as rows of cells without the header."""
     tables: list[list[list[str]]] = []
     rows: list[list[str]] = []
     for line in (*section.lines, ""):
@@ -65,7 +65,7 @@ def read_fenced(text: str, label: str) -> list[str]:
 
 
 def read_hex(text: str, label: str) -> bytes:
-    """Return the bytes of the one block ```hex `label`; white space is for people."""
+    """Return the bytes of the one block ```hex `label`, ignoring whitespace."""
     (block,) = read_fenced(text, f"hex {label}")
     return bytes.fromhex("".join(block.split()))
 

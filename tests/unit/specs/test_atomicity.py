@@ -8,7 +8,7 @@ from sequencer.execution.vm import evaluation
 from sequencer.execution.vm.builtin import amm, conditions, context, guards, key_value, sending, transfer
 from sequencer.execution.vm.builtin.interpreter import OPERATION_TABLES
 from sequencer.types.outcome import Reason
-from tests.architecture.source import ROOT
+from tests.support.repository import ROOT
 from tests.unit.specs.markdown import get_section, read_document, read_tables, strip_code
 
 DOCUMENT = read_document("specs/atomicity.md")

@@ -8,7 +8,7 @@ import re
 from sequencer.api.errors import ErrorCode
 from sequencer.execution.vm.builtin.interpreter import OPERATION_TABLES
 from sequencer.types.outcome import Reason
-from tests.architecture.source import get_sources
+from tests.support.repository import get_sources
 from tests.unit.specs.markdown import Section, get_section, read_document, read_tables, split_sections, strip_code
 
 ATOMICITY = read_document("specs/atomicity.md")

@@ -11,7 +11,7 @@ import pytest
 
 from sequencer.cli.common import CommandError
 from sequencer.cli.main import COMMANDS, build_parser, load_command
-from tests.architecture.source import ROOT
+from tests.support.repository import ROOT
 from tests.unit.specs.markdown import get_section, read_document, read_fenced, read_tables, strip_code
 
 README = read_document("README.md")

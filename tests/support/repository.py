@@ -1,0 +1,25 @@
+"""Locate the repository's files for tests that inspect source code and documents."""
+
+from __future__ import annotations
+
+import subprocess
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).resolve().parents[2]
+
+
+def get_sources(directory: str) -> list[Path]:
+    """Return the sorted Python files below a directory, which is given relative to the repository root."""
+    return sorted((ROOT / directory).rglob("*.py"))
+
+
+@cache
+def get_tracked() -> tuple[str, ...]:
+    """Return the paths that git tracks. Outside a git checkout, skip the calling test."""
+    listing = subprocess.run(["git", "ls-files", "-z"], cwd=ROOT, capture_output=True, check=False)
+    if listing.returncode != 0:
+        pytest.skip("not a git checkout", allow_module_level=True)
+    return tuple(name for name in listing.stdout.decode().split("\0") if name and (ROOT / name).is_file())

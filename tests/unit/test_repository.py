@@ -1,0 +1,86 @@
+"""Repository rules that the import-linter contracts in pyproject.toml cannot express."""
+
+from __future__ import annotations
+
+import ast
+import re
+from pathlib import PurePosixPath
+
+import pytest
+
+from tests.support.repository import ROOT, get_sources, get_tracked
+
+IO_PACKAGES = {
+    "__main__.py",
+    "api",
+    "cli",
+    "devnet",
+    "examples",
+    "keys.py",
+    "node",
+    "rpc",
+    "sdk",
+    "simulation",
+    "store",
+}
+"""Everything else in `sequencer` belongs to the pure core."""
+PURE_MODULES = {
+    *("__future__", "abc", "array", "base64", "binascii", "bisect", "collections", "contextlib", "copy"),
+    *("dataclasses", "enum", "functools", "hashlib", "heapq", "itertools", "math", "operator", "re", "struct"),
+    *("types", "typing", "msgpack", "msgspec", "nacl", "pyrsistent", "sequencer"),
+}
+IMPURE_BUILTINS = {"open", "print", "input", "exec", "eval", "breakpoint", "__import__", "hash", "id"}
+"""`hash` and `id` are listed because their results differ between processes."""
+
+LOCAL_TEXT = re.compile(
+    r"(^|[^\w.])/(work|farm|root|home|Users)/[\w.]"
+    r"|pythonhosted\.org|pypi\.org/simple|index[-_]url\s*=|\[\[tool\.uv\.index\]\]|https?://\S+/simple\b"
+    r"|-----BEGIN [A-Z ]*PRIVATE KEY-----\s+\w"
+)
+LOCK_FILES = {"uv.lock", "poetry.lock", "pdm.lock", "pylock.toml", "package-lock.json", "yarn.lock"}
+
+
+def is_impure(node: ast.AST) -> bool:
+    match node:
+        case ast.Import(names):
+            return any(alias.name.split(".")[0] not in PURE_MODULES for alias in names)
+        case ast.ImportFrom(str(module)):
+            return module.split(".")[0] not in PURE_MODULES
+        case ast.Call(ast.Name(name)):
+            return name in IMPURE_BUILTINS
+    return isinstance(node, ast.Global | ast.AsyncFunctionDef)
+
+
+def test_G5_core_uses_no_clock_randomness_or_io() -> None:
+    core = [path for path in get_sources("sequencer") if path.relative_to(ROOT).parts[1] not in IO_PACKAGES]
+    assert ROOT / "sequencer/replica/replica.py" in core
+    nodes = ((path, node) for path in core for node in ast.walk(ast.parse(path.read_text())))
+    assert [f"{path}: {ast.unparse(node)}" for path, node in nodes if is_impure(node)] == []
+
+
+@pytest.mark.parametrize(
+    "source", ["import os.path", "from time import time", "def f(): import random", "hash('x')", "async def f(): ..."]
+)
+def test_impure_code_is_detected(source: str) -> None:
+    assert any(map(is_impure, ast.walk(ast.parse(source))))
+
+
+def test_tests_never_sleep() -> None:
+    """A sleep wastes time on a fast machine and is too short on a slow one."""
+    sleeps = [
+        f"{path}:{node.lineno}"
+        for path in get_sources("tests")
+        for node in ast.walk(ast.parse(path.read_text()))
+        if isinstance(node, ast.Call) and ast.unparse(node.func).split(".")[-1] in ("sleep", "sleep_until")
+    ]
+    assert sleeps == []
+
+
+def test_tracked_files_contain_no_local_path_registry_address_or_private_key() -> None:
+    assert [path for path in get_tracked() if PurePosixPath(path).name in LOCK_FILES] == []
+    assert [path for path in get_tracked() if LOCAL_TEXT.search((ROOT / path).read_text(errors="replace"))] == []
+
+
+@pytest.mark.parametrize("text", ["cd /ho" + "me/me", "index-ur" + "l = 'x'", "-----BEGIN PRIV" + "ATE KEY-----\nMC4"])
+def test_local_text_is_detected(text: str) -> None:
+    assert LOCAL_TEXT.search(text)
