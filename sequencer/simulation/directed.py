@@ -1,5 +1,3 @@
-"""Stage one situation in the simulator: whole replicas, no random faults, messages chosen by hand."""
-
 from __future__ import annotations
 
 from collections.abc import Callable
@@ -8,20 +6,18 @@ from typing import NamedTuple
 
 from sequencer.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
 from sequencer.simulation.runner import Mutate
-from sequencer.simulation.runtime.network import LOST
 from sequencer.simulation.runtime.node import SimulatedNode
 from sequencer.simulation.runtime.scheduler import MILLISECOND, SECOND
 from sequencer.simulation.simulator import Simulation
 from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.recovery import RecordKind
 
-__all__ = ["COMES_THROUGH", "LOST", "Outcome", "Play", "Stage", "perform"]
-
 Intercept = Callable[[int, int, PeerMessage], int | None]
+"""Maps (source, target, message) to a delay in microseconds, `LOST`, or None for the normal delay."""
 
 
 class Stage:
-    """Four validators that have just booted; time is moved by hand."""
+    """Four freshly started validators without random faults. The caller advances time."""
 
     def __init__(self, seed: int = 1) -> None:
         self.simulation = Simulation(seed, SimulationOptions(faults=(), parameters=SIMULATION_PARAMETERS))
@@ -37,15 +33,15 @@ class Stage:
         return self.simulation.genesis.committee.get_leader(view)
 
     def intercept(self, intercept: Intercept | None) -> None:
-        """Let `intercept` choose delays and losses from now on."""
+        """Install a function that delays or drops messages, or remove it with None."""
         self.simulation.network.intercept = intercept
 
     def advance(self, seconds: float) -> None:
-        """Let time pass."""
+        """Run for `seconds` of simulated time."""
         self.simulation.advance(int(seconds * SECOND))
 
     def advance_until(self, condition: Callable[[], bool], seconds: float) -> bool:
-        """Let time pass in steps of 5 ms until the condition holds; tells whether it does."""
+        """Run until the condition holds or `seconds` have passed, and return whether it holds."""
         for _ in range(int(seconds * 200)):
             if condition():
                 return True
@@ -53,7 +49,7 @@ class Stage:
         return condition()
 
     def get_height(self, node: int) -> int:
-        """Return the newest delivered height."""
+        """Return the node's latest delivered height."""
         return max(self.nodes[node].store.durable.blocks, default=0)
 
     def get_position(self, node: int, lane: int) -> int:
@@ -62,7 +58,7 @@ class Stage:
         return blocks[max(blocks)].header.cut[lane].position if blocks else 0
 
     def has_logged(self, node: int, kind: RecordKind, number: int) -> bool:
-        """Tell whether a record is durable."""
+        """Return whether the node's vote log has a durable record of this kind for the view `number`."""
         return any(r.kind is kind and r.number == number for r in self.nodes[node].store.durable.votes)
 
     def crash(self, node: int) -> None:
@@ -71,34 +67,34 @@ class Stage:
         self.simulation.network.drop_node(node)
 
     def restart(self, node: int) -> None:
-        """Start a node on its disk and let it dial."""
+        """Restart a node from its disk and reconnect it."""
         self.nodes[node].boot()
         self.simulation.network.reconnect_node(node)
 
     def submit(self, node: int, item: bytes) -> None:
-        """Hand in an item."""
+        """Submit an encoded item as a client."""
         self.nodes[node].submit(1, (item,))
 
 
 Play = Callable[[Stage], bool]
-"""A situation; it tells whether the protocol came through."""
+"""A scripted run that returns whether the protocol reached the expected state."""
 
 
 class Outcome(NamedTuple):
-    """How a play ended."""
+    """The result of a scenario."""
 
     is_through: bool
     rules: tuple[str, ...]
-    """Rules that checkers reported broken."""
+    """The violated rules, in the order in which they were reported."""
     detail: str = ""
-    """What the first of them says."""
+    """A description of the first violation."""
 
 
-def perform(play: Play, plant: Mutate | None = None) -> Outcome:
-    """Play, with one rule of the product broken if `plant` says so."""
-    with plant() if plant is not None else nullcontext():
+def perform(scenario: Play, mutate: Mutate | None = None) -> Outcome:
+    """Run a scenario, inside the context `mutate()` if one is given."""
+    with mutate() if mutate is not None else nullcontext():
         stage = Stage()
-        is_through = play(stage)
+        is_through = scenario(stage)
     violations = stage.simulation.ledger.violations
     detail = violations[0].detail if violations else ""
     return Outcome(is_through, tuple(violation.rule for violation in violations), detail)

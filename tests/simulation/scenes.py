@@ -1,4 +1,4 @@
-"""Build small scenes by hand: nodes that do not run, votes, blocks and batches as they would be sent."""
+"""A harness for testing checkers on hand-written histories, without running any replica."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from sequencer.types.vote import Proposal, Vote, VoteKind
 
 
 class Scene:
-    """`size` nodes with their ledger and observers; time stands still unless moved."""
+    """Idle simulated nodes whose votes, proposals and disk writes are scripted by the test."""
 
     def __init__(self, size: int = 4) -> None:
         self.scheduler = Scheduler()
@@ -55,7 +55,7 @@ class Scene:
 
     @property
     def rules(self) -> list[str]:
-        """Rules broken so far."""
+        """The ids of the rules violated so far."""
         return [violation.rule for violation in self.ledger.violations]
 
     def log_vote(self, node: int, kind: RecordKind, number: int, digest: Digest = ZERO_DIGEST) -> None:
@@ -64,23 +64,23 @@ class Scene:
         self.observers.on_durable(self.nodes[node], *self.nodes[node].store.sync())
 
     def decide_notarize(self, node: int, header: BlockHeader) -> None:
-        """Let a node decide to notarize a block now, and neither log nor send its vote yet."""
+        """Emit a notarize decision without syncing or sending the vote."""
         effect = PersistVote(VoteRecord(RecordKind.NOTARIZE, 0, header.view, header.digest), header)
         self.observers.on_handled(self.nodes[node], None, (effect,))
 
     def vote(self, node: int, kind: VoteKind, view: int, digest: Digest = ZERO_DIGEST, is_logged: bool = True) -> None:
-        """Let a node log a vote and send it."""
+        """Send a vote, after logging it if `is_logged` is true."""
         if is_logged:
             self.log_vote(node, RecordKind(kind), view, digest)
         self.observers.on_sent(self.nodes[node], None, Vote(kind, 0, view, digest, bytes(64)))
 
     def certify(self, kind: VoteKind, view: int, digest: Digest = ZERO_DIGEST) -> None:
-        """Let three nodes vote."""
+        """Send a quorum of three votes."""
         for node in range(3):
             self.vote(node, kind, view, digest)
 
     def propose(self, header: BlockHeader) -> BlockHeader:
-        """Let node 0 show a block."""
+        """Log and send a proposal from node 0."""
         self.log_vote(0, RecordKind.PROPOSAL, header.view, header.digest)
         self.observers.on_sent(self.nodes[0], None, Proposal(header, (), bytes(64)))
         return header
@@ -88,18 +88,18 @@ class Scene:
     def make_child(
         self, parent: BlockHeader, view: int, tips: dict[int, Tip] | None = None, time_ms: int = 1
     ) -> BlockHeader:
-        """Return a child of `parent` that sets some lanes' tips; `time_ms` after the parent."""
+        """Return a child block with the given lane tips, `time_ms` later than its parent."""
         cut = tuple((tips or {}).get(lane, tip) for lane, tip in enumerate(parent.cut))
         return BlockHeader(0, view, parent.height + 1, parent.view, parent.digest, parent.time_ms + time_ms, 0, cut)
 
     def store_batch(self, node: int, batch: Batch) -> None:
-        """Let a node keep a batch, and make it durable."""
+        """Store a batch durably on a node."""
         self.observers.on_handled(self.nodes[node], None, (PersistBatch(batch),))
         self.nodes[node].store.append(batch)
         self.observers.on_durable(self.nodes[node], *self.nodes[node].store.sync())
 
 
 def make_batch(lane: int, position: int, parent: Digest = ZERO_DIGEST, payload: bytes = b"\x90") -> Batch:
-    """Return a batch with an empty list of items, or with another payload."""
+    """Return an unsigned batch. The default payload is an empty list."""
     header = BatchHeader(0, lane, position, parent, compute_payload_hash(payload), len(payload), 0)
     return Batch(header, bytes(64), payload)

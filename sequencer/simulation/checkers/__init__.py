@@ -1,6 +1,7 @@
-"""Hold a run to its promises: every checker names the rule or invariant that it guards.
+"""Check the specification's rules and invariants during a simulated run.
 
-Checkers see more than any node can: every vote sent, every record that became durable.
-They share one `Ledger` of such facts, and compute what they claim on their own, without
-the code that they check.
+Checkers observe every message and disk write of every node. They share one `RunHistory` and report violations to it by
+rule id. Monitors are checkers that also need to know what a single validator has received (see `model`). Both recompute
+thresholds, schedules and byte layouts from the specification, so that a bug in the product is not repeated in the
+check.
 """

@@ -1,4 +1,8 @@
-"""Guard agreement: what may be certified, what may be finalized, what may be delivered. # I1-I7 I10 O2 O3"""
+"""Check consensus safety: certificates do not conflict, and all validators deliver the same log.
+
+A block's cut gives the tip of each lane (a validator's chain of batches). The block delivers the batches between its
+parent's cut and its own. The simulator attaches these checkers to every run.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ if TYPE_CHECKING:
 
 
 class CertificateChecker(Observer):
-    """Certificates never contradict each other, and finalized blocks form one chain. # I1 I2 I3 I4 I6 I7"""
+    """Checks that certificates do not conflict and that finalized blocks form one chain (I1, I2, I3, I4, I6, I7)."""
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
@@ -38,14 +42,14 @@ class CertificateChecker(Observer):
         if len(certificates[VoteKind.NOTARIZE, view]) > 1:
             self._ledger.report("I2", view, node, "two notarizations in one view")
         if any(other != digest for other in certificates.get((VoteKind.FINALIZE, view), ())):
-            self._ledger.report("I3", view, node, "notarization beside the finalization of another block")
+            self._ledger.report("I3", view, node, "notarization conflicts with the view's finalization")
 
     def _check_finalization(self, view: View, digest: Digest, node: int) -> None:
         ledger = self._ledger
         if len(ledger.certificates[VoteKind.FINALIZE, view]) > 1:
             ledger.report("I1", view, node, "two finalizations in one view")
         if any(other != digest for other in ledger.certificates.get((VoteKind.NOTARIZE, view), ())):
-            ledger.report("I3", view, node, "finalization beside the notarization of another block")
+            ledger.report("I3", view, node, "finalization conflicts with the view's notarization")
         if ledger.has_certificate(VoteKind.NULLIFY, view):
             ledger.report("I4", view, node, "finalization of a nullified view")
         if not ledger.has_certificate(VoteKind.NOTARIZE, view, digest):
@@ -53,7 +57,7 @@ class CertificateChecker(Observer):
         self._check_chain(digest, node)
 
     def _check_chain(self, digest: Digest, node: int) -> None:
-        """Walk from a newly finalized block down to one that was final already. # I1 I6"""
+        """Walk back from a newly finalized block until it joins the finalized chain (I1, I6)."""
         header = self._ledger.headers.get(digest)
         while header is not None:
             known = self._finalized.get(header.height)
@@ -65,7 +69,7 @@ class CertificateChecker(Observer):
             self._finalized[header.height] = header.digest
             self._check_skipped(header, node)
             header = self._ledger.headers.get(header.parent_digest)
-        self._ledger.report("I6", 0, node, "a finalized block has a parent that nobody proposed")
+        self._ledger.report("I6", 0, node, "an ancestor of a finalized block was never proposed")
 
     def _check_skipped(self, header: BlockHeader, node: int) -> None:
         for view in range(header.parent_view + 1, header.view):
@@ -73,7 +77,7 @@ class CertificateChecker(Observer):
                 self._ledger.report("I6", view, node, f"view skipped by height {header.height} is not nullified")
 
     def check_end(self) -> None:
-        """Demand at the end that everything delivered was finalized. # I1"""
+        """Check that every delivered block was finalized (I1, I7)."""
         for height, block in sorted(self._ledger.log.items()):
             known = self._finalized.get(height)
             if known is not None and known != block.header.digest:
@@ -83,7 +87,7 @@ class CertificateChecker(Observer):
 
 
 class OrderChecker(Observer):
-    """A delivered block has exactly the batches that its cut adds, in the order of the sweep. # O2 O3"""
+    """Checks that a block delivers exactly the batches that its cut adds, in round-robin lane order (O1-O3)."""
 
     stored_types = (FinalizedBlock,)
 
@@ -95,31 +99,31 @@ class OrderChecker(Observer):
             self._check(node, record)
 
     def _is_seen(self, block: FinalizedBlock) -> bool:
-        """Tell whether the same batches were delivered in the same order before; then they were checked."""
+        """Return whether another node has already delivered the same batches in the same order."""
         first = self._ledger.log[block.header.height]
         return first is not block and [b.digest for b in first.batches] == [b.digest for b in block.batches]
 
     def _check(self, node: SimulatedNode, block: FinalizedBlock) -> None:
         parent = self._ledger.headers.get(block.header.parent_digest)
         if parent is None:
-            return  # I6 speaks of that
+            return  # CertificateChecker reports an unknown parent (I6).
         expected = [
             (lane, old.position + step)
             for step in range(1, 1 + max(new.position - old.position for new, old in _pair_tips(block.header, parent)))
-            for lane in self._compute_sweep(block.header)
+            for lane in self._compute_lane_order(block.header)
             for new, old in [(block.header.cut[lane], parent.cut[lane])]
             if old.position + step <= new.position
         ]
-        found = [(batch.header.lane, batch.header.position) for batch in block.batches]
-        if sorted(found) != sorted(expected):
+        actual = [(batch.header.lane, batch.header.position) for batch in block.batches]
+        if sorted(actual) != sorted(expected):
             held = node.store.durable.batches
-            is_whole = all(new.digest in held for new, old in _pair_tips(block.header, parent) if new != old)
-            rule, detail = ("O2", "not those between the cuts") if is_whole else ("O1", "not all there")
+            has_all_tips = all(new.digest in held for new, old in _pair_tips(block.header, parent) if new != old)
+            rule, detail = ("O2", "not those between the cuts") if has_all_tips else ("O1", "incomplete")
             self._ledger.report_shared(rule, block.header.height, f"the batches of a delivered block are {detail}")
-        elif found != expected:
-            self._ledger.report_shared("O3", block.header.height, "the batches are not in the order of the sweep")
+        elif actual != expected:
+            self._ledger.report_shared("O3", block.header.height, "the batches are not in round-robin lane order")
 
-    def _compute_sweep(self, header: BlockHeader) -> list[int]:
+    def _compute_lane_order(self, header: BlockHeader) -> list[int]:
         prefix = b"ssq-ordr" + self._ledger.genesis.chain_id + header.height.to_bytes(8, "big") + header.parent_digest
         keys = {sha256(prefix + lane.to_bytes(8, "big")).digest(): lane for lane in range(len(header.cut))}
         return [keys[key] for key in sorted(keys)]
@@ -130,7 +134,7 @@ def _pair_tips(header: BlockHeader, parent: BlockHeader) -> list[tuple[Tip, Tip]
 
 
 class PrefixChecker(Observer):
-    """All delivered logs are prefixes of one log, byte for byte, and go forward only. # I5 I10"""
+    """Checks that all delivered logs are prefixes of one log, and that views, times and cuts advance (I1, I5, I10)."""
 
     stored_types = (FinalizedBlock,)
 
@@ -141,7 +145,7 @@ class PrefixChecker(Observer):
         self._drift_ms = ledger.genesis.parameters.max_clock_drift_ms
 
     def on_boot(self, node: SimulatedNode) -> None:
-        """A node that lost unsynced blocks delivers them again."""
+        """Rewind to the stored chain, because a node redelivers the blocks that it lost in a crash."""
         self._newest[node.index] = node.store.get_newest_header() or self._ledger.genesis.header
 
     def on_stored(self, node: SimulatedNode, record: StoreRecord) -> None:
@@ -150,12 +154,12 @@ class PrefixChecker(Observer):
             self._check_monotone(node.index, record.header)
 
     def on_installed(self, node: SimulatedNode, header: BlockHeader, commitment: Commitment) -> None:
-        """A snapshot takes the place of the blocks below it: it must be of the one log, and above. # R2"""
+        """Check that an installed snapshot belongs to the common log and is ahead of the node (R2)."""
         delivered = self._ledger.log.get(header.height)
         if delivered is None or delivered.header.digest != header.digest:
-            self._ledger.report("R2", header.height, node.index, "stands on a snapshot of an unknown block")
+            self._ledger.report("R2", header.height, node.index, "installed a snapshot of an unknown block")
         if header.height <= self._newest[node.index].height:
-            self._ledger.report("R2", header.height, node.index, "went back to a snapshot")
+            self._ledger.report("R2", header.height, node.index, "installed a snapshot that is not newer")
         self._newest[node.index] = header
 
     def _check_log(self, node: int, block: FinalizedBlock) -> None:
@@ -163,18 +167,18 @@ class PrefixChecker(Observer):
         if first is block:
             return
         if first.header.digest != block.header.digest:
-            self._ledger.report("I1", block.header.height, node, "delivered another block at this height")
+            self._ledger.report("I1", block.header.height, node, "delivered a conflicting block")
         elif [batch.digest for batch in first.batches] != [batch.digest for batch in block.batches]:
-            self._ledger.report("I5", block.header.height, node, "delivered other batches, or in another order")
+            self._ledger.report("I5", block.header.height, node, "delivered a different batch sequence")
 
     def _check_monotone(self, node: int, header: BlockHeader) -> None:
         before = self._newest[node]
         if header.height != before.height + 1 or header.parent_digest != before.digest:
             self._ledger.report("I5", header.height, node, f"delivered after height {before.height}")
         if header.view <= before.view or header.time_ms <= before.time_ms:
-            self._ledger.report("I10", header.height, node, "view or time does not grow")
+            self._ledger.report("I10", header.height, node, "view or block time did not increase")
         if any(new.position < old.position for new, old in zip(header.cut, before.cut, strict=True)):
-            self._ledger.report("I10", header.height, node, "the cut goes back")
+            self._ledger.report("I10", header.height, node, "a lane position in the cut decreased")
         if header.time_ms > self._wall_base_ms + self._ledger.now_us // 1_000 + 2 * self._drift_ms:
-            self._ledger.report("I10", header.height, node, "time runs ahead of every honest clock")
+            self._ledger.report("I10", header.height, node, "block time is ahead of every honest clock")
         self._newest[node] = header

@@ -1,4 +1,4 @@
-"""Guard traffic: an answer is no longer than its request, and nobody asks for one thing without end. # I14 L6 R2 C4"""
+"""Check that nodes do not amplify traffic: responses are bounded by requests, and retries are rate-limited (I14)."""
 
 from __future__ import annotations
 
@@ -28,12 +28,13 @@ if TYPE_CHECKING:
     from sequencer.simulation.runtime.node import SimulatedNode
 
 MAX_REQUESTS = 80
-"""Requests for one batch, header or height within `TRIES` times T_FETCH: two peers at a time. # L6"""
+"""Maximum requests for one batch, header or height within the window: two peers per retry interval (L6)."""
 TRIES = 40
+"""Length of the rate-limit window, in multiples of `fetch_retry_ms`."""
 MAX_OPEN_REQUESTS = 64
-"""Requests of one peer that a validator could still answer; older ones are forgotten by it, and here."""
+"""Maximum unanswered requests tracked per peer and request type."""
 
-_ANSWERS: dict[type, type] = {
+_REQUEST_TYPES: dict[type, type] = {
     Batches: GetBatches,
     BlockHeaders: GetBlockHeaders,
     SyncResponse: SyncRequest,
@@ -42,32 +43,32 @@ _ANSWERS: dict[type, type] = {
 }
 
 
-_BARE_BLOCKS = (MAX_SYNC_HEADERS + 1) // MAX_SYNC_BLOCKS + 1
-"""Blocks without batches that an answer may hold in place of one with them."""
+_FULL_BLOCK_SIZE = (MAX_SYNC_HEADERS + 1) // MAX_SYNC_BLOCKS + 1
+"""Size of a full block, in units of one header-only block."""
 
 
 class AmplificationChecker(Observer):
-    """Every answer has a request of its own that asked for as much; one thing is asked for at a bounded rate.
+    """Matches each response to a request of at least its size, and limits repeated requests for one object (I14).
 
-    The rate is that of decisions, in milliseconds of the clock that who asks goes by: a slow disk bunches what was
-    decided apart, and a clock that runs fast, or shows no part of a millisecond, lets T_FETCH pass a little sooner.
+    Requests are timed by the sender's own clock at the moment the replica emits them. Network time would give false
+    positives, because a slow disk releases requests in bursts and a fast clock retries early.
     """
 
-    sent_types = tuple(_ANSWERS)
-    received_types = tuple(_ANSWERS.values())
+    sent_types = tuple(_REQUEST_TYPES)
+    received_types = tuple(_REQUEST_TYPES.values())
     effect_types = (Send, Broadcast)
 
     def __init__(self, ledger: Ledger, validators: int) -> None:
         self._ledger = ledger
         self._open: list[dict[tuple[int, type], list[int]]] = [{} for _ in range(validators)]
-        """Per node: by peer and type of request, how much each unanswered one asked for."""
-        self._asked: list[dict[bytes, deque[int]]] = [{} for _ in range(validators)]
-        """Per node: when it asked for each batch, header or height, by its own clock; by name, the newest times."""
+        """Per node: the sizes of unanswered requests, keyed by peer and request type."""
+        self._request_times: list[dict[bytes, deque[int]]] = [{} for _ in range(validators)]
+        """Per node: the local times of its most recent requests, keyed by the requested object."""
         self._window_ms = TRIES * ledger.genesis.parameters.fetch_retry_ms
 
     def on_boot(self, node: SimulatedNode) -> None:
         self._open[node.index] = {}
-        self._asked[node.index] = {}
+        self._request_times[node.index] = {}
 
     def on_effect(self, node: SimulatedNode, effect: Effect) -> None:
         if isinstance(effect, (Send, Broadcast)) and isinstance(
@@ -77,38 +78,38 @@ class AmplificationChecker(Observer):
 
     def on_received(self, node: SimulatedNode, peer: int, message: PeerMessage) -> None:
         waiting = self._open[node.index].setdefault((peer, type(message)), [])
-        waiting.append(_get_size_asked(message))
+        waiting.append(_get_requested_size(message))
         del waiting[:-MAX_OPEN_REQUESTS]
 
     def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
-        self._check_answer(node.index, peer, message)
+        self._check_response(node.index, peer, message)
 
     def _count_request(self, node: SimulatedNode, message: GetBatches | GetBlockHeaders | SyncRequest) -> None:
-        name, now_ms = _get_name(message), node.get_instant().mono_ms
-        times = self._asked[node.index].setdefault(name, deque(maxlen=MAX_REQUESTS))
+        name, now_ms = _get_request_key(message), node.get_instant().mono_ms
+        times = self._request_times[node.index].setdefault(name, deque(maxlen=MAX_REQUESTS))
         if len(times) == MAX_REQUESTS and now_ms - times[0] < self._window_ms:
-            detail = f"asked {MAX_REQUESTS} times for {name.hex()[:16]} in {self._window_ms} ms"
+            detail = f"requested {name.hex()[:16]} {MAX_REQUESTS} times in {self._window_ms} ms"
             self._ledger.report("I14", 0, node.index, detail)
         times.append(now_ms)
 
-    def _check_answer(self, node: int, peer: int | None, message: PeerMessage) -> None:
-        """Match the answer with the smallest request that it fits. # I14"""
+    def _check_response(self, node: int, peer: int | None, message: PeerMessage) -> None:
+        """Consume the smallest open request that the response fits."""
         name = type(message).__name__
-        waiting = [] if peer is None else self._open[node].get((peer, _ANSWERS[type(message)]), [])
+        waiting = [] if peer is None else self._open[node].get((peer, _REQUEST_TYPES[type(message)]), [])
         size = _get_size(message)
-        fitting = [asked for asked in waiting if asked >= size]
+        fitting = [requested for requested in waiting if requested >= size]
         if not waiting:
-            self._ledger.report("I14", 0, node, f"sent {name} to {peer}, who did not ask")
+            self._ledger.report("I14", 0, node, f"sent unsolicited {name} to validator {peer}")
         elif not fitting:
             self._ledger.report(
-                "I14", 0, node, f"sent {size} elements in {name} to {peer}, who asked for {waiting[-1]}"
+                "I14", 0, node, f"sent {size} elements in {name} to {peer}, which requested {waiting[-1]}"
             )
         else:
             waiting.remove(min(fitting))
 
 
-def _get_name(request: GetBatches | GetBlockHeaders | SyncRequest) -> bytes:
-    """Return what a request is about: a digest, or the first height asked for."""
+def _get_request_key(request: GetBatches | GetBlockHeaders | SyncRequest) -> bytes:
+    """Return the digest or first height that identifies the requested object."""
     match request:
         case GetBatches():
             return request.tip_digest
@@ -118,7 +119,7 @@ def _get_name(request: GetBatches | GetBlockHeaders | SyncRequest) -> bytes:
             return request.from_height.to_bytes(8, "big")
 
 
-def _get_size_asked(message: PeerMessage) -> int:
+def _get_requested_size(message: PeerMessage) -> int:
     """Return how many batches, headers, blocks or chunks a request allows."""
     match message:
         case GetBatches():
@@ -126,7 +127,7 @@ def _get_size_asked(message: PeerMessage) -> int:
         case GetBlockHeaders():
             return message.count
         case SyncRequest():
-            return message.count * _BARE_BLOCKS
+            return message.count * _FULL_BLOCK_SIZE
         case _:
             return 1
 
@@ -137,8 +138,10 @@ def _get_size(message: PeerMessage) -> int:
             return len(message.batches)
         case BlockHeaders():
             return len(message.headers)
-        case SyncResponse():  # without batches they are small, and as many as prove the first of them # R2
-            is_bare = len(message.blocks) > MAX_SYNC_BLOCKS and not any(block.batches for block in message.blocks)
-            return len(message.blocks) * (1 if is_bare else _BARE_BLOCKS)
+        case SyncResponse():  # A header-only response may be longer, to reach a finalization (R2).
+            is_header_only = len(message.blocks) > MAX_SYNC_BLOCKS and not any(
+                block.batches for block in message.blocks
+            )
+            return len(message.blocks) * (1 if is_header_only else _FULL_BLOCK_SIZE)
         case _:
             return 1

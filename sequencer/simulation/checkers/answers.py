@@ -1,4 +1,4 @@
-"""Guard what clients are told: accepted is what is durable, rejected is what has a true reason. # O5"""
+"""Check the responses that validators give to clients that submit bundles (O5)."""
 
 from __future__ import annotations
 
@@ -21,20 +21,20 @@ if TYPE_CHECKING:
 
 
 class AnswerChecker(Observer):
-    """A client may rely on what the validator that it asked has said. # O5"""
+    """Checks that an accepted item is durable and that the reason for a rejection is true."""
 
     stored_types = (Batch,)
 
     def __init__(
         self, ledger: Ledger, validators: int, bundles: Mapping[Digest, Bundle], check: Callable[[bytes], CheckedItem]
     ) -> None:
-        """`bundles` are all well-formed ones that clients have submitted."""
+        """`bundles` holds every well-formed bundle submitted so far, and `check` validates an encoded item."""
         self._ledger = ledger
         self._bundles = bundles
         self._check_item = check
         self._funded = frozenset(payer for payer, _ in ledger.genesis.fee_balances)
         self._batched: list[set[Digest]] = [set() for _ in range(validators)]
-        """Per validator: items in its own durable batches."""
+        """Per validator: the ids of the items in its own durable batches."""
 
     def on_stored(self, node: SimulatedNode, record: StoreRecord) -> None:
         if isinstance(record, Batch) and record.header.lane == node.index:
@@ -43,38 +43,38 @@ class AnswerChecker(Observer):
     def _list_ids(self, batch: Batch) -> list[Digest]:
         return [compute_item_id(item, self._check_item(item)) for item in decode_payload(batch.payload)]
 
-    def on_response(self, node: SimulatedNode, answer: RespondToSubmission) -> None:
-        for submission in answer.submissions:
-            wrong = self._find_wrong(node, submission)
-            if wrong:
+    def on_response(self, node: SimulatedNode, response: RespondToSubmission) -> None:
+        for submission in response.submissions:
+            error = self._find_error(node, submission)
+            if error:
                 name = submission.item_id.hex()[:8]
-                self._ledger.report("O5", answer.request, node.index, f"tells a client that {name} is {wrong}")
+                self._ledger.report("O5", response.request, node.index, f"reported {name} to a client as {error}")
 
-    def _find_wrong(self, node: SimulatedNode, submission: SubmissionResult) -> str:
-        """Return what is false of an answer; empty if it is true, or if nobody can tell."""
+    def _find_error(self, node: SimulatedNode, submission: SubmissionResult) -> str:
+        """Describe a false response. Return an empty string if the response is true or cannot be checked."""
         if submission.status is SubmissionStatus.ACCEPTED:
             is_batched = submission.item_id in self._batched[node.index]
             is_durable = is_batched or self._is_final(node, submission.item_id)
-            return "" if is_durable else "accepted, but nothing durable has it"
+            return "" if is_durable else "accepted before it was durable"
         bundle = self._bundles.get(submission.item_id)
         if submission.status is SubmissionStatus.HELD or bundle is None or node.replica is None:
             return ""
         reason = None if submission.rejection is None else submission.rejection.reason
         if reason is None:
-            return "rejected, but not why"
-        return "" if self._is_true(reason, bundle, node.replica.engine) else f"rejected as {reason.value}"
+            return "rejected without a reason"
+        return "" if self._is_justified(reason, bundle, node.replica.engine) else f"rejected as {reason.value}"
 
     def _is_final(self, node: SimulatedNode, item_id: Digest) -> bool:
-        """Tell whether a durable block of this validator has the item, from whatever lane."""
+        """Return whether one of the validator's durable blocks contains the item."""
         blocks = reversed(list(node.store.durable.blocks.values()))
         return any(item_id in self._list_ids(batch) for block in blocks for batch in block.batches)
 
-    def _is_true(self, reason: Reason, bundle: Bundle, executor: ExecutionEngine) -> bool:
-        """Tell whether a well-formed bundle may be refused so; how full the validator is nobody else can tell. # A3"""
+    def _is_justified(self, reason: Reason, bundle: Bundle, executor: ExecutionEngine) -> bool:
+        """Return whether the rejection reason applies (A3). QUEUE_FULL cannot be verified and is always allowed."""
         match reason:
             case Reason.SEQUENCE_USED:
                 return bundle.sequence < executor.get_sequence(bundle.payer, bundle.channel)
-            case Reason.NOT_YET_VALID:  # clients name heights that are far away or past
+            case Reason.NOT_YET_VALID:  # The workload uses only distant or past heights, so no margin is needed.
                 return bundle.valid_from > executor.height
             case Reason.EXPIRED:
                 return bundle.valid_until <= executor.height

@@ -1,4 +1,8 @@
-"""Guard data: whatever is notarized can be fetched, and nobody says HAVE of what it might lose. # I8 V6 L4"""
+"""Check data availability: every batch in a notarized block can be fetched from some validator.
+
+A lane is one validator's chain of batches. A HAVE message announces that its sender has durably stored a lane up to a
+given batch, the tip. Leaders and voters rely on HAVEs in place of the data itself.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,7 @@ if TYPE_CHECKING:
 
 
 class AvailabilityChecker(Observer):
-    """When a notarization exists, each batch it adds is durable at an honest validator. # I8"""
+    """Checks that each batch added by a block is durable somewhere by the time the block is notarized (I8)."""
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
@@ -32,26 +36,26 @@ class AvailabilityChecker(Observer):
         for lane, low, tip in _get_advances(self._ledger, digest):
             chain = self._ledger.get_chain(tip.digest, low)
             if len(chain) != tip.position - low + 1:
-                self._ledger.report("I8", view, node, f"lane {lane} is notarized through a batch that nobody has shown")
+                self._ledger.report("I8", view, node, f"the notarized chain of lane {lane} has an unknown batch")
             for header in chain:
                 if not self._ledger.holders.get(header.digest):
-                    self._ledger.report("I8", view, node, f"batch {header.position} of lane {lane} is nowhere durable")
+                    self._ledger.report("I8", view, node, f"batch {header.position} of lane {lane} is not durable")
 
 
 class HaveChecker(Observer):
-    """A HAVE speaks of durable, complete chains, and never of two batches in one place. # L4"""
+    """Checks that HAVEs cover durable chains without gaps, and only one batch per lane position (L4)."""
 
     sent_types = (Have, Hello)
 
     def __init__(self, ledger: Ledger, validators: int) -> None:
         self._ledger = ledger
-        self._said: list[dict[tuple[int, int], Digest]] = [{} for _ in range(validators)]
+        self._announced: list[dict[tuple[int, int], Digest]] = [{} for _ in range(validators)]
         self._checked: list[set[Digest]] = [set() for _ in range(validators)]
 
     def on_boot(self, node: SimulatedNode) -> None:
-        """Whose vote log is lost cannot know what it chose."""
+        """A validator that has lost its vote log cannot know which batches it announced."""
         if node.store.is_corrupted:
-            self._said[node.index].clear()
+            self._announced[node.index].clear()
 
     def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
         have = message.have if isinstance(message, Hello) else message
@@ -63,97 +67,100 @@ class HaveChecker(Observer):
 
     def _check(self, node: SimulatedNode, entry: HaveEntry, delivered: int) -> None:
         report, position = self._ledger.report, entry.position
-        before = self._said[node.index].setdefault((entry.lane, position), entry.digest)
+        before = self._announced[node.index].setdefault((entry.lane, position), entry.digest)
         if before != entry.digest:
-            report("L4", position, node.index, f"HAVE of two batches in lane {entry.lane}")
+            report("L4", position, node.index, f"sent conflicting HAVEs for lane {entry.lane}")
         chain = self._ledger.get_chain(entry.digest, delivered + 1)
         if len(chain) < position - delivered:
-            report("L4", position, node.index, f"HAVE with a hole in lane {entry.lane}")
+            report("L4", position, node.index, f"sent a HAVE across a gap in lane {entry.lane}")
         if any(header.digest not in node.store.durable.batches for header in chain):
-            report("L4", position, node.index, f"HAVE before the batches of lane {entry.lane} are durable")
+            report("L4", position, node.index, f"sent a HAVE before the batches of lane {entry.lane} were durable")
 
 
 class VoteAvailabilityChecker(Observer):
-    """Who decides to notarize holds each new chain, or has heard HAVE from weak power of others. # V6"""
+    """Checks that a notarize voter holds each new batch, or has HAVEs for it from a weak quorum of peers (V6)."""
 
     received_types = (Have, Hello)
     effect_types = (PersistBatch, PersistBlock, PersistVote)
 
     def __init__(self, ledger: Ledger, validators: int) -> None:
         self._ledger = ledger
-        self._heard: list[dict[Digest, set[int]]] = [{} for _ in range(validators)]
-        """Per node: who said HAVE of a batch, since the node started."""
+        self._haves: list[dict[Digest, set[int]]] = [{} for _ in range(validators)]
+        """Per node: the peers that have announced each batch since the node started."""
         self._written: list[set[Digest]] = [set() for _ in range(validators)]
-        """Per node: batches that it received or wrote; in memory or on disk, it holds them."""
+        """Per node: the digests of the batches that it has stored or queued for storage."""
 
     def on_boot(self, node: SimulatedNode) -> None:
-        self._heard[node.index] = {}
+        self._haves[node.index] = {}
         self._written[node.index] = set(node.store.durable.batches)
 
     def on_effect(self, node: SimulatedNode, effect: Effect) -> None:
-        """What is about to be written is held; what comes while a slow disk delays the vote excuses nothing."""
+        """Check a vote when it is emitted, because data that arrives during the disk write cannot justify it."""
         if isinstance(effect, PersistBatch):
             self._written[node.index].add(effect.batch.digest)
             self._ledger.add_shown(effect.batch)
         elif isinstance(effect, PersistBlock):
             self._written[node.index].update(batch.digest for batch in effect.block.batches)
         elif isinstance(effect, PersistVote) and effect.record.kind is RecordKind.NOTARIZE:
-            assert effect.header is not None  # as every record of a notarize
+            assert effect.header is not None  # Notarize records always carry the header.
             self._check(node.index, effect.header)
 
     def on_received(self, node: SimulatedNode, peer: int, message: PeerMessage) -> None:
         have = message.have if isinstance(message, Hello) else message
         if isinstance(have, Have):
-            heard = self._heard[node.index]
+            haves = self._haves[node.index]
             for entry in have.entries:
-                heard.setdefault(entry.digest, set()).add(peer)
+                haves.setdefault(entry.digest, set()).add(peer)
 
     def _check(self, node: int, header: BlockHeader) -> None:
         parent = self._ledger.headers.get(header.parent_digest)
         for lane, low, tip in () if parent is None else _diff(header, parent):
-            if not (self.is_held(node, tip, low) or self._is_heard(node, lane, tip)):
-                self._ledger.report("V6", header.view, node, f"lane {lane} is neither held nor heard of")
+            if not (self.is_held(node, tip, low) or self._has_weak_quorum(node, lane, tip)):
+                self._ledger.report("V6", header.view, node, f"voted without the batches or HAVEs of lane {lane}")
 
     def is_held(self, node: int, tip: Tip, low: int) -> bool:
-        """Tell whether the validator was given every batch from `low` to the tip."""
+        """Return whether the validator holds every batch from position `low` to the tip."""
         chain = self._ledger.get_chain(tip.digest, low)
         return len(chain) == tip.position - low + 1 and all(h.digest in self._written[node] for h in chain)
 
-    def _is_heard(self, node: int, lane: int, tip: Tip) -> bool:
+    def _has_weak_quorum(self, node: int, lane: int, tip: Tip) -> bool:
         return self._ledger.is_weak_quorum(self.get_voices(node, lane, tip))
 
     def get_voices(self, node: int, lane: int, tip: Tip) -> set[int]:
-        """Return who told `node` HAVE of the tip or of a descendant; linking headers are taken as known. # L5"""
-        voices: set[int] = set()
-        for digest, peers in self._heard[node].items():
+        """Return the peers that sent `node` a HAVE for the tip or for one of its descendants (L5)."""
+        holders: set[int] = set()
+        for digest, peers in self._haves[node].items():
             header = self._ledger.batches.get(digest)
             if header is None or header.lane != lane or header.position < tip.position:
                 continue
             chain = self._ledger.get_chain(digest, tip.position)
             if chain and chain[-1].digest == tip.digest:
-                voices |= peers
-        return voices - {node}
+                holders |= peers
+        return holders - {node}
 
 
 MAX_CALM_VIEWS = 3
-"""A leader orders unsupported tips only in views at most this far above the finalized one. # P2"""
+"""A leader may propose tips without a quorum of HAVEs only this many views above the finalized view (P2)."""
 
 
 class SupportMonitor(DecisionMonitor, Observer):
-    """A leader orders of other lanes what a strong set holds, or in calm times what it holds itself. # P2 L8"""
+    """Checks the lane tips that a leader proposes (P2, L8).
 
-    def __init__(self, ledger: Ledger, heard: VoteAvailabilityChecker, validators: int) -> None:
+    The tip of another validator's lane needs HAVEs from a quorum, unless finality is recent and the leader holds the
+    batches itself. A lane that the leader knows to be forked must not advance.
+    """
+
+    def __init__(self, ledger: Ledger, haves: VoteAvailabilityChecker, validators: int) -> None:
         self._ledger = ledger
-        self._heard = heard
+        self._haves = haves
         self._forked: list[set[int]] = [set() for _ in range(validators)]
-        """Per validator: lanes of which it holds evidence of a fork."""
+        """Per validator: the lanes for which it has evidence of a fork."""
 
     def on_boot(self, node: SimulatedNode) -> None:
-        """What a validator must know again after its start is told to it again."""
+        """Start empty, because a restarted validator reports its stored evidence again."""
         self._forked[node.index].clear()
 
     def on_evidence(self, node: SimulatedNode, evidence: Evidence) -> None:
-        """The lane is nobody's to order any more who knows this. # L8 X5"""
         if evidence.kind is EvidenceKind.DOUBLE_BATCH:
             self._forked[node.index].add(evidence.signer)
 
@@ -163,12 +170,12 @@ class SupportMonitor(DecisionMonitor, Observer):
         parent = self._ledger.headers.get(header.parent_digest)
         for lane, low, tip in () if parent is None else _diff(header, parent):
             if lane in self._forked[node.index]:
-                report("L8", header.view, node.index, f"orders more of lane {lane}, which it knows to be forked")
-            voices = self._heard.get_voices(node.index, lane, tip) | {node.index}
-            is_calm = header.view - mind.finalized_view <= MAX_CALM_VIEWS
-            is_own = lane == node.index or (is_calm and self._heard.is_held(node.index, tip, low))
-            if not is_own and not self._ledger.is_quorum(voices):
-                detail = f"orders {tip.position} of lane {lane}, of which only {len(voices)} validators said HAVE"
+                report("L8", header.view, node.index, f"advanced lane {lane} despite evidence of a fork")
+            holders = self._haves.get_voices(node.index, lane, tip) | {node.index}
+            is_stable = header.view - mind.finalized_view <= MAX_CALM_VIEWS
+            is_exempt = lane == node.index or (is_stable and self._haves.is_held(node.index, tip, low))
+            if not is_exempt and not self._ledger.is_quorum(holders):
+                detail = f"proposed position {tip.position} of lane {lane} with only {len(holders)} HAVEs"
                 report("P2", header.view, node.index, detail)
 
 

@@ -1,4 +1,7 @@
-"""Guard memory: every table of every replica stays within its bound, and the largest sizes seen are kept. # I11"""
+"""Check that no in-memory table of a replica exceeds its declared bound (I11).
+
+The simulator polls the tables periodically, and the flood tests poll them after every message.
+"""
 
 from __future__ import annotations
 
@@ -14,24 +17,24 @@ if TYPE_CHECKING:
 
 
 class BoundsChecker:
-    """Looks at all tables whenever it is told to."""
+    """Compares table sizes with their bounds and records the high-water marks (I11)."""
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
         self.largest: TableBounds = defaultdict(lambda: (0, 1))
-        """By table: the fullest it was, and its bound at that moment."""
+        """Per table name: the (size, bound) pair with the highest utilization so far."""
 
     def check(self, nodes: Sequence[SimulatedNode]) -> None:
-        """Demand that no table of a running replica is above its bound. # I11"""
+        """Check the tables of every running replica."""
         for node in nodes:
             if node.replica is not None and node.is_running:
                 self.check_tables(node.index, node.replica.get_bounds(node.get_instant()))
 
     def check_tables(self, node: int, bounds: TableBounds) -> None:
-        """Compare what one replica holds with what it may hold."""
+        """Check one replica's tables, given as a map from name to (size, bound)."""
         for name, (size, bound) in bounds.items():
             if size > bound:
-                self._ledger.report("I11", size, node, f"{name} has {size} of at most {bound}")
+                self._ledger.report("I11", size, node, f"table {name} has size {size}, limit {bound}")
             seen, limit = self.largest[name]
             if size * limit >= seen * bound:
                 self.largest[name] = (size, bound)

@@ -1,4 +1,8 @@
-"""Guard what makes executed state provable to others: signatures on commitments, and snapshots. # E2 L7"""
+"""Check that validators sign and certify commitments and take snapshots on schedule (E2, L7).
+
+A commitment holds the roots that result from executing a block. Validators sign it only at checkpoints: the first block
+in each `commitment_interval_ms` of block time.
+"""
 
 from __future__ import annotations
 
@@ -19,13 +23,13 @@ if TYPE_CHECKING:
     from sequencer.simulation.runtime.node import SimulatedNode
 
 CERTIFIED_WITHIN_MS = 10_000
-"""At the end no scheduled height older than this lacks a certificate; seeds without a bug stay below 3 s."""
+"""At the end of a run, every checkpoint older than this must be certified. Healthy runs need less than 3 s."""
 MAX_SNAPSHOTS_BEHIND = 2
-"""Intervals between the newest snapshot and the newest block: one is open, and a crash may have taken the last."""
+"""Snapshot intervals by which a node may lag: the current one, and one more in case a crash lost a snapshot."""
 
 
 class CommitmentChecker(Observer):
-    """Scheduled heights, and no others, are signed, and certified by right signatures in good time. # E2"""
+    """Checks that only checkpoints are signed, and that a quorum of valid signatures certifies them in time."""
 
     sent_types = (CommitmentVote,)
 
@@ -34,48 +38,48 @@ class CommitmentChecker(Observer):
         self._genesis = ledger.genesis
 
     def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
-        if isinstance(message, CommitmentVote) and self._is_scheduled(message.height) is False:
-            detail = "signs the commitment of a height that is not scheduled"
+        if isinstance(message, CommitmentVote) and self._is_checkpoint(message.height) is False:
+            detail = "signed a commitment at a height that is not a checkpoint"
             self._ledger.report("E2", message.height, node.index, detail)
 
     def on_certified(self, node: SimulatedNode, certificate: CommitmentCertificate) -> None:
         if not self._ledger.is_quorum(set(certificate.signers)):
-            self._ledger.report("E2", certificate.height, node.index, f"certified by {len(certificate.signers)} only")
+            self._ledger.report("E2", certificate.height, node.index, "commitment certificate lacks a quorum")
         message = compute_signing_bytes(
             self._genesis.chain_id, certificate.epoch, SignatureKind.COMMITMENT, certificate.height, certificate.digest
         )
         for signer, signature in zip(certificate.signers, certificate.signatures, strict=True):
             if not self._ledger.verify(signer, message, signature):
-                detail = f"certified by a signature that validator {signer} has not made"
+                detail = f"commitment certificate has an invalid signature for validator {signer}"
                 self._ledger.report("E2", certificate.height, node.index, detail)
 
     def check_end(self, nodes: Sequence[SimulatedNode]) -> None:
-        """Demand a certificate that covers every height that is due, and a snapshot near the newest block."""
+        """Check that every node has a recent commitment certificate and a recent snapshot."""
         due = self._find_due()
         interval = self._genesis.parameters.snapshot_interval_heights
         for node in nodes:
             durable = node.store.durable
             if durable.certified_height < due:
-                detail = f"certified up to {durable.certified_height}, though {due} is scheduled and old"
+                detail = f"checkpoint {due} is overdue; the certified height is {durable.certified_height}"
                 self._ledger.report("E2", due, node.index, detail)
             newest, saved = max(durable.blocks, default=0), max(durable.snapshots, default=0)
             if newest > saved + MAX_SNAPSHOTS_BEHIND * interval:
-                self._ledger.report("L7", newest, node.index, f"the newest snapshot is of height {saved}")
+                self._ledger.report("L7", newest, node.index, f"the latest snapshot is at height {saved}")
 
     def _find_due(self) -> Height:
-        """Return the newest scheduled height that is old enough to be certified; 0 if there is none."""
+        """Return the latest checkpoint that must be certified by now, or 0."""
         latest_ms = self._genesis.time_ms + self._ledger.now_us // 1_000 - CERTIFIED_WITHIN_MS
         old = (height for height, block in self._ledger.log.items() if block.header.time_ms <= latest_ms)
-        return max((height for height in old if self._is_scheduled(height)), default=0)
+        return max((height for height in old if self._is_checkpoint(height)), default=0)
 
-    def _is_scheduled(self, height: Height) -> bool | None:
-        """Tell whether the commitment of a height is to be signed; None while nobody has both blocks that decide it."""
+    def _is_checkpoint(self, height: Height) -> bool | None:
+        """Return whether the height is a checkpoint, or None if its block or parent is unknown."""
         block = self._ledger.log.get(height)
         return None if block is None else is_scheduled(self._ledger, block.header)
 
 
 def is_scheduled(ledger: Ledger, header: BlockHeader) -> bool | None:
-    """Tell whether a block's commitment is to be signed: it begins an interval; None if nobody proposed its parent."""
+    """Return whether the block is the first of a commitment interval, or None if its parent is unknown."""
     parent = ledger.headers.get(header.parent_digest)
     if parent is None and header.height != 1:
         return None
@@ -85,14 +89,14 @@ def is_scheduled(ledger: Ledger, header: BlockHeader) -> bool | None:
 
 
 class CommitmentMonitor(Observer):
-    """Whoever executes a scheduled height signs it in the same breath, whatever was certified by then. # E2"""
+    """Checks that a validator signs a checkpoint as it executes it, even if the checkpoint is already certified."""
 
     effect_types = (StoreExecution,)
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
         self._due: list[Height] = []
-        """Scheduled heights that the event at hand has executed."""
+        """Checkpoints executed during the current event."""
 
     def on_effect(self, node: SimulatedNode, effect: Effect) -> None:
         if isinstance(effect, StoreExecution) and is_scheduled(self._ledger, effect.block.header):
@@ -102,15 +106,16 @@ class CommitmentMonitor(Observer):
         if not self._due:
             return
         due, self._due = self._due, []
-        new = {effect.block.header.height for effect in effects if isinstance(effect, PersistBlock)}  # not replayed
+        # Blocks replayed after a restart are not persisted again and need no new signature.
+        new = {effect.block.header.height for effect in effects if isinstance(effect, PersistBlock)}
         broadcasts = [effect.message for effect in effects if isinstance(effect, Broadcast)]
         signed = {message.height for message in broadcasts if isinstance(message, CommitmentVote)}
         unsigned = [height for height in due if height in new and height not in signed]
-        if unsigned and unsigned[-1] > self._get_settled_height() and _can_sign(node):
-            self._ledger.report("E2", unsigned[-1], node.index, "does not sign the commitment of a scheduled height")
+        if unsigned and unsigned[-1] > self._get_signing_floor() and _can_sign(node):
+            self._ledger.report("E2", unsigned[-1], node.index, "executed a checkpoint without signing it")
 
-    def _get_settled_height(self) -> Height:
-        """Return a height that no certificate leaves more than MAX_LAG behind: all that is certified is durable."""
+    def _get_signing_floor(self) -> Height:
+        """Return the height at or below which a lagging validator may skip signing."""
         return max(self._ledger.log, default=0) - self._ledger.genesis.parameters.max_delivery_lag
 
 

@@ -1,4 +1,8 @@
-"""Judge what a validator proposes and votes, by what it has been told. # E7 P1 P3 P4 P5 V1 V9 V12 C3 C4"""
+"""Check each vote and proposal against the information that the validator had when it made it.
+
+`ModelTracker` calls these monitors with a `ValidatorModel`, which gives the validator's view and certificates as
+reconstructed from the messages that it received.
+"""
 
 from __future__ import annotations
 
@@ -28,104 +32,105 @@ _EXCLUSIVE = (
     (RecordKind.NULLIFY, RecordKind.NULLIFY, "V11"),
     (RecordKind.FINALIZE, RecordKind.FINALIZE, "V12"),
 )
-"""What forbids what in one view, for ever, and by which rule."""
-_DURABLE = {
+"""Pairs of votes that are forbidden within one view, as (earlier vote, later vote, rule)."""
+_PERSIST_RULES = {
     RecordKind.PROPOSAL: "P5",
     RecordKind.NOTARIZE: "V10",
     RecordKind.NULLIFY: "V11",
     RecordKind.FINALIZE: "V12",
 }
+"""The rule that requires each kind of message to be logged before it is sent."""
 
 
 class VoteMonitor(DecisionMonitor):
-    """A validator votes once, in its view, above what is final, and finalizes only what it has just seen notarized."""
+    """Checks that votes are unique, belong to the current view and are logged first (V1, V2, V10-V12, C3, C4)."""
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
 
     def on_vote(self, node: SimulatedNode, mind: Mind, vote: Vote) -> None:
-        """Check a new vote; what is repeated was checked when it was new."""
+        """Check a new vote. A resent vote was checked when it was first cast."""
         if not vote.is_resend and not self._check_order(node.index, mind, vote):
-            self._check_place(node.index, mind, vote)
+            self._check_view(node.index, mind, vote)
             if vote.kind is VoteKind.NOTARIZE:
                 self._check_first(node.index, mind, vote)
             if vote.kind is VoteKind.FINALIZE:
                 self._check_finalize(node.index, mind, vote)
 
     def _check_order(self, node: int, mind: Mind, vote: Vote) -> bool:
-        """Check a vote against what was said in its view before; tells whether something is wrong."""
+        """Report a conflict with the validator's earlier votes in the view, and return whether there is one."""
         view, kind = vote.view, RecordKind(vote.kind)
         for before, after, rule in _EXCLUSIVE:
             if kind is after and (before, view) in mind.decided:
-                detail = f"says {after.name.lower()} after {before.name.lower()}"
-                is_forgotten = before is after and (before, view) in mind.logged
-                self._ledger.report("R1" if is_forgotten else rule, view, node, detail)
+                detail = f"voted {after.name.lower()} after {before.name.lower()}"
+                predates_restart = before is after and (before, view) in mind.logged
+                self._ledger.report("R1" if predates_restart else rule, view, node, detail)
                 return True
         return False
 
     def _check_first(self, node: int, mind: Mind, vote: Vote) -> None:
-        """The first valid proposal of the view's leader is the one to vote for. # V2"""
+        """Check that a notarize vote is for the first valid proposal from the view's leader (V2)."""
         if (vote.view, vote.digest) not in mind.shown:
-            self._ledger.report("V2", vote.view, node, "votes for a block that the leader has not proposed to it")
+            self._ledger.report("V2", vote.view, node, "voted for a block that it did not get from the leader")
             return
         first = mind.proposals.get(vote.view)
         if first is not None and first[0].header.digest != vote.digest:
-            self._ledger.report("V2", vote.view, node, "votes for another proposal than the first of the view")
+            self._ledger.report("V2", vote.view, node, "voted for a proposal other than the view's first")
 
-    def _check_place(self, node: int, mind: Mind, vote: Vote) -> None:
+    def _check_view(self, node: int, mind: Mind, vote: Vote) -> None:
         view, report = vote.view, self._ledger.report
         if view <= mind.finalized_before:
-            report("C4", view, node, f"votes in a view at or below the finalized view {mind.finalized_before}")
+            report("C4", view, node, f"voted at or below the finalized view {mind.finalized_before}")
         if view > mind.view:
             reason_view = view if vote.kind is VoteKind.FINALIZE else view - 1
-            rule, why = find_cause(self._ledger, mind, reason_view)
-            report(rule, view, node, f"votes though nothing led it beyond view {mind.view}: {why}")
+            rule, cause = find_cause(self._ledger, mind, reason_view)
+            report(rule, view, node, f"voted beyond view {mind.view}: {cause}")
         elif view < mind.view_before and vote.kind is not VoteKind.FINALIZE:
-            report("V1", view, node, f"votes in an old view, it is in view {mind.view_before}")
+            report("V1", view, node, f"voted in a past view while in view {mind.view_before}")
 
     def _check_finalize(self, node: int, mind: Mind, vote: Vote) -> None:
         report, view = self._ledger.report, vote.view
         if not mind.holds(VoteKind.NOTARIZE, view, vote.digest):
-            rule, why = find_cause(self._ledger, mind, view)
-            report("V12" if rule == "C3" else rule, view, node, f"finalizes what it has not seen notarized: {why}")
+            rule, cause = find_cause(self._ledger, mind, view)
+            report("V12" if rule == "C3" else rule, view, node, f"voted finalize without a notarization: {cause}")
         elif mind.held_before(VoteKind.NOTARIZE, view):
-            report("V12", view, node, "finalizes later than at the moment of notarization")
+            report("V12", view, node, "voted finalize for a notarization that it already held")
         if view < mind.view_before:
-            report("V12", view, node, f"finalizes a view that it has left for view {mind.view_before}")
+            report("V12", view, node, f"voted finalize after moving on to view {mind.view_before}")
         if mind.held_before(VoteKind.NULLIFY, view):
-            report("V12", view, node, "finalizes a view whose nullification it holds")
+            report("V12", view, node, "voted finalize while holding the view's nullification")
 
     def on_decided(self, node: SimulatedNode, mind: Mind, event: Event | None, effects: tuple[Effect, ...]) -> None:
-        """What is signed now is written down first. # P5 V10 V11 V12"""
+        """Check that each new vote or proposal is persisted before it is broadcast (P5, V10, V11, V12)."""
         if event is None:
             self._check_start(node, mind)
         written: set[tuple[RecordKind, View]] = set()
-        for place, effect in enumerate(effects):
+        for index, effect in enumerate(effects):
             if isinstance(effect, PersistVote):
                 written.add((effect.record.kind, effect.record.number))
             elif isinstance(effect, Broadcast):
-                key = _get_fact(effect.message)
-                if key is not None and key not in written and any(_writes(later, key) for later in effects[place:]):
-                    detail = f"sends {key[0].name.lower()} before it writes it down"
-                    self._ledger.report(_DURABLE[key[0]], key[1], node.index, detail)
+                key = _get_record_key(effect.message)
+                if key is not None and key not in written and any(_writes(later, key) for later in effects[index:]):
+                    detail = f"sent {key[0].name.lower()} before logging it"
+                    self._ledger.report(_PERSIST_RULES[key[0]], key[1], node.index, detail)
 
     def _check_start(self, node: SimulatedNode, mind: Mind) -> None:
-        """Who starts goes on where its log ends, no lower. # R1"""
+        """Check that a validator restarts in the view that its vote log implies (R1)."""
         view = 0 if node.replica is None else node.replica.get_statistics().view
         highest = max((number for _, number in mind.logged), default=0)
         if view > mind.view:
-            self._ledger.report("R1", view, node.index, f"starts in view {view}, its log leads to {mind.view}")
+            self._ledger.report("R1", view, node.index, f"started in view {view}, expected at most {mind.view}")
         if view < highest:
-            self._ledger.report("R1", view, node.index, f"starts in view {view}, below {highest} of its log")
+            self._ledger.report("R1", view, node.index, f"started in view {view}, below logged view {highest}")
 
     def on_hello(self, node: SimulatedNode, mind: Mind, peer: int, hello: Hello) -> None:
-        """What a validator calls final never goes back. # C4"""
+        """Check that the announced finalized view is backed by a finalization (C4)."""
         if hello.finalized_view > mind.finalized_view:
-            self._ledger.report("C4", hello.finalized_view, node.index, "calls final what no finalization told it")
+            self._ledger.report("C4", hello.finalized_view, node.index, "announced finality without a certificate")
 
 
 class ProposalMonitor(DecisionMonitor):
-    """A leader proposes once, in its view, on the highest proven parent, in time, and shows why it may."""
+    """Checks the leader, parent, justification, cut and timing of each proposal (E7, P1, P3-P5, V5)."""
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
@@ -133,25 +138,24 @@ class ProposalMonitor(DecisionMonitor):
         self._schedule = compute_schedule(ledger)
 
     def get_leader(self, view: View) -> int:
-        """Return the leader of a view. # E7"""
+        """Return the leader of a view according to the independently computed schedule (E7)."""
         schedule = self._ledger.chosen_leaders or self._schedule
         return schedule[view % len(schedule)]
 
     def on_proposal(self, node: SimulatedNode, mind: Mind, proposal: Proposal) -> None:
-        """Check a proposal when it is made."""
         header, report = proposal.header, self._ledger.report
         view = header.view
         if self.get_leader(view) != node.index:
-            report("E7", view, node.index, f"proposes in the view of validator {self.get_leader(view)}")
+            report("E7", view, node.index, f"proposed in a view led by validator {self.get_leader(view)}")
         if (RecordKind.PROPOSAL, view) in mind.logged:
-            report("R1", view, node.index, "proposes in a view in which its log says that it has proposed")
+            report("R1", view, node.index, "proposed again in the same view after a restart")
         elif (RecordKind.PROPOSAL, view) in mind.decided:
-            report("P5", view, node.index, "proposes a second time in one view")
+            report("P5", view, node.index, "proposed twice in one view")
         if (RecordKind.NULLIFY, view) in mind.decided:
-            report("P1", view, node.index, "proposes in a view that it has nullified")
+            report("P1", view, node.index, "proposed after voting nullify")
         if view > mind.view:
-            rule, why = find_cause(self._ledger, mind, view - 1)
-            report(rule, view, node.index, f"proposes though nothing led it beyond view {mind.view}: {why}")
+            rule, cause = find_cause(self._ledger, mind, view - 1)
+            report(rule, view, node.index, f"proposed beyond view {mind.view}: {cause}")
         parent = self._ledger.headers.get(header.parent_digest)
         self._check_parent(node.index, mind, header)
         self._check_justification(node.index, mind, proposal)
@@ -163,50 +167,55 @@ class ProposalMonitor(DecisionMonitor):
         report, view, parent_view = self._ledger.report, header.view, header.parent_view
         for between in range(view - 1, parent_view, -1):
             if mind.held_before(VoteKind.NOTARIZE, between) and between > mind.finalized_before:
-                report("P1", view, node, f"builds on view {parent_view} though it holds the notarization of {between}")
+                report(
+                    "P1", view, node, f"built on view {parent_view} while holding the notarization of view {between}"
+                )
                 return
             if not mind.holds(VoteKind.NULLIFY, between):
-                report("P1", view, node, f"skips view {between} without holding its nullification")
+                report("P1", view, node, f"skipped view {between} without its nullification")
                 return
 
     def _check_justification(self, node: int, mind: Mind, proposal: Proposal) -> None:
-        """Who stands on a snapshot may lack the finalization of the block that it builds on; else all is shown. # P3"""
+        """Check that the proposal carries certificates for its parent and for each skipped view (P3).
+
+        A justification of the maximum length may be truncated, and a parent from a snapshot needs no certificate.
+        """
         header, report = proposal.header, self._ledger.report
-        shown = {(certificate.kind, certificate.view) for certificate in proposal.justification}
-        if len(shown) >= self._parameters.max_justification_certificates:
+        included = {(certificate.kind, certificate.view) for certificate in proposal.justification}
+        if len(included) >= self._parameters.max_justification_certificates:
             return
         kinds = (VoteKind.NOTARIZE, VoteKind.FINALIZE)
         is_held = any(mind.held_before(kind, header.parent_view) for kind in kinds)
         if (
             is_held
             and header.parent_view > mind.installed_view
-            and not any((kind, header.parent_view) in shown for kind in kinds)
+            and not any((kind, header.parent_view) in included for kind in kinds)
         ):
-            report("P3", header.view, node, f"does not show why view {header.parent_view} may be built on")
+            report("P3", header.view, node, f"justification lacks a certificate for parent view {header.parent_view}")
         for skipped in range(header.parent_view + 1, header.view):
-            if (VoteKind.NULLIFY, skipped) not in shown:
-                report("P3", header.view, node, f"does not show that view {skipped} is nullified")
+            if (VoteKind.NULLIFY, skipped) not in included:
+                report("P3", header.view, node, f"justification lacks the nullification of view {skipped}")
 
     def _check_cut(self, node: int, header: BlockHeader, parent: BlockHeader) -> None:
         for lane, (new, old) in enumerate(zip(header.cut, parent.cut, strict=True)):
             if not old.position <= new.position <= old.position + self._parameters.max_lane_advance:
-                detail = f"moves lane {lane} from {old.position} to {new.position}"
+                detail = f"moved lane {lane} from {old.position} to {new.position}"
                 self._ledger.report("V5", header.view, node, detail)
 
     def _check_time(self, node: SimulatedNode, mind: Mind, header: BlockHeader, parent: BlockHeader) -> None:
         report, view, now = self._ledger.report, header.view, node.get_instant()
         if header.time_ms != max(parent.time_ms + 1, now.wall_ms):
-            report("P5", view, node.index, "gives the block another time than its clock and the parent demand")
+            report("P5", view, node.index, "block time does not follow from the clock and the parent's time")
         received_ms = mind.proposals[parent.view][1] if parent.view in mind.proposals else 0
         if header.cut == parent.cut:
             due_ms = mind.entered_ms + self._get_idle_ms(mind, parent)
         else:
             due_ms = max(mind.entered_ms, received_ms + self._parameters.pace_ms)
         if view == mind.view and now.mono_ms < due_ms:
-            report("P4", view, node.index, f"proposes {due_ms - now.mono_ms} ms before its time")
+            report("P4", view, node.index, f"proposed {due_ms - now.mono_ms} ms too early")
 
     def _get_idle_ms(self, mind: Mind, parent: BlockHeader) -> int:
-        """Return how long a leader waits for data: not for what a weak set holds and it cannot lead to. # P4"""
+        """Return the wait before an empty block, which is shorter if a weak quorum holds unordered batches (P4)."""
         committee = self._ledger.genesis.committee
         for lane, before in enumerate(parent.cut):
             if committee.is_weak_quorum(
@@ -217,18 +226,18 @@ class ProposalMonitor(DecisionMonitor):
 
 
 def find_cause(ledger: Ledger, mind: Mind, view: View) -> tuple[str, str]:
-    """Return the rule by which a certificate of `view` was believed in that nobody has, and why. # G1 G4 C1 C2 C3"""
+    """Return the likely rule and cause when a validator acts on a certificate for `view` that it cannot have."""
     if view in mind.missigned:
-        return mind.missigned[view], "it counts a vote that the peer it came from has not signed"
+        return mind.missigned[view], "it counted a vote that the sending peer did not sign"
     if view in mind.forged:
-        return "C2", "it believes a certificate that not everybody signed whom it names"
+        return "C2", "it accepted a forged certificate"
     counts = [len(voters) for key, voters in mind.votes.items() if key[1] == view and ledger.is_weak_quorum(voters)]
     if counts:
-        return "G1", f"it takes {max(counts)} votes for a strong set"
-    return "C3", "there is no certificate of the view before"
+        return "G1", f"it treated {max(counts)} votes as a quorum"
+    return "C3", "the previous view has no certificate"
 
 
-def _get_fact(message: PeerMessage) -> tuple[RecordKind, View] | None:
+def _get_record_key(message: PeerMessage) -> tuple[RecordKind, View] | None:
     if isinstance(message, Vote) and not message.is_resend:
         return RecordKind(message.kind), message.view
     return (RecordKind.PROPOSAL, message.header.view) if isinstance(message, Proposal) else None
@@ -239,7 +248,7 @@ def _writes(effect: Effect, key: tuple[RecordKind, View]) -> bool:
 
 
 def compute_schedule(ledger: Ledger) -> list[int]:
-    """Return the table of leaders, computed here from the rule. # E7"""
+    """Compute the leader schedule by smooth weighted round-robin, independently of the product (E7)."""
     powers = [validator.power for validator in ledger.genesis.validators]
     keys = [sha256(b"ssq-schd" + ledger.genesis.chain_id + index.to_bytes(8, "big")) for index in range(len(powers))]
     order = sorted(range(len(powers)), key=lambda index: keys[index].digest())

@@ -1,4 +1,4 @@
-"""Guard what nodes hold against validators: it is true, it names nobody correct, and offenders are found. # X1-X7"""
+"""Check that evidence of misbehaviour is sound and that repeated equivocation is detected (X1-X7)."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 SignedMessage: TypeAlias = Vote | Proposal | Batch
 
 MIN_OFFENCES = 3
-"""Contradictions heard by one node of which at least one must be proven."""
+"""Once a node has received this many equivocations by one validator, some node must have evidence of one."""
 _RULES = {
     SignatureKind.PROPOSAL: ("X4",),
     SignatureKind.NOTARIZE: ("X1",),
@@ -33,94 +33,95 @@ _RULES = {
     SignatureKind.FINALIZE: ("X3", "X2"),
     SignatureKind.BATCH_HEADER: ("X5",),
 }
-"""What two signatures of these kinds, one number and different digests prove."""
-_MEANT = {"equivocating_leader": ("X4",), "conflicting_voter": ("X1", "X2", "X3"), "forking_lane": ("X5",)}
-"""Rules that behaviours break on purpose and early enough; others contradict themselves by chance, about old views."""
+"""The rules broken by signing two different digests for the same view or lane position."""
+_RULES_BY_BEHAVIOUR = {"equivocating_leader": ("X4",), "conflicting_voter": ("X1", "X2", "X3"), "forking_lane": ("X5",)}
+"""The rules that each behaviour breaks on purpose. Other behaviours equivocate too late to be detected reliably."""
 
 
 class EvidenceChecker(Observer):
-    """Evidence that a correct node keeps verifies with the genesis alone, and its signer is not correct. # I9"""
+    """Checks that evidence held by an honest node verifies offline and never accuses an honest validator (I9)."""
 
     def __init__(self, ledger: Ledger, verifier: Verifier) -> None:
         self._ledger = ledger
         self._verifier = verifier
-        self._found: dict[tuple[EvidenceKind, int, int], None] = {}
+        self._proven: dict[tuple[EvidenceKind, int, int], None] = {}
 
     @property
     def count(self) -> int:
-        """Offences that correct nodes could prove: kind, signer and number."""
-        return len(self._found)
+        """The number of distinct offences that honest nodes can prove."""
+        return len(self._proven)
 
     @property
     def rules(self) -> tuple[str, ...]:
-        """Rules that were proven broken, ascending."""
-        return tuple(sorted({kind.rule for kind, _, _ in self._found}))
+        """The sorted ids of the rules for which evidence exists."""
+        return tuple(sorted({kind.rule for kind, _, _ in self._proven}))
 
     def is_proven(self, signer: int, rules: tuple[str, ...]) -> bool:
-        """Tell whether anybody correct can prove that the validator broke one of these rules."""
-        return any(kind.rule in rules and offender == signer for kind, offender, _ in self._found)
+        """Return whether an honest node has evidence that `signer` broke one of `rules`."""
+        return any(kind.rule in rules and offender == signer for kind, offender, _ in self._proven)
 
     def on_evidence(self, node: SimulatedNode, evidence: Evidence) -> None:
         if node.index in self._ledger.faulty:
             return
         rule, signer = evidence.kind.rule, evidence.signer
-        self._found[(evidence.kind, signer, evidence.number)] = None
+        self._proven[(evidence.kind, signer, evidence.number)] = None
         try:
             verify_evidence(encode_evidence(evidence), self._ledger.genesis, self._verifier)
         except VerificationError as error:
-            self._ledger.report(rule, evidence.number, node.index, f"keeps evidence that proves nothing: {error}")
+            self._ledger.report(rule, evidence.number, node.index, f"stored invalid evidence: {error}")
         if signer not in self._ledger.faulty:
-            self._ledger.report(rule, evidence.number, node.index, f"proves the correct validator {signer} faulty")
+            self._ledger.report(rule, evidence.number, node.index, f"has evidence against honest validator {signer}")
 
 
 class OffenceChecker(Observer):
-    """Whoever contradicts itself to a correct validator's face, again and again, is proven faulty. # X1-X5
+    """Checks that evidence is produced against a validator that equivocates repeatedly (X1-X5).
 
-    Only runs with Byzantine validators have it. One contradiction may be missed: by a crash, or as too old.
+    A single equivocation may go undetected, because the receiver may crash or may already have pruned the view.
     """
 
     received_types = (Vote, Proposal, Batch)
 
     def __init__(self, ledger: Ledger, evidence: EvidenceChecker, behaviours: Mapping[int, tuple[str, ...]]) -> None:
-        """`behaviours` names what each Byzantine validator does."""
+        """`behaviours` maps each Byzantine validator to the names of its behaviours."""
         self._ledger = ledger
         self._evidence = evidence
-        self._meant = {
-            peer: {rule for name in names for rule in _MEANT.get(name, ())} for peer, names in behaviours.items()
+        self._expected_rules = {
+            peer: {rule for name in names for rule in _RULES_BY_BEHAVIOUR.get(name, ())}
+            for peer, names in behaviours.items()
         }
         self._first: dict[tuple[int, int, tuple[str, ...], int], tuple[int, SignedMessage]] = {}
-        """What a node heard first: node, signer, rules, number → time, message."""
+        """The first message and its arrival time, keyed by (receiver, signer, rules, view or position)."""
         self._offences: dict[tuple[int, int, tuple[str, ...]], set[int]] = defaultdict(set)
-        """Numbers of which a node soon heard something else."""
+        """The views or positions at which a conflicting message followed within one second."""
 
     def on_received(self, node: SimulatedNode, peer: int, message: PeerMessage) -> None:
-        meant = self._meant.get(peer)
-        if not meant or not isinstance(message, Vote | Proposal | Batch):
+        expected = self._expected_rules.get(peer)
+        if not expected or not isinstance(message, Vote | Proposal | Batch):
             return
-        kind, number, digest = _read_statement(message)
+        kind, number, digest = _get_signed_fields(message)
         rules, now_us = _RULES[kind], self._ledger.now_us
-        if meant.isdisjoint(rules):
+        if expected.isdisjoint(rules):
             return
-        heard_us, first = self._first.setdefault((node.index, peer, rules, number), (now_us, message))
-        is_other = digest != _read_statement(first)[2] and now_us <= heard_us + SECOND
-        if is_other and self._is_signed(peer, first) and self._is_signed(peer, message):
+        received_us, first = self._first.setdefault((node.index, peer, rules, number), (now_us, message))
+        conflicts = digest != _get_signed_fields(first)[2] and now_us <= received_us + SECOND
+        if conflicts and self._is_signed(peer, first) and self._is_signed(peer, message):
             self._offences[node.index, peer, rules].add(number)
 
     def check_end(self) -> None:
-        """Demand that somebody can prove what was heard."""
+        """Report repeated equivocation for which no node has evidence."""
         for (node, peer, rules), numbers in self._offences.items():
             if len(numbers) >= MIN_OFFENCES and not self._evidence.is_proven(peer, rules):
-                detail = f"heard validator {peer} contradict itself {len(numbers)} times, and nobody can prove it"
+                detail = f"received {len(numbers)} equivocations by validator {peer}, but no node has evidence"
                 self._ledger.report(rules[0], min(numbers), node, detail)
 
     def _is_signed(self, signer: int, message: SignedMessage) -> bool:
         genesis = self._ledger.genesis
-        signed = compute_signing_bytes(genesis.chain_id, genesis.committee.epoch, *_read_statement(message))
+        signed = compute_signing_bytes(genesis.chain_id, genesis.committee.epoch, *_get_signed_fields(message))
         return self._ledger.verify(signer, signed, message.signature)
 
 
-def _read_statement(message: SignedMessage) -> tuple[SignatureKind, int, Digest]:
-    """Return what the signature of a message covers."""
+def _get_signed_fields(message: SignedMessage) -> tuple[SignatureKind, int, Digest]:
+    """Return the kind, view or position, and digest that the message's signature covers."""
     match message:
         case Vote():
             return SignatureKind(message.kind), message.view, message.digest

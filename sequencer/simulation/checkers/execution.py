@@ -1,4 +1,8 @@
-"""Guard execution: one result everywhere, the one that the rules give, all or nothing. # E2 A6 A8 A11 A17 A20"""
+"""Check that execution is deterministic, matches the reference interpreter and is atomic across rollups.
+
+The workload makes a bundle write a unique marker key on each rollup that it touches, so a partial commit is visible in
+the state.
+"""
 
 from __future__ import annotations
 
@@ -25,11 +29,11 @@ if TYPE_CHECKING:
 
 
 _RULE_BY_REASON = {"DEP:": "A16", "ACCESS@": "A7", "SEQUENCE_": "A6", "UNFUNDED": "A17"}
-"""What the reason of a result shows of the rule that one side applied and the other did not."""
+"""Attributes a wrong result to a rule, by a substring of its actual or expected reason."""
 
 
 class ExecutionChecker(Observer):
-    """Equal heights give equal commitments and the reference's results; each bundle is decided once. # E2 A6 A8"""
+    """Checks that all nodes get the reference interpreter's results and decide each bundle once (E2, A6, A8)."""
 
     def __init__(self, ledger: Ledger, reference: ReferenceInterpreter, check: Callable[[bytes], CheckedItem]) -> None:
         self._ledger = ledger
@@ -44,27 +48,27 @@ class ExecutionChecker(Observer):
         height = block.header.height
         first = self._executed.setdefault(height, block)
         if first.commitment.digest != block.commitment.digest:
-            self._ledger.report("E2", height, node.index, "another commitment at this height")
+            self._ledger.report("E2", height, node.index, "commitment differs from another node's")
         if first.results != block.results:
-            self._ledger.report("A8", height, node.index, "other results at this height")
+            self._ledger.report("A8", height, node.index, "results differ from another node's")
         if first is block:
             self._check_first(block)
 
     def on_installed(self, node: SimulatedNode, header: BlockHeader, commitment: Commitment) -> None:
         executed = self._executed.get(header.height)
         if executed is None or executed.commitment != commitment:
-            self._ledger.report("R2", header.height, node.index, "stands on a snapshot that nobody computed")
+            self._ledger.report("R2", header.height, node.index, "installed a snapshot with an unknown commitment")
 
     def on_certified(self, node: SimulatedNode, certificate: CommitmentCertificate) -> None:
         executed = self._executed.get(certificate.height)
         if executed is None or executed.commitment.digest != certificate.digest:
-            self._ledger.report("E2", certificate.height, node.index, "certifies what nobody computed")
+            self._ledger.report("E2", certificate.height, node.index, "certified an unknown commitment")
 
     def _check_first(self, block: ExecutedBlock) -> None:
         height = block.header.height
         finalized = self._ledger.log.get(height)
         if finalized is None or finalized.header.digest != block.header.digest:
-            self._ledger.report_shared("O1", height, "executed what is not delivered")
+            self._ledger.report_shared("O1", height, "executed a block that was not delivered")
             return
         if height != self._height + 1:
             self._ledger.report_shared("O1", height, f"executed after height {self._height}")
@@ -80,21 +84,21 @@ class ExecutionChecker(Observer):
             self._ledger.report_shared(rule, height, detail)
 
     def _check_commitment(self, block: ExecutedBlock) -> None:
-        """The commitment names the block, its time and its predecessor; nobody else would notice. # E2"""
+        """Check the commitment's header fields and parent link. A comparison of nodes would miss a shared bug (E2)."""
         commitment, header = block.commitment, block.header
         named = (commitment.height, commitment.block_digest, commitment.time_ms, commitment.epoch)
         if named != (header.height, header.digest, header.time_ms, header.epoch):
-            self._ledger.report_shared("E2", header.height, "the commitment does not name the block that it covers")
+            self._ledger.report_shared("E2", header.height, "commitment does not match its block header")
         before = self._executed.get(header.height - 1)
         if before is not None and commitment.parent != before.commitment.digest:
-            self._ledger.report_shared("E2", header.height, "the commitment is not chained to the one before")
+            self._ledger.report_shared("E2", header.height, "commitment does not link to the previous one")
 
     def _count(self, result: ItemResult, height: Height) -> None:
         if result.status is Status.INADMISSIBLE:
             self.counts["inadmissible"] += 1
             return
         if result.item_id in self._decided:
-            self._ledger.report_shared("A6", height, f"decided before, at height {self._decided[result.item_id]}")
+            self._ledger.report_shared("A6", height, f"already decided at height {self._decided[result.item_id]}")
         self._decided[result.item_id] = height
         self.counts["final"] += 1
 
@@ -103,7 +107,7 @@ class ExecutionChecker(Observer):
         return [self._executed[height] for height in sorted(self._executed)]
 
     def check_end(self, nodes: Sequence[SimulatedNode]) -> None:
-        """Compare every key that the reference holds with what each node's executor holds. # A11"""
+        """Compare every key of the reference state with each up-to-date node (A11)."""
         for node in nodes:
             executor = None if node.replica is None else node.replica.engine
             if executor is not None and executor.height == self._height:
@@ -118,15 +122,15 @@ class ExecutionChecker(Observer):
 
 
 class AtomicityChecker(Observer):
-    """A bundle marks all its rollups or none, and no asset is made or lost. # A11 A17 A20"""
+    """Checks that a bundle applies on all its rollups or none, and that assets and fees add up (A11, A17, A20)."""
 
-    def __init__(self, ledger: Ledger, economy: GenesisAllocation, clients: Clients, counts: Counter[str]) -> None:
+    def __init__(self, ledger: Ledger, allocation: GenesisAllocation, clients: Clients, counts: Counter[str]) -> None:
         self._ledger = ledger
-        self._conserved = economy.get_conserved()
+        self._conserved = allocation.get_conserved()
         self._clients = clients
         self._counts = counts
         self._height = 0
-        self._deposits = sum(amount for _, amount in ledger.genesis.fee_balances)
+        self._initial_fee_total = sum(amount for _, amount in ledger.genesis.fee_balances)
         self._burned = 0
 
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
@@ -137,7 +141,7 @@ class AtomicityChecker(Observer):
             self._count_bundles(block)
             if node.replica is not None and node.replica.engine.height == height:
                 self._check_results(node.replica.engine, block)
-                if block.results:  # what an empty block may have done is seen at the next one
+                if block.results:  # Skipping empty blocks saves time, and the next check would still find an error.
                     self._check_sums(node.replica.engine)
 
     def _count_bundles(self, block: ExecutedBlock) -> None:
@@ -160,13 +164,15 @@ class AtomicityChecker(Observer):
     def _check_sums(self, executor: ExecutionEngine) -> None:
         for rollup, asset, keys, total in self._conserved:
             if sum(_get_amount(executor, rollup, key) for key in keys) != total:
-                self._ledger.report_shared("A20", executor.height, f"{asset} of rollup {rollup} is not {total} in sum")
-        deposits = sum(executor.get_fee_balance(payer) for payer, _ in self._ledger.genesis.fee_balances)
-        if deposits + self._burned != self._deposits:
-            self._ledger.report_shared("A17", executor.height, "deposits and burned fees do not add up")
+                self._ledger.report_shared(
+                    "A20", executor.height, f"supply of {asset} on rollup {rollup} is not {total}"
+                )
+        fee_total = sum(executor.get_fee_balance(payer) for payer, _ in self._ledger.genesis.fee_balances)
+        if fee_total + self._burned != self._initial_fee_total:
+            self._ledger.report_shared("A17", executor.height, "fee balances and burned fees do not add up")
 
     def check_end(self, nodes: Sequence[SimulatedNode]) -> None:
-        """Check the sums on every node."""
+        """Check the asset and fee totals on each up-to-date node."""
         for node in nodes:
             if node.replica is not None and node.replica.engine.height == self._height:
                 self._check_sums(node.replica.engine)
@@ -181,14 +187,16 @@ def _get_amount(executor: ExecutionEngine, rollup: int, key: str) -> int:
     return value if isinstance(value, int) else 0
 
 
-def _describe_difference(found: Sequence[ItemResult], expected: Sequence[ItemResult]) -> tuple[str, str]:
-    """Return the rule that the first wrong result breaks, and what is wrong with it."""
-    for index, (left, right) in enumerate(zip(found, expected, strict=False)):
+def _describe_difference(actual: Sequence[ItemResult], expected: Sequence[ItemResult]) -> tuple[str, str]:
+    """Return the rule that the first wrong result breaks, and a description of the difference."""
+    for index, (left, right) in enumerate(zip(actual, expected, strict=False)):
         if left != right:
             reasons = (left.reason, right.reason)
-            rule = next((rule for sign, rule in _RULE_BY_REASON.items() if any(sign in r for r in reasons)), "A8")
+            rule = next(
+                (rule for substring, rule in _RULE_BY_REASON.items() if any(substring in r for r in reasons)), "A8"
+            )
             return (
                 rule,
                 f"item {index} is {left.status.name} {left.reason}, should be {right.status.name} {right.reason}",
             )
-    return "A8", f"{len(found)} results instead of {len(expected)}"
+    return "A8", f"{len(actual)} results instead of {len(expected)}"

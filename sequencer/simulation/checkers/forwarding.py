@@ -1,4 +1,8 @@
-"""Judge whether a validator tells the others what they need to go on. # F1 F3 F4 F5 F6"""
+"""Check that validators forward the certificates that their peers need to make progress (F1, F3-F6).
+
+A validator's entry certificate is the certificate of the previous view that moved it into its current view. A hello is
+the first message on a new connection.
+"""
 
 from __future__ import annotations
 
@@ -18,83 +22,84 @@ if TYPE_CHECKING:
 
 RETRY_FACTOR = 5
 LEAST_WAIT_FACTOR = 3
-"""A view that is given up later than this many T_BASE was not given up at once, so T/2 had passed."""
+"""After this many base timeouts in a view, the timer for forwarding the entry certificate must have fired."""
 
 
 class ForwardingMonitor(DecisionMonitor):
-    """Certificates reach the next leader, who is late and who connects; nullifications reach everybody."""
+    """Checks that certificates are sent to the next leader, to lagging peers and to newly connected peers."""
 
     def __init__(self, ledger: Ledger, validators: int) -> None:
         self._ledger = ledger
         self._parameters = ledger.genesis.parameters
-        self._answered: list[dict[tuple[int, View], int]] = [{} for _ in range(validators)]
-        """Per validator: when a peer was last told a certificate of a view."""
+        self._sent_ms: list[dict[tuple[int, View], int]] = [{} for _ in range(validators)]
+        """Per validator: when it last sent a certificate, keyed by (peer, view)."""
 
     def on_vote(self, node: SimulatedNode, mind: Mind, vote: Vote) -> None:
-        """A nullify carries what let its sender in. # F3"""
+        """Check that a nullify vote carries the entry certificate (F3)."""
         if vote.kind is not VoteKind.NULLIFY or vote.view != mind.view or not mind.is_entered_by_certificate:
             return
         if vote.entry_certificate is None or vote.entry_certificate.view != vote.view - 1:
-            self._ledger.report("F3", vote.view, node.index, "nullifies without showing what let it into the view")
+            self._ledger.report("F3", vote.view, node.index, "nullify vote lacks the entry certificate")
 
-    def _check_leader_told(self, node: SimulatedNode, mind: Mind, effects: tuple[Effect, ...]) -> None:
-        """Who gives a view up has told its leader how it got there, or knows that it needs no telling. # F1"""
+    def _check_entry_forwarded(self, node: SimulatedNode, mind: Mind, effects: tuple[Effect, ...]) -> None:
+        """Check that a validator sent its entry certificate to a possibly lagging leader before timing out (F1)."""
         view = mind.view
-        is_given_up = (RecordKind.NULLIFY, view) in mind.decided and any(_gives_up(effect, view) for effect in effects)
-        if not is_given_up or not mind.is_entered_by_certificate:
+        has_nullified = (RecordKind.NULLIFY, view) in mind.decided and any(
+            _is_new_nullify(effect, view) for effect in effects
+        )
+        if not has_nullified or not mind.is_entered_by_certificate:
             return
-        # With a Byzantine vote it may have entered later than the model: such a view may be given up at once. # T5
+        # Use the latest possible entry time, because a view with an inactive leader is nullified at once (T5).
         waited_ms = node.get_instant().mono_ms - mind.sure_entered_ms if mind.sure_view == view else 0
         if waited_ms < LEAST_WAIT_FACTOR * self._parameters.view_timeout_base_ms:
             return
         leader = self._ledger.genesis.committee.get_leader(view)
         is_informed = leader == node.index or mind.peer_views.get(leader, 0) >= view or view in mind.proposals
-        if not is_informed and (leader, view - 1) not in self._answered[node.index]:
-            self._ledger.report("F1", view, node.index, f"gives up without telling validator {leader} how it got here")
+        if not is_informed and (leader, view - 1) not in self._sent_ms[node.index]:
+            self._ledger.report("F1", view, node.index, f"did not forward its entry certificate to leader {leader}")
 
     def on_certificate(self, node: SimulatedNode, mind: Mind, peer: int | None, certificate: Certificate) -> None:
-        """Remember who was told what."""
         if peer is not None:
-            self._answered[node.index][peer, certificate.view] = node.get_instant().mono_ms
+            self._sent_ms[node.index][peer, certificate.view] = node.get_instant().mono_ms
 
     def on_hello(self, node: SimulatedNode, mind: Mind, peer: int, hello: Hello) -> None:
-        """A hello carries the finalization, the newest certificates and the own votes above it. # F5"""
+        """Check that a hello carries the latest finalization and the later certificates and own votes (F5)."""
         report, view = self._ledger.report, hello.finalized_view
-        shown = {(certificate.kind, certificate.view) for certificate in hello.certificates}
-        if view != mind.installed_view and (VoteKind.FINALIZE, view) not in shown:
-            report("F5", view, node.index, "says hello without the finalization of its finalized view")
+        included = {(certificate.kind, certificate.view) for certificate in hello.certificates}
+        if view != mind.installed_view and (VoteKind.FINALIZE, view) not in included:
+            report("F5", view, node.index, "hello lacks the latest finalization")
         held = [key for key in mind.certain if key[1] > view and key[0] is not VoteKind.FINALIZE]
-        missing = [key for key in held if key not in shown]
-        if missing and len(shown) < MAX_HELLO_CERTIFICATES:
-            report("F5", missing[0][1], node.index, f"says hello without the certificate {missing[0][0].name} it holds")
-        said = {(RecordKind(vote.kind), vote.view) for vote in hello.votes}
+        missing = [key for key in held if key not in included]
+        if missing and len(included) < MAX_HELLO_CERTIFICATES:
+            report("F5", missing[0][1], node.index, f"hello lacks a {missing[0][0].name.lower()} certificate")
+        included_votes = {(RecordKind(vote.kind), vote.view) for vote in hello.votes}
         own = {key for key in mind.decided if key[1] > view and key[0] is not RecordKind.PROPOSAL}
         if (
-            own - said
-            and len(said) < MAX_HELLO_VOTES
+            own - included_votes
+            and len(included_votes) < MAX_HELLO_VOTES
             and node.replica is not None
             and node.replica.observer_reason is None
         ):
-            kind, number = min(own - said)
-            report("F5", number, node.index, f"says hello without the {kind.name.lower()} that it logged")
+            kind, number = min(own - included_votes)
+            report("F5", number, node.index, f"hello lacks a logged {kind.name.lower()} vote")
 
     def on_decided(self, node: SimulatedNode, mind: Mind, event: Event | None, effects: tuple[Effect, ...]) -> None:
-        """Who is late is answered at once; a nullification made of votes goes to all. # F4 F6"""
+        """Check that stale votes get a response (F4) and that newly assembled nullifications are broadcast (F6)."""
         if event is None:
-            self._answered[node.index] = {}
+            self._sent_ms[node.index] = {}
             return
         if effects:
-            self._check_leader_told(node, mind, effects)
+            self._check_entry_forwarded(node, mind, effects)
         for view in mind.assembled:
-            if not any(_shows(effect, VoteKind.NULLIFY, view) for effect in effects):
-                self._ledger.report("F6", view, node.index, "keeps a nullification that it made of votes to itself")
+            if not any(_broadcasts_certificate(effect, VoteKind.NULLIFY, view) for effect in effects):
+                self._ledger.report("F6", view, node.index, "assembled a nullification but did not broadcast it")
         if isinstance(event, MessageReceived) and isinstance(event.message, Vote) and is_late(event.message, mind):
-            self._check_answer(node, mind, event.peer, event.message)
+            self._check_response(node, mind, event.peer, event.message)
 
-    def _check_answer(self, node: SimulatedNode, mind: Mind, peer: int, vote: Vote) -> None:
+    def _check_response(self, node: SimulatedNode, mind: Mind, peer: int, vote: Vote) -> None:
         view = vote.view
         if peer in self._ledger.faulty or mind.is_adopting:
-            return  # the vote waits until the snapshot is durable # R2
+            return  # Faulty peers are owed no response, and messages are queued during a snapshot install (R2).
         if view <= mind.finalized_before:
             keys = [(VoteKind.FINALIZE, mind.finalized_before)]
         else:
@@ -102,18 +107,18 @@ class ForwardingMonitor(DecisionMonitor):
         if not keys or not mind.held_before(*keys[0]):
             return
         now_ms, retry_ms = node.get_instant().mono_ms, RETRY_FACTOR * self._parameters.view_timeout_base_ms
-        told = self._answered[node.index].items()
-        if not any(p == peer and w >= view and now_ms - told_ms < retry_ms for (p, w), told_ms in told):
-            self._ledger.report("F4", view, node.index, f"leaves validator {peer}, which is late, without an answer")
+        sent = self._sent_ms[node.index].items()
+        if not any(p == peer and w >= view and now_ms - sent_ms < retry_ms for (p, w), sent_ms in sent):
+            self._ledger.report("F4", view, node.index, f"did not send a certificate to lagging validator {peer}")
 
 
-def _shows(effect: Effect, kind: VoteKind, view: View) -> bool:
+def _broadcasts_certificate(effect: Effect, kind: VoteKind, view: View) -> bool:
     if not isinstance(effect, Broadcast) or not isinstance(effect.message, Certificate):
         return False
     return effect.message.kind is kind and effect.message.view == view
 
 
-def _gives_up(effect: Effect, view: View) -> bool:
+def _is_new_nullify(effect: Effect, view: View) -> bool:
     if not isinstance(effect, Broadcast) or not isinstance(effect.message, Vote):
         return False
     return effect.message.kind is VoteKind.NULLIFY and effect.message.view == view and not effect.message.is_resend

@@ -1,5 +1,3 @@
-"""Guard that the way to a vote's view is in the vote log with it: votes alone may not give it again. # D1"""
-
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
@@ -16,12 +14,16 @@ if TYPE_CHECKING:
 
 
 class GroundMonitor(DecisionMonitor):
-    """Every N and Z held above the finalized view and below a vote's is written down with it, or before. # D1"""
+    """Checks that the certificates that justify a vote are logged no later than the vote (D1).
+
+    These are the notarizations and nullifications between the finalized view and the vote's view. After a crash, the
+    logged votes alone may not be enough to rebuild them.
+    """
 
     def __init__(self, ledger: Ledger, validators: int) -> None:
         self._ledger = ledger
         self._logged: list[set[tuple[VoteKind, View]]] = [set() for _ in range(validators)]
-        """Per validator: certificates in its vote log, or about to be."""
+        """Per validator: the certificates that it has logged or queued for logging."""
 
     def on_decided(self, node: SimulatedNode, mind: Mind, event: Event | None, effects: tuple[Effect, ...]) -> None:
         if event is None:
@@ -35,6 +37,6 @@ class GroundMonitor(DecisionMonitor):
         for view in range(mind.finalized_view + 1, voted):
             for kind in (VoteKind.NOTARIZE, VoteKind.NULLIFY):
                 if mind.held_before(kind, view) and (kind, view) not in self._logged[node]:
-                    detail = f"votes in view {voted} and does not log its certificate of view {view}"
+                    detail = f"voted in view {voted} without logging its certificate for view {view}"
                     self._ledger.report("D1", view, node, detail)
                     return

@@ -1,7 +1,7 @@
-"""Collect what an all-seeing observer knows, for all checkers to use.
+"""Record the global history of a simulated run, and collect the violations that checkers report.
 
-A vote counts from the moment it is durable or sent, whichever comes first; a certificate
-counts as existing as soon as votes of strong power exist, even if nobody has joined them.
+A vote exists once it is durable or sent, whichever happens first. A certificate exists once a quorum of votes exists,
+even if no node has assembled it. W is the total voting power and F = (W - 1) // 3 is the tolerated Byzantine power.
 """
 
 from __future__ import annotations
@@ -34,26 +34,26 @@ _KIND_BY_RECORD = {
 }
 
 CertificateListener = Callable[[VoteKind, View, Digest, int], None]
-"""Called once per certificate with its kind, view, digest and the node whose vote completed it, -1 if faulty."""
+"""Called once per certificate with its kind, view, digest and last voter (-1 if that voter is faulty)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Violation:
-    """A promise that a run broke."""
+    """A violation of a specification rule or invariant."""
 
     rule: str
-    """Rule or invariant id, as I1 or V6."""
+    """The id of the rule or invariant, such as "V6" or "I1"."""
     number: int
-    """Height, view or lane position, as the rule demands."""
+    """The height, view or lane position concerned, depending on the rule."""
     node: int
-    """The validator that did it, or -1."""
+    """The responsible validator, or -1 if there is no single one."""
     time_ms: int
-    """Virtual time."""
+    """Simulated time since the start of the run."""
     detail: str
 
 
 class Ledger(Observer):
-    """Facts of one run: headers, votes, certificates, batches and who holds them, the log."""
+    """All headers, votes, certificates, batches and delivered blocks of one run, across all nodes."""
 
     sent_types = (Vote, Hello, Proposal, BlockHeaders, Batch)
 
@@ -62,43 +62,43 @@ class Ledger(Observer):
     ) -> None:
         self.genesis = genesis
         self._verifier = verifier
-        self._genuine: dict[int, tuple[Certificate, bool]] = {}
-        """Certificates by identity, and whether every signature is right: objects travel, bytes do not."""
+        self._verified: dict[int, tuple[Certificate, bool]] = {}
+        """Verification results by object id. Storing the certificate prevents its id from being reused."""
         self.faulty = set(faulty)
-        """Validators that no rule holds: Byzantine from the start, or from the moment that a fault made them so."""
+        """Validators exempt from checks, because they are Byzantine or an injected fault has made them unreliable."""
         self._powers = [validator.power for validator in genesis.validators]
         self._fault_power = (sum(self._powers) - 1) // 3
-        self._strong = sum(self._powers) - self._fault_power
+        self._quorum_power = sum(self._powers) - self._fault_power
         self.violations: list[Violation] = []
         self.is_broken = False
-        """Whether a violation was reported that ends the run."""
+        """Whether a reported violation has ended the run."""
         self.on_broken: Callable[[], None] | None = None
-        """Told of every report once that is so; it ends the run."""
+        """Callback that stops the simulation after a violation."""
         self.is_beyond_fault_power = self._get_power(self.faulty) > self._fault_power
-        """With more than F Byzantine from the start the run goes on until agreement breaks: a control of I1."""
+        """If Byzantine power exceeds F, the run continues until agreement fails. This tests the I1 checker."""
         self.headers: dict[Digest, BlockHeader] = {genesis.header.digest: genesis.header}
         self.batches: dict[Digest, BatchHeader] = {}
         self.holders: dict[Digest, set[int]] = defaultdict(set)
-        """Validators on whose disk a batch is durable."""
+        """Per batch digest: the validators that have stored it durably."""
         self.votes: dict[tuple[VoteKind, View, Digest], set[int]] = defaultdict(set)
         self.certificates: dict[tuple[VoteKind, View], list[Digest]] = {
             (VoteKind.NOTARIZE, 0): [genesis.header.digest],
             (VoteKind.FINALIZE, 0): [genesis.header.digest],
         }
         self.log: dict[Height, FinalizedBlock] = {}
-        """First durable block of each height."""
+        """The first block that any node stored at each height."""
         self.chosen_leaders: tuple[int, ...] = ()
-        """Leaders that a scenario puts in the place of the schedule, by view; empty: the schedule holds. # E7"""
+        """A leader schedule set by a test scenario. If it is empty, the normal schedule applies (E7)."""
         self._scheduler = scheduler
         self._certificate_listeners: list[CertificateListener] = []
 
     @property
     def now_us(self) -> int:
-        """Virtual time."""
+        """Simulated time since the start of the run."""
         return self._scheduler.now_us
 
     def report(self, rule: str, number: int, node: int, detail: str) -> None:
-        """Record that `rule` was broken, unless by a validator that is not correct; -1 names nobody."""
+        """Record a violation, unless `node` is faulty. See `Violation` for the arguments."""
         if node in self.faulty:
             return
         self.violations.append(Violation(rule, number, node, self._scheduler.now_us // 1_000, detail))
@@ -107,44 +107,44 @@ class Ledger(Observer):
             self.on_broken()
 
     def report_shared(self, rule: str, number: int, detail: str) -> None:
-        """Record that `rule` was broken by what every node computes alike, whoever came first: it may be faulty."""
+        """Record a violation in a result that all nodes compute, even if a faulty node computed it first."""
         self.report(rule, number, -1, detail)
 
     def listen(self, listener: CertificateListener) -> None:
-        """Call `listener` for every certificate that comes to exist."""
+        """Call `listener` whenever a set of votes reaches a quorum."""
         self._certificate_listeners.append(listener)
 
     def has_certificate(self, kind: VoteKind, view: View, digest: Digest | None = None) -> bool:
-        """Tell whether votes of strong power exist, for `digest` or for any digest."""
+        """Return whether a quorum has voted for `digest`, or for any one digest if it is None."""
         digests = self.certificates.get((kind, view), ())
         return bool(digests) if digest is None else digest in digests
 
     def is_quorum(self, validators: Iterable[int]) -> bool:
-        """Tell whether distinct validators have power ≥ W-F; computed here, not by the code under test. # G1"""
-        return self._get_power(validators) >= self._strong
+        """Return whether the validators, which must be distinct, have power of at least W - F (G1)."""
+        return self._get_power(validators) >= self._quorum_power
 
     def is_weak_quorum(self, validators: Iterable[int]) -> bool:
-        """Tell whether distinct validators have power ≥ F+1. # G1"""
+        """Return whether the validators, which must be distinct, have power of at least F + 1 (G1)."""
         return self._get_power(validators) >= self._fault_power + 1
 
     def verify(self, signer: int, message: bytes, signature: bytes) -> bool:
-        """Tell whether the validator signed these bytes; everything counts as signed where no verifier was given."""
+        """Return whether the signature is valid. Without a verifier, every signature is accepted."""
         key = self.genesis.validators[signer].public_key
         return self._verifier is None or self._verifier(key, message, signature)
 
     def is_signed(self, signer: int, vote: Vote) -> bool:
-        """Tell whether a vote that came from `signer` bears its signature; correct validators send nothing else."""
-        is_correct = signer not in self.faulty
-        return is_correct or self.verify(signer, vote.compute_signing_bytes(self.genesis.chain_id), vote.signature)
+        """Return whether `signer` signed the vote. Votes from honest validators are not verified."""
+        is_honest = signer not in self.faulty
+        return is_honest or self.verify(signer, vote.compute_signing_bytes(self.genesis.chain_id), vote.signature)
 
     def is_signed_by_anybody(self, vote: Vote) -> bool:
-        """Tell whether a vote bears the signature of some validator."""
+        """Return whether any validator signed the vote."""
         message = vote.compute_signing_bytes(self.genesis.chain_id)
         return any(self.verify(signer, message, vote.signature) for signer in range(len(self.genesis.validators)))
 
     def is_genuine(self, certificate: Certificate) -> bool:
-        """Tell whether a certificate has strong power and right signatures only. # C2"""
-        known = self._genuine.get(id(certificate))
+        """Return whether the certificate has a quorum of signers and only valid signatures (C2)."""
+        known = self._verified.get(id(certificate))
         if known is None:
             message = compute_signing_bytes(
                 self.genesis.chain_id,
@@ -154,15 +154,15 @@ class Ledger(Observer):
                 certificate.digest,
             )
             pairs = zip(certificate.signers, certificate.signatures, strict=False)
-            is_genuine = self.is_quorum(set(certificate.signers)) and all(self.verify(s, message, t) for s, t in pairs)
-            known = self._genuine[id(certificate)] = (certificate, is_genuine)
+            is_valid = self.is_quorum(set(certificate.signers)) and all(self.verify(s, message, t) for s, t in pairs)
+            known = self._verified[id(certificate)] = (certificate, is_valid)
         return known[1]
 
     def _get_power(self, validators: Iterable[int]) -> int:
         return sum(map(self._powers.__getitem__, validators))
 
     def get_chain(self, tip: Digest, low: int) -> list[BatchHeader]:
-        """Return the batch headers from `tip` down to position `low`, as far as anybody has shown them."""
+        """Return the batch headers from `tip` down to position `low`, stopping at the first unknown one."""
         chain = []
         header = self.batches.get(tip)
         while header is not None and header.position >= low:
@@ -179,7 +179,7 @@ class Ledger(Observer):
                 self.log.setdefault(item.header.height, item)
                 for batch in item.batches:
                     self._add_batch(node.index, batch)
-                self._adopt_own_votes(node.index, item)
+                self._add_own_votes(node.index, item)
         for record in votes:
             if record.kind in _KIND_BY_RECORD and record.epoch == self.genesis.committee.epoch:
                 self._add_vote(node.index, _KIND_BY_RECORD[record.kind], record.number, record.digest)
@@ -194,12 +194,12 @@ class Ledger(Observer):
             self.add_shown(message)
 
     def add_signed(self, node: int, kind: SignatureKind, number: int, digest: Digest) -> None:
-        """A Byzantine key signed something: it exists, whether it is sent or not."""
+        """Record a vote signed by a Byzantine validator, which counts even if it is never sent."""
         if kind in (SignatureKind.NOTARIZE, SignatureKind.NULLIFY, SignatureKind.FINALIZE):
             self._add_vote(node, VoteKind(kind), number, digest)
 
     def add_shown(self, message: PeerMessage) -> None:
-        """Remember headers and batches that somebody showed; their digests name them, whoever it was."""
+        """Index the block and batch headers in a message by digest."""
         if isinstance(message, Proposal):
             self.headers.setdefault(message.header.digest, message.header)
         elif isinstance(message, BlockHeaders):
@@ -207,11 +207,11 @@ class Ledger(Observer):
         elif isinstance(message, Batch):
             self.batches.setdefault(message.digest, message.header)
 
-    def _adopt_own_votes(self, node: int, block: FinalizedBlock) -> None:
-        """Count the own votes that a stored certificate rests on, though a crash took their records.
+    def _add_own_votes(self, node: int, block: FinalizedBlock) -> None:
+        """Count the node's own votes in a stored finalization, even if a crash lost their log records.
 
-        The block store is synced before the vote log. The certificate keeps what the records
-        would have kept: nothing contradicting is ever signed at or below a finalized view.
+        The block store is synced before the vote log. The lost records are harmless, because a node never signs at or
+        below a finalized view.
         """
         certificate = block.finalization
         if certificate is not None and node in certificate.signers:
@@ -228,7 +228,7 @@ class Ledger(Observer):
             return
         before = self._get_power(signers)
         signers.add(node)
-        if before < self._strong <= before + self._powers[node]:
+        if before < self._quorum_power <= before + self._powers[node]:
             self.certificates.setdefault((kind, view), []).append(digest)
             for listener in self._certificate_listeners:
                 listener(kind, view, digest, -1 if node in self.faulty else node)

@@ -1,4 +1,4 @@
-"""Join the monitors that judge what validators decide, each by the rule that it guards."""
+"""Wire up the monitors, which check each validator's decisions against a model of its knowledge."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from sequencer.simulation.runtime.node import Observer
 
 
 def make_monitors(ledger: Ledger, validators: int) -> tuple[Observer, ...]:
-    """Return observers that ask every monitor of decisions."""
-    heard = VoteAvailabilityChecker(ledger, validators)
-    knowledge = Knowledge(ledger, validators)
-    support = SupportMonitor(ledger, heard, validators)
+    """Return the observers that the simulator must attach, in order, to run all monitors."""
+    haves = VoteAvailabilityChecker(ledger, validators)
+    tracker = Knowledge(ledger, validators)
+    support = SupportMonitor(ledger, haves, validators)
     for monitor in (
         VoteMonitor(ledger),
         ProposalMonitor(ledger),
@@ -28,5 +28,5 @@ def make_monitors(ledger: Ledger, validators: int) -> tuple[Observer, ...]:
         PushMonitor(ledger, validators),
         GroundMonitor(ledger, validators),
     ):
-        knowledge.ask(monitor)
-    return (heard, support, knowledge, SigningMonitor(ledger))
+        tracker.ask(monitor)
+    return (haves, support, tracker, SigningMonitor(ledger))

@@ -1,4 +1,7 @@
-"""Guard progress: after the faults have healed everybody moves on and nothing is left behind. # I12 I13 C2"""
+"""Check liveness after the injected faults have healed, and check that only faulty peers are banned.
+
+The simulator calls `check_after_heal` some time after the faults end, and each `check_end` at the end of the run.
+"""
 
 from __future__ import annotations
 
@@ -18,80 +21,80 @@ if TYPE_CHECKING:
     from sequencer.simulation.runtime.store import StoreRecord
 
 HEIGHTS_AFTER_HEAL = 3
-"""New heights that every validator delivers within the time allowed after the healing."""
+"""Number of new blocks that every validator must deliver after the faults heal."""
 STANDSTILL_MS = 16_000
-"""At the end as many heights are younger than this, though clients rest; healthy seeds have twice as many. # P4"""
+"""The last part of a run, which must also produce `HEIGHTS_AFTER_HEAL` blocks. An idle network makes twice as many."""
 MAX_FORGED = 12
-"""Wrong certificates of one validator of which at least one must lead to a ban."""
+"""A validator that sends this many invalid certificates must be banned for at least one of them."""
 DRAINING_BLOCKS = 8
-"""Newest blocks by which a lane with a backlog shows that it moves."""
+"""Number of recent blocks over which the progress of a backlogged lane is measured."""
 
 
 class ProgressChecker(Observer):
-    """Every validator delivers new heights after the healing, and ends where the others end. # I12"""
+    """Checks that every validator delivers new blocks and catches up after the faults heal (I12)."""
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
         self._healed_at = 0
 
     def note_heal(self) -> None:
-        """The faults have ended now."""
+        """Record the height at which the faults ended."""
         self._healed_at = max(self._ledger.log, default=0)
 
     def check_after_heal(self, nodes: Sequence[SimulatedNode]) -> None:
-        """Demand new heights of every validator."""
+        """Check that every validator has delivered new blocks since the faults ended."""
         goal = self._healed_at + HEIGHTS_AFTER_HEAL
         for node in nodes:
             delivered = max(node.store.durable.blocks, default=0)
             if delivered < goal:
-                self._ledger.report("I12", delivered, node.index, f"delivered {delivered} heights, {goal} were due")
+                self._ledger.report("I12", delivered, node.index, f"reached height {delivered}, expected {goal}")
 
     def check_end(self, nodes: Sequence[SimulatedNode]) -> None:
-        """Demand that nobody is left behind at the end, and that the end is no standstill."""
+        """Check that the network is still producing blocks and that no validator lags."""
         newest = max(self._ledger.log, default=0)
-        if self._count_young() < HEIGHTS_AFTER_HEAL:
-            self._ledger.report("I12", newest, -1, f"the network stands still after height {newest}")
+        if self._count_recent_blocks() < HEIGHTS_AFTER_HEAL:
+            self._ledger.report("I12", newest, -1, f"the network stalled at height {newest}")
         for node in nodes:
             delivered = max(node.store.durable.blocks, default=0)
             if delivered < newest - HEIGHTS_AFTER_HEAL:
                 self._ledger.report("I12", delivered, node.index, f"delivered {delivered} of {newest} heights")
 
-    def _count_young(self) -> int:
-        """Return how many heights were made in the last `STANDSTILL_MS`."""
+    def _count_recent_blocks(self) -> int:
+        """Return the number of blocks produced in the last `STALL_WINDOW_MS`."""
         oldest_ms = self._ledger.genesis.time_ms + self._ledger.now_us // 1_000 - STANDSTILL_MS
         return sum(block.header.time_ms > oldest_ms for block in self._ledger.log.values())
 
 
 class InclusionChecker(Observer):
-    """What an honest validator put into its lane is delivered. # I13 L2b"""
+    """Checks that every batch that an honest validator created before `deadline_us` is delivered (I13)."""
 
     def __init__(self, ledger: Ledger, deadline_us: int) -> None:
         self._ledger = ledger
         self._deadline_us = deadline_us
-        self._owed: dict[int, int] = {}
-        """Lane → highest own position that was durable before the deadline."""
+        self._required: dict[int, int] = {}
+        """Per lane: the highest position that its owner logged before the deadline."""
 
     def on_durable(self, node: SimulatedNode, votes: Sequence[VoteRecord], records: Sequence[StoreRecord]) -> None:
         for record in votes:
             if record.kind is RecordKind.OWN_BATCH and self._ledger.now_us <= self._deadline_us:
-                self._owed[node.index] = max(record.number, self._owed.get(node.index, 0))
+                self._required[node.index] = max(record.number, self._required.get(node.index, 0))
 
     def check_end(self, nodes: Sequence[SimulatedNode]) -> None:
-        """Demand that the newest delivered cut covers every lane up to what it owes."""
+        """Check that the last delivered block covers the required position of every lane."""
         newest = self._ledger.log[max(self._ledger.log)].header.cut if self._ledger.log else ()
-        for lane, owed in sorted(self._owed.items()):
+        for lane, required in sorted(self._required.items()):
             if nodes[lane].store.is_corrupted:
                 continue
             has_batch = any(
-                header.lane == lane and header.position == owed
+                header.lane == lane and header.position == required
                 for header in (self._ledger.batches[digest] for digest in nodes[lane].store.durable.batches)
             )
             position = newest[lane].position if newest else 0
-            if has_batch and position < owed and not self._is_draining(lane):
-                self._ledger.report("I13", position, lane, f"own batch {owed} was never delivered")
+            if has_batch and position < required and not self._is_draining(lane):
+                self._ledger.report("I13", position, lane, f"own batch {required} was never delivered")
 
     def _is_draining(self, lane: int) -> bool:
-        """Tell whether the newest blocks took in half of what W_ADV allows: the lane is long, nobody holds it back."""
+        """Return whether the lane is advancing at half the maximum rate or more, so that it is merely backlogged."""
         log = self._ledger.log
         newest = log[max(log)].header
         before = log.get(newest.height - DRAINING_BLOCKS)
@@ -100,7 +103,7 @@ class InclusionChecker(Observer):
 
 
 class HonestyChecker(Observer):
-    """Among honest validators nobody is banned, no alarm is raised, and nobody stops signing. # C1 C2 D1"""
+    """Checks that honest nodes do not ban each other, raise an alarm, stop signing or fail (C1, C2, D1)."""
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
@@ -108,25 +111,25 @@ class HonestyChecker(Observer):
     def on_started(self, node: SimulatedNode) -> None:
         is_observer = node.replica is not None and node.replica.observer_reason is not None
         if node.replica is not None and is_observer and not node.store.is_corrupted:
-            detail = f"a crash alone makes an observer: {node.replica.observer_reason}"
+            detail = f"restarted as an observer with an intact disk: {node.replica.observer_reason}"
             self._ledger.report("D1", 0, node.index, detail)
 
     def on_banned(self, node: SimulatedNode, peer: int, reason: str) -> None:
         if peer in self._ledger.faulty:
             return
-        self._ledger.report("C1", 0, node.index, f"bans the honest validator {peer}: {reason}")
+        self._ledger.report("C1", 0, node.index, f"banned honest validator {peer}: {reason}")
 
     def on_alarm(self, node: SimulatedNode, reason: str) -> None:
-        self._ledger.report("C2", 0, node.index, f"raises the alarm: {reason}")
+        self._ledger.report("C2", 0, node.index, f"raised an alarm: {reason}")
 
     def on_error(self, node: SimulatedNode, error: SequencerError) -> None:
         self._ledger.report("STOPPED", 0, node.index, f"{type(error).__name__}: {error}")
 
 
 class BanChecker(Observer):
-    """Whoever hands in wrong certificates, again and again, is banned by somebody. # C2
+    """Checks that a validator that repeatedly sends invalid certificates is banned by some node (C2).
 
-    Only runs with Byzantine validators have it. Of old views, or far ahead, a wrong one is rightly not looked at.
+    A single one may go unpunished, because replicas do not verify certificates for irrelevant views.
     """
 
     received_types = (Certificate,)
@@ -134,9 +137,9 @@ class BanChecker(Observer):
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
         self._forged: Counter[int] = Counter()
-        """By sender: wrong certificates that reached correct validators."""
+        """The number of invalid certificates received from each sender."""
         self._newest: tuple[int, int, int] | None = None
-        """Receiver, sender and time of the newest wrong one."""
+        """The receiver, sender and arrival time of the latest invalid certificate."""
         self._banned: set[int] = set()
 
     def on_received(self, node: SimulatedNode, peer: int, message: PeerMessage) -> None:
@@ -147,13 +150,13 @@ class BanChecker(Observer):
             self._newest = (node.index, peer, self._ledger.now_us)
 
     def on_banned(self, node: SimulatedNode, peer: int, reason: str) -> None:
-        """Only a ban at that moment is for the certificate."""
+        """Count a ban only if it immediately follows an invalid certificate."""
         if self._newest == (node.index, peer, self._ledger.now_us):
             self._banned.add(peer)
 
     def check_end(self) -> None:
-        """Demand a ban of everybody who forged many."""
+        """Report repeat offenders that were never banned."""
         for peer, count in self._forged.items():
             if count >= MAX_FORGED and peer not in self._banned:
-                detail = f"{count} wrong certificates came from validator {peer}, and nobody has banned it"
+                detail = f"validator {peer} sent {count} invalid certificates and was not banned"
                 self._ledger.report("C2", 0, -1, detail)

@@ -1,4 +1,4 @@
-"""Check every signature that is sent, over bytes that are laid out here from the rule. # G1 G2 G4 C2"""
+"""Verify the signatures that validators send, using an independent copy of the signing layout (G1, G2, G4, C2)."""
 
 from __future__ import annotations
 
@@ -17,11 +17,12 @@ if TYPE_CHECKING:
     from sequencer.simulation.runtime.node import SimulatedNode
 
 _LAYOUT = struct.Struct(">4s32sQBQ32s")
+"""The signed bytes: magic, chain id, epoch, signature kind, view or height or position, and digest."""
 PROPOSAL, BATCH_HEADER, COMMITMENT = 1, 5, 6
 
 
 class SigningMonitor(Observer):
-    """Own signatures cover the 85 bytes; certificates hold strong power of signatures by those whom they name."""
+    """Checks that signatures cover the specified bytes and that certificates hold a quorum of valid signatures (I7)."""
 
     sent_types = (Vote, Batch, CommitmentVote, Proposal, Certificate, Hello)
 
@@ -59,7 +60,7 @@ class SigningMonitor(Observer):
             return
         self._checked.add(signature)
         if not self._is_signature(signer, epoch, kind, number, digest, signature):
-            self._ledger.report("G2", number, signer, "signs other bytes than the 85 that the rule lays out")
+            self._ledger.report("G2", number, signer, "signature does not cover the specified bytes")
 
     def _is_signature(self, signer: int, epoch: int, kind: int, number: int, digest: Digest, signature: bytes) -> bool:
         message = _LAYOUT.pack(b"SSQ1", self._ledger.genesis.chain_id, epoch, kind, number, digest)
@@ -67,24 +68,24 @@ class SigningMonitor(Observer):
 
     def _check_certificates(self, node: int, certificates: tuple[Certificate, ...]) -> None:
         for certificate in certificates:
-            name = (certificate.kind, certificate.view, certificate.digest, certificate.signers)
-            if node not in self._ledger.faulty and name not in self._certificates:
-                self._certificates.add(name)
+            key = (certificate.kind, certificate.view, certificate.digest, certificate.signers)
+            if node not in self._ledger.faulty and key not in self._certificates:
+                self._certificates.add(key)
                 self._check_certificate(node, certificate)
 
     def _check_certificate(self, node: int, certificate: Certificate) -> None:
         report, view = self._ledger.report, certificate.view
         for signer, signature in zip(certificate.signers, certificate.signatures, strict=True):
-            facts = (certificate.epoch, certificate.kind, view, certificate.digest, signature)
-            if self._is_signature(signer, *facts):
+            fields = (certificate.epoch, certificate.kind, view, certificate.digest, signature)
+            if self._is_signature(signer, *fields):
                 continue
             others = [
-                other for other in range(len(self._ledger.genesis.validators)) if self._is_signature(other, *facts)
+                other for other in range(len(self._ledger.genesis.validators)) if self._is_signature(other, *fields)
             ]
             if others:
-                report("G4", view, node, f"counts the vote of validator {others[0]} as one of validator {signer}")
+                report("G4", view, node, f"attributed the vote of validator {others[0]} to validator {signer}")
             else:
-                report("C2", view, node, f"uses a certificate that validator {signer} has not signed")
+                report("C2", view, node, f"sent a certificate with an invalid signature for validator {signer}")
             return
         if not self._ledger.is_quorum(set(certificate.signers)):
-            report("G1", view, node, f"holds a certificate of {len(certificate.signers)} signers to be strong")
+            report("G1", view, node, f"sent a certificate with only {len(certificate.signers)} signers")

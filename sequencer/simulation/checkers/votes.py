@@ -1,4 +1,7 @@
-"""Guard what an honest validator may sign, across its crashes. # I9 D1 R1 V3 V5 V11 V12 L1 I10"""
+"""Check the messages that honest validators sign, across crashes and restarts.
+
+These checkers compare each message with the global history of the run at the time it leaves the node.
+"""
 
 from __future__ import annotations
 
@@ -24,22 +27,22 @@ _VIEW_KINDS = (RecordKind.PROPOSAL, RecordKind.NOTARIZE, RecordKind.NULLIFY, Rec
 
 
 class SignatureChecker(Observer):
-    """Nobody honest signs two things that contradict each other, or anything not written down. # I9 D1 L1"""
+    """Checks that an honest validator never equivocates and logs every signed message first (I9, I10, D1, L1)."""
 
     sent_types = (Vote, Proposal, CommitmentVote, Hello, Batch)
 
     def __init__(self, ledger: Ledger, validators: int) -> None:
         self._ledger = ledger
         self._signed: list[dict[tuple[RecordKind, int], Digest]] = [{} for _ in range(validators)]
-        """Everything a validator ever signed; it survives crashes."""
+        """Per validator: everything that it has signed and sent, including before a crash."""
         self._floor: list[View] = [0] * validators
-        """Highest view in the vote log at the last start: nothing new below. # R1"""
+        """Per validator: the highest logged view at its last start. It must cast no new vote below that view (R1)."""
         self._view: list[View] = [0] * validators
-        """Highest view of a new vote since the last start. # I10"""
+        """Per validator: the highest view in which it has voted (I10)."""
         self._logged: list[frozenset[VoteRecord]] = [frozenset()] * validators
-        """What the vote log held at the last start; it may be sent again. # R1"""
+        """Per validator: its vote log at its last start. These votes may be resent (R1)."""
         self._recorded: list[dict[tuple[RecordKind, int], Digest]] = [{} for _ in range(validators)]
-        """Everything a validator ever logged."""
+        """Per validator: everything that it has ever logged."""
 
     def on_boot(self, node: SimulatedNode) -> None:
         self._logged[node.index] = frozenset(node.store.durable.votes)
@@ -54,20 +57,22 @@ class SignatureChecker(Observer):
         for record in votes:
             before = self._recorded[node.index].setdefault((record.kind, record.number), record.digest)
             if before != record.digest:
-                self._ledger.report("I9", record.number, node.index, f"logged two {_name(record)} for one number")
+                self._ledger.report("I9", record.number, node.index, f"logged conflicting {_name(record)} records")
 
     def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
         if isinstance(message, Vote):
             self._on_vote(node, message)
         elif isinstance(message, Proposal):
-            self._on_fact(node, RecordKind.PROPOSAL, message.header.epoch, message.header.view, message.header.digest)
+            self._on_signed_message(
+                node, RecordKind.PROPOSAL, message.header.epoch, message.header.view, message.header.digest
+            )
         elif isinstance(message, CommitmentVote):
-            self._on_fact(node, RecordKind.COMMITMENT, message.epoch, message.height, message.digest)
+            self._on_signed_message(node, RecordKind.COMMITMENT, message.epoch, message.height, message.digest)
         elif isinstance(message, Hello):
             for vote in message.votes:
                 self._on_vote(node, vote)
         elif isinstance(message, Batch) and message.header.lane == node.index:
-            self._sign(node, RecordKind.OWN_BATCH, message.header.position, message.digest)
+            self._record_signature(node, RecordKind.OWN_BATCH, message.header.position, message.digest)
             header = message.header
             if message.digest not in node.store.durable.batches:
                 self._ledger.report("L1", header.position, node.index, "own batch sent before it is durable")
@@ -75,10 +80,12 @@ class SignatureChecker(Observer):
             if record not in node.store.durable.votes:
                 self._ledger.report("D1", header.position, node.index, "own batch sent before its record is durable")
 
-    def _on_fact(self, node: SimulatedNode, kind: RecordKind, epoch: Epoch, number: int, digest: Digest) -> None:
+    def _on_signed_message(
+        self, node: SimulatedNode, kind: RecordKind, epoch: Epoch, number: int, digest: Digest
+    ) -> None:
         if VoteRecord(kind, epoch, number, digest) not in node.store.durable.votes:
             self._ledger.report("D1", number, node.index, f"{kind.name.lower()} sent before it is durable")
-        self._sign(node, kind, number, digest)
+        self._record_signature(node, kind, number, digest)
 
     def _on_vote(self, node: SimulatedNode, vote: Vote) -> None:
         record = VoteRecord(RecordKind(vote.kind), vote.epoch, vote.view, vote.digest)
@@ -87,7 +94,7 @@ class SignatureChecker(Observer):
                 self._ledger.report("D1", vote.view, node.index, f"{_name(record)} sent before it is durable")
             if record not in self._logged[node.index]:
                 self._check_order(node.index, record)
-        self._sign(node, record.kind, vote.view, vote.digest)
+        self._record_signature(node, record.kind, vote.view, vote.digest)
 
     def _check_order(self, node: int, record: VoteRecord) -> None:
         """Check a new vote against those sent before it."""
@@ -105,14 +112,14 @@ class SignatureChecker(Observer):
             report(rule, view, node, f"new {_name(record)} after a vote in view {self._view[node]}")
         self._view[node] = max(self._view[node], view)
 
-    def _sign(self, node: SimulatedNode, kind: RecordKind, number: int, digest: Digest) -> None:
+    def _record_signature(self, node: SimulatedNode, kind: RecordKind, number: int, digest: Digest) -> None:
         before = self._signed[node.index].setdefault((kind, number), digest)
         if before != digest:
-            self._ledger.report("I9", number, node.index, f"signed two {kind.name.lower()} for one number")
+            self._ledger.report("I9", number, node.index, f"signed conflicting {kind.name.lower()} messages")
 
 
 class VotingRulesChecker(Observer):
-    """A notarize is sent only for a block that extends notarized history by the rules. # V3 V4 V5 V7"""
+    """Checks that notarize votes are only for valid blocks that extend a notarized parent (V2-V5, V7, V9)."""
 
     sent_types = (Vote, Hello)
     effect_types = (PersistVote,)
@@ -123,19 +130,18 @@ class VotingRulesChecker(Observer):
         self._drift_ms = ledger.genesis.parameters.max_clock_drift_ms
         self._checked: set[tuple[int, Digest]] = set()
         self._decided_ms: dict[tuple[int, Digest], int] = {}
-        """What a voter's wall clock showed when it decided to notarize a block: until it may send the vote, a slow disk
-        or a crash can take any time, and the clock may jump. # V7 V10"""
+        """The voter's wall clock when it decided to vote (V7). The clock may jump before the vote is sent."""
 
     def on_effect(self, node: SimulatedNode, effect: Effect) -> None:
-        """A leader that dies before it proposes says in its HELLO that it voted for its block."""
+        """Record vote times and proposed headers. A leader can crash after logging a proposal but before sending it."""
         if isinstance(effect, PersistVote) and effect.record.kind is RecordKind.NOTARIZE:
             self._decided_ms[node.index, effect.record.digest] = node.get_instant().wall_ms
         elif isinstance(effect, PersistVote) and effect.record.kind is RecordKind.PROPOSAL:
-            assert effect.header is not None  # as every record of a proposal
+            assert effect.header is not None  # Proposal records always carry the header.
             self._ledger.headers.setdefault(effect.record.digest, effect.header)
 
     def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
-        """A vote that a crash kept back is first said in a HELLO."""
+        """Check notarize votes, including those that first appear in a hello after a crash."""
         for vote in message.votes if isinstance(message, Hello) else (message,):
             if isinstance(vote, Vote) and vote.kind is VoteKind.NOTARIZE:
                 self._on_notarize(node, vote)
@@ -143,7 +149,7 @@ class VotingRulesChecker(Observer):
     def _on_notarize(self, node: SimulatedNode, vote: Vote) -> None:
         header = self._ledger.headers.get(vote.digest)
         if header is None:
-            self._ledger.report("V2", vote.view, node.index, "notarize for a block that nobody proposed")
+            self._ledger.report("V2", vote.view, node.index, "voted for a block that was never proposed")
         elif (node.index, vote.digest) not in self._checked:
             self._checked.add((node.index, vote.digest))
             self._check_parent(node.index, header)
@@ -172,7 +178,7 @@ class VotingRulesChecker(Observer):
                 report("V5", view, node.index, f"lane {lane} changes its tip at {new.position}")
         wall_ms = self._decided_ms.get((node.index, header.digest), node.get_instant().wall_ms)
         if not parent.time_ms < header.time_ms <= max(wall_ms + self._drift_ms, parent.time_ms + 1):
-            report("V7", view, node.index, "the time is not in the voter's window")
+            report("V7", view, node.index, "the block time is outside the voter's allowed range")
 
 
 def _name(record: VoteRecord) -> str:

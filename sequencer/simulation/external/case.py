@@ -1,4 +1,8 @@
-"""Play one whole case that a seed makes: a network, blocks with faults, then silence until all is decided."""
+"""Run one seeded test case for external rollups.
+
+A case adds random blocks while executors crash and nodes restart, then adds blocks without new bundles until every
+bundle is decided. The property tests and the mutant runner call it.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +10,7 @@ from collections import Counter
 from dataclasses import replace
 from random import Random
 
-from sequencer.simulation.external.checks import Broken, LogWatch
+from sequencer.simulation.external.checks import LogWatch
 from sequencer.simulation.external.executors import Executors
 from sequencer.simulation.external.network import Network, Shape, draw_shape
 from sequencer.simulation.external.nodes import NodeWatch
@@ -16,14 +20,14 @@ BLOCKS = 14
 MAX_BUNDLES_PER_BLOCK = 7
 MAX_HOSTILE_PER_BLOCK = 2
 SUBSETS: tuple[tuple[RollupId, ...], ...] = ((), (1,), (2, 3), (1, 2, 3))
-"""Rollups that the nodes run, as far as they are split."""
+"""Choices for the rollups that a node executes in addition to the embedded ones."""
 ALL = (1, 2, 3)
 NODES = 3
-"""One that runs no split rollup, one that runs all, and one in between."""
+"""One node executes no external rollup, one executes some, and one executes all."""
 
 
 class Case:
-    """A network with all who watch it; every step may be asked for, in any order."""
+    """A log generator with its checkers attached. Its steps can be called in any order."""
 
     def __init__(self, seed: int, shape: Shape) -> None:
         self.network = Network(seed, shape)
@@ -37,16 +41,16 @@ class Case:
         return self.network.counts
 
     def toggle(self, rollup: RollupId) -> None:
-        """Let all executors of a rollup crash, or come back."""
+        """Crash all executors of a rollup, or recover them if they are down."""
         self.network.crashed ^= {rollup}
 
     def restart(self, node: int) -> None:
-        """Let one of the three nodes go on from its snapshot."""
+        """Restart a node from its latest snapshot."""
         self.nodes.nodes[node].restart()
         self.counts["restarts"] += 1
 
     def finish(self, late: tuple[RollupId, ...]) -> None:
-        """Let everybody come back, wait, and look at what is left; a late node reads the whole log."""
+        """Recover all executors, drain the log and run the final checks, with a new node that executes `late`."""
         self.network.crashed.clear()
         self.network.drain()
         self.log.check_end()
@@ -55,14 +59,18 @@ class Case:
 
 
 def make_shape(seed: int) -> Shape:
-    """Return the shape of a case: in half the product votes, in an eighth too many executors of one rollup lie."""
+    """Return a seed's configuration. Half use the product's executors, and 1/8 have a compromised rollup."""
     random = Random(seed)
     shape = replace(draw_shape(random, ALL if seed % 3 == 0 else None), is_ideal=seed % 2 == 0)
     return replace(shape, liars=frozenset({random.choice(sorted(shape.split))})) if seed % 16 in (6, 15) else shape
 
 
 def play_case(seed: int) -> Counter[str]:
-    """Play the case of a seed; raises `Broken` if a promise is, and returns how often each kind of thing happened."""
+    """Run the case for a seed and return event counts, such as "commits" and "restarts".
+
+    Raises:
+        InvariantError: A check failed.
+    """
     random, case = Random(~seed), Case(seed, make_shape(seed))
     for _ in range(BLOCKS):
         if random.random() < 0.08:
@@ -72,12 +80,3 @@ def play_case(seed: int) -> Counter[str]:
             case.restart(random.randrange(NODES))
     case.finish(random.choice(SUBSETS))
     return case.counts
-
-
-def find_broken(seed: int) -> str:
-    """Return what the case of a seed shows to be broken, the rule first, or nothing."""
-    try:
-        play_case(seed)
-    except Broken as broken:
-        return str(broken)
-    return ""

@@ -1,4 +1,8 @@
-"""Watch what a log promises whoever executes it, block by block. # A1 A6 A8 A9 A12 A17 A19 A20"""
+"""Check invariants of a generated log on the reference interpreter's state, which also tests the reference itself.
+
+The workload makes a bundle write a marker key on each rollup that it touches, so a partial commit is visible in the
+state.
+"""
 
 from __future__ import annotations
 
@@ -20,17 +24,25 @@ State = dict[str, StateValue]
 
 
 class Broken(AssertionError):
-    """A promise does not hold; the message begins with the rule."""
+    """A case violated the specification rule `rule`."""
+
+    def __init__(self, rule: str, detail: str) -> None:
+        super().__init__(rule, detail)
+        self.rule = rule
+        self.detail = detail
+
+    def __str__(self) -> str:
+        return f"{self.rule}: {self.detail}"
 
 
-def demand(holds: bool, rule: str, what: str) -> None:
-    """Raise `Broken` unless it holds."""
+def demand(holds: bool, rule: str, detail: str) -> None:
+    """Raise `InvariantError` unless `holds` is true."""
     if not holds:
-        raise Broken(f"{rule}: {what}")
+        raise Broken(rule, detail)
 
 
 def sum_assets(states: dict[RollupId, State]) -> Counter[str]:
-    """Return what there is of each asset: balances, reserves, and messages on their way. # A20"""
+    """Return each asset's total over balances, pool reserves and undelivered messages (A20)."""
     totals: Counter[str] = Counter()
     for state in states.values():
         for key, value in state.items():
@@ -44,85 +56,88 @@ def sum_assets(states: dict[RollupId, State]) -> Counter[str]:
 
 
 class LogWatch:
-    """What the log promises whoever executes it; asks the judge, so it judges the judge too."""
+    """Checks authorization, replay protection, atomicity, deadlines and conservation after every block."""
 
     def __init__(self, network: Network) -> None:
         self._network = network
         self.bundles: dict[Digest, Bundle] = {}
-        """Admitted ones."""
+        """The admitted bundles, by id."""
         self.positions: dict[Digest, Height] = {}
         self.decided: dict[Digest, Status] = {}
         self.recent: list[Digest] = []
-        """Admitted bundles that are undecided, or were when this block began."""
+        """The bundles that are undecided or were decided in the latest block."""
         self.writers: defaultdict[tuple[RollupId, str], list[Digest]] = defaultdict(list)
-        """Admitted bundles that set a marker on a rollup; of legs that a client used twice there are several."""
+        """The bundles that set each (rollup, marker). There are several if a client reused its legs."""
         self.arrived: Counter[Digest] = Counter()
         self._assets = sum_assets(network.reference.states)
-        self._deposits = sum(network.reference.deposits.values())
+        self._initial_fee_total = sum(network.reference.deposits.values())
         network.followers.append(self.on_block)
 
     def on_block(self, header: BlockHeader, items: Items, results: tuple[ItemResult, ...]) -> None:
-        """Check all promises after a block."""
-        self._read_items(header.height, items, results)
-        self._read_rulings(header.height)
+        self._check_items(header.height, items, results)
+        self._check_decisions(header.height)
         reference = self._network.reference
         states = reference.states
         check_markers(self, states, set(reference.frozen), self.recent)
         if not self._network.shape.liars:
-            demand(sum_assets(states) == self._assets, "A20", "an asset was made or lost")
-            demand(not reference.lies, "A9", f"certified verdicts that are false: {reference.lies}")
-            demand(not reference.frozen, "A12", f"frozen although nobody lies: {reference.frozen}")
+            demand(sum_assets(states) == self._assets, "A20", "the supply of an asset changed")
+            demand(not reference.lies, "A9", f"false verdicts were certified: {reference.lies}")
+            demand(not reference.frozen, "A12", f"uncompromised rollups are frozen: {reference.frozen}")
         total = sum(reference.deposits.values()) + reference.held + reference.burned
-        demand(total == self._deposits, "A17", "deposits, held and burned fees do not add up")
+        demand(total == self._initial_fee_total, "A17", "fee balances, held fees and burned fees do not add up")
 
-    def _read_items(self, height: Height, items: Items, results: tuple[ItemResult, ...]) -> None:
+    def _check_items(self, height: Height, items: Items, results: tuple[ItemResult, ...]) -> None:
         for (_, checked), result in zip(items, results, strict=True):
             if result.status is Status.INADMISSIBLE:
                 continue
             if isinstance(checked, SignedBundle):
                 signed = self._network.workload.signed.get(result.item_id)
-                demand(signed == checked.bundle.legs, "A1", "taken in is what nobody has signed")
-                demand(result.item_id not in self.bundles, "A6", "a bundle was taken in twice")
+                demand(signed == checked.bundle.legs, "A1", "an admitted bundle was never signed")
+                demand(result.item_id not in self.bundles, "A6", "a bundle was admitted twice")
                 self.bundles[result.item_id] = checked.bundle
                 self.positions[result.item_id] = height
-                for place in find_markers(checked.bundle):
-                    self.writers[place].append(result.item_id)
+                for marker in find_markers(checked.bundle):
+                    self.writers[marker].append(result.item_id)
             elif isinstance(checked, MessageDelivery):
                 self.arrived[result.item_id] += 1
-                demand(self.arrived[result.item_id] == 1, "A19", "a message arrived twice")
+                demand(self.arrived[result.item_id] == 1, "A19", "a message was delivered twice")
 
-    def _read_rulings(self, height: Height) -> None:
+    def _check_decisions(self, height: Height) -> None:
         self.recent = [bundle_id for bundle_id in self.bundles if bundle_id not in self.decided]
-        for ruling in self._network.reference.rulings:
-            demand(ruling.item_id not in self.decided, "A8", "a bundle was decided twice")
-            self.decided[ruling.item_id] = ruling.status
+        for decision in self._network.reference.rulings:
+            demand(decision.item_id not in self.decided, "A8", "a bundle was decided twice")
+            self.decided[decision.item_id] = decision.status
         for bundle_id, bundle in self.bundles.items():
             if bundle.decide_within and bundle_id not in self.decided:
-                demand(height < self.positions[bundle_id] + bundle.decide_within, "A8", "undecided after its deadline")
+                demand(
+                    height < self.positions[bundle_id] + bundle.decide_within, "A8", "a bundle outlived its deadline"
+                )
 
     def check_end(self) -> None:
-        """Nothing waits, nothing is held, and what was sent has arrived."""
+        """Check that no item is undecided, no fee is held and all markers are correct."""
         reference = self._network.reference
-        demand(not reference.undecided, "A8", "something is undecided at the end")
-        demand(reference.held == 0, "A17", "something is held at the end")
+        demand(not reference.undecided, "A8", "items are still undecided at the end")
+        demand(reference.held == 0, "A17", "fees are still held at the end")
         check_markers(self, reference.states, set(reference.frozen), self.bundles)
 
 
 def check_markers(
-    watch: LogWatch, states: dict[RollupId, State], frozen: set[RollupId], bundle_ids: Iterable[Digest]
+    log: LogWatch, states: dict[RollupId, State], frozen: set[RollupId], bundle_ids: Iterable[Digest]
 ) -> None:
-    """A bundle's marker stands on all of its rollups that are there iff it committed, else on none. # A8"""
+    """Check that each bundle's markers are present in `states` if and only if it committed (A8)."""
     for bundle_id in bundle_ids:
-        for rollup, key in find_markers(watch.bundles[bundle_id]):
+        for rollup, key in find_markers(log.bundles[bundle_id]):
             if rollup in states:
                 is_marked = key in states[rollup]
-                is_due = any(watch.decided.get(writer) is Status.COMMIT for writer in watch.writers[rollup, key])
-                demand(is_due or not is_marked, "A8", f"effect of what is not committed, on rollup {rollup}")
-                demand(is_marked or not is_due or rollup in frozen, "A8", f"no effect of a COMMIT on {rollup}")
+                is_committed = any(log.decided.get(writer) is Status.COMMIT for writer in log.writers[rollup, key])
+                demand(is_committed or not is_marked, "A8", f"an uncommitted bundle wrote to rollup {rollup}")
+                demand(
+                    is_marked or not is_committed or rollup in frozen, "A8", f"a commit is missing on rollup {rollup}"
+                )
 
 
 def find_markers(bundle: Bundle) -> list[tuple[RollupId, str]]:
-    """Return the markers that the bundle's legs set, each with its rollup, once."""
+    """Return the distinct (rollup, marker key) pairs that the bundle sets."""
     found = [
         (leg.rollup, str(operation.arguments[0]))
         for leg in bundle.legs

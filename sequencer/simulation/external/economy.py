@@ -1,4 +1,4 @@
-"""Set up three rollups, native or split, with three executors each, and make bundles for them."""
+"""The genesis and client workload of an external-rollup case: three rollups, with three executors per external one."""
 
 from __future__ import annotations
 
@@ -22,19 +22,19 @@ SPENDING = ("transfer", "burn", "send", "swap", "add_liquidity")
 """Operations that touch the signer's balances."""
 EXECUTORS = 3
 MIN_DECIDE_WITHIN = 6
-"""F + 5 of four validators. # A21"""
+"""The shortest deadline, in heights, that a committee of four validators allows (A21)."""
 BALANCE = 100_000_000
 RESERVE = 1_000_000_000
 DEPOSIT = 10**9
 PARAMETERS = replace(Parameters(), max_joint_bundles_per_rollup=10, max_pending_items_per_rollup=14)
-"""Small caps, so that they are reached."""
+"""The pending limits are small so that short cases reach them."""
 
 SCHEME = SimulatedScheme()
 SIGNERS: dict[Address, SimulatedSigner] = {
     signer.public_key: signer for signer in (SCHEME.make_signer(f"account{number}") for number in range(7))
 }
 ACCOUNTS = tuple(SIGNERS)
-"""The last one has no deposit."""
+"""The last account has no fee balance."""
 EXECUTOR_SIGNERS = {
     (rollup, index): SCHEME.make_signer(f"{name}{index}") for rollup, name, _ in ROLLUPS for index in range(EXECUTORS)
 }
@@ -42,7 +42,7 @@ VERIFIER = SCHEME.make_verifier()
 
 
 def make_genesis(split: frozenset[RollupId]) -> Genesis:
-    """Return the network in which these rollups are split and the others native."""
+    """Return a genesis in which the given rollups are external and the others are embedded."""
     rollups = []
     for rollup, name, machine in ROLLUPS:
         executors = tuple(
@@ -75,30 +75,32 @@ def _make_state(machine: str) -> list[tuple[str, StateValue]]:
 
 @dataclass(slots=True)
 class SplitWorkload(Workload):
-    """Bundles as the simulator's clients make them, with deadlines, values that move between rollups, and messages."""
+    """Extends the simulator's workload with deadlines, access sets and cross-rollup transfers and references."""
 
     undeclared: int = 20
-    """Legs in percent that may touch their whole rollup."""
+    """Percentage of legs that get no access set and therefore claim their whole rollup."""
     peek: Callable[[RollupId, str], int] = lambda rollup, key: 0
-    """Tells what an amount is now: what demands a value that others may change by then is decided by them."""
+    """Reads a current amount. Bounds are drawn close to it, so that outcomes depend on concurrent bundles."""
     signed: dict[Digest, tuple[Leg, ...]] = field(default_factory=dict)
-    """All that clients have ever signed."""
+    """The legs of every bundle signed so far, by bundle id."""
 
     def sign_bundle(self, bundle: Bundle) -> SignedBundle:
-        """Return the bundle with the signatures of all its signers, and remember that they gave them."""
+        """Sign the bundle and record it in `signed`."""
         self.signed[bundle.id] = bundle.legs
         return Workload.sign_bundle(self, bundle)
 
     def make_bundle(self, height: Height) -> Bundle:
         """Return an admissible bundle; see `Workload.make_bundle`."""
-        bundle = Workload.make_bundle(self, height)  # the dataclass with slots has no cell for super()
-        legs = tuple(self._declare(leg) for leg in (*bundle.legs, *self._make_moves(len(bundle.legs), bundle.payer)))
+        bundle = Workload.make_bundle(self, height)  # Zero-argument super() fails in a slotted dataclass.
+        legs = tuple(
+            self._declare(leg) for leg in (*bundle.legs, *self._make_cross_rollup_legs(len(bundle.legs), bundle.payer))
+        )
         split = {rollup.id for rollup in self.genesis.rollups if rollup.kind is RollupKind.EXTERNAL}
         within = MIN_DECIDE_WITHIN + self.random.randrange(4) if split.intersection(leg.rollup for leg in legs) else 0
         return replace(bundle, legs=legs, decide_within=within)
 
-    def _make_moves(self, start: int, payer: Address) -> list[Leg]:
-        """Return legs that burn here and mint there, or send a message, or nothing."""
+    def _make_cross_rollup_legs(self, start: int, payer: Address) -> list[Leg]:
+        """Return random extra legs, numbered from `start`: a burn and mint, a balance check, a send, or none."""
         first, second = self.random.sample([rollup.id for rollup in self.genesis.rollups], 2)
         asset, amount = self.random.choice(ASSETS), self.random.choice((1, 50, 900))
         to = self.random.choice(ACCOUNTS)
@@ -114,20 +116,20 @@ class SplitWorkload(Workload):
             bound = self.peek(first, f"balance/{asset}/{to.hex()}") + self.random.choice((-1, 0, 1))
             name = self.random.choice(("require_at_least", "require_at_least", "require_at_most"))
             read = Operation("read_balance", (asset, to))
-            demand = Operation(name, (max(bound, 0), OutputReference(start, "balance")))
-            return [Leg(first, payer, (), (read,), None), Leg(second, payer, (), (demand,), None)]
+            requirement = Operation(name, (max(bound, 0), OutputReference(start, "balance")))
+            return [Leg(first, payer, (), (read,), None), Leg(second, payer, (), (requirement,), None)]
         if kind == 2:
             return [Leg(first, payer, (), (Operation("send", (second, asset, to, amount)),), None)]
         return []
 
     def _declare(self, leg: Leg) -> Leg:
-        """Let the leg declare what it touches, unless it shall have its whole rollup."""
-        is_whole = self.random.randrange(100) < self.undeclared
-        return leg if leg.access is not None or is_whole else replace(leg, access=declare(leg))
+        """Add an access set to the leg, except in `undeclared` percent of cases."""
+        stays_undeclared = self.random.randrange(100) < self.undeclared
+        return leg if leg.access is not None or stays_undeclared else replace(leg, access=declare(leg))
 
 
 def declare(leg: Leg) -> AccessSet:
-    """Return all keys that a workload's leg may touch."""
+    """Return an access set that covers every key that a generated leg may touch."""
     reads, writes = {"kv/never", f"balance/USD/{leg.signer.hex()}"}, set[str]()
     if any(isinstance(condition, NonceIs) for condition in leg.conditions):
         writes.add(f"nonce/{leg.signer.hex()}")
@@ -148,7 +150,7 @@ def declare(leg: Leg) -> AccessSet:
 
 
 def make_workload(genesis: Genesis, random: Random, undeclared: int) -> SplitWorkload:
-    """Return a source of bundles, most of which can commit."""
+    """Return a workload in which most bundles can commit."""
     mix = Mix(bundles=50, invalid=6, aborting=5, hot=20)
     return SplitWorkload(genesis, ACCOUNTS, _sign, random, mix, undeclared=undeclared)
 

@@ -1,4 +1,8 @@
-"""Let the product's own executors vote: they follow late, foresee, gossip, and say again what was lost. # A9 A13 A14"""
+"""Drive the product's executor code in an external-rollup case (A9, A13, A14).
+
+Executors follow the log with a lag, sign speculative verdicts and gossip them. A validator's verdict pool assembles the
+votes into certificates, which the log generator puts into later blocks.
+"""
 
 from __future__ import annotations
 
@@ -16,11 +20,11 @@ from sequencer.types.outcome import ItemResult, Rejection, Status
 from sequencer.types.primitives import Digest, Height, RollupId
 
 MAX_GOSSIP_ROUNDS = 6
-"""Rounds in which votes answer votes, between two blocks."""
+"""Maximum rounds of gossip between two blocks. One rollup's vote can trigger a new vote by another."""
 
 
 class Newest:
-    """What a pool asks of a node, whose executor changes when it restarts."""
+    """Forwards a verdict pool's queries to a node's current execution engine, which is replaced on restart."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -43,7 +47,7 @@ class Newest:
 
 
 class ExecutorSet:
-    """Three executors of one rollup, which follow the log together; the last one lies."""
+    """The three executors of one rollup, which share a node. One is Byzantine, or two if the rollup is compromised."""
 
     def __init__(self, network: Network, rollup: RollupId) -> None:
         genesis, shape = network.genesis, network.shape
@@ -52,7 +56,7 @@ class ExecutorSet:
         self.node = Node(genesis, (rollup,))
         self.pool = AttestationPool(genesis, VERIFIER, Newest(self.node), rollup, has_lane=False)
         self._honest_count = EXECUTORS - (2 if rollup in shape.liars else 1)
-        self._duties = [
+        self._attesters = [
             Attester(ExecutorIdentity(rollup, index, EXECUTOR_SIGNERS[rollup, index]), genesis, self.node.executor)
             for index in range(EXECUTORS)
         ]
@@ -61,60 +65,60 @@ class ExecutorSet:
         self._voted: set[Digest] = set()
 
     def hear_block(self, header: BlockHeader, items: Items) -> None:
-        """A block is final; it is executed when its time has come."""
+        """Queue a finalized block for execution."""
         self._waiting.append((header, items))
 
     def catch_up(self) -> None:
-        """Execute what is old enough."""
+        """Execute queued blocks until only the configured lag remains."""
         while len(self._waiting) > self._lag:
             header, items = self._waiting.pop(0)
             executed = self.node.execute(header, items)
             self.pool.on_executed(decision.item_id for decision in executed.decisions)
-            for duties in self._duties:
-                duties.on_executed(executed, [checked for _, checked in items], header.time_ms)
+            for attester in self._attesters:
+                attester.on_executed(executed, [checked for _, checked in items], header.time_ms)
 
     def take_votes(self) -> list[ExecutorVote]:
-        """Return what the three publish now."""
-        votes = [vote for duties in self._duties for vote in duties.sign_due_votes(self.pool, has_heard=True)]
+        """Return the new votes of all three executors."""
+        votes = [vote for attester in self._attesters for vote in attester.sign_due_votes(self.pool, has_heard=True)]
         for vote in votes:
             if vote.executor == 0 and isinstance(vote.attestation, VerdictAttestation):
                 self._network.counts["re-votes"] += vote.attestation.bundle_id in self._voted
                 self._voted.add(vote.attestation.bundle_id)
-        return [self._turn(vote) for vote in votes]
+        return [self._falsify(vote) for vote in votes]
 
-    def _turn(self, vote: ExecutorVote) -> ExecutorVote:
-        """Return what is really said: liars say the opposite."""
+    def _falsify(self, vote: ExecutorVote) -> ExecutorVote:
+        """Replace a Byzantine executor's vote with a false one."""
         if vote.executor < self._honest_count:
             return vote
         return self._network.sign(make_lie(vote.attestation), vote.executor)
 
 
 class Executors:
-    """All executor sets and the validators' pool; takes the place of the network's ideal voters."""
+    """The executors of all external rollups. On construction, they replace the generator's oracle executors."""
 
     def __init__(self, network: Network, validator: Node) -> None:
         self._network = network
-        self._sets = [ExecutorSet(network, rollup) for rollup in sorted(network.shape.split)]
+        self._groups = [ExecutorSet(network, rollup) for rollup in sorted(network.shape.split)]
         self._pool = AttestationPool(network.genesis, VERIFIER, Newest(validator), None, has_lane=True)
         network.voters = self
         network.followers.append(self.on_block)
 
     def on_block(self, header: BlockHeader, items: Items, results: Sequence[ItemResult]) -> None:
-        """Executors that are up execute and vote; what they say is heard by all before the next block."""
-        self._pool.on_executed(ruling.item_id for ruling in self._network.reference.rulings)
-        for members in self._sets:
-            members.hear_block(header, items)
-        running = [members for members in self._sets if members.rollup not in self._network.crashed]
-        for members in running:
-            members.catch_up()
+        """Let the running executors process the block and exchange votes."""
+        self._pool.on_executed(decision.item_id for decision in self._network.reference.rulings)
+        for group in self._groups:
+            group.hear_block(header, items)
+        running = [group for group in self._groups if group.rollup not in self._network.crashed]
+        for group in running:
+            group.catch_up()
         for _ in range(MAX_GOSSIP_ROUNDS):
-            votes = [vote for members in running for vote in members.take_votes()]
+            votes = [vote for group in running for vote in group.take_votes()]
             self._pool.on_votes(votes)
-            for members in running:
-                members.pool.on_votes(votes)
+            for group in running:
+                group.pool.on_votes(votes)
             if not votes:
                 break
 
-    def take(self, is_taken: Callable[[], bool]) -> list[bytes]:
-        """Return the certificates that a proposer has, would take and does not drop."""
-        return [wanted.item for wanted in self._pool.get_candidates() if is_taken()]
+    def take(self, should_include: Callable[[], bool]) -> list[bytes]:
+        """Return the pool's encoded certificates, calling `should_include` once for each."""
+        return [wanted.item for wanted in self._pool.get_candidates() if should_include()]

@@ -1,4 +1,9 @@
-"""Grow one log over split rollups: bundles, messages, certificates that are dropped or come late, hostile items."""
+"""Generate a random log for an external-rollup case, block by block.
+
+Blocks mix client bundles, executor certificates that may be late, cross-rollup message deliveries, and forged or
+replayed items. Each block is applied to the reference interpreter and then passed to the listeners. Certificates come
+from oracle executors, which derive their votes from the reference interpreter, or from the product's executors.
+"""
 
 from __future__ import annotations
 
@@ -37,32 +42,32 @@ Items = list[tuple[bytes, CheckedItem]]
 ROOT_INTERVAL = 3
 BEAT_INTERVAL = 2
 MISGUESSED = 25
-"""Heights in percent at which executors also vote on wrong guesses."""
+"""Percentage of heights at which oracle executors also vote on randomly predicted outcomes."""
 MAX_DRAIN = 12
-"""Blocks after which nothing can be undecided: more than any bundle grants."""
+"""Number of blocks after which every generated deadline has passed."""
 MAX_PAST = 40
-"""Items that replays are drawn from."""
+"""Number of recent items from which replays are drawn."""
 
 
 @dataclass(frozen=True, slots=True)
 class Shape:
-    """What one case is like."""
+    """The configuration of one case."""
 
     split: frozenset[RollupId]
     lags: tuple[int, ...]
-    """Heights by which each rollup's executors follow late, by rollup id from 1; 0..3."""
+    """The number of blocks by which each rollup's executors lag, indexed by rollup id minus 1."""
     undeclared: int = 20
-    """Legs in percent that may touch their whole rollup."""
+    """Percentage of legs that get no access set."""
     dropped: int = 0
-    """Chance in percent that a proposer leaves out a certificate that it has."""
+    """Probability, in percent, that a block omits an available certificate."""
     liars: frozenset[RollupId] = frozenset()
-    """Rollups of which two of three executors lie: more than may. # A12"""
+    """Rollups where two of the three executors are Byzantine, which is more than is tolerated (A12)."""
     is_ideal: bool = True
-    """Whether executors vote as the judge foresees (`oracle.py`), now and then wrongly; else as the product does."""
+    """Whether votes come from the oracle instead of the product's executors."""
 
 
 def draw_shape(random: Random, split: Iterable[RollupId] | None = None) -> Shape:
-    """Return a random shape."""
+    """Return a random configuration. The external rollups are random too, unless they are given."""
     if split is None:
         split = random.choice(((1, 2, 3), (1, 2, 3), (2, 3), (3,), (1,), (1, 3)))
     lags = tuple(random.choice((0, 0, 1, 2, 3)) for _ in range(3))
@@ -70,13 +75,13 @@ def draw_shape(random: Random, split: Iterable[RollupId] | None = None) -> Shape
 
 
 class Voters(Protocol):
-    """Who has certificates for proposers."""
+    """A source of encoded executor certificates for the next block."""
 
-    def take(self, is_taken: Callable[[], bool]) -> list[bytes]: ...
+    def take(self, should_include: Callable[[], bool]) -> list[bytes]: ...
 
 
 class Votes:
-    """What executors have signed, until a proposer takes it."""
+    """Collects the oracle executors' votes until their certificate is included in a block."""
 
     def __init__(self, network: Network) -> None:
         self._network = network
@@ -85,32 +90,32 @@ class Votes:
         self.signed: set[bytes] = set()
 
     def state(self, statement: Attestation, height: Height) -> None:
-        """Let all executors of a rollup sign at `height`; the last one lies, where it can."""
+        """Have each executor of the rollup vote at `height`. Byzantine executors sign a falsified attestation."""
         if statement.digest in self.signed:
             return
         self.signed.add(statement.digest)
-        lie = make_lie(statement)
-        is_lost = statement.rollup in self._network.shape.liars and isinstance(statement, VerdictAttestation)
+        forged = make_lie(statement)
+        is_compromised = statement.rollup in self._network.shape.liars and isinstance(statement, VerdictAttestation)
         for index in range(EXECUTORS):
-            is_liar = index == EXECUTORS - 1 or (is_lost and index == EXECUTORS - 2)
-            self._keep(self._network.sign(lie if is_liar else statement, index), height)
+            is_byzantine = index == EXECUTORS - 1 or (is_compromised and index == EXECUTORS - 2)
+            self._add(self._network.sign(forged if is_byzantine else statement, index), height)
 
-    def _keep(self, vote: ExecutorVote, height: Height) -> None:
+    def _add(self, vote: ExecutorVote, height: Height) -> None:
         votes = self._votes.setdefault(vote.attestation.digest, {})
         votes[vote.executor] = vote
         if len(votes) == 2:
             self._ready[vote.attestation.digest] = height
 
-    def take(self, height: Height, is_taken: Callable[[], bool]) -> list[ExecutorCertificate]:
-        """Return the certificates that a proposer of `height` has and does not drop."""
-        ready = [digest for digest, since in self._ready.items() if since < height and is_taken()]
+    def take(self, height: Height, should_include: Callable[[], bool]) -> list[ExecutorCertificate]:
+        """Remove and return the certificates that were complete before `height` and are chosen for inclusion."""
+        ready = [digest for digest, since in self._ready.items() if since < height and should_include()]
         for digest in ready:
             del self._ready[digest]
         return [make_executor_certificate(list(self._votes[digest].values())[:2]) for digest in ready]
 
 
 def make_lie(statement: Attestation) -> Attestation:
-    """Return the opposite of a verdict, or one with more than was asked; a root or beat not of this rollup's making."""
+    """Return a false version: a flipped verdict, an unreferenced output, a future heartbeat or a wrong outbox root."""
     if isinstance(statement, VerdictAttestation):
         if statement.bundle_id[0] % 4 == 0:
             return replace(statement, verdict=Verdict.YES, reason="", outputs=((MAX_LEGS - 1, "unasked", 1),))
@@ -123,7 +128,7 @@ def make_lie(statement: Attestation) -> Attestation:
 
 
 class Network:
-    """The log, and the reference that judges it; nodes follow by `on_block`."""
+    """Builds the log, applies it to `reference`, and calls `listeners` with each block and its expected results."""
 
     def __init__(self, seed: int, shape: Shape) -> None:
         self.random = Random(seed)
@@ -140,9 +145,9 @@ class Network:
         self._header = self.genesis.header
         self._outboxes: dict[tuple[RollupId, Height], tuple[bytes, ...]] = {}
         self._voted: dict[bytes, int] = {}
-        self._past: list[bytes] = []
+        self._recent_items: list[bytes] = []
         self.voters: Voters | None = None
-        """The product's executors, if they vote."""
+        """The product's executors, or None if the oracle votes."""
         self._delayed: list[tuple[Height, Attestation]] = []
 
     @property
@@ -155,14 +160,14 @@ class Network:
         return ExecutorVote(statement, index, EXECUTOR_SIGNERS[statement.rollup, index].sign(message))
 
     def check(self, item: bytes) -> tuple[bytes, CheckedItem]:
-        """Return the item with what the stateless checks make of it."""
+        """Pair an encoded item with the result of its stateless validation."""
         return item, check_item(item, self.genesis.item_rules, VERIFIER)
 
     def add_block(self, bundles: int, hostile: int = 0) -> tuple[ItemResult, ...]:
-        """Add a block with so many new items of clients, what executors and relayers have, and hostile items."""
+        """Add a block with `bundles` client items, `hostile` forged items, and any certificates and deliveries."""
         height = self.height + 1
         items = [self.workload.make_item(height) for _ in range(bundles)]
-        for item in (*self._take_certificates(height), *self._relay(), *self._forge(hostile)):
+        for item in (*self._select_certificates(height), *self._relay(), *self._forge(hostile)):
             items.insert(self.random.randint(0, len(items)), item)
         return self.add_items([self.check(item) for item in items])
 
@@ -181,40 +186,38 @@ class Network:
         )
         results = self.reference.apply(self._header, items)
         self.blocks.append((self._header, items))
-        self._past = [*self._past, *(item for item, _ in items)][-MAX_PAST:]
+        self._recent_items = [*self._recent_items, *(item for item, _ in items)][-MAX_PAST:]
         self.workload.sequences = dict(self.reference.sequences)
         for rollup, state in self.reference.states.items():
             self._outboxes[rollup, self.height] = get_outbox(state)
         self._count(items, results)
-        for follower in self.followers:
-            follower(self._header, items, results)
+        for listener in self.followers:
+            listener(self._header, items, results)
         if self.voters is None:
             self._vote()
         return results
 
     def drain(self) -> None:
-        """Add blocks without bundles until nothing is undecided; by A21 that is soon."""
+        """Add blocks without bundles until every item is decided, as the deadlines guarantee (A21)."""
         for _ in range(MAX_DRAIN):
             self.add_block(0)
             if not self.reference.undecided:
                 return
         assert not self.reference.undecided, f"undecided: {self.reference.undecided}"
 
-    # --- executors ------------------------------------------------------------------------
-
     def _vote(self) -> None:
-        """Let the executors of every rollup that is up see this block, and say what they have to say."""
-        seen: list[Attestation] = list(Foresight(self.reference).walk())
+        """Schedule the running oracle executors' attestations for this block, and sign those whose lag has elapsed."""
+        attestations: list[Attestation] = list(Foresight(self.reference).walk())
         if self.random.randrange(100) < MISGUESSED:
-            seen += Foresight(self.reference, self._misguess).walk()
+            attestations += Foresight(self.reference, self._predict_randomly).walk()
         for rollup in sorted(self.shape.split):
             if self.height % ROOT_INTERVAL == 0:
-                seen.append(self._make_root(rollup))
+                attestations.append(self._make_root(rollup))
             if rollup in self.reference.suspended and self.height % BEAT_INTERVAL == 0:
-                seen.append(HeartbeatAttestation(rollup, self.height))
-        for stated in seen:
-            if stated.rollup not in self.crashed and stated.rollup not in self.reference.frozen:
-                self._delayed.append((self.height + self.shape.lags[stated.rollup - 1], stated))
+                attestations.append(HeartbeatAttestation(rollup, self.height))
+        for attestation in attestations:
+            if attestation.rollup not in self.crashed and attestation.rollup not in self.reference.frozen:
+                self._delayed.append((self.height + self.shape.lags[attestation.rollup - 1], attestation))
         due = [entry for entry in self._delayed if entry[0] <= self.height]
         self._delayed = [entry for entry in self._delayed if entry[0] > self.height]
         for _, statement in due:
@@ -222,16 +225,16 @@ class Network:
                 self._count_vote(statement)
             self.votes.state(statement, self.height)
 
-    def _misguess(self, entry: Entry) -> Status | None:
-        """Foretell wrong: such votes rest on what does not come true."""
+    def _predict_randomly(self, entry: Entry) -> Status | None:
+        """Predict an outcome at random, to produce votes whose assumptions turn out to be false."""
         return self.random.choice((None, None, Status.ABORT, Status.COMMIT))
 
     def _make_root(self, rollup: RollupId) -> RootAttestation:
-        """State the row of a split rollup; nothing but its outbox root can be read off the log."""
+        """Return a roots attestation. Only the outbox root affects execution, so the other roots are zero."""
         outbox = self._outboxes[rollup, self.height]
         root = MerklePath.build(outbox, 0).compute_root(outbox[0]) if outbox else None
-        settled = self.reference.get_resolved_height(rollup)
-        return RootAttestation(rollup, self.height, settled, bytes(32), bytes(32), root or bytes(32))
+        resolved = self.reference.get_resolved_height(rollup)
+        return RootAttestation(rollup, self.height, resolved, bytes(32), bytes(32), root or bytes(32))
 
     def _count_vote(self, statement: VerdictAttestation) -> None:
         key = statement.bundle_id + statement.rollup.to_bytes(4, "big")
@@ -239,37 +242,34 @@ class Network:
             self.counts["re-votes"] += 1
         self._voted[key] = 1
 
-    # --- items ----------------------------------------------------------------------------
-
-    def _take_certificates(self, height: Height) -> list[bytes]:
+    def _select_certificates(self, height: Height) -> list[bytes]:
         if self.voters is not None:
-            return self.voters.take(self._is_taken)
-        taken = self.votes.take(height, self._is_taken)
-        return [certificate.item_bytes for certificate in taken]
+            return self.voters.take(self._should_include)
+        selected = self.votes.take(height, self._should_include)
+        return [certificate.item_bytes for certificate in selected]
 
-    def _is_taken(self) -> bool:
+    def _should_include(self) -> bool:
         return self.random.randrange(100) >= self.shape.dropped
 
     def _relay(self) -> list[bytes]:
-        """Return deliveries of messages that can be proven; now and then one comes twice or wrong."""
+        """Return deliveries of provable messages, with occasional duplicates and forgeries."""
         items: list[bytes] = []
         for (rollup, _), (height, _) in sorted(self.reference.mail.roots.items()):
             outbox = self._outboxes.get((rollup, height), ())
-            for index, leaf in enumerate(outbox):
+            for index in range(len(outbox)):
                 delivery = make_delivery(outbox, index, height)
                 if delivery.message.id not in self.reference.mail.delivered and self.random.randrange(100) < 60:
                     items.append(delivery.item_bytes)
                 if self.random.randrange(100) < 10:
                     items.append(self.random.choice((delivery, forge_delivery(delivery, self.random))).item_bytes)
-                del leaf
         return items[:12]
 
     def _forge(self, count: int) -> list[bytes]:
         return [self._make_hostile() for _ in range(count)]
 
     def _make_hostile(self) -> bytes:
-        """Return a replay, a bundle without one of its legs, or a certificate that too few have signed."""
-        past = self.random.choice(self._past) if self._past else b""
+        """Return a replayed item, a bundle altered after signing, or a forged certificate."""
+        past = self.random.choice(self._recent_items) if self._recent_items else b""
         checked = self.check(past)[1]
         kind = self.random.randrange(4)
         if kind == 0:
@@ -285,20 +285,18 @@ class Network:
         return past
 
     def _make_forged_certificate(self) -> bytes:
-        """Return what one executor signs alone, or two with one signature, or signatures of another rollup's."""
+        """Return a certificate with too few signers, a duplicated signature or a signature from another rollup."""
         honest = list(Foresight(self.reference).walk())
         if not honest:
             return b""
         statement = make_lie(self.random.choice(honest))
         vote = self.sign(statement, EXECUTORS - 1)
-        stranger = self.sign(replace(statement, rollup=1 + statement.rollup % 3), 0).signature
+        foreign = self.sign(replace(statement, rollup=1 + statement.rollup % 3), 0).signature
         signers = self.random.choice(((2,), (0, 2), (0, 2)))
         signatures = (
-            (vote.signature,) if len(signers) == 1 else (self.random.choice((stranger, vote.signature)), vote.signature)
+            (vote.signature,) if len(signers) == 1 else (self.random.choice((foreign, vote.signature)), vote.signature)
         )
         return ExecutorCertificate(statement, signers, signatures).item_bytes
-
-    # --- counting -------------------------------------------------------------------------
 
     def _count(self, items: Items, results: Sequence[ItemResult]) -> None:
         for (_, checked), result in zip(items, results, strict=True):
@@ -309,8 +307,8 @@ class Network:
             elif isinstance(checked, ExecutorCertificate) and isinstance(checked.attestation, HeartbeatAttestation):
                 self.counts["beats"] += 1
         self.counts["freezes"] = len(self.reference.frozen)
-        for ruling in self.reference.rulings:
-            kind = ruling.reason.split(":")[0]
+        for decision in self.reference.rulings:
+            kind = decision.reason.split(":")[0]
             self.counts[f"aborts {kind}" if kind else "commits"] += 1
 
 
@@ -321,7 +319,7 @@ def make_delivery(outbox: tuple[bytes, ...], index: int, height: Height) -> Mess
 
 
 def forge_delivery(delivery: MessageDelivery, random: Random) -> MessageDelivery:
-    """Return a delivery that claims what was never sent."""
+    """Return the delivery with an altered message or proof height."""
     message = delivery.message
     return random.choice(
         (

@@ -1,4 +1,8 @@
-"""Let the product execute the log on nodes that run different rollups, and compare each with the judge. # A8 A11 A12"""
+"""Execute a generated log on several execution engines and compare each with the reference interpreter.
+
+The nodes execute different subsets of the external rollups, but must reach the same decisions and commitments (A8, A11,
+A12, E2).
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,7 @@ from sequencer.types.primitives import SYSTEM_NAMESPACE, RollupId
 
 
 class Node:
-    """One node of the product: every outcome, and the states of native and of some split rollups."""
+    """An execution engine that runs the embedded rollups and the external rollups in `runs`."""
 
     def __init__(self, genesis: Genesis, runs: Iterable[RollupId]) -> None:
         self.genesis = genesis
@@ -31,14 +35,14 @@ class Node:
         return self.executor.finish()
 
     def restart(self) -> None:
-        """Go on from a snapshot of the newest height, as after a crash."""
+        """Replace the engine with one restored from a snapshot."""
         snapshot, header = self.executor.take_snapshot(), self.executor.header
         if not self.wanted:
-            verify_snapshot(snapshot, self.executor.commitment)  # as a stranger would who fetches it # R2
+            verify_snapshot(snapshot, self.executor.commitment)  # State sync verifies snapshots in the same way (R2).
         self.executor = ExecutionEngine.restore(self.genesis, snapshot, header, self.wanted)
 
     def get_states(self) -> dict[RollupId, State]:
-        """Return every key of the rollups that are here."""
+        """Return the full state of each rollup that this node executes."""
         return {
             rollup: dict(self.executor.get_state(rollup).get_entries())
             for rollup in sorted(self.executor.local_rollups)
@@ -46,7 +50,7 @@ class Node:
 
 
 class NodeWatch:
-    """Nodes that follow the log, each compared with the judge after every block."""
+    """Runs one node per subset of rollups and checks all of them after every block."""
 
     def __init__(self, network: Network, log: LogWatch, subsets: Iterable[Iterable[RollupId]]) -> None:
         self._network = network
@@ -55,46 +59,53 @@ class NodeWatch:
         network.followers.append(self.on_block)
 
     def on_block(self, header: BlockHeader, items: Items, results: tuple[ItemResult, ...]) -> None:
-        """Let every node execute the block, and compare."""
         first: ExecutedBlock | None = None
         for node in self.nodes:
             block = node.execute(header, items)
             first = first or block
-            demand(block.commitment == first.commitment, "E2", "nodes that run other rollups commit to another height")
-            demand(block.decisions == first.decisions, "A8", "nodes that run other rollups decide otherwise")
+            demand(block.commitment == first.commitment, "E2", "commitments differ between nodes")
+            demand(block.decisions == first.decisions, "A8", "decisions differ between nodes")
         if first is not None:
             self._compare_block(first, results)
         for node in self.nodes:
             self.compare(node)
 
     def _compare_block(self, block: ExecutedBlock, results: tuple[ItemResult, ...]) -> None:
-        for found, expected in zip(block.results, results, strict=True):
-            demand(found == expected, name_rule(found, expected), f"{describe(found)}, should be {describe(expected)}")
-        rulings = list(self._network.reference.rulings)
+        for actual, expected in zip(block.results, results, strict=True):
+            demand(
+                actual == expected, name_rule(actual, expected), f"{describe(actual)}, should be {describe(expected)}"
+            )
+        expected_decisions = list(self._network.reference.rulings)
         decided = [(d.item_id, d.ordered_height, d.ordered_index, d.status, d.reason, d.fee) for d in block.decisions]
-        for one, other in zip(decided, rulings, strict=False):
-            what = f"decided {one[0].hex()[:8]} {one[1:]}, should be {other.item_id.hex()[:8]} {other[1:]}"
-            demand(one == other, "A8", what)
-        demand(len(decided) == len(rulings), "A8", f"{len(decided)} decisions, should be {len(rulings)}")
+        for one, other in zip(decided, expected_decisions, strict=False):
+            detail = f"decided {one[0].hex()[:8]} {one[1:]}, should be {other.item_id.hex()[:8]} {other[1:]}"
+            demand(one == other, "A8", detail)
+        demand(
+            len(decided) == len(expected_decisions),
+            "A8",
+            f"{len(decided)} decisions, should be {len(expected_decisions)}",
+        )
         outcomes = sorted((item_id, status, reason) for item_id, _, _, status, reason, _ in decided)
         demand([(o.bundle_id, o.status, o.reason) for o in block.outcomes] == outcomes, "A8", "outcomes differ")
 
     def compare(self, node: Node) -> None:
-        """Compare what a node shows after a block with the judge's states."""
+        """Compare a node's state, suspensions and resolved heights with the reference."""
         reference, states = self._network.reference, node.get_states()
         check_markers(self._log, states, set(reference.frozen), self._log.recent)
         for rollup, state in states.items():
-            demand(rollup not in reference.frozen, "A12", f"rollup {rollup} is frozen, and shown")
+            demand(rollup not in reference.frozen, "A12", f"frozen rollup {rollup} is still being executed")
             demand(
                 state == reference.states[rollup], "A11", describe_difference(rollup, state, reference.states[rollup])
             )
         for listed in self._network.genesis.rollups:
-            here = listed.id in states or listed.id not in node.wanted
-            demand(here or listed.id in reference.frozen, "A12", f"rollup {listed.name} is frozen for nothing")
+            is_running = listed.id in states or listed.id not in node.wanted
+            demand(is_running or listed.id in reference.frozen, "A12", f"rollup {listed.name} is frozen without cause")
             suspended = listed.id in reference.suspended
-            demand(node.executor.is_suspended(listed.id) == suspended, "A13", f"suspension of {listed.name}")
+            demand(node.executor.is_suspended(listed.id) == suspended, "A13", f"wrong suspension of {listed.name}")
             height = reference.get_resolved_height(listed.id)
-            demand(node.executor.get_resolved_height(listed.id) == height, "A11", f"settled height of {listed.name}")
+            demand(
+                node.executor.get_resolved_height(listed.id) == height, "A11", f"wrong resolved height of {listed.name}"
+            )
         self._compare_system(dict(node.executor.get_state(SYSTEM_NAMESPACE).get_entries()))
 
     def _compare_system(self, system: State) -> None:
@@ -110,29 +121,29 @@ class NodeWatch:
             )
 
     def check_late(self, subset: Iterable[RollupId]) -> None:
-        """A node that executes the whole log afterwards, in other slices, comes to the same."""
+        """Check that a new node reaches the same state when it replays the log with a different slice size."""
         late = Node(self._network.genesis, self._network.shape.split.intersection(subset))
         for header, items in self._network.blocks:
             late.execute(header, items, slice_size=100)
         same = late.executor.commitment == self.nodes[0].executor.commitment
-        demand(same, "E2", "a late node commits to another height")
+        demand(same, "E2", "replaying the log gave a different commitment")
         self.compare(late)
         check_markers(self._log, late.get_states(), set(self._network.reference.frozen), self._log.bundles)
 
     def check_end(self) -> None:
-        """Nothing is left over anywhere."""
+        """Check that no node has pending items."""
         for node in self.nodes:
-            demand(not node.executor.pending, "A8", "something is pending at the end")
+            demand(not node.executor.pending, "A8", "items are still pending at the end")
 
 
 def describe(result: ItemResult) -> str:
-    """Say what became of an item."""
-    return f"item {result.index} is {result.status.name} {result.reason} for {result.fee}"
+    """Format an item's result for a violation message."""
+    return f"item {result.index} is {result.status.name} {result.reason} with fee {result.fee}"
 
 
-def name_rule(found: ItemResult, expected: ItemResult) -> str:
-    """Return the rule that a wrong result breaks, as far as its reasons tell."""
-    signs = {
+def name_rule(actual: ItemResult, expected: ItemResult) -> str:
+    """Attribute a wrong result to a rule by its actual or expected reason."""
+    rules = {
         "DEP:": "A16",
         "TIMEOUT:": "A8",
         "SUSPENDED:": "A13",
@@ -140,12 +151,12 @@ def name_rule(found: ItemResult, expected: ItemResult) -> str:
         "DELIVERED": "A19",
         "NO_PROOF": "A19",
     }
-    signs |= {"STALE": "A9", "DUPLICATE": "A9", "UNFUNDED": "A17", "PENDING_FULL": "A3", "ACCESS": "A7"}
-    texts = (found.reason, expected.reason)
-    return next((rule for sign, rule in signs.items() if any(text.startswith(sign) for text in texts)), "A8")
+    rules |= {"STALE": "A9", "DUPLICATE": "A9", "UNFUNDED": "A17", "PENDING_FULL": "A3", "ACCESS": "A7"}
+    reasons = (actual.reason, expected.reason)
+    return next((rule for prefix, rule in rules.items() if any(reason.startswith(prefix) for reason in reasons)), "A8")
 
 
-def describe_difference(rollup: RollupId, found: State, expected: State) -> str:
-    """Name the first key that differs."""
-    keys = sorted(key for key in {*found, *expected} if found.get(key) != expected.get(key))
-    return f"rollup {rollup}: {keys[0]} is {found.get(keys[0])!r}, should be {expected.get(keys[0])!r}" if keys else ""
+def describe_difference(rollup: RollupId, actual: State, expected: State) -> str:
+    """Describe the first key that differs, or return an empty string."""
+    keys = sorted(key for key in {*actual, *expected} if actual.get(key) != expected.get(key))
+    return f"rollup {rollup}: {keys[0]} is {actual.get(keys[0])!r}, should be {expected.get(keys[0])!r}" if keys else ""

@@ -1,6 +1,7 @@
-"""Vote as an ideal executor would: what the reference itself foresees of every undecided bundle.
+"""Compute speculative verdicts from the reference interpreter's state.
 
-Good enough to feed the log before and without the product's own speculation, and a second opinion on it.
+An executor votes on a bundle before earlier bundles are decided, by predicting their outcomes. The oracle does the same
+independently of the product. It supplies votes to the log generator and expected values to speculation tests.
 """
 
 from __future__ import annotations
@@ -18,11 +19,11 @@ from sequencer.types.outcome import Status
 from sequencer.types.primitives import Digest, RollupId
 
 Guess = Callable[[Entry], Status | None]
-"""Says how an undecided bundle will end, or None to find out by running it."""
+"""Predicts an undecided bundle's outcome, or returns None to use the result of running it."""
 
 
 class Foresight:
-    """One walk over all that is not settled, with guessed outcomes."""
+    """A single-use pass over the unresolved items that applies each one with its predicted outcome."""
 
     def __init__(self, reference: ReferenceInterpreter, guess: Guess = lambda entry: None) -> None:
         self._reference = reference
@@ -32,71 +33,71 @@ class Foresight:
         self._links: dict[tuple[Digest, RollupId], tuple[Digest, Status, Digest]] = {}
 
     def walk(self) -> Iterator[VerdictAttestation]:
-        """Yield the verdict of every split rollup on every undecided bundle, in log order."""
+        """Yield each external rollup's verdict on each undecided bundle whose inputs are known, in log order."""
         for entry in self._reference.entries:
             if entry.bundle is None or entry.writes is not None:
                 self._apply(entry)
             else:
-                yield from self._foresee(entry, entry.bundle)
+                yield from self._speculate(entry, entry.bundle)
 
     def _apply(self, entry: Entry) -> None:
-        """A delivery, or what is settled already."""
+        """Apply an item that is certain to commit: a message delivery or a resolved bundle."""
         writes = entry.writes
         if writes is None and entry.message is not None:
             writes = self._reference.mail.move(entry.message, self._states[entry.message.destination])
         for rollup, written in (writes or {}).items():
             write_all(self._states[rollup], written)
-        self._note(entry, Status.COMMIT, {})
+        self._record(entry, Status.COMMIT, {})
 
-    def _foresee(self, entry: Entry, bundle: Bundle) -> Iterator[VerdictAttestation]:
-        exports, refusals, trial = self._run(entry, bundle)
-        status = self._guess_status(entry, bundle, refusals, trial)
+    def _speculate(self, entry: Entry, bundle: Bundle) -> Iterator[VerdictAttestation]:
+        exports, rejections, post_states = self._run(entry, bundle)
+        status = self._guess_status(entry, bundle, rejections, post_states)
         for rollup in bundle.rollups:
             links = [self._get_link(parent, rollup) for parent in entry.parents[rollup]]
             inputs = get_inputs(bundle, rollup)
             is_known = all(leg in exports for leg, _ in inputs)
             if rollup in self._reference.rollups.split and entry.is_undecided and is_known:
-                reason = refusals.get(rollup, "")
+                reason = rejections.get(rollup, "")
                 verdict = Verdict.NO if reason else Verdict.YES
                 outputs = () if reason else get_outputs(bundle, rollup, exports)
                 assumption = compute_assumption(links, pick(inputs, exports))
                 yield VerdictAttestation(rollup, entry.item_id, verdict, reason, outputs, assumption)
-        self._note(entry, status, exports)
+        self._record(entry, status, exports)
         if status is Status.COMMIT:
-            self._states.update(trial)
+            self._states.update(post_states)
 
     def _run(
         self, entry: Entry, bundle: Bundle
     ) -> tuple[dict[int, Exports], dict[RollupId, str], dict[RollupId, State]]:
         exports: dict[int, Exports] = {}
-        refusals: dict[RollupId, str] = {}
-        trial: dict[RollupId, State] = {}
-        for _ in bundle.rollups:  # as many rounds as values can need to flow
+        rejections: dict[RollupId, str] = {}
+        post_states: dict[RollupId, State] = {}
+        for _ in bundle.rollups:  # Each round carries outputs at least one rollup further.
             for rollup in bundle.rollups:
                 foreign = {i: x for i, x in exports.items() if bundle.legs[i].rollup != rollup}
                 rollups = self._reference.rollups
                 run = run_legs(bundle, rollup, self._states[rollup], foreign, rollups, entry.place)
                 exports.update(run.exports)
-                trial[rollup] = run.state
+                post_states[rollup] = run.state
                 if run.refusal:
-                    refusals[rollup] = run.refusal
+                    rejections[rollup] = run.refusal
                 elif not run.is_whole:
-                    trial.pop(rollup)
-        return exports, refusals, trial
+                    post_states.pop(rollup)
+        return exports, rejections, post_states
 
     def _guess_status(
-        self, entry: Entry, bundle: Bundle, refusals: dict[RollupId, str], trial: dict[RollupId, State]
+        self, entry: Entry, bundle: Bundle, rejections: dict[RollupId, str], post_states: dict[RollupId, State]
     ) -> Status:
         if not entry.is_undecided:
             return entry.status
         guess = self._guess(entry)
-        if guess is not None and (guess is Status.ABORT or not refusals):
+        if guess is not None and (guess is Status.ABORT or not rejections):
             return guess
         waits = [self._statuses.get(dep, Status.COMMIT) for dep, _ in entry.waits]
-        is_sound = not refusals and len(trial) == len(bundle.rollups) and entry.unmet is None
-        return Status.COMMIT if is_sound and Status.ABORT not in waits else Status.ABORT
+        can_commit = not rejections and len(post_states) == len(bundle.rollups) and entry.unmet is None
+        return Status.COMMIT if can_commit and Status.ABORT not in waits else Status.ABORT
 
-    def _note(self, entry: Entry, status: Status, exports: dict[int, Exports]) -> None:
+    def _record(self, entry: Entry, status: Status, exports: dict[int, Exports]) -> None:
         self._statuses[entry.item_id] = status
         for rollup in entry.rollups:
             links = [self._get_link(parent, rollup) for parent in entry.parents[rollup]]

@@ -163,7 +163,7 @@ _DATA = (
         "L6",
         Edit(
             "$TIP = $_($E.$_, $_)",
-            "$MATCH; self.fetch($E.lane, $TIP, self._held.lanes[$E.lane].floor, (peer,), now.mono_ms)",
+            "$MATCH; self.fetch($E.lane, $TIP, self._state.lanes[$E.lane].floor, (peer,), now.mono_ms)",
         ),
     ),
     Mutant(
@@ -260,7 +260,7 @@ _EXECUTION = (
     Mutant("replay_accepted", "A6", NEVER),
     Mutant("fee_not_burned", "A17", Edit("$BALANCE - $_", "$BALANCE")),
     Mutant("deps_ignored", "A16", Edit("$_", "Status.COMMIT")),
-    Mutant("access_undeclared", "A7", Edit("$_.declared", "None")),
+    Mutant("access_undeclared", "A7", Edit("$_.access_modes", "None")),
     Mutant("commitment_without_time", "E2", Edit("$_.time_ms", "0")),
     Mutant("commitment_off_schedule", "E2", Edit("$_ and $A", "$A")),
     Mutant("commitments_half_as_often", "E2", Edit("$A // $N > $B // $N", "$A // (2 * $N) > $B // (2 * $N)")),

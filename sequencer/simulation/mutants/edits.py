@@ -25,6 +25,7 @@ import sequencer
 _PACKAGE = Path(sequencer.__file__).parent
 _TAG_COMMENT = re.compile(r"\s*# mutant: (.+)")
 _METAVARIABLE = re.compile(r"\$(\w+)")
+_SELF_ATTRIBUTE = re.compile(r"\bself\.(\w+)")
 _PREFIX = "__meta_"
 """Replaces `$` in a pattern so that Python can parse it."""
 
@@ -105,7 +106,7 @@ def _edit_modules(edits: Mapping[str, Edit]) -> Iterator[tuple[Path, ast.Module,
         for tag, edit in edits.items():
             if tags[tag][0] == path:
                 name, function = _find_definition(tree, tags[tag][1])
-                _check_names(tag, edit, function, _find_function(path, name).__globals__)
+                _check_names(tag, edit, tree, function, _find_function(path, name).__globals__)
                 _edit_function(tag, edit, function, tags[tag][1])
                 names.append(name)
         yield path, tree, names
@@ -142,7 +143,9 @@ def _parse(template: str) -> ast.Module:
     return ast.parse(template.replace("$", _PREFIX))
 
 
-def _check_names(tag: str, edit: Edit, function: ast.FunctionDef, module_globals: Mapping[str, object]) -> None:
+def _check_names(
+    tag: str, edit: Edit, module: ast.Module, function: ast.FunctionDef, module_globals: Mapping[str, object]
+) -> None:
     """Reject a replacement that mentions a renamed identifier, which would otherwise fail only when it runs."""
     nodes = list(ast.walk(_parse(edit.replacement)))
     variables = {*module_globals, *dir(builtins)}
@@ -153,6 +156,11 @@ def _check_names(tag: str, edit: Edit, function: ast.FunctionDef, module_globals
             variables.add(node.id)
     unknown = {node.id for node in nodes if isinstance(node, ast.Name)} - variables
     unknown |= {node.attr for node in nodes if isinstance(node, ast.Attribute)} - _find_attribute_names()
+    unknown |= set(_SELF_ATTRIBUTE.findall(edit.replacement)) - {
+        node.attr if isinstance(node, ast.Attribute) else node.name
+        for node in ast.walk(module)
+        if isinstance(node, ast.Attribute | ast.FunctionDef)
+    }
     if stale := sorted(name for name in unknown if not name.startswith(_PREFIX)):
         raise StaleMutantError(f"{tag}: the replacement uses unknown names: {', '.join(stale)}")
 

@@ -12,7 +12,8 @@ from dataclasses import KW_ONLY, dataclass, field, replace
 from functools import cache
 
 from sequencer.simulation.directed import COMES_THROUGH, Play, perform
-from sequencer.simulation.external.case import find_broken
+from sequencer.simulation.external.case import play_case
+from sequencer.simulation.external.checks import Broken
 from sequencer.simulation.mutants.edits import Edit, apply_edits
 from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.runner import run_seed
@@ -125,8 +126,11 @@ def _search(mutant: Mutant, validators: int, first_seed: int, max_seeds: int) ->
 def _find_violation(seed: int, options: SimulationOptions, external: bool) -> tuple[str, str]:
     """Return the rule and description of the seed's first violation, or two empty strings."""
     if external:
-        rule, _, detail = find_broken(seed).partition(": ")
-        return rule, detail
+        try:
+            play_case(seed)
+        except Broken as error:
+            return error.rule, error.detail
+        return "", ""
     violations = run_seed(seed, options).violations
     return (violations[0].rule, violations[0].detail) if violations else ("", "")
 

@@ -1,10 +1,10 @@
-"""Interpret the log once more, slowly and plainly, to judge the executors by.
+"""A slow, simple implementation of `specs/atomicity.md` that serves as a test oracle for the execution engine.
 
-Written from `specs/atomicity.md` alone, it shares nothing with those that execute but `types`, `codec`
-and `errors`. It keeps plain dicts and lists, looks for conflicts by looking at everything, runs all
-rollups, split ones too, and knows neither journals nor indexes nor roots. # A1 A4 A6 A8 A9 A11 A13 A16 A17 A19
+The duplication is deliberate: this package shares only `types`, `codec` and `errors` with the engine. It uses plain
+dicts and linear scans in place of journals, indexes and state trees, and it executes every rollup, including external
+ones. The entry point is `interpreter.ReferenceInterpreter`.
 """
 
-from sequencer.simulation.reference.interpreter import ReferenceInterpreter, Ruling
+from sequencer.simulation.reference.interpreter import ReferenceInterpreter
 
-__all__ = ["ReferenceInterpreter", "Ruling"]
+__all__ = ["ReferenceInterpreter"]

@@ -1,5 +1,3 @@
-"""Keep sequences, deposits and fees: who is taken in, and what it costs. # A3 A6 A17"""
-
 from __future__ import annotations
 
 from sequencer.types.bundle import Bundle
@@ -8,7 +6,7 @@ from sequencer.types.primitives import Address, Height
 
 
 class Accounts:
-    """deposits + held + burned never change in sum."""
+    """Sequence numbers and fees. The sum of fee balances, held fees and burned fees is constant (A6, A17)."""
 
     def __init__(self, genesis: Genesis) -> None:
         self.deposits = dict(genesis.fee_balances)
@@ -20,7 +18,7 @@ class Accounts:
         self._per_rollup_height = genesis.parameters.fee_per_rollup_height
 
     def compute_hold(self, bundle: Bundle) -> int:
-        """Return the most that the bundle can cost: it waits to its deadline."""
+        """Return the bundle's maximum fee, which applies if it stays pending until its deadline."""
         return self._compute_fee(bundle, bundle.decide_within)
 
     def _compute_fee(self, bundle: Bundle, heights: int) -> int:
@@ -29,7 +27,7 @@ class Accounts:
         return self._base + self._per_operation * operations + rent
 
     def refuse(self, bundle: Bundle, height: Height, hold: int) -> str:
-        """Return why the bundle is inadmissible, or nothing. # A3"""
+        """Return the reason why the bundle is inadmissible, or an empty string (A3)."""
         expected = self.sequences.get((bundle.payer, bundle.channel), 0)
         if bundle.sequence != expected:
             return "SEQUENCE_USED" if bundle.sequence < expected else "SEQUENCE_GAP"
@@ -38,16 +36,16 @@ class Accounts:
         return "" if self.deposits.get(bundle.payer, 0) >= hold else "UNFUNDED"
 
     def admit(self, bundle: Bundle, hold: int) -> None:
-        """Consume the sequence and hold the fee. # A6"""
+        """Consume the sequence number and reserve the maximum fee (A6)."""
         self.sequences[bundle.payer, bundle.channel] = bundle.sequence + 1
         self.deposits[bundle.payer] -= hold
         self.held += hold
 
     def settle(self, bundle: Bundle, hold: int, reason: str, heights: int) -> int:
-        """Burn what the bundle cost, give the rest back, and return what was burned."""
+        """Burn the fee of a bundle that was pending for `heights` blocks, refund the rest and return the fee."""
         fee = self._compute_fee(bundle, heights if bundle.decide_within else 0)
         if reason.startswith(("TIMEOUT:", "SUSPENDED:")):
-            fee = self._base  # the payer is not to blame
+            fee = self._base  # The payer is not charged for an executor outage.
         self.held -= hold
         self.burned += fee
         self.deposits[bundle.payer] += hold - fee

@@ -1,4 +1,9 @@
-"""Hold one admitted item, and look through the earlier ones for what it depends on. # A7 A9"""
+"""Track an admitted item and its dependencies for the reference interpreter (A7, A9).
+
+An item's parents on a rollup are the earlier unresolved items whose access sets conflict with its own. The item is
+resolved on that rollup once it and all its ancestors there are decided. An assumption is a digest of the parents'
+outcomes and the item's inputs, which identifies the state on which a verdict was computed.
+"""
 
 from __future__ import annotations
 
@@ -15,46 +20,46 @@ from sequencer.types.outcome import Status
 from sequencer.types.primitives import Digest, Height, RollupId, StateValue
 
 Access: TypeAlias = dict[str, bool] | None
-"""Key → is it written; None is the whole rollup."""
+"""Maps each declared key to whether it is written. None means write access to the whole rollup."""
 
 
 @dataclass(eq=False)
 class Entry:
-    """An item that has its place: a bundle, or a delivery, which is decided at once. # A8 A19"""
+    """An admitted bundle or cross-rollup message delivery (A8, A19)."""
 
     item_id: Digest
     index: int
     place: Place
-    """Of the block: what conditions on height and time look at. # A10"""
+    """The block that ordered the item, against which height and time conditions are evaluated (A10)."""
     access: dict[RollupId, Access]
     bundle: Bundle | None = None
     message: CrossRollupMessage | None = None
     status: Status = Status.PENDING
     hold: int = 0
     parents: dict[RollupId, list[Entry]] = field(default_factory=dict)
-    """By touched rollup: the unsettled ones that it conflicts with, as they were at this position."""
+    """Per rollup: the conflicting items that were unresolved when this one was admitted."""
     waits: list[tuple[Digest, Entry]] = field(default_factory=list)
-    """Deps that were undecided at this position. # A16"""
+    """Explicit dependencies that were undecided when this item was admitted (A16)."""
     unmet: Digest | None = None
-    """The first dep that had not committed and never will."""
+    """The first explicit dependency that was neither committed nor pending at admission."""
     certificates: dict[tuple[RollupId, Digest], VerdictAttestation] = field(default_factory=dict)
-    """By rollup and assumption. # A9"""
+    """Certified verdicts, keyed by rollup and assumption (A9)."""
     verdicts: dict[RollupId, str] = field(default_factory=dict)
-    """Attested: empty is YES, else the reason of the NO."""
+    """The verdicts that count so far. An empty string means YES, and any other string is the reason for a NO."""
     exports: dict[int, Exports] = field(default_factory=dict)
-    """Known outputs by leg. # A15"""
+    """The known outputs, by leg index (A15)."""
     ready: dict[RollupId, Height] = field(default_factory=dict)
-    """Since when a split rollup has had all that its verdict needs. # A13"""
+    """Per external rollup: the height since which its executors have had all inputs for a verdict (A13)."""
     native_writes: dict[RollupId, dict[str, StateValue]] = field(default_factory=dict)
-    """What its legs do on native rollups that said YES; all that they look at is settled then. # A8"""
+    """Writes on the embedded rollups that have given a verdict. They apply only if the item commits (A8)."""
     writes: dict[RollupId, dict[str, StateValue]] | None = None
-    """Effects by rollup, once settled. # A11"""
-    _settled: set[RollupId] = field(default_factory=set)
+    """The writes on each rollup, set once the item is committed and resolved (A11)."""
+    _resolved: set[RollupId] = field(default_factory=set)
     _assumptions: dict[RollupId, Digest] = field(default_factory=dict)
 
     @property
     def rollups(self) -> Sequence[RollupId]:
-        """The touched rollups, ascending."""
+        """The rollups that the item touches, in ascending order."""
         return sorted(self.access)
 
     @property
@@ -63,28 +68,28 @@ class Entry:
 
     @property
     def is_final(self) -> bool:
-        """Decided, and so is all that it depends on."""
+        """Whether the item is resolved on all its rollups."""
         return all(self.is_settled(rollup) for rollup in self.parents)
 
     def is_settled(self, rollup: RollupId) -> bool:
-        """Tell whether it and all that it depends on there are decided, which stays so. # A11"""
-        if rollup not in self._settled and not self.is_undecided and self.is_ripe(rollup):
-            self._settled.add(rollup)
-        return rollup in self._settled
+        """Return whether the item and all its ancestors on the rollup are decided (A11)."""
+        if rollup not in self._resolved and not self.is_undecided and self.is_ripe(rollup):
+            self._resolved.add(rollup)
+        return rollup in self._resolved
 
     def is_ripe(self, rollup: RollupId) -> bool:
-        """Tell whether its state on the rollup is known."""
+        """Return whether all parents on the rollup are resolved, so that the item's pre-state is known."""
         return all(parent.is_settled(rollup) for parent in self.parents[rollup])
 
     def compute_own_assumption(self, rollup: RollupId) -> Digest:
-        """Return what it gives, once settled, to those that follow; values that it read matter if it committed."""
+        """Return the digest that this resolved item contributes to its children. Inputs count only if it committed."""
         if rollup not in self._assumptions:
             inputs = get_inputs(self.bundle, rollup) if self.bundle and self.status is Status.COMMIT else []
             self._assumptions[rollup] = self._compute_assumption(rollup, inputs)
         return self._assumptions[rollup]
 
     def compute_assumption(self, rollup: RollupId) -> Digest:
-        """Return what a verdict on it rests on, which is known once it is ripe and its inputs are there. # A9"""
+        """Return the assumption that a verdict must carry. The parents must be resolved and the inputs known (A9)."""
         return self._compute_assumption(rollup, get_inputs(self.bundle, rollup) if self.bundle else [])
 
     def _compute_assumption(self, rollup: RollupId, inputs: list[tuple[int, str]]) -> Digest:
@@ -94,13 +99,13 @@ class Entry:
 
     @property
     def deadline(self) -> Height | None:
-        """Height at whose end it times out; None for what touches native rollups alone. # A8 A21"""
+        """The height at whose end the item times out, or None if it has no deadline (A8, A21)."""
         within = 0 if self.bundle is None else self.bundle.decide_within
         return self.place.height + within if within else None
 
 
 def read_access(bundle: Bundle) -> dict[RollupId, Access]:
-    """Return what the bundle's legs declare together, by rollup; one leg without a declaration takes all. # A7"""
+    """Merge the legs' access sets by rollup. A leg without an access set claims its whole rollup (A7)."""
     found: dict[RollupId, Access] = {rollup: {} for rollup in bundle.rollups}
     for leg in bundle.legs:
         declared = found[leg.rollup]
@@ -113,17 +118,18 @@ def read_access(bundle: Bundle) -> dict[RollupId, Access]:
 
 
 def find_parents(entries: Sequence[Entry], rollup: RollupId, access: Access) -> list[Entry]:
-    """Return what `access` follows, key by key: the last unsettled writer, and before a write all later readers.
+    """Return the unresolved items that a new item with `access` must wait for.
 
-    `entries` are in log order. An item without a declaration writes every key, also those that nobody names.
+    For each key, these are the last writer and, if the new item writes the key, all later readers. `entries` must be in
+    log order. An item without an access set writes every key, including keys that no other item declares.
     """
-    unsettled = [entry for entry in entries if rollup in entry.access and not entry.is_settled(rollup)]
-    named = {key for entry in unsettled for key in entry.access[rollup] or ()}
-    keys = {*named, "any other key"} if access is None else set(access)
+    unresolved = [entry for entry in entries if rollup in entry.access and not entry.is_settled(rollup)]
+    declared_keys = {key for entry in unresolved for key in entry.access[rollup] or ()}
+    keys = {*declared_keys, "any other key"} if access is None else set(access)
     found: list[Entry] = []
     for key in keys:
         is_written = access is None or access[key]
-        for entry in reversed(unsettled):
+        for entry in reversed(unresolved):
             declared = entry.access[rollup]
             is_writer = declared is None or declared.get(key, False)
             is_reader = declared is None or key in declared
@@ -131,4 +137,4 @@ def find_parents(entries: Sequence[Entry], rollup: RollupId, access: Access) -> 
                 found.append(entry)
             if is_writer:
                 break
-    return [entry for entry in unsettled if entry in found]
+    return [entry for entry in unresolved if entry in found]

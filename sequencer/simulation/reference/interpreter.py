@@ -1,13 +1,20 @@
-"""Apply the one rule to the log, item by item, looking at all that is undecided each time. # A3 A4 A8 A9 A11 A13 A16"""
+"""Execute the ordered log the simplest way possible, as an oracle for the simulator's checkers.
+
+After each item, the interpreter rescans all undecided bundles. A bundle commits when every rollup that it touches gives
+a YES verdict, and aborts on a NO, a failed dependency or its deadline (A8). Verdicts of embedded rollups are computed
+here. Verdicts of external rollups arrive in the log as executor certificates (A9). A bundle's writes apply once it is
+resolved, which means that it and all earlier conflicting items are decided (A11).
+
+Validation methods return a reason code, or an empty string on success.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from sequencer.simulation.reference import entry as entries
 from sequencer.simulation.reference.accounts import Accounts
-from sequencer.simulation.reference.entry import Entry
+from sequencer.simulation.reference.entry import Entry, find_parents, read_access
 from sequencer.simulation.reference.legs import Rollups, Run, get_inputs, get_outputs, run_legs
 from sequencer.simulation.reference.machine import Place, State
 from sequencer.simulation.reference.mail import Mail
@@ -33,7 +40,7 @@ WORK_PER_WAITING = 16
 
 
 class Ruling(NamedTuple):
-    """How an admitted item ended."""
+    """The final outcome of an admitted item."""
 
     item_id: Digest
     ordered_height: Height
@@ -44,30 +51,30 @@ class Ruling(NamedTuple):
 
 
 class ReferenceInterpreter:
-    """Applies whole blocks; everything it knows is plain and always current."""
+    """Applies whole blocks and exposes the resulting state as plain attributes."""
 
     def __init__(self, genesis: Genesis) -> None:
         self.parameters = genesis.parameters
         self.grace = genesis.item_rules.min_decide_within
-        """A rollup that had all it needed for so many heights before a TIMEOUT is to blame for it. # A13 A21"""
+        """A timeout suspends a rollup whose executors had all their inputs for this many heights (A13, A21)."""
         self.rollups = Rollups.of(genesis)
         self.accounts = Accounts(genesis)
         self.mail = Mail(self.rollups)
         self.height: Height = 0
         self.rulings: list[Ruling] = []
-        """Of the newest block, in the order in which they fell."""
+        """The decisions of the latest block, in the order in which they were made."""
         self.committed: dict[Digest, Height] = {}
         self.suspended: dict[RollupId, Height] = {}
         self.roots: dict[RollupId, RootAttestation] = {}
-        """Newest certified row of each split rollup."""
+        """The latest certified roots of each external rollup."""
         self.frozen: dict[RollupId, Digest] = {}
-        """Rollups with a committed bundle that they refuse, and the first such bundle. # A12"""
+        """Rollups whose executors certified a false YES, each with the first bundle that committed on one (A12)."""
         self.lies: list[tuple[Digest, RollupId]] = []
-        """Certified verdicts that are not what running the legs gives."""
+        """The (bundle id, rollup) of each certified verdict that differs from the result of running the legs."""
         self.entries: list[Entry] = []
-        """In log order, from the oldest that is not final."""
+        """The admitted items in log order, starting at the oldest unresolved one."""
         self.base: dict[RollupId, State] = {rollup.id: dict(rollup.state) for rollup in genesis.rollups}
-        """Settled states before the first of `entries`."""
+        """Each rollup's state before the first of `entries`."""
 
     @property
     def deposits(self) -> dict[Address, int]:
@@ -87,16 +94,16 @@ class ReferenceInterpreter:
 
     @property
     def states(self) -> dict[RollupId, State]:
-        """The settled state of every rollup. # A11"""
+        """The resolved state of every rollup (A11)."""
         return {rollup: self.get_state(rollup, None) for rollup in self.base}
 
     @property
     def undecided(self) -> list[Entry]:
-        """In log order."""
+        """The undecided items, in log order."""
         return [entry for entry in self.entries if entry.is_undecided]
 
     def get_state(self, rollup: RollupId, before: Entry | None) -> State:
-        """Return the settled state at an entry's position, or at the end of the log. # A8 A11"""
+        """Return the rollup's resolved state just before an item, or at the end of the log if `before` is None."""
         state = dict(self.base[rollup])
         for entry in self.entries:
             if entry is before:
@@ -106,40 +113,40 @@ class ReferenceInterpreter:
         return state
 
     def get_resolved_height(self, rollup: RollupId) -> Height:
-        """Return the highest height at or below which nothing of the rollup is undecided."""
+        """Return the highest height up to which all items on the rollup are decided."""
         waiting = [entry.place.height for entry in self.undecided if rollup in entry.access]
         return min(waiting) - 1 if waiting else self.height
 
     def apply(self, header: BlockHeader, items: Sequence[tuple[bytes, CheckedItem]]) -> tuple[ItemResult, ...]:
-        """Apply one block's items in order, then its deadlines; return what each item came to at its position."""
+        """Apply a block's items and then its deadlines. Return each item's result at the time it was applied."""
         self.height, self.rulings = header.height, []
-        place = Place(header.height, header.time_ms)
-        results = tuple(self._apply_item(place, index, *item) for index, item in enumerate(items))
+        block = Place(header.height, header.time_ms)
+        results = tuple(self._apply_item(block, index, *item) for index, item in enumerate(items))
         self._expire()
-        if self.rulings:  # nothing else moves a state
+        if self.rulings:  # Only a decision can change an outbox.
             self.mail.close(self.height, self.states)
         return results
 
-    def _apply_item(self, place: Place, index: int, item: bytes, checked: CheckedItem) -> ItemResult:
+    def _apply_item(self, block: Place, index: int, item: bytes, checked: CheckedItem) -> ItemResult:
         item_id = compute_item_id(item, checked)
         if isinstance(checked, Rejection):
             return ItemResult(index, item_id, Status.INADMISSIBLE, checked.reason.value, 0)
         if isinstance(checked, SignedBundle):
-            return self._apply_bundle(place, index, checked.bundle)
+            return self._apply_bundle(block, index, checked.bundle)
         if isinstance(checked, MessageDelivery):
-            return self._deliver(place, index, checked)
-        refusal = self._certify(checked)
-        self._examine()
+            return self._deliver(block, index, checked)
+        refusal = self._apply_certificate(checked)
+        self._advance()
         return ItemResult(index, item_id, Status.INADMISSIBLE if refusal else Status.COMMIT, refusal, 0)
 
-    def _apply_bundle(self, place: Place, index: int, bundle: Bundle) -> ItemResult:
-        entry = Entry(bundle.id, index, place, entries.read_access(bundle), bundle)
+    def _apply_bundle(self, block: Place, index: int, bundle: Bundle) -> ItemResult:
+        entry = Entry(bundle.id, index, block, read_access(bundle), bundle)
         entry.hold = self.accounts.compute_hold(bundle)
-        refusal = self.accounts.refuse(bundle, place.height, entry.hold)
+        refusal = self.accounts.refuse(bundle, block.height, entry.hold)
         suspended = [rollup for rollup in bundle.rollups if rollup in self.suspended]
         if not refusal and not suspended:
             self._link(entry)
-            refusal = self._refuse_full(entry) or self.mail.refuse_full(bundle, _must_wait(entry))
+            refusal = self._check_limits(entry) or self.mail.refuse_full(bundle, _must_wait(entry))
         if refusal:
             return self._get_result(entry, refusal)
         self.accounts.admit(bundle, entry.hold)
@@ -148,9 +155,9 @@ class ReferenceInterpreter:
             self._decide(entry, Status.ABORT, f"SUSPENDED:{self.rollups.names[suspended[0]]}")
         else:
             self.entries.append(entry)
-            self._examine()
+            self._advance()
             if entry.status is Status.ABORT and entry in self.entries:
-                self.entries.remove(entry)  # nobody has ever waited for it
+                self.entries.remove(entry)  # An item that aborts at admission never becomes a parent.
         return self._get_result(entry, "")
 
     def _get_result(self, entry: Entry, refusal: str) -> ItemResult:
@@ -158,13 +165,13 @@ class ReferenceInterpreter:
             return ItemResult(entry.index, entry.item_id, Status.INADMISSIBLE, refusal, 0)
         if entry.is_undecided:
             return ItemResult(entry.index, entry.item_id, Status.PENDING, "", entry.hold)
-        ruling = next(ruling for ruling in self.rulings if ruling.item_id == entry.item_id)
-        return ItemResult(entry.index, entry.item_id, ruling.status, ruling.reason, ruling.fee)
+        decision = next(decision for decision in self.rulings if decision.item_id == entry.item_id)
+        return ItemResult(entry.index, entry.item_id, decision.status, decision.reason, decision.fee)
 
     def _link(self, entry: Entry) -> None:
-        """Find what the entry depends on. # A9 A16"""
+        """Find the item's conflicting parents and explicit dependencies (A9, A16)."""
         for rollup in entry.rollups:
-            entry.parents[rollup] = entries.find_parents(self.entries, rollup, entry.access[rollup])
+            entry.parents[rollup] = find_parents(self.entries, rollup, entry.access[rollup])
         for dep in entry.bundle.deps if entry.bundle else ():
             pending = [other for other in self.undecided if other.item_id == dep]
             if pending:
@@ -172,13 +179,13 @@ class ReferenceInterpreter:
             elif entry.place.height - self.committed.get(dep, -LOOK_BACK_HEIGHTS - 1) > LOOK_BACK_HEIGHTS:
                 entry.unmet = entry.unmet or dep
 
-    def _refuse_full(self, entry: Entry) -> str:
-        """Return why an item that has to wait finds no place, or nothing: caps count what is not settled. # A3"""
+    def _check_limits(self, entry: Entry) -> str:
+        """Enforce the per-rollup limits on unresolved items, work, dependency edges and joint bundles (A3)."""
         if not _must_wait(entry):
             return ""
         for rollup in entry.rollups:
             others = [other for other in self.entries if rollup in other.access and not other.is_settled(rollup)]
-            crossing = [other for other in others if is_crossing(other)]
+            joint = [other for other in others if is_crossing(other)]
             max_waiting = self.parameters.max_pending_items_per_rollup
             if len(others) >= max_waiting:
                 return "PENDING_FULL"
@@ -187,37 +194,41 @@ class ReferenceInterpreter:
             links = sum(len(other.parents[rollup]) for other in others)
             if entry.parents[rollup] and links >= LINKS_PER_WAITING * max_waiting:
                 return "PENDING_FULL"
-            if is_crossing(entry) and self._is_crowded(entry, rollup, crossing):
+            if is_crossing(entry) and self._exceeds_joint_limit(entry, rollup, joint):
                 return "PENDING_FULL"
         return ""
 
-    def _is_crowded(self, entry: Entry, rollup: RollupId, crossing: Sequence[Entry]) -> bool:
-        """Tell whether too many cross already, or too many to the same other split rollup, or to several. # A3"""
-        left = self.parameters.max_joint_bundles_per_rollup - len(crossing)
-        ends = [self.rollups.split.intersection(each.access) - {rollup} for each in (entry, *crossing)]
-        alike = [end for end in ends[1:] if end == ends[0] or min(len(end), len(ends[0])) > 1]
-        return left <= 0 or (bool(ends[0]) and len(alike) >= 3 * left)
+    def _exceeds_joint_limit(self, entry: Entry, rollup: RollupId, joint: Sequence[Entry]) -> bool:
+        """Return whether the rollup has no slot for another joint bundle (A3).
 
-    def _deliver(self, place: Place, index: int, delivery: MessageDelivery) -> ItemResult:
-        """Take a message in, which its source's outbox proves; it waits for its turn like a bundle. # A19"""
+        Joint bundles are grouped by the other external rollup that they touch, and those that touch several form one
+        group. A group may not grow once its size reaches three times the number of free slots.
+        """
+        free_slots = self.parameters.max_joint_bundles_per_rollup - len(joint)
+        partners = [self.rollups.split.intersection(each.access) - {rollup} for each in (entry, *joint)]
+        group = [end for end in partners[1:] if end == partners[0] or min(len(end), len(partners[0])) > 1]
+        return free_slots <= 0 or (bool(partners[0]) and len(group) >= 3 * free_slots)
+
+    def _deliver(self, block: Place, index: int, delivery: MessageDelivery) -> ItemResult:
+        """Admit a proven cross-rollup message. Like a bundle, it waits for conflicting earlier items (A19)."""
         message = delivery.message
         key = f"balance/{message.asset}/{message.to.hex()}"
-        entry = Entry(message.id, index, place, {message.destination: {key: True}}, message=message)
+        entry = Entry(message.id, index, block, {message.destination: {key: True}}, message=message)
         refusal = self.mail.refuse(delivery)
         if not refusal:
             self._link(entry)
-            refusal = self._refuse_full(entry)
+            refusal = self._check_limits(entry)
         if not refusal:
             self.mail.take(message)
             self.entries.append(entry)
-            self._examine()
+            self._advance()
         return self._get_result(entry, refusal)
 
-    def _certify(self, certificate: ExecutorCertificate) -> str:
-        """Take in what f_r + 1 executors said; returns why it is of no use. # A9 A13"""
+    def _apply_certificate(self, certificate: ExecutorCertificate) -> str:
+        """Apply a certified verdict, heartbeat or set of roots from a rollup's executors (A9, A13)."""
         statement = certificate.attestation
         if isinstance(statement, VerdictAttestation):
-            return self._take_verdict(statement)
+            return self._apply_verdict(statement)
         if isinstance(statement, HeartbeatAttestation):
             if not self.suspended.get(statement.rollup, self.height) < statement.height < self.height:
                 return "STALE"
@@ -230,7 +241,7 @@ class ReferenceInterpreter:
         self.mail.record(statement.rollup, statement.height, statement.outbox_root)
         return ""
 
-    def _take_verdict(self, statement: VerdictAttestation) -> str:
+    def _apply_verdict(self, statement: VerdictAttestation) -> str:
         found = [entry for entry in self.undecided if entry.item_id == statement.bundle_id]
         if not found or found[0].bundle is None or statement.rollup not in found[0].access:
             return "STALE"
@@ -247,20 +258,20 @@ class ReferenceInterpreter:
         known[statement.rollup, statement.assumption] = statement
         return ""
 
-    def _examine(self) -> None:
-        """Look at all entries in log order: what is decided can only touch what comes later. # A8"""
+    def _advance(self) -> None:
+        """Decide and resolve as many items as possible. One pass suffices, as items depend only on earlier ones."""
         for entry in list(self.entries):
             if entry.is_undecided:
-                self._attest(entry)
-                self._rule(entry)
+                self._collect_verdicts(entry)
+                self._try_decide(entry)
             if entry.status is Status.COMMIT and entry.writes is None and entry.is_final:
-                self._settle(entry)
+                self._resolve(entry)
         while self.entries and self.entries[0].is_final:
             for rollup, writes in (self.entries.pop(0).writes or {}).items():
                 write_all(self.base[rollup], writes)
 
-    def _attest(self, entry: Entry) -> None:
-        """Find the verdicts that count by now; one may bring the inputs of another. # A8 A9 A15"""
+    def _collect_verdicts(self, entry: Entry) -> None:
+        """Collect verdicts up to a fixed point, since one rollup's outputs can be another's inputs (A8, A9, A15)."""
         if entry.bundle is None:
             entry.verdicts = {rollup: "" for rollup in entry.rollups if entry.is_ripe(rollup)}
             return
@@ -270,19 +281,19 @@ class ReferenceInterpreter:
             for rollup in entry.rollups:
                 if rollup not in entry.verdicts and entry.is_ripe(rollup):
                     if rollup in self.rollups.split:
-                        self._attest_split(entry, rollup)
+                        self._collect_external(entry, rollup)
                     else:
-                        self._attest_native(entry, rollup)
+                        self._collect_embedded(entry, rollup)
 
-    def _attest_native(self, entry: Entry, rollup: RollupId) -> None:
+    def _collect_embedded(self, entry: Entry, rollup: RollupId) -> None:
         run = self.run(entry, rollup)
         entry.exports.update(run.exports)
         if run.refusal or run.is_whole:
             entry.verdicts[rollup] = run.refusal
             entry.native_writes[rollup] = run.writes
 
-    def _attest_split(self, entry: Entry, rollup: RollupId) -> None:
-        assert entry.bundle is not None  # the caller has seen to it
+    def _collect_external(self, entry: Entry, rollup: RollupId) -> None:
+        assert entry.bundle is not None
         inputs = get_inputs(entry.bundle, rollup)
         if any(leg not in entry.exports for leg, _ in inputs):
             return
@@ -293,29 +304,29 @@ class ReferenceInterpreter:
             if statement.verdict is Verdict.YES:
                 legs = [index for index, leg in enumerate(entry.bundle.legs) if leg.rollup == rollup]
                 entry.exports.update({leg: {n: v for at, n, v in statement.outputs if at == leg} for leg in legs})
-            self._compare(entry, rollup, statement)
+            self._audit_verdict(entry, rollup, statement)
 
-    def _compare(self, entry: Entry, rollup: RollupId, statement: VerdictAttestation) -> None:
-        """Note a certified verdict that is false; no correct majority signs one. # A9"""
+    def _audit_verdict(self, entry: Entry, rollup: RollupId, statement: VerdictAttestation) -> None:
+        """Record a certified verdict that is false, which requires more faulty executors than are tolerated (A9)."""
         assert entry.bundle is not None
         run = self.run(entry, rollup)
-        truth = (run.refusal, () if run.refusal else get_outputs(entry.bundle, rollup, run.exports))
-        if rollup not in self.frozen and (statement.reason, statement.outputs) != truth:
+        expected = (run.refusal, () if run.refusal else get_outputs(entry.bundle, rollup, run.exports))
+        if rollup not in self.frozen and (statement.reason, statement.outputs) != expected:
             self.lies.append((entry.item_id, rollup))
 
     def run(self, entry: Entry, rollup: RollupId) -> Run:
-        """Run the rollup's legs at the entry's position on what is settled there. # A8"""
+        """Run the item's legs on one rollup against the resolved state at the item's position (A8)."""
         assert entry.bundle is not None
         foreign = {i: x for i, x in entry.exports.items() if entry.bundle.legs[i].rollup != rollup}
         return run_legs(entry.bundle, rollup, self.get_state(rollup, entry), foreign, self.rollups, entry.place)
 
-    def _rule(self, entry: Entry) -> None:
-        """Decide by the first that applies, if one does. # A8"""
+    def _try_decide(self, entry: Entry) -> None:
+        """Abort on a NO or a failed dependency, and commit once all verdicts and dependencies are in (A8)."""
         names = self.rollups.names
-        refusing = [rollup for rollup in entry.rollups if entry.verdicts.get(rollup)]
+        rejecting = [rollup for rollup in entry.rollups if entry.verdicts.get(rollup)]
         unmet = entry.unmet or next((dep for dep, other in entry.waits if other.status is Status.ABORT), None)
-        if refusing:
-            self._decide(entry, Status.ABORT, f"NO:{names[refusing[0]]}:{entry.verdicts[refusing[0]]}")
+        if rejecting:
+            self._decide(entry, Status.ABORT, f"NO:{names[rejecting[0]]}:{entry.verdicts[rejecting[0]]}")
         elif unmet:
             self._decide(entry, Status.ABORT, f"DEP:{unmet.hex()}")
         elif len(entry.verdicts) == len(entry.access) and not any(other.is_undecided for _, other in entry.waits):
@@ -332,8 +343,8 @@ class ReferenceInterpreter:
             self.committed[entry.item_id] = self.height
         self.rulings.append(Ruling(entry.item_id, entry.place.height, entry.index, status, reason, fee))
 
-    def _settle(self, entry: Entry) -> None:
-        """Keep what the entry writes at its position; a rollup that refuses it keeps nothing ever after. # A11 A12"""
+    def _resolve(self, entry: Entry) -> None:
+        """Compute the writes of a committed, resolved item. Frozen rollups receive no writes (A11, A12)."""
         entry.writes = {}
         if entry.message is not None:
             entry.writes = self.mail.move(entry.message, self.get_state(entry.message.destination, entry))
@@ -344,7 +355,7 @@ class ReferenceInterpreter:
             entry.writes.pop(rollup, None)
 
     def _run_certified(self, entry: Entry, rollup: RollupId) -> State:
-        """Return what a split rollup's legs do; it is frozen if they do not end as its executors said. # A12"""
+        """Return an external rollup's writes, and freeze it if the run contradicts the certified verdict (A12)."""
         assert entry.bundle is not None
         run = self.run(entry, rollup)
         outputs = get_outputs(entry.bundle, rollup, run.exports)
@@ -353,13 +364,13 @@ class ReferenceInterpreter:
         return run.writes
 
     def _expire(self) -> None:
-        """Abort what is due, the oldest first; each may let later ones be decided otherwise. # A8 A13 A21"""
+        """Abort overdue items one at a time, oldest first, because each abort may unblock later items (A8, A21)."""
         while True:
             due = [entry for entry in self.undecided if entry.deadline is not None and entry.deadline <= self.height]
             if not due:
                 return
             self._time_out(due[0])
-            self._examine()
+            self._advance()
 
     def _time_out(self, entry: Entry) -> None:
         missing = [rollup for rollup in entry.rollups if rollup not in entry.verdicts]
@@ -374,7 +385,7 @@ class ReferenceInterpreter:
 
 
 def is_read(statement: VerdictAttestation, bundle: Bundle) -> bool:
-    """Tell whether legs of other rollups refer to all outputs that are stated. # A9"""
+    """Return whether every output in the verdict is referenced by a leg on another rollup (A9)."""
     others = [rollup for rollup in bundle.rollups if rollup != statement.rollup]
     read = [found for rollup in others for found in get_inputs(bundle, rollup)]
     stated = [(leg, name) for leg, name, _ in statement.outputs]
@@ -382,12 +393,12 @@ def is_read(statement: VerdictAttestation, bundle: Bundle) -> bool:
 
 
 def is_crossing(entry: Entry) -> bool:
-    """Tell whether what is not settled counts for the smaller cap: it touches a split rollup, and another. # A3"""
+    """Return whether the item is a joint bundle, which touches an external rollup and at least one other (A3)."""
     return entry.deadline is not None and len(entry.access) > 1
 
 
 def write_all(state: State, writes: State) -> None:
-    """Apply writes; zero and empty mean absent."""
+    """Apply writes in place. A zero or empty value deletes the key."""
     for key, value in writes.items():
         if value:
             state[key] = value
@@ -396,12 +407,12 @@ def write_all(state: State, writes: State) -> None:
 
 
 def _must_wait(entry: Entry) -> bool:
-    """Tell whether the entry cannot be decided where it stands. # A3"""
+    """Return whether the item has to wait for executors, dependencies or conflicting items (A3)."""
     return entry.deadline is not None or bool(entry.waits) or any(entry.parents.values())
 
 
 def _get_work(entry: Entry) -> int:
-    """Return one, and one more for every four operations and conditions, or 16 references and declared keys. # A3"""
+    """Return the item's work: 1, plus 1/4 per operation or condition, plus 1/16 per reference or declared key (A3)."""
     legs = () if entry.bundle is None else entry.bundle.legs
     arguments = [argument for leg in legs for operation in leg.operations for argument in operation.arguments]
     sixteenths = sum(isinstance(argument, OutputReference) for argument in arguments)

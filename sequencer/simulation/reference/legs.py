@@ -1,4 +1,8 @@
-"""Run one rollup's legs of a bundle, given what legs of other rollups export. # A8 A15"""
+"""Run a bundle's legs on one rollup for the reference interpreter (A8, A15).
+
+A leg is a list of conditions and operations for one rollup. It exports named amounts, which later legs can use as
+arguments through a `Reference`.
+"""
 
 from __future__ import annotations
 
@@ -13,23 +17,23 @@ from sequencer.types.primitives import RollupId
 
 @dataclass
 class Run:
-    """What became of one rollup's legs."""
+    """The result of running a bundle's legs on one rollup."""
 
     state: State
-    """With all that the legs wrote."""
+    """A copy of the state with the legs' writes applied."""
     exports: dict[int, Exports] = field(default_factory=dict)
-    """By leg, of those that ran."""
+    """The outputs of the completed legs, by leg index."""
     refusal: str = ""
     """`<code>@<path>` of the first condition or operation that failed."""
     is_whole: bool = False
-    """All legs of the rollup ran, to the end."""
+    """Whether all of the rollup's legs succeeded."""
     writes: State = field(default_factory=dict)
-    """What that has changed, 0 for what is gone."""
+    """The changed keys, with 0 for a deleted key. It is empty unless all legs succeeded."""
 
 
 @dataclass(frozen=True)
 class Rollups:
-    """What the genesis says of the rollups."""
+    """The names and VMs of the rollups in the genesis, and the ids of the external ones."""
 
     names: Mapping[RollupId, str]
     machines: Mapping[RollupId, str]
@@ -37,23 +41,26 @@ class Rollups:
 
     @classmethod
     def of(cls, genesis: Genesis) -> Rollups:
-        """Read the genesis."""
         rollups = genesis.rollups
         split = frozenset(rollup.id for rollup in rollups if rollup.kind.value == "external")
         return cls({r.id: r.name for r in rollups}, {r.id: r.vm for r in rollups}, split)
 
 
 def run_legs(
-    bundle: Bundle, rollup: RollupId, state: State, foreign: Mapping[int, Exports], rollups: Rollups, place: Place
+    bundle: Bundle, rollup: RollupId, state: State, foreign: Mapping[int, Exports], rollups: Rollups, block: Place
 ) -> Run:
-    """Run the rollup's legs in order on a copy; stop at a refusal, or at a leg whose producer is not known."""
+    """Run the rollup's legs in order on a copy of `state`.
+
+    `foreign` holds the known outputs of other rollups' legs. The run stops at the first revert, or at the first leg
+    that references a leg whose outputs are not yet known.
+    """
     run = Run(dict(state))
     for index, leg in enumerate(bundle.legs):
         if leg.rollup == rollup:
             known = {**foreign, **run.exports}
             if any(reference.leg not in known for reference in get_references(leg)):
                 return run
-            run.refusal = _run_leg(bundle, index, run, known, rollups, place)
+            run.refusal = _run_leg(bundle, index, run, known, rollups, block)
             if run.refusal:
                 return run
     run.is_whole, run.writes = True, _find_writes(state, run.state)
@@ -65,19 +72,19 @@ def _find_writes(before: State, after: State) -> State:
     return {**changed, **{key: 0 for key in before if key not in after}}
 
 
-def _run_leg(bundle: Bundle, index: int, run: Run, known: Mapping[int, Exports], rollups: Rollups, place: Place) -> str:
-    leg, where = bundle.legs[index], ""
+def _run_leg(bundle: Bundle, index: int, run: Run, known: Mapping[int, Exports], rollups: Rollups, block: Place) -> str:
+    leg, path = bundle.legs[index], ""
     view = View(run.state, leg, bundle.id, index, rollups.machines)
     try:
         for number, condition in enumerate(leg.conditions):
-            where = f"legs[{index}].conditions[{number}]"
-            meets(condition, view, place)
+            path = f"legs[{index}].conditions[{number}]"
+            meets(condition, view, block)
         for number, operation in enumerate(leg.operations):
-            where = f"legs[{index}].operations[{number}]"
+            path = f"legs[{index}].operations[{number}]"
             view.operation = number
             _run_operation(operation, view, known)
-    except No as no:
-        return f"{no}@{where}"
+    except No as revert:
+        return f"{revert}@{path}"
     run.exports[index] = view.exports
     return ""
 
@@ -92,7 +99,7 @@ def _run_operation(operation: Operation, view: View, known: Mapping[int, Exports
 
 
 def _resolve(argument: object, known: Mapping[int, Exports]) -> object:
-    """Replace a reference by the producer's export. # A15"""
+    """Replace a reference with the output that it names (A15)."""
     if not isinstance(argument, OutputReference):
         return argument
     demand(argument.name in known[argument.leg], "NO_OUTPUT")
@@ -105,7 +112,7 @@ def get_references(leg: Leg) -> list[OutputReference]:
 
 
 def get_inputs(bundle: Bundle, rollup: RollupId) -> list[tuple[int, str]]:
-    """Return which outputs of other rollups' legs the rollup's legs refer to, each once."""
+    """Return the sorted (leg index, name) pairs of the outputs that this rollup needs from other rollups."""
     found = {
         (reference.leg, reference.name)
         for leg in bundle.legs
@@ -117,7 +124,7 @@ def get_inputs(bundle: Bundle, rollup: RollupId) -> list[tuple[int, str]]:
 
 
 def get_outputs(bundle: Bundle, rollup: RollupId, exports: Mapping[int, Exports]) -> tuple[tuple[int, str, int], ...]:
-    """Return what a verdict of the rollup must state: exports that legs of other rollups refer to. # A9 A15"""
+    """Return the rollup's outputs that other rollups reference, which its verdict must include (A9, A15)."""
     wanted: set[tuple[int, str]] = set()
     for other in bundle.rollups:
         if other != rollup:
@@ -126,5 +133,5 @@ def get_outputs(bundle: Bundle, rollup: RollupId, exports: Mapping[int, Exports]
 
 
 def pick(wanted: Iterable[tuple[int, str]], exports: Mapping[int, Exports]) -> tuple[tuple[int, str, int], ...]:
-    """Return (leg, name, amount) of those wanted outputs that exist."""
+    """Return (leg index, name, amount) for each wanted output that exists."""
     return tuple((leg, name, exports[leg][name]) for leg, name in wanted if name in exports.get(leg, {}))

@@ -1,6 +1,6 @@
-"""Run conditions and operations on plain dicts, every access checked. # A5 A7 A10 A19 A20
+"""The reference interpreter's version of the built-in VMs: conditions and operations on a plain dict.
 
-Written from the tables of `specs/atomicity.md`. A refusal is an exception that carries its code.
+It follows the tables in `specs/atomicity.md` (A5, A7, A10, A19, A20). A failure raises `Revert` with its code.
 """
 
 from __future__ import annotations
@@ -29,26 +29,26 @@ State: TypeAlias = dict[str, StateValue]
 Exports: TypeAlias = dict[str, int]
 
 OUTBOX = "outbox/"
-"""Keys of messages that wait; no leg may touch them. # A19"""
+"""Key prefix of undelivered cross-rollup messages. Legs cannot access these keys directly (A19)."""
 MAX_SENDS_PER_LEG = 16
 _KINDS: Mapping[str, tuple[type, ...]] = {"i": (int,), "b": (bytes,), "v": (int, bytes)}
 BALANCE_MACHINES = ("transfer", "amm")
-"""Machines whose rollups can receive a message."""
+"""VMs that have balances and can therefore receive a cross-rollup message."""
 
 
 class Place(NamedTuple):
-    """The block that has an item: what conditions on height and time look at. # A10"""
+    """The height and time of the block that ordered an item (A10)."""
 
     height: Height
     time_ms: int
 
 
 class No(Exception):
-    """A rollup refuses; the text is the code."""
+    """A condition or operation failed. The message is the revert code."""
 
 
 class View:
-    """One leg's access to one rollup's trial state. # A7"""
+    """One leg's view of a rollup's state, which enforces the leg's declared access set (A7)."""
 
     def __init__(self, state: State, leg: Leg, bundle_id: Digest, index: int, machines: Mapping[RollupId, str]) -> None:
         self.state = state
@@ -57,7 +57,7 @@ class View:
         self.machines = machines
         self.exports: Exports = {}
         self.operation = 0
-        """Index of the one that runs."""
+        """The index of the running operation."""
         self._declared = None if leg.access is None else dict(leg.access)
         self._bundle_id = bundle_id
         self._index = index
@@ -85,16 +85,16 @@ class View:
             self.state.pop(key, None)
 
     def send(self, destination: RollupId, asset: str, to: Address, amount: int) -> None:
-        """Put a message into the outbox, which no declaration covers: nothing can read it. # A19"""
+        """Add a message to the outbox. This needs no declared access, because no leg can read the outbox (A19)."""
         self._sent += 1
         demand(self._sent <= MAX_SENDS_PER_LEG, "TOO_MANY_MESSAGES")
-        place = (self._bundle_id, self._index, self.operation)
-        message = CrossRollupMessage(self.rollup, destination, asset, self.signer, to, amount, *place)
+        origin = (self._bundle_id, self._index, self.operation)
+        message = CrossRollupMessage(self.rollup, destination, asset, self.signer, to, amount, *origin)
         self.state[OUTBOX + message.id.hex()] = message.to_bytes()
 
 
-def meets(condition: Condition, view: View, place: Place) -> None:
-    """Raise `No` unless the condition holds. # A5 A10"""
+def meets(condition: Condition, view: View, block: Place) -> None:
+    """Raise `Revert` unless the condition holds. A nonce condition also increments the nonce (A5, A10)."""
     if isinstance(condition, Equals):
         demand((view.read(condition.key) or None) == condition.value, "NOT_EQUAL")
     elif isinstance(condition, AtLeast):
@@ -102,9 +102,9 @@ def meets(condition: Condition, view: View, place: Place) -> None:
     elif isinstance(condition, InRange):
         demand(condition.low <= view.amount(condition.key) <= condition.high, "OUT_OF_RANGE")
     elif isinstance(condition, HeightWindow):
-        demand(condition.low <= place.height <= condition.high, "OUTSIDE_HEIGHTS")
+        demand(condition.low <= block.height <= condition.high, "OUTSIDE_HEIGHTS")
     elif isinstance(condition, TimeWindow):
-        demand(condition.low_ms <= place.time_ms <= condition.high_ms, "OUTSIDE_TIMES")
+        demand(condition.low_ms <= block.time_ms <= condition.high_ms, "OUTSIDE_TIMES")
     elif isinstance(condition, NonceIs):
         demand(condition.account == view.signer, "NOT_SIGNER")
         key = "nonce/" + condition.account.hex()
@@ -113,16 +113,16 @@ def meets(condition: Condition, view: View, place: Place) -> None:
 
 
 def demand(holds: bool, code: str) -> None:
-    """Raise `No` with the code unless it holds."""
+    """Raise `Revert(code)` unless `holds` is true."""
     if not holds:
         raise No(code)
 
 
 def shape(view: View, arguments: Sequence[object], pattern: str) -> None:
-    """Demand one argument per letter: b bytes, i integer, v integer or bytes, a asset, p positive, r key, k kv key,
-    d another rollup that has balances.
+    """Raise `Revert` unless the arguments match `pattern`, which has one letter per argument.
 
-    A pattern that ends with + takes its last letter once or more.
+    The letters are b (bytes), i (integer), v (either), p (positive integer), a (asset), r (any key), k (key under
+    `kv/`) and d (another rollup with balances). A trailing + allows the last letter to repeat.
     """
     if pattern.endswith("+"):
         pattern = pattern[:-1] + pattern[-2] * (len(arguments) - len(pattern) + 1)
@@ -145,7 +145,7 @@ def shape(view: View, arguments: Sequence[object], pattern: str) -> None:
 
 
 def is_key(key: str) -> bool:
-    """Tell whether the key is well-formed."""
+    """Return whether the key is well-formed."""
     try:
         return bool(read_key(key, "key"))
     except DecodeError:
@@ -153,7 +153,7 @@ def is_key(key: str) -> bool:
 
 
 def is_free_key(key: str) -> bool:
-    """Tell whether a well-formed key is below kv/."""
+    """Return whether the key is under `kv/`, where legs may write arbitrary values."""
     return key.startswith("kv/") and len(key) > 3
 
 
@@ -216,14 +216,14 @@ def _run_send(view: View, destination: RollupId, asset: str, to: Address, amount
     view.exports["amount"] = amount
 
 
-def _run_swap(view: View, sold: str, bought: str, amount: int, floor: int) -> None:
+def _run_swap(view: View, sold: str, bought: str, amount: int, min_out: int) -> None:
     demand(sold != bought, "BAD_ARGUMENT")
     pool = "pool/" + "-".join(sorted((sold, bought))) + "/"
     x, y = view.amount(pool + sold), view.amount(pool + bought)
     demand(x > 0 and y > 0, "NO_POOL")
     after_fee = amount - (amount * 30) // 10_000
     out = (y * after_fee) // (x + after_fee)
-    demand(out >= 1 and out >= floor, "SLIPPAGE")
+    demand(out >= 1 and out >= min_out, "SLIPPAGE")
     pay(view, sold, amount)
     view.write(pool + sold, x + amount)
     view.write(pool + bought, y - out)
@@ -240,7 +240,7 @@ def _run_add_liquidity(view: View, first: str, second: str, first_amount: int, s
 
 
 def pay(view: View, asset: str, amount: int) -> None:
-    """Take from the signer."""
+    """Subtract from the signer's balance, or revert if it is insufficient."""
     key = f"balance/{asset}/{view.signer.hex()}"
     balance = view.amount(key)
     demand(balance >= amount, "INSUFFICIENT")
@@ -248,7 +248,7 @@ def pay(view: View, asset: str, amount: int) -> None:
 
 
 def receive(view: View, asset: str, to: Address, amount: int) -> None:
-    """Give to an address."""
+    """Add to the balance of `to`."""
     key = f"balance/{asset}/{to.hex()}"
     view.write(key, view.amount(key) + amount)
 

@@ -1,4 +1,8 @@
-"""Follow messages from outbox to inbox. # A19"""
+"""Track cross-rollup messages for the reference interpreter (A19).
+
+A `send` operation puts a message into the source rollup's outbox. A later delivery item proves the message against a
+recent outbox root and credits the recipient. The `check_*` methods return a reason code or an empty string.
+"""
 
 from __future__ import annotations
 
@@ -14,39 +18,39 @@ from sequencer.types.primitives import Digest, Height, RollupId, StateValue
 from sequencer.types.receipt import MerklePath
 
 MAX_ROOTS = 256
-"""Roots of a source that a delivery may be proven by, one per height modulo this."""
+"""Size of each rollup's ring buffer of outbox roots, which is indexed by height."""
 MAX_IN_FLIGHT = 1_024
-"""Messages of a source that are not delivered, and sends of its undecided bundles."""
+"""Limit per source rollup on undelivered messages plus the sends of undecided bundles."""
 
 
 class Mail:
-    """What the log alone says of messages."""
+    """Delivered message ids, in-flight counts and recent outbox roots."""
 
     def __init__(self, rollups: Rollups) -> None:
         self._rollups = rollups
         self.delivered: set[Digest] = set()
         self.in_flight: Counter[RollupId] = Counter()
         self.roots: dict[tuple[RollupId, int], tuple[Height, Digest]] = {}
-        """By source and height modulo `MAX_ROOTS`."""
+        """The height and outbox root in each slot, keyed by (source rollup, ring buffer index)."""
         self._newest: dict[RollupId, Digest | None] = {}
 
     def refuse_full(self, bundle: Bundle, is_waiting: bool) -> str:
-        """Return why the bundle may not send so many messages, or nothing; one that waits leaves a quarter free."""
+        """Check that the outboxes can take the bundle's messages. A bundle that must wait has to leave 1/4 free."""
         sends = count_sends(bundle)
         limit = MAX_IN_FLIGHT - MAX_IN_FLIGHT // 4 * is_waiting
         full = any(self.in_flight[rollup] + count > limit for rollup, count in sends.items())
         return "OUTBOX_FULL" if full else ""
 
     def reserve(self, bundle: Bundle) -> None:
-        """Count what the bundle will send if it commits."""
+        """Reserve outbox capacity for the bundle's messages."""
         self.in_flight.update(count_sends(bundle))
 
     def release(self, bundle: Bundle) -> None:
-        """Forget what an aborted bundle would have sent."""
+        """Release the capacity reserved by an aborted bundle."""
         self.in_flight.subtract(count_sends(bundle))
 
     def refuse(self, delivery: MessageDelivery) -> str:
-        """Return why the delivery is inadmissible, or nothing."""
+        """Check that the message is undelivered and is proven against a known outbox root."""
         if delivery.message.id in self.delivered:
             return "DELIVERED"
         source = delivery.message.source
@@ -56,12 +60,12 @@ class Mail:
         return "" if self.in_flight[source] > 0 else "DELIVERED"
 
     def take(self, message: CrossRollupMessage) -> None:
-        """Note that the message has arrived."""
+        """Record a delivery and free the message's outbox capacity."""
         self.delivered.add(message.id)
         self.in_flight[message.source] -= 1
 
     def move(self, message: CrossRollupMessage, destination: State) -> dict[RollupId, dict[str, StateValue]]:
-        """Return what a delivery writes: away from the source's outbox, onto the receiver's balance."""
+        """Return the writes that remove the message from its outbox and credit the recipient."""
         key = f"balance/{message.asset}/{message.to.hex()}"
         balance = destination.get(key, 0)
         assert isinstance(balance, int)
@@ -71,11 +75,11 @@ class Mail:
         }
 
     def record(self, rollup: RollupId, height: Height, root: Digest) -> None:
-        """Remember a root that a delivery may be proven by."""
+        """Store an outbox root for later deliveries to be proven against."""
         self.roots[rollup, height % MAX_ROOTS] = (height, root)
 
     def close(self, height: Height, states: Mapping[RollupId, State]) -> None:
-        """Note the outbox roots of native rollups that have changed in this block."""
+        """Store the outbox roots of embedded rollups that changed in this block."""
         for rollup, state in states.items():
             if rollup not in self._rollups.split:
                 root = compute_outbox_root(state)
@@ -90,12 +94,12 @@ def count_sends(bundle: Bundle) -> Counter[RollupId]:
 
 
 def get_outbox(state: State) -> tuple[bytes, ...]:
-    """Return the messages that wait in a state, ascending by id."""
+    """Return the encoded undelivered messages, ordered by id."""
     waiting = sorted(key for key in state if key.startswith(OUTBOX))
     return tuple(bytes(state[key]) for key in waiting if state[key])
 
 
 def compute_outbox_root(state: State) -> Digest | None:
-    """Return the root over the waiting messages; None if there are none, for then it proves nothing."""
+    """Return the Merkle root of the outbox, or None if it is empty."""
     outbox = get_outbox(state)
     return MerklePath.build(outbox, 0).compute_root(outbox[0]) if outbox else None
