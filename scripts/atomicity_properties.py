@@ -20,8 +20,8 @@ from typing import NamedTuple
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
-from sequencer.simulation.external.case import play_case
-from sequencer.simulation.external.checks import Broken
+from sequencer.simulation.external.case import run_case
+from sequencer.simulation.external.checks import InvariantError
 
 LONG_CASES = 5_000
 MIN_SEEN = 100
@@ -104,8 +104,8 @@ def play_all(seeds: range, workers: int) -> Iterator[Played]:
 def play(seed: int) -> Played:
     """Play one case; a broken promise is a result, anything else that is raised is an error of the product."""
     try:
-        return Played(seed, play_case(seed), "")
-    except Broken as broken:
+        return Played(seed, run_case(seed), "")
+    except InvariantError as broken:
         return Played(seed, Counter(), str(broken))
 
 

@@ -171,7 +171,7 @@ def judge(log: Sequence[tuple[BlockHeader, Items]]) -> str:
     reference, outcomes = ReferenceInterpreter(GENESIS), Outcomes()
     for header, items in log:
         results = reference.apply(header, items)
-        outcomes.add(results, ((r.item_id, *r[1:]) for r in reference.rulings))
+        outcomes.add(results, ((r.item_id, *r[1:]) for r in reference.decisions))
     return outcomes.digest
 
 

@@ -92,14 +92,14 @@ def _run_campaign(arguments: argparse.Namespace, bug: Mutant | None) -> int:
 
 def _run_play(bug: Mutant, is_json: bool) -> int:
     """Perform the directed play that shows the bug: no seed does."""
-    from sequencer.simulation.directed import perform
+    from sequencer.simulation.scenarios import run_scenario
 
     assert bug.scenario is not None
-    outcome = perform(bug.scenario, bug.apply)
+    outcome = run_scenario(bug.scenario, bug.apply)
     rule = outcome.rules[0] if outcome.rules else None
     print_text(f"{bug.scenario.__name__}: {outcome.detail or 'the protocol does not come through'}")
-    print_result({"play": bug.scenario.__name__, "rule": rule, "is_through": outcome.is_through}, is_json)
-    return ExitCode.OK if rule is None and outcome.is_through else ExitCode.CHECK_FAILED
+    print_result({"play": bug.scenario.__name__, "rule": rule, "is_through": outcome.completed}, is_json)
+    return ExitCode.OK if rule is None and outcome.completed else ExitCode.CHECK_FAILED
 
 
 def _tell_failure(failure: SeedResult, options: SimulationOptions, planted: str | None, *, is_minimised: bool) -> None:

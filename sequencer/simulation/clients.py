@@ -9,7 +9,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Sequence
 
-from sequencer.simulation.checkers.ledger import Ledger
+from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.faults.fault import HEAL_US
 from sequencer.simulation.reference import ReferenceInterpreter
 from sequencer.simulation.runtime.node import SimulatedNode
@@ -46,7 +46,7 @@ class Clients:
         scheduler: Scheduler,
         rng: random.Random,
         workload: Workload,
-        ledger: Ledger,
+        history: RunHistory,
         check: Callable[[bytes], CheckedItem],
         reference: ReferenceInterpreter,
     ) -> None:
@@ -57,7 +57,7 @@ class Clients:
         self._scheduler = scheduler
         self._rng = rng
         self.workload = workload
-        self._ledger = ledger
+        self._history = history
         self._check = check
         self._reference = reference
         self._nodes: Sequence[SimulatedNode] = ()
@@ -82,7 +82,7 @@ class Clients:
             if bundle.sequence == self._get_next_sequence(bundle):
                 payer = bundle.payer.hex()[:8]
                 detail = f"sequence {bundle.sequence} of channel {bundle.channel} of {payer} never became final"
-                self._ledger.report("I13", 0, -1, detail)
+                self._history.report("I13", 0, -1, detail)
                 return
 
     def _get_next_sequence(self, bundle: Bundle) -> int:
@@ -100,7 +100,7 @@ class Clients:
         self._scheduler.call_after(wait_us, self._submit_next)
 
     def _make_item(self) -> bytes:
-        item = self.workload.make_item(max(self._ledger.log, default=0))
+        item = self.workload.make_item(max(self._history.log, default=0))
         checked = self._check(item)
         if isinstance(checked, SignedBundle):
             self.bundles[checked.id] = checked.bundle
@@ -112,7 +112,7 @@ class Clients:
     def _must_be_included(self, bundle: Bundle) -> bool:
         """Return whether the bundle is funded and never expires, so the network must eventually include it."""
         is_open = bundle.valid_from == 0 and bundle.valid_until >= FOREVER
-        return is_open and bundle.payer in self._reference.deposits
+        return is_open and bundle.payer in self._reference.fee_balances
 
     def _retry(self) -> None:
         """Drop the transactions that are final and resend the others to random validators."""

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from hashlib import sha256
 from statistics import median
 
-from sequencer.simulation.checkers.ledger import Violation
+from sequencer.simulation.checkers.history import Violation
 from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.simulator import SeedResult, Simulation
 

@@ -7,11 +7,18 @@ unmodified product, and some mutants name a scenario that kills them.
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from contextlib import nullcontext
 from dataclasses import replace
+from typing import NamedTuple
 
 from sequencer.crypto.hashing import ZERO_DIGEST
-from sequencer.simulation.directed import Stage
+from sequencer.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
+from sequencer.simulation.runner import Mutate
 from sequencer.simulation.runtime.network import LOST
+from sequencer.simulation.runtime.node import SimulatedNode
+from sequencer.simulation.runtime.scheduler import MILLISECOND, SECOND
+from sequencer.simulation.simulator import Simulation
 from sequencer.types.batch import Batch, BatchHeader, compute_payload_hash, encode_payload
 from sequencer.types.bundle import Bundle, Leg, Operation
 from sequencer.types.effects import PersistVote
@@ -34,22 +41,112 @@ from sequencer.types.recovery import RecordKind, VoteRecord
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from sequencer.types.vote import Certificate, Proposal, Vote, VoteKind
 
+Intercept = Callable[[int, int, PeerMessage], int | None]
+"""Maps (source, target, message) to a delay in microseconds, `LOST`, or None for the normal delay."""
 
-def make_item(stage: Stage, sequence: int, channel: int = 0) -> bytes:
+
+class ScenarioHarness:
+    """Four freshly started validators without random faults. The caller advances time."""
+
+    def __init__(self, seed: int = 1) -> None:
+        self.simulation = Simulation(seed, SimulationOptions(faults=(), parameters=SIMULATION_PARAMETERS))
+        self.simulation.start()
+
+    @property
+    def nodes(self) -> list[SimulatedNode]:
+        """The validators."""
+        return self.simulation.nodes
+
+    def get_leader(self, view: int) -> int:
+        """Return the leader of a view."""
+        return self.simulation.genesis.committee.get_leader(view)
+
+    def intercept(self, intercept: Intercept | None) -> None:
+        """Install a function that delays or drops messages, or remove it with None."""
+        self.simulation.network.intercept = intercept
+
+    def advance(self, seconds: float) -> None:
+        """Run for `seconds` of simulated time."""
+        self.simulation.advance(int(seconds * SECOND))
+
+    def advance_until(self, condition: Callable[[], bool], seconds: float) -> bool:
+        """Run until the condition holds or `seconds` have passed, and return whether it holds."""
+        for _ in range(int(seconds * 200)):
+            if condition():
+                return True
+            self.simulation.advance(5 * MILLISECOND)
+        return condition()
+
+    def get_height(self, node: int) -> int:
+        """Return the node's latest delivered height."""
+        return max(self.nodes[node].store.durable.blocks, default=0)
+
+    def get_position(self, node: int, lane: int) -> int:
+        """Return how far a node has delivered a lane."""
+        blocks = self.nodes[node].store.durable.blocks
+        return blocks[max(blocks)].header.cut[lane].position if blocks else 0
+
+    def has_logged(self, node: int, kind: RecordKind, number: int) -> bool:
+        """Return whether the node's vote log has a durable record of this kind for the view `number`."""
+        return any(r.kind is kind and r.number == number for r in self.nodes[node].store.durable.votes)
+
+    def crash(self, node: int) -> None:
+        """Kill a node and its connections."""
+        self.nodes[node].crash()
+        self.simulation.network.drop_node(node)
+
+    def restart(self, node: int) -> None:
+        """Restart a node from its disk and reconnect it."""
+        self.nodes[node].boot()
+        self.simulation.network.reconnect_node(node)
+
+    def submit(self, node: int, item: bytes) -> None:
+        """Submit an encoded item as a client."""
+        self.nodes[node].submit(1, (item,))
+
+
+DirectedScenario = Callable[[ScenarioHarness], bool]
+"""A scripted run that returns whether the protocol reached the expected state."""
+
+
+class ScenarioResult(NamedTuple):
+    """The result of a scenario."""
+
+    completed: bool
+    rules: tuple[str, ...]
+    """The violated rules, in the order in which they were reported."""
+    detail: str = ""
+    """A description of the first violation."""
+
+
+def run_scenario(scenario: DirectedScenario, mutate: Mutate | None = None) -> ScenarioResult:
+    """Run a scenario, inside the context `mutate()` if one is given."""
+    with mutate() if mutate is not None else nullcontext():
+        harness = ScenarioHarness()
+        completed = scenario(harness)
+    violations = harness.simulation.history.violations
+    detail = violations[0].detail if violations else ""
+    return ScenarioResult(completed, tuple(violation.rule for violation in violations), detail)
+
+
+PASSED = ScenarioResult(True, ())
+
+
+def make_item(harness: ScenarioHarness, sequence: int, channel: int = 0) -> bytes:
     """Return a signed transaction from the first account that sets one key."""
-    workload = stage.simulation.clients.workload
+    workload = harness.simulation.clients.workload
     payer = workload.accounts[0]
     leg = Leg(3, payer, (), (Operation("set", (f"kv/directed{sequence}", 1)),), None)
-    chain_id = stage.simulation.genesis.chain_id
+    chain_id = harness.simulation.genesis.chain_id
     bundle = Bundle(chain_id, payer, channel, sequence, 0, 2**40, 0, (), (leg,))
     signed: SignedBundle = workload.sign_bundle(bundle)
     return signed.item_bytes
 
 
-def play_forwarding_deadlock(stage: Stage) -> bool:
+def forwarding_deadlock(harness: ScenarioHarness) -> bool:
     """The network must progress when only one validator sees view 1 notarized and the next leader is silent (F1-F4)."""
-    byzantine = stage.get_leader(2)
-    proposer = stage.get_leader(1)
+    byzantine = harness.get_leader(2)
+    proposer = harness.get_leader(1)
     late, chosen = (node for node in range(4) if node not in (byzantine, proposer))
 
     def intercept(source: int, target: int, message: PeerMessage) -> int | None:
@@ -59,17 +156,17 @@ def play_forwarding_deadlock(stage: Stage) -> bool:
         is_first = isinstance(message, Proposal) and message.header.view == 1
         return LOST if is_first and target == late else 1_000
 
-    stage.advance(0.1)
-    stage.intercept(intercept)
-    stage.advance(40)
-    return all(stage.get_height(node) >= 3 for node in (proposer, late, chosen))
+    harness.advance(0.1)
+    harness.intercept(intercept)
+    harness.advance(40)
+    return all(harness.get_height(node) >= 3 for node in (proposer, late, chosen))
 
 
-def play_lost_push(stage: Stage) -> bool:
+def lost_push(harness: ScenarioHarness) -> bool:
     """A batch lost with a connection must be pushed again and ordered, even with one validator down (L2b)."""
-    owner, dead, victim = stage.get_leader(1), stage.get_leader(2), stage.get_leader(3)
-    stage.advance(1)
-    stage.crash(dead)
+    owner, dead, victim = harness.get_leader(1), harness.get_leader(2), harness.get_leader(3)
+    harness.advance(1)
+    harness.crash(dead)
     is_disconnected = False
 
     def intercept(source: int, target: int, message: PeerMessage) -> int | None:
@@ -78,47 +175,47 @@ def play_lost_push(stage: Stage) -> bool:
             return LOST  # Fetching would hide a missing resend.
         if isinstance(message, Batch) and (source, target) == (owner, victim) and not is_disconnected:
             is_disconnected = True
-            stage.simulation.network.break_connection(min(owner, victim), max(owner, victim))
+            harness.simulation.network.break_connection(min(owner, victim), max(owner, victim))
         # Hold back proposals, or the victim's vote would get the batch ordered.
-        is_early = stage.simulation.scheduler.now_us < 2_500_000
+        is_early = harness.simulation.scheduler.now_us < 2_500_000
         return LOST if is_disconnected and is_early and isinstance(message, Batch | Proposal) else None
 
-    stage.intercept(intercept)
-    stage.submit(owner, make_item(stage, 0))
-    stage.advance(30)
-    return is_disconnected and all(stage.get_position(node, owner) == 1 for node in range(4) if node != dead)
+    harness.intercept(intercept)
+    harness.submit(owner, make_item(harness, 0))
+    harness.advance(30)
+    return is_disconnected and all(harness.get_position(node, owner) == 1 for node in range(4) if node != dead)
 
 
-def play_sequence_gap(stage: Stage) -> bool:
+def sequence_gap(harness: ScenarioHarness) -> bool:
     """Two transactions must both commit when they are submitted in reverse order to different validators (A6)."""
-    stage.advance(1)
-    stage.submit(0, make_item(stage, 1))
-    stage.advance(4)
-    stage.submit(1, make_item(stage, 0))
-    stage.advance(15)
-    results = [result for block in stage.simulation.execution.get_blocks() for result in block.results]
+    harness.advance(1)
+    harness.submit(0, make_item(harness, 1))
+    harness.advance(4)
+    harness.submit(1, make_item(harness, 0))
+    harness.advance(15)
+    results = [result for block in harness.simulation.execution.get_blocks() for result in block.results]
     return [result.status for result in results if result.status is not Status.INADMISSIBLE] == [Status.COMMIT] * 2
 
 
-def play_gap_below_tip(stage: Stage) -> bool:
+def gap_below_tip(harness: ScenarioHarness) -> bool:
     """A validator that has a lane's second batch but not its first must not announce the second (L4)."""
-    owner, victim = stage.get_leader(1), stage.get_leader(4)
+    owner, victim = harness.get_leader(1), harness.get_leader(4)
 
     def intercept(source: int, target: int, message: PeerMessage) -> int | None:
         is_first = isinstance(message, Batch) and message.header.position == 1 and (source, target) == (owner, victim)
-        is_early = stage.simulation.scheduler.now_us < 3_000_000
+        is_early = harness.simulation.scheduler.now_us < 3_000_000
         return LOST if is_early and (is_first or isinstance(message, Proposal)) else None
 
-    stage.advance(1)
-    stage.intercept(intercept)
+    harness.advance(1)
+    harness.intercept(intercept)
     for sequence in range(2):
-        stage.submit(owner, make_item(stage, sequence))
-        stage.advance(0.3)
-    stage.advance(10)
-    return stage.get_position(victim, owner) == 2
+        harness.submit(owner, make_item(harness, sequence))
+        harness.advance(0.3)
+    harness.advance(10)
+    return harness.get_position(victim, owner) == 2
 
 
-def play_restart_with_finalize(stage: Stage) -> bool:
+def restart_with_finalize(harness: ScenarioHarness) -> bool:
     """The network must recover when all validators crash after only two have logged a finalize vote (F5)."""
     finalizers, others = (0, 1), (2, 3)
 
@@ -127,134 +224,134 @@ def play_restart_with_finalize(stage: Stage) -> bool:
             return LOST
         return None
 
-    stage.advance(0.1)
-    stage.intercept(intercept)
-    ready = stage.advance_until(lambda: all(stage.has_logged(n, RecordKind.FINALIZE, 1) for n in finalizers), 10)
+    harness.advance(0.1)
+    harness.intercept(intercept)
+    ready = harness.advance_until(lambda: all(harness.has_logged(n, RecordKind.FINALIZE, 1) for n in finalizers), 10)
     for node in range(4):
-        stage.crash(node)
-    stage.intercept(None)
-    stage.advance(2)
+        harness.crash(node)
+    harness.intercept(None)
+    harness.advance(2)
     for node in range(4):
-        stage.restart(node)
-    stage.advance(30)
-    return ready and all(stage.get_height(node) >= 3 for node in range(4))
+        harness.restart(node)
+    harness.advance(30)
+    return ready and all(harness.get_height(node) >= 3 for node in range(4))
 
 
-def play_late_notarization(stage: Stage) -> bool:
+def late_notarization(harness: ScenarioHarness) -> bool:
     """A validator that restarts after voting in view 5 must not vote finalize on a notarization of view 3 (V12)."""
     digest = bytes([3]) * 32
     for node in range(4):
-        stage.crash(node)
+        harness.crash(node)
     records = (VoteRecord(RecordKind.NOTARIZE, 0, 3, digest), VoteRecord(RecordKind.NULLIFY, 0, 5, ZERO_DIGEST))
     for record in records:
-        stage.nodes[0].store.append_vote(PersistVote(record))
-    stage.nodes[0].store.sync()
-    stage.nodes[0].boot()
-    message = compute_signing_bytes(stage.simulation.genesis.chain_id, 0, SignatureKind.NOTARIZE, 3, digest)
-    signers = [peer.config.signer for peer in stage.nodes[1:]]
+        harness.nodes[0].store.append_vote(PersistVote(record))
+    harness.nodes[0].store.sync()
+    harness.nodes[0].boot()
+    message = compute_signing_bytes(harness.simulation.genesis.chain_id, 0, SignatureKind.NOTARIZE, 3, digest)
+    signers = [peer.config.signer for peer in harness.nodes[1:]]
     signatures = tuple(signer.sign(message) for signer in signers if signer is not None)
-    stage.nodes[0].on_message(1, Certificate(VoteKind.NOTARIZE, 0, 3, digest, (1, 2, 3), signatures))
-    stage.advance(1)
-    return not stage.has_logged(0, RecordKind.FINALIZE, 3)
+    harness.nodes[0].on_message(1, Certificate(VoteKind.NOTARIZE, 0, 3, digest, (1, 2, 3), signatures))
+    harness.advance(1)
+    return not harness.has_logged(0, RecordKind.FINALIZE, 3)
 
 
-def play_restart_alone(stage: Stage) -> bool:
+def restart_alone(harness: ScenarioHarness) -> bool:
     """A validator that logs a finalize vote and restarts without peers must not nullify that view (V11)."""
 
     def intercept(source: int, target: int, message: PeerMessage) -> int | None:
         return LOST if isinstance(message, Vote) and message.kind is VoteKind.FINALIZE else None
 
-    stage.advance(0.1)
-    stage.intercept(intercept)
-    ready = stage.advance_until(lambda: stage.has_logged(0, RecordKind.FINALIZE, 1), 10)
+    harness.advance(0.1)
+    harness.intercept(intercept)
+    ready = harness.advance_until(lambda: harness.has_logged(0, RecordKind.FINALIZE, 1), 10)
     for node in range(4):
-        stage.crash(node)
-    stage.advance(1)
-    stage.nodes[0].boot()
-    stage.advance(20)
-    return ready and not stage.has_logged(0, RecordKind.NULLIFY, 1)
+        harness.crash(node)
+    harness.advance(1)
+    harness.nodes[0].boot()
+    harness.advance(20)
+    return ready and not harness.has_logged(0, RecordKind.NULLIFY, 1)
 
 
-def play_restart_with_own_batch(stage: Stage) -> bool:
+def restart_with_own_batch(harness: ScenarioHarness) -> bool:
     """A validator that crashes with an unordered batch must extend that batch after it restarts (L1)."""
 
     def intercept(source: int, target: int, message: PeerMessage) -> int | None:
-        return LOST if isinstance(message, Proposal) and stage.simulation.scheduler.now_us < 4_000_000 else None
+        return LOST if isinstance(message, Proposal) and harness.simulation.scheduler.now_us < 4_000_000 else None
 
-    stage.intercept(intercept)
-    stage.advance(1)
-    stage.submit(0, make_item(stage, 0))
-    stage.advance(0.5)
-    stage.crash(0)
-    stage.restart(0)
-    stage.submit(0, make_item(stage, 0, channel=1))
-    stage.advance(20)
-    return all(stage.get_position(node, 0) == 2 for node in range(4))
+    harness.intercept(intercept)
+    harness.advance(1)
+    harness.submit(0, make_item(harness, 0))
+    harness.advance(0.5)
+    harness.crash(0)
+    harness.restart(0)
+    harness.submit(0, make_item(harness, 0, channel=1))
+    harness.advance(20)
+    return all(harness.get_position(node, 0) == 2 for node in range(4))
 
 
-def play_long_absence(stage: Stage) -> bool:
+def long_absence(harness: ScenarioHarness) -> bool:
     """A validator must catch up after missing more blocks than fit in one sync response (R2)."""
-    stage.advance(3)
-    stage.crash(3)
+    harness.advance(3)
+    harness.crash(3)
     for sequence in range(10):
-        stage.submit(sequence % 3, make_item(stage, sequence))
-        stage.advance(8)
-    gap = stage.get_height(0) - stage.get_height(3)
-    stage.restart(3)
-    stage.advance(10)
-    return gap > MAX_SYNC_BLOCKS and stage.get_height(3) >= stage.get_height(0) - 1
+        harness.submit(sequence % 3, make_item(harness, sequence))
+        harness.advance(8)
+    gap = harness.get_height(0) - harness.get_height(3)
+    harness.restart(3)
+    harness.advance(10)
+    return gap > MAX_SYNC_BLOCKS and harness.get_height(3) >= harness.get_height(0) - 1
 
 
-def play_relayed_vote(stage: Stage) -> bool:
+def relayed_vote(harness: ScenarioHarness) -> bool:
     """A vote that a Byzantine validator relays as its own must not complete a quorum (G4)."""
     # The Byzantine validator leads view 2, so that no proposal reveals the real certificate.
-    witness, byzantine = stage.get_leader(1), stage.get_leader(2)
+    witness, byzantine = harness.get_leader(1), harness.get_leader(2)
     victim, silent = (node for node in range(4) if node not in (witness, byzantine))
-    stage.simulation.ledger.faulty.add(byzantine)
+    harness.simulation.history.faulty.add(byzantine)
 
     def intercept(source: int, target: int, message: PeerMessage) -> int | None:
         is_vote = isinstance(message, Vote) and message.view == 1 and message.kind is VoteKind.NOTARIZE
         if is_vote and source == witness and target == victim:
-            stage.simulation.scheduler.call_after(2_000, stage.nodes[victim].on_message, byzantine, message)
+            harness.simulation.scheduler.call_after(2_000, harness.nodes[victim].on_message, byzantine, message)
         is_lost = source == byzantine or (is_vote and source == silent) or isinstance(message, Certificate | Hello)
         return LOST if is_lost else 1_000
 
-    stage.advance(0.1)
-    stage.intercept(intercept)
-    stage.advance(3)
-    has_finalized = stage.has_logged(victim, RecordKind.FINALIZE, 1)
-    stage.intercept(None)
-    stage.advance(20)
-    return not has_finalized and all(stage.get_height(node) >= 3 for node in (victim, witness, silent))
+    harness.advance(0.1)
+    harness.intercept(intercept)
+    harness.advance(3)
+    has_finalized = harness.has_logged(victim, RecordKind.FINALIZE, 1)
+    harness.intercept(None)
+    harness.advance(20)
+    return not has_finalized and all(harness.get_height(node) >= 3 for node in (victim, witness, silent))
 
 
-def play_unreadable_evidence(stage: Stage) -> bool:
+def malformed_evidence(harness: ScenarioHarness) -> bool:
     """A malformed nullify vote that names a block must not produce evidence that fails to verify (X3)."""
-    byzantine, view, digest = stage.get_leader(2), 5, bytes([7]) * 32
-    stage.simulation.ledger.faulty.add(byzantine)
-    signer = stage.nodes[byzantine].config.signer
+    byzantine, view, digest = harness.get_leader(2), 5, bytes([7]) * 32
+    harness.simulation.history.faulty.add(byzantine)
+    signer = harness.nodes[byzantine].config.signer
     assert signer is not None
     finalize, nullify = (
-        signer.sign(compute_signing_bytes(stage.simulation.genesis.chain_id, 0, kind, view, digest))
+        signer.sign(compute_signing_bytes(harness.simulation.genesis.chain_id, 0, kind, view, digest))
         for kind in (SignatureKind.FINALIZE, SignatureKind.NULLIFY)
     )
-    stage.advance(0.1)
+    harness.advance(0.1)
     others = [node for node in range(4) if node != byzantine]
     for node in others:
-        stage.nodes[node].on_message(byzantine, Vote(VoteKind.FINALIZE, 0, view, digest, finalize))
-        stage.nodes[node].on_message(
+        harness.nodes[node].on_message(byzantine, Vote(VoteKind.FINALIZE, 0, view, digest, finalize))
+        harness.nodes[node].on_message(
             byzantine, SignedDigest(SignatureKind.NULLIFY, 0, byzantine, view, digest, nullify)
         )
-    stage.advance(5)
-    return all(stage.get_height(node) >= 3 for node in others)
+    harness.advance(5)
+    return all(harness.get_height(node) >= 3 for node in others)
 
 
-def play_skipped_view(stage: Stage) -> bool:
+def skipped_view(harness: ScenarioHarness) -> bool:
     """Validators must reject a proposal that skips a view without a nullification (V3)."""
-    byzantine = stage.get_leader(4)
-    others = [node for node in stage.nodes if node.index != byzantine]
-    stage.simulation.ledger.faulty.add(byzantine)
-    headers = stage.simulation.ledger.headers
+    byzantine = harness.get_leader(4)
+    others = [node for node in harness.nodes if node.index != byzantine]
+    harness.simulation.history.faulty.add(byzantine)
+    headers = harness.simulation.history.headers
 
     def send_forged(proposal: Proposal) -> None:
         header = proposal.header
@@ -266,15 +363,15 @@ def play_skipped_view(stage: Stage) -> bool:
             parent_digest=parent.digest,
             cut=parent.cut,
         )
-        signer = stage.nodes[byzantine].config.signer
+        signer = harness.nodes[byzantine].config.signer
         assert signer is not None
         message = compute_signing_bytes(
-            stage.simulation.genesis.chain_id, 0, SignatureKind.PROPOSAL, forged_header.view, forged_header.digest
+            harness.simulation.genesis.chain_id, 0, SignatureKind.PROPOSAL, forged_header.view, forged_header.digest
         )
         forged = Proposal(forged_header, proposal.justification, signer.sign(message))
-        stage.simulation.observers.on_sent(stage.nodes[byzantine], None, forged)
+        harness.simulation.observers.on_sent(harness.nodes[byzantine], None, forged)
         for node in others:
-            stage.simulation.scheduler.call_after(1_000, node.on_message, byzantine, forged)
+            harness.simulation.scheduler.call_after(1_000, node.on_message, byzantine, forged)
 
     def intercept(source: int, target: int, message: PeerMessage) -> int | None:
         if isinstance(message, Vote) and message.kind is VoteKind.FINALIZE and message.view == 3:
@@ -285,19 +382,19 @@ def play_skipped_view(stage: Stage) -> bool:
             send_forged(message)
         return LOST
 
-    stage.intercept(intercept)
-    stage.advance(30)
-    return all(stage.get_height(node.index) >= 5 for node in others)
+    harness.intercept(intercept)
+    harness.advance(30)
+    return all(harness.get_height(node.index) >= 5 for node in others)
 
 
-def play_skipped_notarization(stage: Stage) -> bool:
+def skipped_notarization(harness: ScenarioHarness) -> bool:
     """A validator must request a nullification that does not fit in a proposal's justification (P3).
 
     One validator sees view 1 notarized while the others see it nullified. Proposals are then dropped until more views
     have been skipped than one justification can cover. That validator must still vote for the next proposal.
     """
-    view = 2 + stage.simulation.genesis.parameters.max_justification_certificates + 1
-    witness = next(node for node in range(4) if node not in (stage.get_leader(1), stage.get_leader(view)))
+    view = 2 + harness.simulation.genesis.parameters.max_justification_certificates + 1
+    witness = next(node for node in range(4) if node not in (harness.get_leader(1), harness.get_leader(view)))
     has_requested = False
 
     def intercept(source: int, target: int, message: PeerMessage) -> int | None:
@@ -313,46 +410,48 @@ def play_skipped_notarization(stage: Stage) -> bool:
         is_withheld = isinstance(certificate, Certificate) and certificate.view == 1 and witness in (source, target)
         return LOST if is_withheld and not has_requested else None
 
-    stage.advance(0.1)
-    stage.intercept(intercept)
-    return stage.advance_until(lambda: stage.has_logged(witness, RecordKind.NOTARIZE, view), 110)
+    harness.advance(0.1)
+    harness.intercept(intercept)
+    return harness.advance_until(lambda: harness.has_logged(witness, RecordKind.NOTARIZE, view), 110)
 
 
-def play_log_of_another_epoch(stage: Stage) -> bool:
+def log_of_another_epoch(harness: ScenarioHarness) -> bool:
     """A restarting validator must ignore vote log records from another epoch (R1)."""
-    stage.advance(0.1)
-    stage.crash(0)
+    harness.advance(0.1)
+    harness.crash(0)
     for kind in (RecordKind.NOTARIZE, RecordKind.FINALIZE):
-        stage.nodes[0].store.append_vote(PersistVote(VoteRecord(kind, 7, 1_000, bytes([7]) * 32)))
-    stage.nodes[0].store.sync()
-    stage.restart(0)
-    stage.advance(20)
-    return all(stage.get_height(node) >= 3 for node in range(4)) and not stage.has_logged(0, RecordKind.NULLIFY, 1_000)
+        harness.nodes[0].store.append_vote(PersistVote(VoteRecord(kind, 7, 1_000, bytes([7]) * 32)))
+    harness.nodes[0].store.sync()
+    harness.restart(0)
+    harness.advance(20)
+    return all(harness.get_height(node) >= 3 for node in range(4)) and not harness.has_logged(
+        0, RecordKind.NULLIFY, 1_000
+    )
 
 
-def play_store_behind_the_log(stage: Stage) -> bool:
+def store_behind_the_log(harness: ScenarioHarness) -> bool:
     """A validator that loses its latest blocks but not its vote log must catch up without equivocating (D1)."""
     for sequence in range(4):
-        stage.submit(sequence % 3, make_item(stage, sequence))
-        stage.advance(4)
-    stage.crash(3)
-    blocks = stage.nodes[3].store.durable.blocks
+        harness.submit(sequence % 3, make_item(harness, sequence))
+        harness.advance(4)
+    harness.crash(3)
+    blocks = harness.nodes[3].store.durable.blocks
     height = max(blocks)
     for lost in range(max(1, height - 3), height + 1):
         del blocks[lost]
-    stage.restart(3)
-    stage.advance(15)
-    return height >= 4 and stage.get_height(3) >= max(height, stage.get_height(0) - 1)
+    harness.restart(3)
+    harness.advance(15)
+    return height >= 4 and harness.get_height(3) >= max(height, harness.get_height(0) - 1)
 
 
-def play_fork_above_finality(stage: Stage) -> bool:
+def fork_above_finality(harness: ScenarioHarness) -> bool:
     """A validator must not announce two batches at one lane position, even across a restart (L4).
 
     The victim holds one fork of a lane while the other is finalized, and announces a batch on top of the finalized
     fork. It crashes before the finalized block is durable, and then receives a batch that extends its original fork.
     """
-    byzantine, victim, *others = (stage.get_leader(view) for view in (4, 3, 1, 2))
-    stage.simulation.ledger.faulty.add(byzantine)
+    byzantine, victim, *others = (harness.get_leader(view) for view in (4, 3, 1, 2))
+    harness.simulation.history.faulty.add(byzantine)
     is_isolated = False
 
     def intercept(source: int, target: int, message: PeerMessage) -> int | None:
@@ -361,42 +460,42 @@ def play_fork_above_finality(stage: Stage) -> bool:
         reveals_fork = source == victim and isinstance(message, Proposal | Have | SignedDigest)
         return LOST if byzantine in (source, target) or informs_victim or reveals_fork else None
 
-    stage.intercept(intercept)
-    stage.advance(1)
-    first = make_batch(stage, byzantine, 1, ZERO_DIGEST, 0)
-    held, finalized = (make_batch(stage, byzantine, 2, first.digest, label) for label in (1, 2))
-    push(stage, first, *others, victim)
-    push(stage, held, victim)
-    push(stage, finalized, *others)
-    stage.advance(8)
-    is_fork_finalized = [stage.get_position(node, byzantine) for node in (victim, *others)] == [1, 2, 2]
-    push(stage, make_batch(stage, byzantine, 3, finalized.digest, 3), victim)
-    stage.advance(1)
+    harness.intercept(intercept)
+    harness.advance(1)
+    first = make_batch(harness, byzantine, 1, ZERO_DIGEST, 0)
+    held, finalized = (make_batch(harness, byzantine, 2, first.digest, label) for label in (1, 2))
+    push(harness, first, *others, victim)
+    push(harness, held, victim)
+    push(harness, finalized, *others)
+    harness.advance(8)
+    is_fork_finalized = [harness.get_position(node, byzantine) for node in (victim, *others)] == [1, 2, 2]
+    push(harness, make_batch(harness, byzantine, 3, finalized.digest, 3), victim)
+    harness.advance(1)
     is_isolated = True
-    stage.crash(victim)
-    stage.restart(victim)
-    push(stage, make_batch(stage, byzantine, 3, held.digest, 4), victim)
-    stage.advance(1)
-    stage.crash(victim)
-    stage.intercept(None)
-    stage.restart(victim)
-    stage.advance(10)
-    return is_fork_finalized and stage.get_position(victim, byzantine) >= 2
+    harness.crash(victim)
+    harness.restart(victim)
+    push(harness, make_batch(harness, byzantine, 3, held.digest, 4), victim)
+    harness.advance(1)
+    harness.crash(victim)
+    harness.intercept(None)
+    harness.restart(victim)
+    harness.advance(10)
+    return is_fork_finalized and harness.get_position(victim, byzantine) >= 2
 
 
-def make_batch(stage: Stage, lane: int, position: int, parent: Digest, label: int) -> Batch:
+def make_batch(harness: ScenarioHarness, lane: int, position: int, parent: Digest, label: int) -> Batch:
     """Return a batch signed by the lane's owner. Different labels give conflicting batches."""
-    config = stage.nodes[lane].config
+    config = harness.nodes[lane].config
     assert config.signer is not None
-    payload = encode_payload((make_item(stage, 0, channel=label),))
+    payload = encode_payload((make_item(harness, 0, channel=label),))
     header = BatchHeader(0, lane, position, parent, compute_payload_hash(payload), len(payload), 1)
     signature = config.signer.sign(header.compute_signing_bytes(config.genesis.chain_id))
     return Batch(header, signature, payload)
 
 
-def push(stage: Stage, batch: Batch, *targets: int) -> None:
+def push(harness: ScenarioHarness, batch: Batch, *targets: int) -> None:
     """Deliver a batch from its lane's owner to `targets`."""
-    owner = stage.nodes[batch.header.lane]
-    stage.simulation.observers.on_sent(owner, None, batch)
+    owner = harness.nodes[batch.header.lane]
+    harness.simulation.observers.on_sent(owner, None, batch)
     for target in targets:
-        stage.simulation.scheduler.call_after(1_000, stage.nodes[target].on_message, owner.index, batch)
+        harness.simulation.scheduler.call_after(1_000, harness.nodes[target].on_message, owner.index, batch)

@@ -20,16 +20,16 @@ from sequencer.simulation.byzantine.node import ByzantineNode
 from sequencer.simulation.byzantine.registry import BEHAVIOURS, draw_behaviours
 from sequencer.simulation.checkers.agreement import CertificateChecker, OrderChecker, PrefixChecker
 from sequencer.simulation.checkers.amplification import AmplificationChecker
-from sequencer.simulation.checkers.answers import AnswerChecker
 from sequencer.simulation.checkers.availability import AvailabilityChecker, HaveChecker
 from sequencer.simulation.checkers.bounds import BoundsChecker
-from sequencer.simulation.checkers.commitments import CommitmentChecker, CommitmentMonitor
-from sequencer.simulation.checkers.evidence import EvidenceChecker, OffenceChecker
+from sequencer.simulation.checkers.commitments import CheckpointSigningChecker, CommitmentChecker
+from sequencer.simulation.checkers.evidence import EquivocationChecker, EvidenceChecker
 from sequencer.simulation.checkers.execution import AtomicityChecker, ExecutionChecker
-from sequencer.simulation.checkers.ledger import Ledger, Violation
+from sequencer.simulation.checkers.history import RunHistory, Violation
 from sequencer.simulation.checkers.monitors import make_monitors
-from sequencer.simulation.checkers.progress import BanChecker, HonestyChecker, InclusionChecker, ProgressChecker
-from sequencer.simulation.checkers.votes import SignatureChecker, VotingRulesChecker
+from sequencer.simulation.checkers.progress import BanChecker, InclusionChecker, NodeHealthChecker, ProgressChecker
+from sequencer.simulation.checkers.submissions import SubmissionChecker
+from sequencer.simulation.checkers.votes import DoubleSignChecker, VotingRulesChecker
 from sequencer.simulation.clients import STOP_US, Clients
 from sequencer.simulation.faults.fault import HEAL_US, Fault
 from sequencer.simulation.faults.injector import FaultInjector
@@ -115,8 +115,8 @@ class Simulation:
         """Stateless validation has the same result on every node, so the nodes share a cache."""
         self.trace = Trace(self.scheduler)
         self.roles = draw_roles(random.Random(f"{seed}/cast"), options.get_powers(), options.byzantine)
-        self.ledger = Ledger(self.scheduler, self.genesis, self.roles.byzantine, self._verifier)
-        self.ledger.on_broken = self.scheduler.stop
+        self.history = RunHistory(self.scheduler, self.genesis, self.roles.byzantine, self._verifier)
+        self.history.on_failure = self.scheduler.stop
         self.behaviours = draw_behaviours(
             random.Random(f"{seed}/behaviours"), self.genesis.committee, self.roles.byzantine, options.behaviours
         )
@@ -130,7 +130,7 @@ class Simulation:
         self.nodes = self._make_nodes(scheme)
         self.correct = [node for node in self.nodes if node.index not in self.roles.byzantine]
         """The nodes that are not Byzantine."""
-        self.injector = FaultInjector(seed, self.scheduler, self.network, self.nodes, self.ledger.faulty)
+        self.injector = FaultInjector(seed, self.scheduler, self.network, self.nodes, self.history.faulty)
         self.plan = self._draw_plan() if options.plan is None else options.plan
 
     def _get_enabled(self) -> tuple[str, ...]:
@@ -142,42 +142,42 @@ class Simulation:
         return plan_faults(self.seed, size, self.roles, drift_ms, self.options.faults)
 
     def _attach_checkers(self, economy: GenesisAllocation) -> None:
-        size, ledger = self.options.validators, self.ledger
+        size, history = self.options.validators, self.history
         self.recorder = Recorder(self.trace)
-        self.certificates = CertificateChecker(ledger)
-        self.progress = ProgressChecker(ledger)
-        self.inclusion = InclusionChecker(ledger, STOP_US)
+        self.certificates = CertificateChecker(history)
+        self.progress = ProgressChecker(history)
+        self.inclusion = InclusionChecker(history, STOP_US)
         reference = ReferenceInterpreter(self.genesis)
         workload = economy.make_workload(self.genesis, random.Random(f"{self.seed}/workload"))
         clients_rng = random.Random(f"{self.seed}/clients")
-        self.clients = Clients(self.scheduler, clients_rng, workload, ledger, self._check_item, reference)
-        self.execution = ExecutionChecker(ledger, reference, self._check_item)
-        self.commitments = CommitmentChecker(ledger)
-        self.atomicity = AtomicityChecker(ledger, economy, self.clients, self.execution.counts)
-        self.evidence = EvidenceChecker(ledger, self._verifier)
-        self.offences = OffenceChecker(ledger, self.evidence, self.behaviours)
-        self.bans = BanChecker(ledger)
-        self.bounds = BoundsChecker(ledger)
+        self.clients = Clients(self.scheduler, clients_rng, workload, history, self._check_item, reference)
+        self.execution = ExecutionChecker(history, reference, self._check_item)
+        self.commitments = CommitmentChecker(history)
+        self.atomicity = AtomicityChecker(history, economy, self.clients, self.execution.counts)
+        self.evidence = EvidenceChecker(history, self._verifier)
+        self.offences = EquivocationChecker(history, self.evidence, self.behaviours)
+        self.bans = BanChecker(history)
+        self.bounds = BoundsChecker(history)
         for observer in (
             self.recorder,
-            ledger,
-            *make_monitors(ledger, size),
+            history,
+            *make_monitors(history, size),
             self.certificates,
-            OrderChecker(ledger),
-            PrefixChecker(ledger, size),
-            SignatureChecker(ledger, size),
-            VotingRulesChecker(ledger),
-            AvailabilityChecker(ledger),
-            HaveChecker(ledger, size),
+            OrderChecker(history),
+            PrefixChecker(history, size),
+            DoubleSignChecker(history, size),
+            VotingRulesChecker(history),
+            AvailabilityChecker(history),
+            HaveChecker(history, size),
             self.execution,
             self.commitments,
             self.atomicity,
             self.inclusion,
-            HonestyChecker(ledger),
+            NodeHealthChecker(history),
             self.evidence,
-            AmplificationChecker(ledger, size),
-            CommitmentMonitor(ledger),
-            AnswerChecker(ledger, size, self.clients.bundles, self._check_item),
+            AmplificationChecker(history, size),
+            CheckpointSigningChecker(history),
+            SubmissionChecker(history, size, self.clients.bundles, self._check_item),
         ):
             self.observers.add(observer)
         if self.roles.byzantine:
@@ -204,8 +204,8 @@ class Simulation:
         config = ReplicaConfig(self.genesis, index, signer, self._verifier, cached_check=self._check_item)
         if index not in self.roles.byzantine:
             return SimulatedNode(environment, config, index, offset_ms)
-        watched = WatchedSigner(signer, index, self.genesis, self.ledger.add_signed)
-        environment = replace(environment, observer=Witness(self.ledger, self.recorder))
+        watched = WatchedSigner(signer, index, self.genesis, self.history.add_signed)
+        environment = replace(environment, observer=Witness(self.history, self.recorder))
         config = replace(config, signer=watched)
         node = ByzantineNode(environment, config, index, offset_ms, self.conspiracy)
         node.corrupt(tuple(BEHAVIOURS[name] for name in self.behaviours[index]), f"{self.seed}/byzantine")
@@ -225,12 +225,12 @@ class Simulation:
         if self.correct:
             self._check_bounds(0)
         self._run_until(HEAL_US)
-        self.progress.note_heal()
+        self.progress.record_heal()
         self._run_until(HEAL_US + PROGRESS_US)
-        if not self.ledger.is_broken:
+        if not self.history.has_failed:
             self.progress.check_after_heal(self.correct)
         self._run_until(SIMULATED_SECONDS * SECOND)
-        if not self.ledger.is_broken:
+        if not self.history.has_failed:
             self._check_end()
         return self._make_result()
 
@@ -251,15 +251,15 @@ class Simulation:
 
     def stop(self, rule: str, detail: str) -> SeedResult:
         """End the run with a violation that the caller detected, such as an exception."""
-        self.ledger.report(rule, 0, -1, detail)
+        self.history.report(rule, 0, -1, detail)
         return self._make_result()
 
     def _run_until(self, time_us: int) -> None:
         max_count = compute_event_limit(self.options.validators)
-        if not self.ledger.is_broken:
+        if not self.history.has_failed:
             self.scheduler.run_until(time_us, max_count)
-        if self.scheduler.event_count > max_count and not self.ledger.is_broken:
-            self.ledger.report("STOPPED", 0, -1, f"more than {max_count} events")
+        if self.scheduler.event_count > max_count and not self.history.has_failed:
+            self.history.report("STOPPED", 0, -1, f"more than {max_count} events")
 
     def _check_end(self) -> None:
         self.bounds.check(self.correct)
@@ -284,9 +284,9 @@ class Simulation:
         counts = self.execution.counts
         return SeedResult(
             seed=self.seed,
-            violations=tuple(self.ledger.violations),
+            violations=tuple(self.history.violations),
             simulated_seconds=self.scheduler.now_us / SECOND,
-            heights=max(self.ledger.log, default=0),
+            heights=max(self.history.log, default=0),
             transactions_final=counts["final"],
             bundles_committed=counts["bundles_committed"],
             bundles_aborted=counts["bundles_aborted"],
@@ -298,7 +298,7 @@ class Simulation:
             trace_hash=self.trace.get_hash(),
             faults=self.plan,
             enabled=self._get_enabled(),
-            last_actions=tuple(self.trace.format_last()) if self.ledger.violations else (),
+            last_actions=tuple(self.trace.format_last()) if self.history.violations else (),
         )
 
 

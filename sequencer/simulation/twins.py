@@ -21,7 +21,7 @@ from typing import NamedTuple, TypeAlias
 from sequencer.simulation.byzantine.behaviour import Behaviour
 from sequencer.simulation.byzantine.node import ByzantineNode
 from sequencer.simulation.byzantine.twins import SecondNode
-from sequencer.simulation.checkers.ledger import Violation
+from sequencer.simulation.checkers.history import Violation
 from sequencer.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
 from sequencer.simulation.runtime.network import LOST
 from sequencer.simulation.runtime.scheduler import MILLISECOND, SECOND
@@ -155,27 +155,27 @@ def run_plan(shape: Shape, plan: Plan, seed: int = 0) -> PlanResult:
         for right in range(left + 1, shape.validators):
             simulation.network.break_connection(left, right)
     _demand_progress(simulation)
-    ledger = simulation.ledger
-    return PlanResult(tuple(ledger.violations), _has_contradiction(simulation, len(plan)), max(ledger.log, default=0))
+    history = simulation.history
+    return PlanResult(tuple(history.violations), _has_contradiction(simulation, len(plan)), max(history.log, default=0))
 
 
 def _demand_progress(simulation: Simulation) -> None:
     """Demand new heights of every correct validator; ends as soon as they are there. # I12"""
-    goal = max(simulation.ledger.log, default=0) + MIN_HEIGHTS
+    goal = max(simulation.history.log, default=0) + MIN_HEIGHTS
     end_us = simulation.scheduler.now_us + PROGRESS_US
-    while simulation.scheduler.now_us < end_us and not simulation.ledger.is_broken:
+    while simulation.scheduler.now_us < end_us and not simulation.history.has_failed:
         simulation.advance(SECOND // 4)
         late = [node for node in simulation.correct if max(node.store.durable.blocks, default=0) < goal]
         if not late:
             return
-    if not simulation.ledger.violations:
-        simulation.ledger.report("I12", goal, late[0].index, f"{goal} heights were due")
+    if not simulation.history.violations:
+        simulation.history.report("I12", goal, late[0].index, f"{goal} heights were due")
 
 
 def _has_contradiction(simulation: Simulation, views: int) -> bool:
     """Tell whether a Byzantine key voted twice with one kind in a view that was split."""
     signed: set[tuple[int, VoteKind, int]] = set()
-    for (kind, view, _), signers in simulation.ledger.votes.items():
+    for (kind, view, _), signers in simulation.history.votes.items():
         for signer in sorted(signers & simulation.roles.byzantine) if view <= views else ():
             if (signer, kind, view) in signed:
                 return True
@@ -223,7 +223,7 @@ class _Script:
         led = [self._names[view.leader] for view in self._plan]
         later = [self._names[number % len(self._names)] for number in range(SCHEDULE_VIEWS - 1 - len(led))]
         leaders = (self._names[0], *led, *later)
-        vars(simulation.genesis.committee)["_schedule"] = simulation.ledger.chosen_leaders = leaders
+        vars(simulation.genesis.committee)["_schedule"] = simulation.history.leader_override = leaders
 
     def note_origin(self, message: PeerMessage, side: int) -> PeerMessage:
         """Return a copy of a message that remembers which replica of its key sent it."""

@@ -10,10 +10,10 @@ from random import Random
 import pytest
 
 from sequencer.interop.speculation import Speculation
-from sequencer.simulation.external.case import make_shape
-from sequencer.simulation.external.network import Items, Network
-from sequencer.simulation.external.nodes import Node
-from sequencer.simulation.external.oracle import Foresight
+from sequencer.simulation.external.case import make_config
+from sequencer.simulation.external.generator import Items, LogGenerator
+from sequencer.simulation.external.nodes import ExecutionNode
+from sequencer.simulation.external.oracle import VerdictOracle
 from sequencer.types.attestation import Verdict, VerdictAttestation
 from sequencer.types.block import BlockHeader
 from sequencer.types.outcome import ItemResult, Status
@@ -38,22 +38,22 @@ class Heard:
 class Executors:
     """One node per split rollup that runs it alone, and foretells after every block."""
 
-    def __init__(self, network: Network) -> None:
+    def __init__(self, network: LogGenerator) -> None:
         self._network = network
-        self._nodes = {rollup: Node(network.genesis, (rollup,)) for rollup in sorted(network.shape.split)}
+        self._nodes = {rollup: ExecutionNode(network.genesis, (rollup,)) for rollup in sorted(network.config.external)}
         self._speculations = {
-            rollup: Speculation(network.genesis, node.executor, rollup) for rollup, node in self._nodes.items()
+            rollup: Speculation(network.genesis, node.engine, rollup) for rollup, node in self._nodes.items()
         }
         self.counts: Counter[str] = Counter()
-        network.followers.append(self._on_block)
+        network.listeners.append(self._on_block)
 
     def _on_block(self, header: BlockHeader, items: Items, results: tuple[ItemResult, ...]) -> None:
         for node in self._nodes.values():
             node.execute(header, items)
-        stated = list(Foresight(self._network.reference).walk())
+        stated = list(VerdictOracle(self._network.reference).walk())
         heard = Heard(stated)
         for rollup, speculation in self._speculations.items():
-            if self._nodes[rollup].executor.is_frozen(rollup):
+            if self._nodes[rollup].engine.is_frozen(rollup):
                 continue
             foreseen = speculation.predict(heard)
             own = [statement for statement in stated if statement.rollup == rollup and self._is_due(statement, stated)]
@@ -77,7 +77,7 @@ class Executors:
 
 def play(seed: int) -> Counter[str]:
     """Play one case without a lying majority, whose word in the log would count; raises `AssertionError`."""
-    random, network = Random(seed), Network(seed, replace(make_shape(seed), liars=frozenset()))
+    random, network = Random(seed), LogGenerator(seed, replace(make_config(seed), compromised=frozenset()))
     executors = Executors(network)
     for _ in range(BLOCKS):
         network.add_block(random.randint(0, 7), random.randint(0, 1))

@@ -9,8 +9,8 @@ from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule, run_state_machine_as_test
 
-from sequencer.simulation.external.case import NODES, SUBSETS, Case, play_case
-from sequencer.simulation.external.network import Shape
+from sequencer.simulation.external.case import NODES, SUBSETS, Case, run_case
+from sequencer.simulation.external.generator import CaseConfig
 
 CASES_EACH = 50
 """For each choice of split rollups; 300 in all."""
@@ -43,23 +43,23 @@ class SplitMachine(RuleBasedStateMachine):
     ) -> None:
         """Draw the network; of one rollup now and then a majority lies."""
         liars = frozenset[int]() if liar is None else frozenset({self.split[liar % len(self.split)]})
-        self.case = Case(seed, Shape(frozenset(self.split), lags, undeclared, dropped, liars, is_ideal))
+        self.case = Case(seed, CaseConfig(frozenset(self.split), lags, undeclared, dropped, liars, is_ideal))
 
-    @precondition(lambda self: self.case.network.height < MAX_BLOCKS)
+    @precondition(lambda self: self.case.generator.height < MAX_BLOCKS)
     @rule(bundles=st.integers(0, 7), hostile=st.integers(0, 3))
     def add_block(self, bundles: int, hostile: int) -> None:
-        self.case.network.add_block(bundles, hostile)
+        self.case.generator.add_block(bundles, hostile)
 
-    @precondition(lambda self: self.case.network.height < MAX_BLOCKS)
+    @precondition(lambda self: self.case.generator.height < MAX_BLOCKS)
     @rule(bundles=st.integers(4, 10))
     def add_busy_blocks(self, bundles: int) -> None:
         for _ in range(3):
-            self.case.network.add_block(bundles)
+            self.case.generator.add_block(bundles)
 
     @rule(rollup=st.integers(0, 2))
     def crash_or_return(self, rollup: int) -> None:
-        split = sorted(self.case.network.shape.split)
-        self.case.toggle(split[rollup % len(split)])
+        split = sorted(self.case.generator.config.external)
+        self.case.toggle_executors(split[rollup % len(split)])
 
     @rule(node=st.integers(0, NODES - 1))
     def restart_node(self, node: int) -> None:
@@ -67,7 +67,7 @@ class SplitMachine(RuleBasedStateMachine):
 
     def teardown(self) -> None:
         if hasattr(self, "case"):
-            self.case.finish(SUBSETS[self.case.network.height % len(SUBSETS)])
+            self.case.finish(SUBSETS[self.case.generator.height % len(SUBSETS)])
 
 
 @pytest.mark.timeout(300)  # ten seconds alone, minutes beside a campaign
@@ -91,7 +91,7 @@ def test_cases_reach_every_kind_of_outcome() -> None:
     """Control of the cases: what never happens is not tested."""
     counts: Counter[str] = Counter()
     for seed in range(32):
-        counts.update(play_case(seed))
+        counts.update(run_case(seed))
     kinds = {"commits", "messages", "beats", "restarts", "freezes", "re-votes"}
     kinds |= {f"aborts {kind}" for kind in ("NO", "DEP", "TIMEOUT", "SUSPENDED")}
     kinds |= {f"inadmissible {kind}" for kind in ("STALE", "DUPLICATE", "PENDING_FULL", "DELIVERED", "NO_PROOF")}

@@ -6,18 +6,18 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from sequencer.simulation.checkers.agreement import CertificateChecker, PrefixChecker
-from sequencer.simulation.checkers.answers import AnswerChecker
 from sequencer.simulation.checkers.availability import AvailabilityChecker, HaveChecker, VoteAvailabilityChecker
 from sequencer.simulation.checkers.commitments import CommitmentChecker
-from sequencer.simulation.checkers.ledger import Ledger
+from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.checkers.progress import (
     MAX_FORGED,
     BanChecker,
-    HonestyChecker,
     InclusionChecker,
+    NodeHealthChecker,
     ProgressChecker,
 )
-from sequencer.simulation.checkers.votes import SignatureChecker, VotingRulesChecker
+from sequencer.simulation.checkers.submissions import SubmissionChecker
+from sequencer.simulation.checkers.votes import DoubleSignChecker, VotingRulesChecker
 from sequencer.simulation.runtime.scheduler import SECOND
 from sequencer.simulation.runtime.signatures import SimulatedScheme
 from sequencer.types.batch import encode_payload
@@ -31,7 +31,7 @@ from sequencer.types.peer_messages import PROTOCOL_VERSION, Have, HaveEntry, Hel
 from sequencer.types.primitives import Tip
 from sequencer.types.recovery import RecordKind, VoteRecord
 from sequencer.types.vote import Certificate, Vote, VoteKind
-from tests.simulation.scenes import Scene, make_batch
+from tests.support.checkers import CheckerHarness, make_batch
 
 A, B = bytes([1]) * 32, bytes([2]) * 32
 NO_DELIVERED = (0, 0, 0, 0)
@@ -39,8 +39,8 @@ NO_DELIVERED = (0, 0, 0, 0)
 
 def test_certificate_checker_accepts_a_chain_with_a_nullified_view() -> None:
     """A block whose skipped view is nullified may be finalized."""
-    scene = Scene()
-    CertificateChecker(scene.ledger)
+    scene = CheckerHarness()
+    CertificateChecker(scene.history)
     scene.certify(VoteKind.NULLIFY, 1)
     header = scene.propose(scene.make_child(scene.genesis.header, 2))
     scene.certify(VoteKind.NOTARIZE, 2, header.digest)
@@ -50,8 +50,8 @@ def test_certificate_checker_accepts_a_chain_with_a_nullified_view() -> None:
 
 def test_certificate_checker_reports_two_notarizations_in_one_view() -> None:
     """I2: two strong sets for two blocks."""
-    scene = Scene()
-    CertificateChecker(scene.ledger)
+    scene = CheckerHarness()
+    CertificateChecker(scene.history)
     scene.certify(VoteKind.NOTARIZE, 1, A)
     scene.certify(VoteKind.NOTARIZE, 1, B)
     assert scene.rules == ["I2"]
@@ -59,8 +59,8 @@ def test_certificate_checker_reports_two_notarizations_in_one_view() -> None:
 
 def test_certificate_checker_reports_finalized_and_nullified_view() -> None:
     """I4: F and Z of one view, in either order."""
-    scene = Scene()
-    CertificateChecker(scene.ledger)
+    scene = CheckerHarness()
+    CertificateChecker(scene.history)
     header = scene.propose(scene.make_child(scene.genesis.header, 1))
     scene.certify(VoteKind.NOTARIZE, 1, header.digest)
     scene.certify(VoteKind.FINALIZE, 1, header.digest)
@@ -70,8 +70,8 @@ def test_certificate_checker_reports_finalized_and_nullified_view() -> None:
 
 def test_certificate_checker_reports_two_finalized_blocks_at_one_height() -> None:
     """I1: two chains, both finalized, part at height 1."""
-    scene = Scene()
-    CertificateChecker(scene.ledger)
+    scene = CheckerHarness()
+    CertificateChecker(scene.history)
     for view in (1, 2):
         header = scene.propose(scene.make_child(scene.genesis.header, view))
         scene.certify(VoteKind.NOTARIZE, view, header.digest)
@@ -81,8 +81,8 @@ def test_certificate_checker_reports_two_finalized_blocks_at_one_height() -> Non
 
 def test_certificate_checker_reports_finalization_without_notarization() -> None:
     """I7: F needs N."""
-    scene = Scene()
-    CertificateChecker(scene.ledger)
+    scene = CheckerHarness()
+    CertificateChecker(scene.history)
     header = scene.propose(scene.make_child(scene.genesis.header, 1))
     scene.certify(VoteKind.FINALIZE, 1, header.digest)
     assert scene.rules == ["I7"]
@@ -90,8 +90,8 @@ def test_certificate_checker_reports_finalization_without_notarization() -> None
 
 def test_certificate_checker_reports_view_skipped_without_nullification() -> None:
     """I6: view 1 is neither the parent's nor nullified."""
-    scene = Scene()
-    CertificateChecker(scene.ledger)
+    scene = CheckerHarness()
+    CertificateChecker(scene.history)
     header = scene.propose(scene.make_child(scene.genesis.header, 2))
     scene.certify(VoteKind.NOTARIZE, 2, header.digest)
     scene.certify(VoteKind.FINALIZE, 2, header.digest)
@@ -100,8 +100,8 @@ def test_certificate_checker_reports_view_skipped_without_nullification() -> Non
 
 def test_prefix_checker_reports_another_block_and_another_order() -> None:
     """I1, I5: what two nodes deliver at one height is the same, byte for byte."""
-    scene = Scene()
-    scene.observers.add(PrefixChecker(scene.ledger, 4))
+    scene = CheckerHarness()
+    scene.observers.add(PrefixChecker(scene.history, 4))
     batches = (make_batch(0, 1), make_batch(1, 1))
     header = scene.make_child(scene.genesis.header, 1)
     other = scene.make_child(scene.genesis.header, 1, time_ms=2)
@@ -114,8 +114,8 @@ def test_prefix_checker_reports_another_block_and_another_order() -> None:
 
 def test_prefix_checker_reports_gap_and_time_that_runs_ahead() -> None:
     """I5, I10: heights follow each other; no block is later than every clock allows."""
-    scene = Scene()
-    scene.observers.add(PrefixChecker(scene.ledger, 4))
+    scene = CheckerHarness()
+    scene.observers.add(PrefixChecker(scene.history, 4))
     first = scene.make_child(scene.genesis.header, 1)
     late = scene.make_child(first, 2, time_ms=60_000)
     scene.nodes[0].store.append(FinalizedBlock(late, None, ()))
@@ -125,8 +125,8 @@ def test_prefix_checker_reports_gap_and_time_that_runs_ahead() -> None:
 
 def test_signature_checker_reports_contradicting_votes_across_a_restart() -> None:
     """I9: a second notarize in one view is a contradiction when it is logged and when it is sent."""
-    scene = Scene()
-    scene.observers.add(SignatureChecker(scene.ledger, 4))
+    scene = CheckerHarness()
+    scene.observers.add(DoubleSignChecker(scene.history, 4))
     scene.vote(0, VoteKind.NOTARIZE, 1, A)
     scene.vote(0, VoteKind.NOTARIZE, 1, A)
     assert scene.rules == []
@@ -136,16 +136,16 @@ def test_signature_checker_reports_contradicting_votes_across_a_restart() -> Non
 
 def test_signature_checker_reports_a_vote_that_is_not_durable() -> None:
     """D1: what is sent is on the disk."""
-    scene = Scene()
-    scene.observers.add(SignatureChecker(scene.ledger, 4))
+    scene = CheckerHarness()
+    scene.observers.add(DoubleSignChecker(scene.history, 4))
     scene.vote(0, VoteKind.NULLIFY, 1, is_logged=False)
     assert scene.rules == ["D1"]
 
 
 def test_signature_checker_reports_votes_in_a_forbidden_order() -> None:
     """V11, V12: after nullify neither notarize nor finalize; after finalize no nullify."""
-    scene = Scene()
-    scene.observers.add(SignatureChecker(scene.ledger, 4))
+    scene = CheckerHarness()
+    scene.observers.add(DoubleSignChecker(scene.history, 4))
     scene.vote(0, VoteKind.NULLIFY, 1)
     scene.vote(0, VoteKind.NOTARIZE, 1, A)
     scene.vote(1, VoteKind.NULLIFY, 1)
@@ -157,8 +157,8 @@ def test_signature_checker_reports_votes_in_a_forbidden_order() -> None:
 
 def test_signature_checker_accepts_notarize_before_nullify() -> None:
     """Notarize, then nullify, is legal."""
-    scene = Scene()
-    scene.observers.add(SignatureChecker(scene.ledger, 4))
+    scene = CheckerHarness()
+    scene.observers.add(DoubleSignChecker(scene.history, 4))
     scene.vote(0, VoteKind.NOTARIZE, 1, A)
     scene.vote(0, VoteKind.NULLIFY, 1)
     assert scene.rules == []
@@ -166,8 +166,8 @@ def test_signature_checker_accepts_notarize_before_nullify() -> None:
 
 def test_signature_checker_reports_finalize_that_is_derived_late() -> None:
     """V12: finalize only in the view where the notarization was first obtained."""
-    scene = Scene()
-    scene.observers.add(SignatureChecker(scene.ledger, 4))
+    scene = CheckerHarness()
+    scene.observers.add(DoubleSignChecker(scene.history, 4))
     scene.vote(0, VoteKind.NULLIFY, 2)
     scene.vote(0, VoteKind.FINALIZE, 1, A)
     assert scene.rules == ["V12"]
@@ -175,8 +175,8 @@ def test_signature_checker_reports_finalize_that_is_derived_late() -> None:
 
 def test_signature_checker_reports_new_vote_below_the_log_after_restart() -> None:
     """R1: the highest logged view is the floor; logged votes may be sent again."""
-    scene = Scene()
-    scene.observers.add(SignatureChecker(scene.ledger, 4))
+    scene = CheckerHarness()
+    scene.observers.add(DoubleSignChecker(scene.history, 4))
     scene.log_vote(0, RecordKind.NOTARIZE, 2, A)
     scene.log_vote(0, RecordKind.NULLIFY, 5)
     scene.observers.on_boot(scene.nodes[0])
@@ -188,8 +188,8 @@ def test_signature_checker_reports_new_vote_below_the_log_after_restart() -> Non
 
 def test_voting_rules_checker_reports_unjustified_parent() -> None:
     """V3: the parent is notarized and every skipped view nullified."""
-    scene = Scene()
-    scene.observers.add(VotingRulesChecker(scene.ledger))
+    scene = CheckerHarness()
+    scene.observers.add(VotingRulesChecker(scene.history))
     good = scene.propose(scene.make_child(scene.genesis.header, 1))
     scene.vote(0, VoteKind.NOTARIZE, 1, good.digest)
     assert scene.rules == []
@@ -202,8 +202,8 @@ def test_voting_rules_checker_reports_unjustified_parent() -> None:
 
 def test_voting_rules_checker_reports_cut_and_time_out_of_bounds() -> None:
     """V5, V7: a lane advances by at most W_ADV; time lies above the parent's and within the drift."""
-    scene = Scene()
-    scene.observers.add(VotingRulesChecker(scene.ledger))
+    scene = CheckerHarness()
+    scene.observers.add(VotingRulesChecker(scene.history))
     far = scene.propose(scene.make_child(scene.genesis.header, 1, {0: Tip(5, A)}))
     scene.vote(0, VoteKind.NOTARIZE, 1, far.digest)
     early = scene.propose(scene.make_child(scene.genesis.header, 1, time_ms=501))
@@ -213,8 +213,8 @@ def test_voting_rules_checker_reports_cut_and_time_out_of_bounds() -> None:
 
 def test_voting_rules_checker_looks_at_a_vote_that_a_hello_shows_first() -> None:
     """V5: a crash kept the vote back; after it HELLO says it."""
-    scene = Scene()
-    scene.observers.add(VotingRulesChecker(scene.ledger))
+    scene = CheckerHarness()
+    scene.observers.add(VotingRulesChecker(scene.history))
     far = scene.propose(scene.make_child(scene.genesis.header, 1, {0: Tip(5, A)}))
     vote = Vote(VoteKind.NOTARIZE, 0, 1, far.digest, bytes(64))
     hello = Hello(PROTOCOL_VERSION, scene.genesis.chain_id, 0, 2, 0, 0, A, (), (vote,), Have((), NO_DELIVERED))
@@ -224,8 +224,8 @@ def test_voting_rules_checker_looks_at_a_vote_that_a_hello_shows_first() -> None
 
 def test_voting_rules_checker_knows_the_block_of_a_leader_that_died_before_it_proposed() -> None:
     """V2: its HELLO says that it voted for a block which it has written down and shown to nobody."""
-    scene = Scene()
-    scene.observers.add(VotingRulesChecker(scene.ledger))
+    scene = CheckerHarness()
+    scene.observers.add(VotingRulesChecker(scene.history))
     for view, is_written in ((1, True), (2, False)):
         header = scene.make_child(scene.genesis.header, view)
         if is_written:
@@ -237,8 +237,8 @@ def test_voting_rules_checker_knows_the_block_of_a_leader_that_died_before_it_pr
 
 def test_voting_rules_checker_excuses_a_vote_by_the_clock_that_the_voter_saw() -> None:
     """V7: a vote that a slow disk delays is right if it was so when it was decided; the clock may jump."""
-    scene = Scene()
-    scene.observers.add(VotingRulesChecker(scene.ledger))
+    scene = CheckerHarness()
+    scene.observers.add(VotingRulesChecker(scene.history))
     header = scene.propose(scene.make_child(scene.genesis.header, 1, time_ms=10_500))
     scene.nodes[0].clock.set_shift(10_000)
     scene.decide_notarize(0, header)
@@ -251,8 +251,8 @@ def test_voting_rules_checker_excuses_a_vote_by_the_clock_that_the_voter_saw() -
 
 def test_voting_rules_checker_reports_a_vote_that_only_another_clock_excuses() -> None:
     """V7: what the voter's clock showed before it decided, or shows when the vote is sent, is no excuse."""
-    scene = Scene()
-    scene.observers.add(VotingRulesChecker(scene.ledger))
+    scene = CheckerHarness()
+    scene.observers.add(VotingRulesChecker(scene.history))
     header = scene.propose(scene.make_child(scene.genesis.header, 1, time_ms=501))
     for shift_ms in (10_000, 0):
         scene.nodes[0].clock.set_shift(shift_ms)
@@ -267,8 +267,8 @@ def test_voting_rules_checker_reports_a_vote_that_only_another_clock_excuses() -
 
 def test_availability_checker_reports_notarized_batch_that_nobody_holds() -> None:
     """I8: shown is not enough, one honest disk must hold it."""
-    scene = Scene()
-    AvailabilityChecker(scene.ledger)
+    scene = CheckerHarness()
+    AvailabilityChecker(scene.history)
     held, shown = make_batch(0, 1), make_batch(1, 1)
     scene.store_batch(3, held)
     scene.observers.on_sent(scene.nodes[1], None, shown)
@@ -282,8 +282,8 @@ def test_availability_checker_reports_notarized_batch_that_nobody_holds() -> Non
 
 def test_have_checker_reports_hole_and_batch_that_is_not_durable() -> None:
     """L4: HAVE promises the whole chain down to what is delivered, on disk."""
-    scene = Scene()
-    scene.observers.add(HaveChecker(scene.ledger, 4))
+    scene = CheckerHarness()
+    scene.observers.add(HaveChecker(scene.history, 4))
     first = make_batch(0, 1)
     second = make_batch(0, 2, first.digest)
     for batch in (first, second):
@@ -300,8 +300,8 @@ def test_have_checker_reports_hole_and_batch_that_is_not_durable() -> None:
 
 def test_have_checker_reports_two_batches_in_one_place() -> None:
     """L4: never HAVE of two digests for one position."""
-    scene = Scene()
-    scene.observers.add(HaveChecker(scene.ledger, 4))
+    scene = CheckerHarness()
+    scene.observers.add(HaveChecker(scene.history, 4))
     for payload in (b"\x90", b"\x91\xc4\x00"):
         batch = make_batch(0, 1, payload=payload)
         scene.store_batch(1, batch)
@@ -332,10 +332,10 @@ def test_vote_availability_checker_a_word_after_the_decision_excuses_nothing() -
     assert scene.rules == ["V6"]
 
 
-def make_scene_of_one_batch() -> tuple[Scene, BlockHeader, Have]:
+def make_scene_of_one_batch() -> tuple[CheckerHarness, BlockHeader, Have]:
     """Return a scene, a block with one batch that only validator 3 holds, and the HAVE of it."""
-    scene = Scene()
-    scene.observers.add(VoteAvailabilityChecker(scene.ledger, 4))
+    scene = CheckerHarness()
+    scene.observers.add(VoteAvailabilityChecker(scene.history, 4))
     batch = make_batch(0, 1)
     scene.observers.on_sent(scene.nodes[0], None, batch)
     scene.store_batch(3, batch)
@@ -345,9 +345,9 @@ def make_scene_of_one_batch() -> tuple[Scene, BlockHeader, Have]:
 
 def test_progress_checker_reports_a_validator_that_stands_still() -> None:
     """I12: three new heights after the healing, on everyone."""
-    scene = Scene()
-    progress = ProgressChecker(scene.ledger)
-    progress.note_heal()
+    scene = CheckerHarness()
+    progress = ProgressChecker(scene.history)
+    progress.record_heal()
     header = scene.genesis.header
     for view in range(1, 4):
         header = scene.make_child(header, view)
@@ -362,8 +362,8 @@ def test_progress_checker_reports_a_validator_that_stands_still() -> None:
 
 def test_progress_checker_reports_a_network_that_stands_still() -> None:
     """I12: nobody is behind anybody, and yet nothing comes any more."""
-    scene = Scene()
-    progress = ProgressChecker(scene.ledger)
+    scene = CheckerHarness()
+    progress = ProgressChecker(scene.history)
     header = scene.genesis.header
     for view in range(1, 4):
         header = scene.make_child(header, view)
@@ -377,8 +377,8 @@ def test_progress_checker_reports_a_network_that_stands_still() -> None:
 
 def test_commitment_checker_reports_a_scheduled_height_that_stays_uncertified() -> None:
     """E2: a certificate may take its time, and then it is due."""
-    scene = Scene()
-    commitments = CommitmentChecker(scene.ledger)
+    scene = CheckerHarness()
+    commitments = CommitmentChecker(scene.history)
     interval_ms = scene.genesis.parameters.commitment_interval_ms
     store_block(scene, range(2), scene.make_child(scene.genesis.header, 1, time_ms=interval_ms))
     commitments.check_end(scene.nodes)
@@ -387,25 +387,25 @@ def test_commitment_checker_reports_a_scheduled_height_that_stays_uncertified() 
     scene.nodes[0].store.append(CommitmentCertificate(0, 1, A, (0, 1, 2), (bytes(64),) * 3))
     scene.nodes[0].store.sync()
     commitments.check_end(scene.nodes[:2])
-    assert [(violation.rule, violation.node) for violation in scene.ledger.violations] == [("E2", 1)]
+    assert [(violation.rule, violation.node) for violation in scene.history.violations] == [("E2", 1)]
 
 
 def test_commitment_checker_reports_a_certificate_that_nobody_signed() -> None:
     """E2: strong power is worth nothing without signatures."""
     scheme = SimulatedScheme()
-    scene = Scene()
+    scene = CheckerHarness()
     for index in range(4):
         scheme.make_signer(f"val{index}")
-    ledger = Ledger(scene.scheduler, scene.genesis, verifier=scheme.make_verifier())
+    history = RunHistory(scene.scheduler, scene.genesis, verifier=scheme.make_verifier())
     certificate = CommitmentCertificate(0, 1, A, (0, 1, 2), (bytes(64),) * 3)
-    CommitmentChecker(ledger).on_certified(scene.nodes[0], certificate)
-    assert {violation.rule for violation in ledger.violations} == {"E2"}
+    CommitmentChecker(history).on_certified(scene.nodes[0], certificate)
+    assert {violation.rule for violation in history.violations} == {"E2"}
 
 
 def test_commitment_checker_reports_a_node_without_snapshots() -> None:
     """L7: blocks may go only where a snapshot takes their place, so there must be some."""
-    scene = Scene()
-    commitments = CommitmentChecker(scene.ledger)
+    scene = CheckerHarness()
+    commitments = CommitmentChecker(scene.history)
     interval = scene.genesis.parameters.snapshot_interval_heights
     for height, expected in ((2 * interval, []), (2 * interval + 1, ["L7"])):
         header = replace(scene.make_child(scene.genesis.header, 1), height=height)
@@ -414,7 +414,7 @@ def test_commitment_checker_reports_a_node_without_snapshots() -> None:
         assert scene.rules == expected
 
 
-def store_block(scene: Scene, nodes: Iterable[int], header: BlockHeader) -> None:
+def store_block(scene: CheckerHarness, nodes: Iterable[int], header: BlockHeader) -> None:
     """Let some nodes deliver an empty block."""
     for node in nodes:
         scene.nodes[node].store.append(FinalizedBlock(header, None, ()))
@@ -423,8 +423,8 @@ def store_block(scene: Scene, nodes: Iterable[int], header: BlockHeader) -> None
 
 def test_inclusion_checker_reports_a_lane_that_was_left_behind() -> None:
     """I13: an own batch that was durable in time is in the newest cut."""
-    scene = Scene()
-    inclusion = InclusionChecker(scene.ledger, 1_000)
+    scene = CheckerHarness()
+    inclusion = InclusionChecker(scene.history, 1_000)
     scene.observers.add(inclusion)
     batch = make_batch(0, 1)
     scene.log_vote(0, RecordKind.OWN_BATCH, 1, batch.digest)
@@ -440,10 +440,10 @@ def test_inclusion_checker_reports_a_lane_that_was_left_behind() -> None:
 
 def test_answer_checker_reports_what_is_accepted_and_in_no_batch() -> None:
     """O5: accepted means that the validator's own durable batch has the item, not another's."""
-    scene = Scene()
+    scene = CheckerHarness()
     item = b"item"
     rejection = Rejection(Reason.MALFORMED, "item")
-    scene.observers.add(AnswerChecker(scene.ledger, 4, {}, lambda _: rejection))
+    scene.observers.add(SubmissionChecker(scene.history, 4, {}, lambda _: rejection))
     accepted = RespondToSubmission(1, (SubmissionResult(SubmissionStatus.ACCEPTED, compute_item_id(item, rejection)),))
     scene.store_batch(0, make_batch(0, 1, payload=encode_payload((item,))))
     scene.store_batch(1, make_batch(0, 1, payload=encode_payload((item,))))
@@ -455,10 +455,10 @@ def test_answer_checker_reports_what_is_accepted_and_in_no_batch() -> None:
 
 def test_answer_checker_reports_a_good_item_that_is_called_malformed() -> None:
     """O5: a reason that is not true misleads the client; for what is malformed it is true."""
-    scene = Scene()
+    scene = CheckerHarness()
     bundle = Bundle(scene.genesis.chain_id, A, 0, 0, 0, 100, 0, (), ())
     rejection = Rejection(Reason.MALFORMED, "item")
-    scene.observers.add(AnswerChecker(scene.ledger, 4, {A: bundle}, lambda _: rejection))
+    scene.observers.add(SubmissionChecker(scene.history, 4, {A: bundle}, lambda _: rejection))
     scene.nodes[0].boot()
     for name, expected in ((B, []), (A, ["O5"])):
         answer = RespondToSubmission(1, (SubmissionResult(SubmissionStatus.REJECTED, name, rejection),))
@@ -468,8 +468,8 @@ def test_answer_checker_reports_a_good_item_that_is_called_malformed() -> None:
 
 def test_honesty_checker_reports_ban_and_alarm() -> None:
     """C1, C2: among honest validators there is neither."""
-    scene = Scene()
-    scene.observers.add(HonestyChecker(scene.ledger))
+    scene = CheckerHarness()
+    scene.observers.add(NodeHealthChecker(scene.history))
     scene.observers.on_banned(scene.nodes[0], 1, "reason")
     scene.observers.on_alarm(scene.nodes[0], "reason")
     assert scene.rules == ["C1", "C2"]
@@ -477,9 +477,9 @@ def test_honesty_checker_reports_ban_and_alarm() -> None:
 
 def test_ban_checker_reports_a_forger_whom_nobody_bans() -> None:
     """C2: wrong certificates keep coming; a ban for something else is none for them."""
-    scene = Scene()
-    scene.ledger.faulty.add(3)
-    bans = BanChecker(scene.ledger)
+    scene = CheckerHarness()
+    scene.history.faulty.add(3)
+    bans = BanChecker(scene.history)
     scene.observers.add(bans)
     scene.observers.on_banned(scene.nodes[0], 3, "for something else")
     for view in range(MAX_FORGED):

@@ -94,7 +94,7 @@ def test_simulate_planted_performs_the_play_of_a_bug_that_no_seed_shows(capsys: 
     """The play is the replay: it names the rule, and the status is 1."""
     status = main(["simulate", "--planted", "old_epoch_wal", "--json"])
     result = json.loads(capsys.readouterr().out)
-    assert (status, result["rule"], result["play"]) == (ExitCode.CHECK_FAILED, "R1", "play_log_of_another_epoch")
+    assert (status, result["rule"], result["play"]) == (ExitCode.CHECK_FAILED, "R1", "log_of_another_epoch")
 
 
 def test_simulate_replay_that_gives_another_run_says_so(

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.simulation.checkers.evidence import EvidenceChecker, OffenceChecker
-from sequencer.simulation.checkers.ledger import Ledger
+from sequencer.simulation.checkers.evidence import EquivocationChecker, EvidenceChecker
+from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.runtime.signatures import SimulatedScheme
 from sequencer.simulation.simulator import Simulation
 from sequencer.types.evidence import Evidence, SignedDigest, find_equivocation
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from sequencer.types.vote import Vote, VoteKind
-from tests.simulation.scenes import Scene
+from tests.support.checkers import CheckerHarness
 
 
-def make_evidence(scene: Scene, signer: int, is_signed: bool = True) -> Evidence:
+def make_evidence(scene: CheckerHarness, signer: int, is_signed: bool = True) -> Evidence:
     """Return X2 against a validator, with its own signatures or with nobody's."""
     key = SimulatedScheme().make_signer(f"val{signer}")
     statements = []
@@ -28,19 +28,19 @@ def make_evidence(scene: Scene, signer: int, is_signed: bool = True) -> Evidence
     return found
 
 
-def watch(scene: Scene) -> EvidenceChecker:
+def watch(scene: CheckerHarness) -> EvidenceChecker:
     scheme = SimulatedScheme()
     for index in range(4):
         scheme.make_signer(f"val{index}")
-    checker = EvidenceChecker(scene.ledger, scheme.make_verifier())
+    checker = EvidenceChecker(scene.history, scheme.make_verifier())
     scene.observers.add(checker)
     return checker
 
 
 def test_evidence_checker_accepts_what_is_true() -> None:
     """A faulty validator may be proven faulty, by as many as like; it counts once."""
-    scene = Scene()
-    scene.ledger.faulty.add(3)
+    scene = CheckerHarness()
+    scene.history.faulty.add(3)
     checker = watch(scene)
     for node in scene.nodes[:2]:
         scene.observers.on_evidence(node, make_evidence(scene, 3))
@@ -49,7 +49,7 @@ def test_evidence_checker_accepts_what_is_true() -> None:
 
 def test_evidence_checker_reports_a_correct_validator_that_is_named() -> None:
     """Control: whoever signed it, a correct validator must never be provable."""
-    scene = Scene()
+    scene = CheckerHarness()
     watch(scene)
     scene.observers.on_evidence(scene.nodes[0], make_evidence(scene, 1))
     assert scene.rules == ["X2"]
@@ -57,8 +57,8 @@ def test_evidence_checker_reports_a_correct_validator_that_is_named() -> None:
 
 def test_evidence_checker_reports_what_a_stranger_cannot_verify() -> None:
     """Control: a signature that nobody made."""
-    scene = Scene()
-    scene.ledger.faulty.add(3)
+    scene = CheckerHarness()
+    scene.history.faulty.add(3)
     watch(scene)
     scene.observers.on_evidence(scene.nodes[0], make_evidence(scene, 3, is_signed=False))
     assert scene.rules == ["X2"]
@@ -67,10 +67,10 @@ def test_evidence_checker_reports_what_a_stranger_cannot_verify() -> None:
 def test_offence_checker_reports_an_offender_whom_nobody_can_prove_faulty() -> None:
     """X2: a validator says two things to one face, three times, and that must lead to evidence."""
     for is_found, expected in ((True, []), (False, ["X3"])):
-        scene = Scene()
-        scene.ledger.faulty.add(3)
+        scene = CheckerHarness()
+        scene.history.faulty.add(3)
         evidence = watch(scene)
-        offences = OffenceChecker(scene.ledger, evidence, {3: ("conflicting_voter",)})
+        offences = EquivocationChecker(scene.history, evidence, {3: ("conflicting_voter",)})
         scene.observers.add(offences)
         for view in (1, 2, 3):
             for name in (1, 2):
@@ -84,18 +84,20 @@ def test_offence_checker_reports_an_offender_whom_nobody_can_prove_faulty() -> N
 
 def test_offence_checker_wants_no_evidence_of_forged_votes() -> None:
     """What the offender has not signed proves nothing, whoever hears it."""
-    scene = Scene()
+    scene = CheckerHarness()
     scheme = SimulatedScheme()
-    ledger = Ledger(scene.scheduler, scene.genesis, (3,), scheme.make_verifier())
+    history = RunHistory(scene.scheduler, scene.genesis, (3,), scheme.make_verifier())
     for index in range(4):
         scheme.make_signer(f"val{index}")
-    offences = OffenceChecker(ledger, EvidenceChecker(ledger, scheme.make_verifier()), {3: ("conflicting_voter",)})
+    offences = EquivocationChecker(
+        history, EvidenceChecker(history, scheme.make_verifier()), {3: ("conflicting_voter",)}
+    )
     for view in range(1, 9):
         for name in (1, 2):
             vote = Vote(VoteKind.FINALIZE, 0, view, bytes([name]) * 32, bytes(64))
             offences.on_received(scene.nodes[0], 3, vote)
     offences.check_end()
-    assert ledger.violations == []
+    assert history.violations == []
 
 
 @pytest.mark.parametrize(

@@ -94,7 +94,7 @@ def test_fault_that_hits_nobody_does_not_count_as_fired() -> None:
     unreached = Fault("crash_point", 0, HEAL_US - 2 * SECOND, HEAL_US - SECOND, (1,), (), len(CRASH_POINTS) * 10_000)
     assert "crash_point" not in run_seed(1, SimulationOptions(plan=(unreached,))).fired
     simulation = Simulation(1, SimulationOptions(plan=(SINGLE["pause"],)))
-    simulation.ledger.faulty.add(1)
+    simulation.history.faulty.add(1)
     assert "pause" not in simulation.run().fired
 
 

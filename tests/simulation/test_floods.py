@@ -7,7 +7,7 @@ import pytest
 from sequencer.consensus import certifier
 from sequencer.simulation.checkers.bounds import BoundsChecker
 from sequencer.simulation.floods.registry import FLOODS, run_floods
-from tests.simulation.scenes import Scene
+from tests.support.checkers import CheckerHarness
 
 SLOW = {"grow_old", "submit_successors", "submit_requests_that_wait", "submit_fat_transactions"}
 """Floods of seconds; `scripts/bounds.py` runs them."""
@@ -35,8 +35,8 @@ def _keep_everything(
 
 def test_bounds_checker_keeps_the_fullest_and_reports_what_is_above() -> None:
     """A table at its bound is full, one above it is broken."""
-    scene = Scene()
-    checker = BoundsChecker(scene.ledger)
+    scene = CheckerHarness()
+    checker = BoundsChecker(scene.history)
     for size in (3, 4, 2):
         checker.check_tables(0, {"table": (size, 4)})
     assert (checker.largest, scene.rules) == ({"table": (4, 4)}, [])

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from sequencer.errors import LocalError
-from sequencer.simulation.checkers.ledger import Violation
+from sequencer.simulation.checkers.history import Violation
 from sequencer.simulation.faults.fault import HEAL_US, Fault, fault_to_value
 from sequencer.simulation.minimiser import MAX_RUNS, minimise
 from sequencer.simulation.options import SIMULATION_PARAMETERS, SimulationOptions

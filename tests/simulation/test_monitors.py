@@ -9,8 +9,8 @@ import pytest
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.simulation.checkers.decisions import VoteMonitor
 from sequencer.simulation.checkers.forwarding import ForwardingMonitor
-from sequencer.simulation.checkers.knowledge import MAX_ANSWER_MS, MAX_FUTURE_VIEWS, Knowledge
-from sequencer.simulation.checkers.timing import TimeMonitor
+from sequencer.simulation.checkers.model import MAX_FUTURE_VIEWS, SYNC_TIMEOUT_MS, ModelTracker
+from sequencer.simulation.checkers.timing import TimeoutMonitor
 from sequencer.simulation.faults.fault import HEAL_US
 from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.runner import run_seed
@@ -24,7 +24,7 @@ from sequencer.types.recovery import EMPTY_RECOVERY
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from sequencer.types.snapshot import SnapshotManifest
 from sequencer.types.vote import Certificate, Proposal, Vote, VoteKind
-from tests.simulation.scenes import Scene
+from tests.support.checkers import CheckerHarness
 
 A = bytes([1]) * 32
 LIAR = 3
@@ -32,31 +32,31 @@ FINAL_VIEW = 9
 """What the Byzantine validator calls final in an answer that may be refused."""
 
 
-def make_watched_scene(is_vote_watched: bool = False) -> Scene:
+def make_watched_scene(is_vote_watched: bool = False) -> CheckerHarness:
     """Return a scene in which validator 0 runs, 3 is Byzantine, and either F1-F6 or 0's new votes are watched."""
-    scene = Scene()
-    scene.ledger.faulty.add(LIAR)
-    knowledge = Knowledge(scene.ledger, 4)
-    knowledge.ask(VoteMonitor(scene.ledger) if is_vote_watched else ForwardingMonitor(scene.ledger, 4))
+    scene = CheckerHarness()
+    scene.history.faulty.add(LIAR)
+    knowledge = ModelTracker(scene.history, 4)
+    knowledge.add_monitor(VoteMonitor(scene.history) if is_vote_watched else ForwardingMonitor(scene.history, 4))
     scene.observers.add(knowledge)
     scene.nodes[0].boot()
     return scene
 
 
-def tell(scene: Scene, peer: int, kind: VoteKind, view: int, digest: Digest = ZERO_DIGEST) -> None:
+def tell(scene: CheckerHarness, peer: int, kind: VoteKind, view: int, digest: Digest = ZERO_DIGEST) -> None:
     """Let validator 0 handle a vote of `peer`, or cast it itself, and do nothing else."""
     vote = Vote(kind, 0, view, digest, bytes(64))
     event, effects = (None, (Broadcast(vote),)) if peer == 0 else (MessageReceived(peer, vote), ())
     scene.observers.on_handled(scene.nodes[0], event, effects)
 
 
-def show(scene: Scene, peer: int, message: PeerMessage, *said: Vote) -> None:
+def show(scene: CheckerHarness, peer: int, message: PeerMessage, *said: Vote) -> None:
     """Let validator 0 handle a message of `peer`, and say something about it at once."""
     effects = tuple(Broadcast(vote) for vote in said)
     scene.observers.on_handled(scene.nodes[0], MessageReceived(peer, message), effects)
 
 
-def certify(scene: Scene, kind: VoteKind, view: View, digest: Digest = ZERO_DIGEST) -> Certificate:
+def certify(scene: CheckerHarness, kind: VoteKind, view: View, digest: Digest = ZERO_DIGEST) -> Certificate:
     """Return a certificate that validators 0, 1 and 2 signed."""
     message = compute_signing_bytes(scene.genesis.chain_id, 0, SignatureKind(kind), view, digest)
     signatures = []
@@ -71,41 +71,41 @@ def make_finalize(view: View) -> Vote:
     return Vote(VoteKind.FINALIZE, 0, view, A, bytes(64))
 
 
-def make_proposal(scene: Scene, view: View, *justification: Certificate) -> Proposal:
+def make_proposal(scene: CheckerHarness, view: View, *justification: Certificate) -> Proposal:
     """Return a proposal of `view`; nobody looks at its signature, for its leader is correct."""
     return Proposal(scene.make_child(scene.genesis.header, view), justification, bytes(64))
 
 
-def call_final(scene: Scene, peer: int = LIAR) -> None:
+def call_final(scene: CheckerHarness, peer: int = LIAR) -> None:
     """Let a peer answer with a finalization that is genuine; of the Byzantine validator the whole may be refused."""
     header = scene.make_child(scene.genesis.header, FINAL_VIEW)
     block = FinalizedBlock(header, certify(scene, VoteKind.FINALIZE, FINAL_VIEW, header.digest), ())
     show(scene, peer, SyncResponse((block,), None))
 
 
-def ask(scene: Scene, peer: int) -> None:
+def ask(scene: CheckerHarness, peer: int) -> None:
     """Let validator 0 ask a peer for blocks."""
     scene.observers.on_handled(scene.nodes[0], TimerFired(), (Send(peer, SyncRequest(1, MAX_SYNC_BLOCKS)),))
 
 
-def give_up(scene: Scene, view: int) -> None:
+def give_up(scene: CheckerHarness, view: int) -> None:
     """Let validator 0 nullify a view that a notarization let it into."""
     entry = Certificate(VoteKind.NOTARIZE, 0, view - 1, A, (), ())
     vote = Vote(VoteKind.NULLIFY, 0, view, ZERO_DIGEST, bytes(64), entry_certificate=entry)
     scene.observers.on_handled(scene.nodes[0], TimerFired(), (Broadcast(vote),))
 
 
-def wait(scene: Scene) -> None:
+def wait(scene: CheckerHarness) -> None:
     """Let longer than any view lasts go by."""
     scene.scheduler.run_until(60_000_000)
 
 
-def find_view_of_another(scene: Scene) -> int:
+def find_view_of_another(scene: CheckerHarness) -> int:
     """Return the first view above 1 that validator 0 does not lead."""
     return next(view for view in range(2, 9) if scene.genesis.committee.get_leader(view) != 0)
 
 
-def is_led_by_correct(scene: Scene, view: View) -> bool:
+def is_led_by_correct(scene: CheckerHarness, view: View) -> bool:
     """Tell whether the leader is another correct validator."""
     return scene.genesis.committee.get_leader(view) not in (0, LIAR)
 
@@ -168,8 +168,8 @@ def test_forwarding_monitor_late_vote_is_to_be_answered_unless_it_waits(is_adopt
 def test_time_monitor_view_may_last_longer_only_after_a_jump_to_a_snapshot(is_jumping: bool, rules: list[str]) -> None:
     """T2: nobody waits much longer than T_MAX for a proposal; but a jump starts the view's times anew. # R2"""
     scene = make_watched_scene()
-    knowledge = Knowledge(scene.ledger, 4)
-    knowledge.ask(TimeMonitor(scene.ledger, 4))
+    knowledge = ModelTracker(scene.history, 4)
+    knowledge.add_monitor(TimeoutMonitor(scene.history, 4))
     scene.observers.add(knowledge)
     view, long_us = find_view_of_another(scene), 2_000 * scene.genesis.parameters.max_view_timeout_ms
     scene.scheduler.run_until(HEAL_US)
@@ -217,7 +217,7 @@ def test_vote_monitor_finalize_later_than_at_the_moment_of_notarization_is_repor
     show(scene, scene.genesis.committee.get_leader(3), proposal)
     tell(scene, 0, VoteKind.FINALIZE, 2, A)
     assert scene.rules == ["V12", "V12"]
-    assert scene.ledger.violations[0].detail == "finalizes later than at the moment of notarization"
+    assert scene.history.violations[0].detail == "finalizes later than at the moment of notarization"
 
 
 def test_vote_monitor_proposal_that_may_be_too_far_ahead_may_be_dropped() -> None:
@@ -283,7 +283,7 @@ def test_vote_monitor_answer_that_nobody_waits_for_may_be_dropped() -> None:
     late, other, again, broken = (make_watched_scene(is_vote_watched=True) for _ in range(4))
     ask(late, 1)
     late.nodes[0].pause(lambda: None)
-    late.scheduler.run_until(1_000 * MAX_ANSWER_MS)
+    late.scheduler.run_until(1_000 * SYNC_TIMEOUT_MS)
     call_final(late, 1)
     ask(other, 2)
     call_final(other, 1)
@@ -304,19 +304,19 @@ def test_knowledge_of_a_seed_encloses_the_view_of_every_validator(monkeypatch: p
 
     In this seed one starts on a snapshot above its newest stored finalization, and goes on from that. # R1
     """
-    learn, outside, compared = Knowledge.on_handled, [], []
+    learn, outside, compared = ModelTracker.on_handled, [], []
 
-    def compare(self: Knowledge, node: SimulatedNode, event: Event | None, effects: tuple[Effect, ...]) -> None:
+    def compare(self: ModelTracker, node: SimulatedNode, event: Event | None, effects: tuple[Effect, ...]) -> None:
         learn(self, node, event, effects)
-        mind, is_judged = self.minds[node.index], node.index not in self._ledger.faulty
+        model, is_judged = self.models[node.index], node.index not in self._history.faulty
         is_vote = event is None or (isinstance(event, MessageReceived) and isinstance(event.message, Vote))
-        if is_vote and is_judged and not mind.is_adopting and node.replica and node.replica.observer_reason is None:
+        if is_vote and is_judged and not model.is_installing and node.replica and node.replica.observer_reason is None:
             view = node.replica.get_statistics().view
             compared.append(view)
-            if not mind.sure_view <= view <= mind.view:
-                outside.append((node.index, mind.sure_view, view, mind.view))
+            if not model.certain_view <= view <= model.view:
+                outside.append((node.index, model.certain_view, view, model.view))
 
-    monkeypatch.setattr(Knowledge, "on_handled", compare)
+    monkeypatch.setattr(ModelTracker, "on_handled", compare)
     run_seed(9, SimulationOptions(4, byzantine=1))
     assert compared
     assert outside == []

@@ -4,31 +4,31 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.simulation.checkers.amplification import MAX_REQUESTS, TRIES, AmplificationChecker
-from sequencer.simulation.directed import Stage
+from sequencer.simulation.checkers.amplification import MAX_REQUESTS, WINDOW_RETRIES, AmplificationChecker
 from sequencer.simulation.faults.clocks import RATES
 from sequencer.simulation.runtime.crash_points import CrashPoint, ScheduledCrash
 from sequencer.simulation.runtime.scheduler import MILLISECOND
+from sequencer.simulation.scenarios import ScenarioHarness
 from sequencer.types.effects import Broadcast, PersistVote, Send
 from sequencer.types.parameters import Parameters
 from sequencer.types.peer_messages import Batches, GetBatches, Have, PeerMessage, SyncRequest
 from sequencer.types.recovery import RecordKind, VoteRecord
-from tests.simulation.scenes import Scene, make_batch
+from tests.support.checkers import CheckerHarness, make_batch
 
 A = bytes([1]) * 32
 ANSWER = Batches(2, (make_batch(2, 3), make_batch(2, 2)))
 REQUEST = GetBatches(2, A, 2, 3)
-WINDOW_US = TRIES * Parameters().fetch_retry_ms * MILLISECOND
+WINDOW_US = WINDOW_RETRIES * Parameters().fetch_retry_ms * MILLISECOND
 """In which a scene's nodes may ask `MAX_REQUESTS` times."""
 
 
-def make_scene() -> Scene:
-    scene = Scene()
-    scene.observers.add(AmplificationChecker(scene.ledger, 4))
+def make_scene() -> CheckerHarness:
+    scene = CheckerHarness()
+    scene.observers.add(AmplificationChecker(scene.history, 4))
     return scene
 
 
-def ask(scene: Scene, count: int, request: PeerMessage = REQUEST) -> None:
+def ask(scene: CheckerHarness, count: int, request: PeerMessage = REQUEST) -> None:
     """Let node 0 decide `count` times, now, to send `request`."""
     for _ in range(count):
         scene.observers.on_handled(scene.nodes[0], None, (Send(1, request),))
@@ -118,7 +118,7 @@ def test_amplification_checker_does_not_mind_when_a_request_leaves() -> None:
 
 def test_node_that_dies_at_a_send_writes_nothing_after_it() -> None:
     """What stands behind that send must not come to light in the next life. # D1"""
-    stage = Stage()
+    stage = ScenarioHarness()
     stage.advance(0.2)
     node = stage.nodes[0]
     node._is_syncing = False

@@ -27,7 +27,7 @@ def count_blocks(simulation: Simulation, seconds: int) -> int:
     """Return how many blocks validator 0 stores in the next seconds."""
     before = len(simulation.nodes[0].store.durable.blocks)
     simulation.advance(seconds * SECOND)
-    assert simulation.ledger.violations == []
+    assert simulation.history.violations == []
     return len(simulation.nodes[0].store.durable.blocks) - before
 
 

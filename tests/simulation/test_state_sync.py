@@ -68,7 +68,7 @@ class Stage:
 
     @property
     def violations(self) -> list[str]:
-        return [f"{violation.rule}: {violation.detail}" for violation in self.simulation.ledger.violations]
+        return [f"{violation.rule}: {violation.detail}" for violation in self.simulation.history.violations]
 
     def advance(self, seconds: float) -> None:
         self.simulation.advance(int(seconds * SECOND))
@@ -83,7 +83,7 @@ class Stage:
 
     def go_away(self, alter: Alter | None = None, liars: tuple[int, ...] = ()) -> None:
         """Leave for so long that nobody keeps the next block, and come back to peers of which some lie."""
-        self.simulation.ledger.faulty.update(liars)
+        self.simulation.history.faulty.update(liars)
         self.advance(3)
         self.leave()
         self.advance(25)

@@ -50,7 +50,7 @@ def assert_equal_states(world: EngineHarness, reference: ReferenceInterpreter) -
     snapshot = {row.namespace: get_state(world, row.namespace) for row in world.blocks[-1].exec_entries}
     for rollup, state in reference.states.items():
         assert snapshot[rollup] == state, f"state of rollup {rollup} differs from the reference"
-    system = {f"deposit/{payer.hex()}": amount for payer, amount in reference.deposits.items()}
+    system = {f"deposit/{payer.hex()}": amount for payer, amount in reference.fee_balances.items()}
     system.update({f"sequence/{p.hex()}/{channel}": n for (p, channel), n in reference.sequences.items()})
     system["burned"] = reference.burned
     assert snapshot[0] == {key: amount for key, amount in system.items() if amount}, "the system state differs"

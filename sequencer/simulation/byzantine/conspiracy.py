@@ -15,7 +15,7 @@ from sequencer.types.primitives import Digest, ValidatorIndex, View
 from sequencer.types.signing import SIGNING_BYTES, SignatureKind
 
 if TYPE_CHECKING:
-    from sequencer.simulation.checkers.ledger import Ledger
+    from sequencer.simulation.checkers.history import RunHistory
     from sequencer.simulation.runtime.node import SimulatedNode
 
 OnSigned = Callable[[ValidatorIndex, SignatureKind, int, Digest], None]
@@ -46,8 +46,8 @@ class Conspiracy(Observer):
 class Witness(Observer):
     """Let the checkers know what Byzantine validators show; no rule holds those. The trace has all they send."""
 
-    def __init__(self, ledger: Ledger, recorder: Recorder) -> None:
-        self._ledger = ledger
+    def __init__(self, history: RunHistory, recorder: Recorder) -> None:
+        self._history = history
         self._recorder = recorder
 
     def on_boot(self, node: SimulatedNode) -> None:
@@ -58,7 +58,7 @@ class Witness(Observer):
 
     def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
         self._recorder.on_sent(node, peer, message)
-        self._ledger.add_shown(message)
+        self._history.record_headers(message)
 
 
 class WatchedSigner:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING
 
-from sequencer.simulation.checkers.ledger import Ledger
+from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.runtime.node import Observer
 from sequencer.types.effects import Broadcast, Effect, Send
 from sequencer.types.peer_messages import (
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 MAX_REQUESTS = 80
 """Maximum requests for one batch, header or height within the window: two peers per retry interval (L6)."""
-TRIES = 40
+WINDOW_RETRIES = 40
 """Length of the rate-limit window, in multiples of `fetch_retry_ms`."""
 MAX_OPEN_REQUESTS = 64
 """Maximum unanswered requests tracked per peer and request type."""
@@ -58,13 +58,13 @@ class AmplificationChecker(Observer):
     received_types = tuple(_REQUEST_TYPES.values())
     effect_types = (Send, Broadcast)
 
-    def __init__(self, ledger: Ledger, validators: int) -> None:
-        self._ledger = ledger
+    def __init__(self, history: RunHistory, validators: int) -> None:
+        self._history = history
         self._open: list[dict[tuple[int, type], list[int]]] = [{} for _ in range(validators)]
         """Per node: the sizes of unanswered requests, keyed by peer and request type."""
         self._request_times: list[dict[bytes, deque[int]]] = [{} for _ in range(validators)]
         """Per node: the local times of its most recent requests, keyed by the requested object."""
-        self._window_ms = TRIES * ledger.genesis.parameters.fetch_retry_ms
+        self._window_ms = WINDOW_RETRIES * history.genesis.parameters.fetch_retry_ms
 
     def on_boot(self, node: SimulatedNode) -> None:
         self._open[node.index] = {}
@@ -89,7 +89,7 @@ class AmplificationChecker(Observer):
         times = self._request_times[node.index].setdefault(name, deque(maxlen=MAX_REQUESTS))
         if len(times) == MAX_REQUESTS and now_ms - times[0] < self._window_ms:
             detail = f"requested {name.hex()[:16]} {MAX_REQUESTS} times in {self._window_ms} ms"
-            self._ledger.report("I14", 0, node.index, detail)
+            self._history.report("I14", 0, node.index, detail)
         times.append(now_ms)
 
     def _check_response(self, node: int, peer: int | None, message: PeerMessage) -> None:
@@ -99,9 +99,9 @@ class AmplificationChecker(Observer):
         size = _get_size(message)
         fitting = [requested for requested in waiting if requested >= size]
         if not waiting:
-            self._ledger.report("I14", 0, node, f"sent unsolicited {name} to validator {peer}")
+            self._history.report("I14", 0, node, f"sent unsolicited {name} to validator {peer}")
         elif not fitting:
-            self._ledger.report(
+            self._history.report(
                 "I14", 0, node, f"sent {size} elements in {name} to {peer}, which requested {waiting[-1]}"
             )
         else:

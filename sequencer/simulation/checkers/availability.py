@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from sequencer.simulation.checkers.knowledge import DecisionMonitor, Mind
-from sequencer.simulation.checkers.ledger import Ledger
+from sequencer.simulation.checkers.history import RunHistory
+from sequencer.simulation.checkers.model import DecisionMonitor, ValidatorModel
 from sequencer.simulation.runtime.node import Observer
 from sequencer.types.block import BlockHeader
 from sequencer.types.effects import Effect, PersistBatch, PersistBlock, PersistVote
@@ -26,20 +26,20 @@ if TYPE_CHECKING:
 class AvailabilityChecker(Observer):
     """Checks that each batch added by a block is durable somewhere by the time the block is notarized (I8)."""
 
-    def __init__(self, ledger: Ledger) -> None:
-        self._ledger = ledger
-        ledger.listen(self._on_certificate)
+    def __init__(self, history: RunHistory) -> None:
+        self._history = history
+        history.listen(self._on_certificate)
 
     def _on_certificate(self, kind: VoteKind, view: View, digest: Digest, node: int) -> None:
         if kind is not VoteKind.NOTARIZE:
             return
-        for lane, low, tip in _get_advances(self._ledger, digest):
-            chain = self._ledger.get_chain(tip.digest, low)
+        for lane, low, tip in _get_advances(self._history, digest):
+            chain = self._history.get_chain(tip.digest, low)
             if len(chain) != tip.position - low + 1:
-                self._ledger.report("I8", view, node, f"the notarized chain of lane {lane} has an unknown batch")
+                self._history.report("I8", view, node, f"the notarized chain of lane {lane} has an unknown batch")
             for header in chain:
-                if not self._ledger.holders.get(header.digest):
-                    self._ledger.report("I8", view, node, f"batch {header.position} of lane {lane} is not durable")
+                if not self._history.holders.get(header.digest):
+                    self._history.report("I8", view, node, f"batch {header.position} of lane {lane} is not durable")
 
 
 class HaveChecker(Observer):
@@ -47,8 +47,8 @@ class HaveChecker(Observer):
 
     sent_types = (Have, Hello)
 
-    def __init__(self, ledger: Ledger, validators: int) -> None:
-        self._ledger = ledger
+    def __init__(self, history: RunHistory, validators: int) -> None:
+        self._history = history
         self._announced: list[dict[tuple[int, int], Digest]] = [{} for _ in range(validators)]
         self._checked: list[set[Digest]] = [set() for _ in range(validators)]
 
@@ -66,11 +66,11 @@ class HaveChecker(Observer):
                     self._check(node, entry, have.delivered[entry.lane] if have.delivered else 0)
 
     def _check(self, node: SimulatedNode, entry: HaveEntry, delivered: int) -> None:
-        report, position = self._ledger.report, entry.position
+        report, position = self._history.report, entry.position
         before = self._announced[node.index].setdefault((entry.lane, position), entry.digest)
         if before != entry.digest:
             report("L4", position, node.index, f"sent conflicting HAVEs for lane {entry.lane}")
-        chain = self._ledger.get_chain(entry.digest, delivered + 1)
+        chain = self._history.get_chain(entry.digest, delivered + 1)
         if len(chain) < position - delivered:
             report("L4", position, node.index, f"sent a HAVE across a gap in lane {entry.lane}")
         if any(header.digest not in node.store.durable.batches for header in chain):
@@ -83,8 +83,8 @@ class VoteAvailabilityChecker(Observer):
     received_types = (Have, Hello)
     effect_types = (PersistBatch, PersistBlock, PersistVote)
 
-    def __init__(self, ledger: Ledger, validators: int) -> None:
-        self._ledger = ledger
+    def __init__(self, history: RunHistory, validators: int) -> None:
+        self._history = history
         self._haves: list[dict[Digest, set[int]]] = [{} for _ in range(validators)]
         """Per node: the peers that have announced each batch since the node started."""
         self._written: list[set[Digest]] = [set() for _ in range(validators)]
@@ -98,7 +98,7 @@ class VoteAvailabilityChecker(Observer):
         """Check a vote when it is emitted, because data that arrives during the disk write cannot justify it."""
         if isinstance(effect, PersistBatch):
             self._written[node.index].add(effect.batch.digest)
-            self._ledger.add_shown(effect.batch)
+            self._history.record_headers(effect.batch)
         elif isinstance(effect, PersistBlock):
             self._written[node.index].update(batch.digest for batch in effect.block.batches)
         elif isinstance(effect, PersistVote) and effect.record.kind is RecordKind.NOTARIZE:
@@ -113,45 +113,45 @@ class VoteAvailabilityChecker(Observer):
                 haves.setdefault(entry.digest, set()).add(peer)
 
     def _check(self, node: int, header: BlockHeader) -> None:
-        parent = self._ledger.headers.get(header.parent_digest)
+        parent = self._history.headers.get(header.parent_digest)
         for lane, low, tip in () if parent is None else _diff(header, parent):
             if not (self.is_held(node, tip, low) or self._has_weak_quorum(node, lane, tip)):
-                self._ledger.report("V6", header.view, node, f"voted without the batches or HAVEs of lane {lane}")
+                self._history.report("V6", header.view, node, f"voted without the batches or HAVEs of lane {lane}")
 
     def is_held(self, node: int, tip: Tip, low: int) -> bool:
         """Return whether the validator holds every batch from position `low` to the tip."""
-        chain = self._ledger.get_chain(tip.digest, low)
+        chain = self._history.get_chain(tip.digest, low)
         return len(chain) == tip.position - low + 1 and all(h.digest in self._written[node] for h in chain)
 
     def _has_weak_quorum(self, node: int, lane: int, tip: Tip) -> bool:
-        return self._ledger.is_weak_quorum(self.get_voices(node, lane, tip))
+        return self._history.is_weak_quorum(self.get_holders(node, lane, tip))
 
-    def get_voices(self, node: int, lane: int, tip: Tip) -> set[int]:
+    def get_holders(self, node: int, lane: int, tip: Tip) -> set[int]:
         """Return the peers that sent `node` a HAVE for the tip or for one of its descendants (L5)."""
         holders: set[int] = set()
         for digest, peers in self._haves[node].items():
-            header = self._ledger.batches.get(digest)
+            header = self._history.batches.get(digest)
             if header is None or header.lane != lane or header.position < tip.position:
                 continue
-            chain = self._ledger.get_chain(digest, tip.position)
+            chain = self._history.get_chain(digest, tip.position)
             if chain and chain[-1].digest == tip.digest:
                 holders |= peers
         return holders - {node}
 
 
-MAX_CALM_VIEWS = 3
+MAX_OPTIMISTIC_VIEWS = 3
 """A leader may propose tips without a quorum of HAVEs only this many views above the finalized view (P2)."""
 
 
-class SupportMonitor(DecisionMonitor, Observer):
+class ProposedTipMonitor(DecisionMonitor, Observer):
     """Checks the lane tips that a leader proposes (P2, L8).
 
     The tip of another validator's lane needs HAVEs from a quorum, unless finality is recent and the leader holds the
     batches itself. A lane that the leader knows to be forked must not advance.
     """
 
-    def __init__(self, ledger: Ledger, haves: VoteAvailabilityChecker, validators: int) -> None:
-        self._ledger = ledger
+    def __init__(self, history: RunHistory, haves: VoteAvailabilityChecker, validators: int) -> None:
+        self._history = history
         self._haves = haves
         self._forked: list[set[int]] = [set() for _ in range(validators)]
         """Per validator: the lanes for which it has evidence of a fork."""
@@ -164,25 +164,25 @@ class SupportMonitor(DecisionMonitor, Observer):
         if evidence.kind is EvidenceKind.DOUBLE_BATCH:
             self._forked[node.index].add(evidence.signer)
 
-    def on_proposal(self, node: SimulatedNode, mind: Mind, proposal: Proposal) -> None:
+    def on_proposal(self, node: SimulatedNode, model: ValidatorModel, proposal: Proposal) -> None:
         """Check each lane that the proposal advances."""
-        header, report = proposal.header, self._ledger.report
-        parent = self._ledger.headers.get(header.parent_digest)
+        header, report = proposal.header, self._history.report
+        parent = self._history.headers.get(header.parent_digest)
         for lane, low, tip in () if parent is None else _diff(header, parent):
             if lane in self._forked[node.index]:
                 report("L8", header.view, node.index, f"advanced lane {lane} despite evidence of a fork")
-            holders = self._haves.get_voices(node.index, lane, tip) | {node.index}
-            is_stable = header.view - mind.finalized_view <= MAX_CALM_VIEWS
+            holders = self._haves.get_holders(node.index, lane, tip) | {node.index}
+            is_stable = header.view - model.finalized_view <= MAX_OPTIMISTIC_VIEWS
             is_exempt = lane == node.index or (is_stable and self._haves.is_held(node.index, tip, low))
-            if not is_exempt and not self._ledger.is_quorum(holders):
+            if not is_exempt and not self._history.is_quorum(holders):
                 detail = f"proposed position {tip.position} of lane {lane} with only {len(holders)} HAVEs"
                 report("P2", header.view, node.index, detail)
 
 
-def _get_advances(ledger: Ledger, digest: Digest) -> list[tuple[int, int, Tip]]:
+def _get_advances(history: RunHistory, digest: Digest) -> list[tuple[int, int, Tip]]:
     """Return (lane, first new position, new tip) of every lane that the block advances."""
-    header = ledger.headers.get(digest)
-    parent = None if header is None else ledger.headers.get(header.parent_digest)
+    header = history.headers.get(digest)
+    parent = None if header is None else history.headers.get(header.parent_digest)
     if header is None or parent is None:
         return []
     return _diff(header, parent)

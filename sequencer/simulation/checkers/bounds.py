@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from sequencer.simulation.checkers.ledger import Ledger
+from sequencer.simulation.checkers.history import RunHistory
 from sequencer.types.primitives import TableBounds
 
 if TYPE_CHECKING:
@@ -19,8 +19,8 @@ if TYPE_CHECKING:
 class BoundsChecker:
     """Compares table sizes with their bounds and records the high-water marks (I11)."""
 
-    def __init__(self, ledger: Ledger) -> None:
-        self._ledger = ledger
+    def __init__(self, history: RunHistory) -> None:
+        self._history = history
         self.largest: TableBounds = defaultdict(lambda: (0, 1))
         """Per table name: the (size, bound) pair with the highest utilization so far."""
 
@@ -34,7 +34,7 @@ class BoundsChecker:
         """Check one replica's tables, given as a map from name to (size, bound)."""
         for name, (size, bound) in bounds.items():
             if size > bound:
-                self._ledger.report("I11", size, node, f"table {name} has size {size}, limit {bound}")
+                self._history.report("I11", size, node, f"table {name} has size {size}, limit {bound}")
             seen, limit = self.largest[name]
             if size * limit >= seen * bound:
                 self.largest[name] = (size, bound)

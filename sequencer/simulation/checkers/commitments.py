@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from sequencer.simulation.checkers.ledger import Ledger
+from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.runtime.node import Observer
 from sequencer.types.block import BlockHeader
 from sequencer.types.commitment import CommitmentCertificate, CommitmentVote
@@ -33,25 +33,25 @@ class CommitmentChecker(Observer):
 
     sent_types = (CommitmentVote,)
 
-    def __init__(self, ledger: Ledger) -> None:
-        self._ledger = ledger
-        self._genesis = ledger.genesis
+    def __init__(self, history: RunHistory) -> None:
+        self._history = history
+        self._genesis = history.genesis
 
     def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
         if isinstance(message, CommitmentVote) and self._is_checkpoint(message.height) is False:
             detail = "signed a commitment at a height that is not a checkpoint"
-            self._ledger.report("E2", message.height, node.index, detail)
+            self._history.report("E2", message.height, node.index, detail)
 
     def on_certified(self, node: SimulatedNode, certificate: CommitmentCertificate) -> None:
-        if not self._ledger.is_quorum(set(certificate.signers)):
-            self._ledger.report("E2", certificate.height, node.index, "commitment certificate lacks a quorum")
+        if not self._history.is_quorum(set(certificate.signers)):
+            self._history.report("E2", certificate.height, node.index, "commitment certificate lacks a quorum")
         message = compute_signing_bytes(
             self._genesis.chain_id, certificate.epoch, SignatureKind.COMMITMENT, certificate.height, certificate.digest
         )
         for signer, signature in zip(certificate.signers, certificate.signatures, strict=True):
-            if not self._ledger.verify(signer, message, signature):
+            if not self._history.verify(signer, message, signature):
                 detail = f"commitment certificate has an invalid signature for validator {signer}"
-                self._ledger.report("E2", certificate.height, node.index, detail)
+                self._history.report("E2", certificate.height, node.index, detail)
 
     def check_end(self, nodes: Sequence[SimulatedNode]) -> None:
         """Check that every node has a recent commitment certificate and a recent snapshot."""
@@ -61,45 +61,45 @@ class CommitmentChecker(Observer):
             durable = node.store.durable
             if durable.certified_height < due:
                 detail = f"checkpoint {due} is overdue; the certified height is {durable.certified_height}"
-                self._ledger.report("E2", due, node.index, detail)
+                self._history.report("E2", due, node.index, detail)
             newest, saved = max(durable.blocks, default=0), max(durable.snapshots, default=0)
             if newest > saved + MAX_SNAPSHOTS_BEHIND * interval:
-                self._ledger.report("L7", newest, node.index, f"the latest snapshot is at height {saved}")
+                self._history.report("L7", newest, node.index, f"the latest snapshot is at height {saved}")
 
     def _find_due(self) -> Height:
         """Return the latest checkpoint that must be certified by now, or 0."""
-        latest_ms = self._genesis.time_ms + self._ledger.now_us // 1_000 - CERTIFIED_WITHIN_MS
-        old = (height for height, block in self._ledger.log.items() if block.header.time_ms <= latest_ms)
+        latest_ms = self._genesis.time_ms + self._history.now_us // 1_000 - CERTIFIED_WITHIN_MS
+        old = (height for height, block in self._history.log.items() if block.header.time_ms <= latest_ms)
         return max((height for height in old if self._is_checkpoint(height)), default=0)
 
     def _is_checkpoint(self, height: Height) -> bool | None:
         """Return whether the height is a checkpoint, or None if its block or parent is unknown."""
-        block = self._ledger.log.get(height)
-        return None if block is None else is_scheduled(self._ledger, block.header)
+        block = self._history.log.get(height)
+        return None if block is None else is_checkpoint(self._history, block.header)
 
 
-def is_scheduled(ledger: Ledger, header: BlockHeader) -> bool | None:
+def is_checkpoint(history: RunHistory, header: BlockHeader) -> bool | None:
     """Return whether the block is the first of a commitment interval, or None if its parent is unknown."""
-    parent = ledger.headers.get(header.parent_digest)
+    parent = history.headers.get(header.parent_digest)
     if parent is None and header.height != 1:
         return None
-    parent_ms = ledger.genesis.time_ms if parent is None else parent.time_ms
-    interval_ms = ledger.genesis.parameters.commitment_interval_ms
+    parent_ms = history.genesis.time_ms if parent is None else parent.time_ms
+    interval_ms = history.genesis.parameters.commitment_interval_ms
     return header.time_ms // interval_ms > parent_ms // interval_ms
 
 
-class CommitmentMonitor(Observer):
+class CheckpointSigningChecker(Observer):
     """Checks that a validator signs a checkpoint as it executes it, even if the checkpoint is already certified."""
 
     effect_types = (StoreExecution,)
 
-    def __init__(self, ledger: Ledger) -> None:
-        self._ledger = ledger
+    def __init__(self, history: RunHistory) -> None:
+        self._history = history
         self._due: list[Height] = []
         """Checkpoints executed during the current event."""
 
     def on_effect(self, node: SimulatedNode, effect: Effect) -> None:
-        if isinstance(effect, StoreExecution) and is_scheduled(self._ledger, effect.block.header):
+        if isinstance(effect, StoreExecution) and is_checkpoint(self._history, effect.block.header):
             self._due.append(effect.block.header.height)
 
     def on_handled(self, node: SimulatedNode, event: Event | None, effects: tuple[Effect, ...]) -> None:
@@ -112,11 +112,11 @@ class CommitmentMonitor(Observer):
         signed = {message.height for message in broadcasts if isinstance(message, CommitmentVote)}
         unsigned = [height for height in due if height in new and height not in signed]
         if unsigned and unsigned[-1] > self._get_signing_floor() and _can_sign(node):
-            self._ledger.report("E2", unsigned[-1], node.index, "executed a checkpoint without signing it")
+            self._history.report("E2", unsigned[-1], node.index, "executed a checkpoint without signing it")
 
     def _get_signing_floor(self) -> Height:
         """Return the height at or below which a lagging validator may skip signing."""
-        return max(self._ledger.log, default=0) - self._ledger.genesis.parameters.max_delivery_lag
+        return max(self._history.log, default=0) - self._history.genesis.parameters.max_delivery_lag
 
 
 def _can_sign(node: SimulatedNode) -> bool:

@@ -9,8 +9,8 @@ from __future__ import annotations
 from hashlib import sha256
 from typing import TYPE_CHECKING
 
-from sequencer.simulation.checkers.knowledge import DecisionMonitor, Mind
-from sequencer.simulation.checkers.ledger import Ledger
+from sequencer.simulation.checkers.history import RunHistory
+from sequencer.simulation.checkers.model import DecisionMonitor, ValidatorModel, is_view_record
 from sequencer.types.block import BlockHeader
 from sequencer.types.effects import Broadcast, Effect, PersistVote
 from sequencer.types.events import Event
@@ -45,65 +45,67 @@ _PERSIST_RULES = {
 class VoteMonitor(DecisionMonitor):
     """Checks that votes are unique, belong to the current view and are logged first (V1, V2, V10-V12, C3, C4)."""
 
-    def __init__(self, ledger: Ledger) -> None:
-        self._ledger = ledger
+    def __init__(self, history: RunHistory) -> None:
+        self._history = history
 
-    def on_vote(self, node: SimulatedNode, mind: Mind, vote: Vote) -> None:
+    def on_vote(self, node: SimulatedNode, model: ValidatorModel, vote: Vote) -> None:
         """Check a new vote. A resent vote was checked when it was first cast."""
-        if not vote.is_resend and not self._check_order(node.index, mind, vote):
-            self._check_view(node.index, mind, vote)
+        if not vote.is_resend and not self._check_order(node.index, model, vote):
+            self._check_view(node.index, model, vote)
             if vote.kind is VoteKind.NOTARIZE:
-                self._check_first(node.index, mind, vote)
+                self._check_first(node.index, model, vote)
             if vote.kind is VoteKind.FINALIZE:
-                self._check_finalize(node.index, mind, vote)
+                self._check_finalize(node.index, model, vote)
 
-    def _check_order(self, node: int, mind: Mind, vote: Vote) -> bool:
+    def _check_order(self, node: int, model: ValidatorModel, vote: Vote) -> bool:
         """Report a conflict with the validator's earlier votes in the view, and return whether there is one."""
         view, kind = vote.view, RecordKind(vote.kind)
         for before, after, rule in _EXCLUSIVE:
-            if kind is after and (before, view) in mind.decided:
+            if kind is after and (before, view) in model.signed:
                 detail = f"voted {after.name.lower()} after {before.name.lower()}"
-                predates_restart = before is after and (before, view) in mind.logged
-                self._ledger.report("R1" if predates_restart else rule, view, node, detail)
+                predates_restart = before is after and (before, view) in model.logged
+                self._history.report("R1" if predates_restart else rule, view, node, detail)
                 return True
         return False
 
-    def _check_first(self, node: int, mind: Mind, vote: Vote) -> None:
+    def _check_first(self, node: int, model: ValidatorModel, vote: Vote) -> None:
         """Check that a notarize vote is for the first valid proposal from the view's leader (V2)."""
-        if (vote.view, vote.digest) not in mind.shown:
-            self._ledger.report("V2", vote.view, node, "voted for a block that it did not get from the leader")
+        if (vote.view, vote.digest) not in model.proposed_blocks:
+            self._history.report("V2", vote.view, node, "voted for a block that it did not get from the leader")
             return
-        first = mind.proposals.get(vote.view)
+        first = model.proposals.get(vote.view)
         if first is not None and first[0].header.digest != vote.digest:
-            self._ledger.report("V2", vote.view, node, "voted for a proposal other than the view's first")
+            self._history.report("V2", vote.view, node, "voted for a proposal other than the view's first")
 
-    def _check_view(self, node: int, mind: Mind, vote: Vote) -> None:
-        view, report = vote.view, self._ledger.report
-        if view <= mind.finalized_before:
-            report("C4", view, node, f"voted at or below the finalized view {mind.finalized_before}")
-        if view > mind.view:
+    def _check_view(self, node: int, model: ValidatorModel, vote: Vote) -> None:
+        view, report = vote.view, self._history.report
+        if view <= model.finalized_before:
+            report("C4", view, node, f"voted at or below the finalized view {model.finalized_before}")
+        if view > model.view:
             reason_view = view if vote.kind is VoteKind.FINALIZE else view - 1
-            rule, cause = find_cause(self._ledger, mind, reason_view)
-            report(rule, view, node, f"voted beyond view {mind.view}: {cause}")
-        elif view < mind.view_before and vote.kind is not VoteKind.FINALIZE:
-            report("V1", view, node, f"voted in a past view while in view {mind.view_before}")
+            rule, cause = find_cause(self._history, model, reason_view)
+            report(rule, view, node, f"voted beyond view {model.view}: {cause}")
+        elif view < model.view_before and vote.kind is not VoteKind.FINALIZE:
+            report("V1", view, node, f"voted in a past view while in view {model.view_before}")
 
-    def _check_finalize(self, node: int, mind: Mind, vote: Vote) -> None:
-        report, view = self._ledger.report, vote.view
-        if not mind.holds(VoteKind.NOTARIZE, view, vote.digest):
-            rule, cause = find_cause(self._ledger, mind, view)
+    def _check_finalize(self, node: int, model: ValidatorModel, vote: Vote) -> None:
+        report, view = self._history.report, vote.view
+        if not model.holds(VoteKind.NOTARIZE, view, vote.digest):
+            rule, cause = find_cause(self._history, model, view)
             report("V12" if rule == "C3" else rule, view, node, f"voted finalize without a notarization: {cause}")
-        elif mind.held_before(VoteKind.NOTARIZE, view):
+        elif model.held_before(VoteKind.NOTARIZE, view):
             report("V12", view, node, "voted finalize for a notarization that it already held")
-        if view < mind.view_before:
-            report("V12", view, node, f"voted finalize after moving on to view {mind.view_before}")
-        if mind.held_before(VoteKind.NULLIFY, view):
+        if view < model.view_before:
+            report("V12", view, node, f"voted finalize after moving on to view {model.view_before}")
+        if model.held_before(VoteKind.NULLIFY, view):
             report("V12", view, node, "voted finalize while holding the view's nullification")
 
-    def on_decided(self, node: SimulatedNode, mind: Mind, event: Event | None, effects: tuple[Effect, ...]) -> None:
+    def on_decided(
+        self, node: SimulatedNode, model: ValidatorModel, event: Event | None, effects: tuple[Effect, ...]
+    ) -> None:
         """Check that each new vote or proposal is persisted before it is broadcast (P5, V10, V11, V12)."""
         if event is None:
-            self._check_start(node, mind)
+            self._check_start(node, model)
         written: set[tuple[RecordKind, View]] = set()
         for index, effect in enumerate(effects):
             if isinstance(effect, PersistVote):
@@ -112,83 +114,83 @@ class VoteMonitor(DecisionMonitor):
                 key = _get_record_key(effect.message)
                 if key is not None and key not in written and any(_writes(later, key) for later in effects[index:]):
                     detail = f"sent {key[0].name.lower()} before logging it"
-                    self._ledger.report(_PERSIST_RULES[key[0]], key[1], node.index, detail)
+                    self._history.report(_PERSIST_RULES[key[0]], key[1], node.index, detail)
 
-    def _check_start(self, node: SimulatedNode, mind: Mind) -> None:
+    def _check_start(self, node: SimulatedNode, model: ValidatorModel) -> None:
         """Check that a validator restarts in the view that its vote log implies (R1)."""
         view = 0 if node.replica is None else node.replica.get_statistics().view
-        highest = max((number for _, number in mind.logged), default=0)
-        if view > mind.view:
-            self._ledger.report("R1", view, node.index, f"started in view {view}, expected at most {mind.view}")
+        highest = max((number for _, number in model.logged), default=0)
+        if view > model.view:
+            self._history.report("R1", view, node.index, f"started in view {view}, expected at most {model.view}")
         if view < highest:
-            self._ledger.report("R1", view, node.index, f"started in view {view}, below logged view {highest}")
+            self._history.report("R1", view, node.index, f"started in view {view}, below logged view {highest}")
 
-    def on_hello(self, node: SimulatedNode, mind: Mind, peer: int, hello: Hello) -> None:
+    def on_hello(self, node: SimulatedNode, model: ValidatorModel, peer: int, hello: Hello) -> None:
         """Check that the announced finalized view is backed by a finalization (C4)."""
-        if hello.finalized_view > mind.finalized_view:
-            self._ledger.report("C4", hello.finalized_view, node.index, "announced finality without a certificate")
+        if hello.finalized_view > model.finalized_view:
+            self._history.report("C4", hello.finalized_view, node.index, "announced finality without a certificate")
 
 
 class ProposalMonitor(DecisionMonitor):
     """Checks the leader, parent, justification, cut and timing of each proposal (E7, P1, P3-P5, V5)."""
 
-    def __init__(self, ledger: Ledger) -> None:
-        self._ledger = ledger
-        self._parameters = ledger.genesis.parameters
-        self._schedule = compute_schedule(ledger)
+    def __init__(self, history: RunHistory) -> None:
+        self._history = history
+        self._parameters = history.genesis.parameters
+        self._schedule = compute_schedule(history)
 
     def get_leader(self, view: View) -> int:
         """Return the leader of a view according to the independently computed schedule (E7)."""
-        schedule = self._ledger.chosen_leaders or self._schedule
+        schedule = self._history.leader_override or self._schedule
         return schedule[view % len(schedule)]
 
-    def on_proposal(self, node: SimulatedNode, mind: Mind, proposal: Proposal) -> None:
-        header, report = proposal.header, self._ledger.report
+    def on_proposal(self, node: SimulatedNode, model: ValidatorModel, proposal: Proposal) -> None:
+        header, report = proposal.header, self._history.report
         view = header.view
         if self.get_leader(view) != node.index:
             report("E7", view, node.index, f"proposed in a view led by validator {self.get_leader(view)}")
-        if (RecordKind.PROPOSAL, view) in mind.logged:
+        if (RecordKind.PROPOSAL, view) in model.logged:
             report("R1", view, node.index, "proposed again in the same view after a restart")
-        elif (RecordKind.PROPOSAL, view) in mind.decided:
+        elif (RecordKind.PROPOSAL, view) in model.signed:
             report("P5", view, node.index, "proposed twice in one view")
-        if (RecordKind.NULLIFY, view) in mind.decided:
+        if (RecordKind.NULLIFY, view) in model.signed:
             report("P1", view, node.index, "proposed after voting nullify")
-        if view > mind.view:
-            rule, cause = find_cause(self._ledger, mind, view - 1)
-            report(rule, view, node.index, f"proposed beyond view {mind.view}: {cause}")
-        parent = self._ledger.headers.get(header.parent_digest)
-        self._check_parent(node.index, mind, header)
-        self._check_justification(node.index, mind, proposal)
+        if view > model.view:
+            rule, cause = find_cause(self._history, model, view - 1)
+            report(rule, view, node.index, f"proposed beyond view {model.view}: {cause}")
+        parent = self._history.headers.get(header.parent_digest)
+        self._check_parent(node.index, model, header)
+        self._check_justification(node.index, model, proposal)
         if parent is not None:
-            self._check_time(node, mind, header, parent)
+            self._check_time(node, model, header, parent)
             self._check_cut(node.index, header, parent)
 
-    def _check_parent(self, node: int, mind: Mind, header: BlockHeader) -> None:
-        report, view, parent_view = self._ledger.report, header.view, header.parent_view
+    def _check_parent(self, node: int, model: ValidatorModel, header: BlockHeader) -> None:
+        report, view, parent_view = self._history.report, header.view, header.parent_view
         for between in range(view - 1, parent_view, -1):
-            if mind.held_before(VoteKind.NOTARIZE, between) and between > mind.finalized_before:
+            if model.held_before(VoteKind.NOTARIZE, between) and between > model.finalized_before:
                 report(
                     "P1", view, node, f"built on view {parent_view} while holding the notarization of view {between}"
                 )
                 return
-            if not mind.holds(VoteKind.NULLIFY, between):
+            if not model.holds(VoteKind.NULLIFY, between):
                 report("P1", view, node, f"skipped view {between} without its nullification")
                 return
 
-    def _check_justification(self, node: int, mind: Mind, proposal: Proposal) -> None:
+    def _check_justification(self, node: int, model: ValidatorModel, proposal: Proposal) -> None:
         """Check that the proposal carries certificates for its parent and for each skipped view (P3).
 
         A justification of the maximum length may be truncated, and a parent from a snapshot needs no certificate.
         """
-        header, report = proposal.header, self._ledger.report
+        header, report = proposal.header, self._history.report
         included = {(certificate.kind, certificate.view) for certificate in proposal.justification}
         if len(included) >= self._parameters.max_justification_certificates:
             return
         kinds = (VoteKind.NOTARIZE, VoteKind.FINALIZE)
-        is_held = any(mind.held_before(kind, header.parent_view) for kind in kinds)
+        is_held = any(model.held_before(kind, header.parent_view) for kind in kinds)
         if (
             is_held
-            and header.parent_view > mind.installed_view
+            and header.parent_view > model.installed_view
             and not any((kind, header.parent_view) in included for kind in kinds)
         ):
             report("P3", header.view, node, f"justification lacks a certificate for parent view {header.parent_view}")
@@ -200,38 +202,38 @@ class ProposalMonitor(DecisionMonitor):
         for lane, (new, old) in enumerate(zip(header.cut, parent.cut, strict=True)):
             if not old.position <= new.position <= old.position + self._parameters.max_lane_advance:
                 detail = f"moved lane {lane} from {old.position} to {new.position}"
-                self._ledger.report("V5", header.view, node, detail)
+                self._history.report("V5", header.view, node, detail)
 
-    def _check_time(self, node: SimulatedNode, mind: Mind, header: BlockHeader, parent: BlockHeader) -> None:
-        report, view, now = self._ledger.report, header.view, node.get_instant()
+    def _check_time(self, node: SimulatedNode, model: ValidatorModel, header: BlockHeader, parent: BlockHeader) -> None:
+        report, view, now = self._history.report, header.view, node.get_instant()
         if header.time_ms != max(parent.time_ms + 1, now.wall_ms):
             report("P5", view, node.index, "block time does not follow from the clock and the parent's time")
-        received_ms = mind.proposals[parent.view][1] if parent.view in mind.proposals else 0
+        received_ms = model.proposals[parent.view][1] if parent.view in model.proposals else 0
         if header.cut == parent.cut:
-            due_ms = mind.entered_ms + self._get_idle_ms(mind, parent)
+            due_ms = model.entered_ms + self._get_idle_ms(model, parent)
         else:
-            due_ms = max(mind.entered_ms, received_ms + self._parameters.pace_ms)
-        if view == mind.view and now.mono_ms < due_ms:
+            due_ms = max(model.entered_ms, received_ms + self._parameters.pace_ms)
+        if view == model.view and now.mono_ms < due_ms:
             report("P4", view, node.index, f"proposed {due_ms - now.mono_ms} ms too early")
 
-    def _get_idle_ms(self, mind: Mind, parent: BlockHeader) -> int:
+    def _get_idle_ms(self, model: ValidatorModel, parent: BlockHeader) -> int:
         """Return the wait before an empty block, which is shorter if a weak quorum holds unordered batches (P4)."""
-        committee = self._ledger.genesis.committee
+        committee = self._history.genesis.committee
         for lane, before in enumerate(parent.cut):
             if committee.is_weak_quorum(
-                peer for peer, held in mind.claims.get(lane, {}).items() if held > before.position
+                peer for peer, held in model.haves.get(lane, {}).items() if held > before.position
             ):
                 return min(self._parameters.idle_ms, self._parameters.view_timeout_base_ms)
         return self._parameters.idle_ms
 
 
-def find_cause(ledger: Ledger, mind: Mind, view: View) -> tuple[str, str]:
+def find_cause(history: RunHistory, model: ValidatorModel, view: View) -> tuple[str, str]:
     """Return the likely rule and cause when a validator acts on a certificate for `view` that it cannot have."""
-    if view in mind.missigned:
-        return mind.missigned[view], "it counted a vote that the sending peer did not sign"
-    if view in mind.forged:
+    if view in model.bad_signatures:
+        return model.bad_signatures[view], "it counted a vote that the sending peer did not sign"
+    if view in model.forged:
         return "C2", "it accepted a forged certificate"
-    counts = [len(voters) for key, voters in mind.votes.items() if key[1] == view and ledger.is_weak_quorum(voters)]
+    counts = [len(voters) for key, voters in model.votes.items() if key[1] == view and history.is_weak_quorum(voters)]
     if counts:
         return "G1", f"it treated {max(counts)} votes as a quorum"
     return "C3", "the previous view has no certificate"
@@ -247,10 +249,10 @@ def _writes(effect: Effect, key: tuple[RecordKind, View]) -> bool:
     return isinstance(effect, PersistVote) and (effect.record.kind, effect.record.number) == key
 
 
-def compute_schedule(ledger: Ledger) -> list[int]:
+def compute_schedule(history: RunHistory) -> list[int]:
     """Compute the leader schedule by smooth weighted round-robin, independently of the product (E7)."""
-    powers = [validator.power for validator in ledger.genesis.validators]
-    keys = [sha256(b"ssq-schd" + ledger.genesis.chain_id + index.to_bytes(8, "big")) for index in range(len(powers))]
+    powers = [validator.power for validator in history.genesis.validators]
+    keys = [sha256(b"ssq-schd" + history.genesis.chain_id + index.to_bytes(8, "big")) for index in range(len(powers))]
     order = sorted(range(len(powers)), key=lambda index: keys[index].digest())
     credits, table = [0] * len(powers), []
     for _ in range(SLOTS_PER_VALIDATOR * len(powers)):
@@ -259,3 +261,38 @@ def compute_schedule(ledger: Ledger) -> list[int]:
         credits[leader] -= sum(powers)
         table.append(leader)
     return table
+
+
+if TYPE_CHECKING:
+    from sequencer.simulation.runtime.node import SimulatedNode
+
+
+class JustificationMonitor(DecisionMonitor):
+    """Checks that the certificates that justify a vote are logged no later than the vote (D1).
+
+    These are the notarizations and nullifications between the finalized view and the vote's view. After a crash, the
+    logged votes alone may not be enough to rebuild them.
+    """
+
+    def __init__(self, history: RunHistory, validators: int) -> None:
+        self._history = history
+        self._logged: list[set[tuple[VoteKind, View]]] = [set() for _ in range(validators)]
+        """Per validator: the certificates that it has logged or queued for logging."""
+
+    def on_decided(
+        self, node: SimulatedNode, model: ValidatorModel, event: Event | None, effects: tuple[Effect, ...]
+    ) -> None:
+        if event is None:
+            self._logged[node.index] = set(node.store.durable.certificates)
+        for effect in effects:
+            if isinstance(effect, PersistVote) and is_view_record(effect.record):
+                self._logged[node.index].update((held.kind, held.view) for held in effect.certificates)
+                self._check(node.index, model, effect.record.number)
+
+    def _check(self, node: int, model: ValidatorModel, voted: View) -> None:
+        for view in range(model.finalized_view + 1, voted):
+            for kind in (VoteKind.NOTARIZE, VoteKind.NULLIFY):
+                if model.held_before(kind, view) and (kind, view) not in self._logged[node]:
+                    detail = f"voted in view {voted} without logging its certificate for view {view}"
+                    self._history.report("D1", view, node, detail)
+                    return

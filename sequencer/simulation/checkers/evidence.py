@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, TypeAlias
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import VerificationError
 from sequencer.light import verify_evidence
-from sequencer.simulation.checkers.ledger import Ledger
+from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.runtime.node import Observer
 from sequencer.simulation.runtime.scheduler import SECOND
 from sequencer.types.batch import Batch
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 SignedMessage: TypeAlias = Vote | Proposal | Batch
 
-MIN_OFFENCES = 3
+MIN_EQUIVOCATIONS = 3
 """Once a node has received this many equivocations by one validator, some node must have evidence of one."""
 _RULES = {
     SignatureKind.PROPOSAL: ("X4",),
@@ -41,8 +41,8 @@ _RULES_BY_BEHAVIOUR = {"equivocating_leader": ("X4",), "conflicting_voter": ("X1
 class EvidenceChecker(Observer):
     """Checks that evidence held by an honest node verifies offline and never accuses an honest validator (I9)."""
 
-    def __init__(self, ledger: Ledger, verifier: Verifier) -> None:
-        self._ledger = ledger
+    def __init__(self, history: RunHistory, verifier: Verifier) -> None:
+        self._history = history
         self._verifier = verifier
         self._proven: dict[tuple[EvidenceKind, int, int], None] = {}
 
@@ -61,19 +61,19 @@ class EvidenceChecker(Observer):
         return any(kind.rule in rules and offender == signer for kind, offender, _ in self._proven)
 
     def on_evidence(self, node: SimulatedNode, evidence: Evidence) -> None:
-        if node.index in self._ledger.faulty:
+        if node.index in self._history.faulty:
             return
         rule, signer = evidence.kind.rule, evidence.signer
         self._proven[(evidence.kind, signer, evidence.number)] = None
         try:
-            verify_evidence(encode_evidence(evidence), self._ledger.genesis, self._verifier)
+            verify_evidence(encode_evidence(evidence), self._history.genesis, self._verifier)
         except VerificationError as error:
-            self._ledger.report(rule, evidence.number, node.index, f"stored invalid evidence: {error}")
-        if signer not in self._ledger.faulty:
-            self._ledger.report(rule, evidence.number, node.index, f"has evidence against honest validator {signer}")
+            self._history.report(rule, evidence.number, node.index, f"stored invalid evidence: {error}")
+        if signer not in self._history.faulty:
+            self._history.report(rule, evidence.number, node.index, f"has evidence against honest validator {signer}")
 
 
-class OffenceChecker(Observer):
+class EquivocationChecker(Observer):
     """Checks that evidence is produced against a validator that equivocates repeatedly (X1-X5).
 
     A single equivocation may go undetected, because the receiver may crash or may already have pruned the view.
@@ -81,9 +81,11 @@ class OffenceChecker(Observer):
 
     received_types = (Vote, Proposal, Batch)
 
-    def __init__(self, ledger: Ledger, evidence: EvidenceChecker, behaviours: Mapping[int, tuple[str, ...]]) -> None:
+    def __init__(
+        self, history: RunHistory, evidence: EvidenceChecker, behaviours: Mapping[int, tuple[str, ...]]
+    ) -> None:
         """`behaviours` maps each Byzantine validator to the names of its behaviours."""
-        self._ledger = ledger
+        self._history = history
         self._evidence = evidence
         self._expected_rules = {
             peer: {rule for name in names for rule in _RULES_BY_BEHAVIOUR.get(name, ())}
@@ -99,7 +101,7 @@ class OffenceChecker(Observer):
         if not expected or not isinstance(message, Vote | Proposal | Batch):
             return
         kind, number, digest = _get_signed_fields(message)
-        rules, now_us = _RULES[kind], self._ledger.now_us
+        rules, now_us = _RULES[kind], self._history.now_us
         if expected.isdisjoint(rules):
             return
         received_us, first = self._first.setdefault((node.index, peer, rules, number), (now_us, message))
@@ -110,14 +112,14 @@ class OffenceChecker(Observer):
     def check_end(self) -> None:
         """Report repeated equivocation for which no node has evidence."""
         for (node, peer, rules), numbers in self._offences.items():
-            if len(numbers) >= MIN_OFFENCES and not self._evidence.is_proven(peer, rules):
+            if len(numbers) >= MIN_EQUIVOCATIONS and not self._evidence.is_proven(peer, rules):
                 detail = f"received {len(numbers)} equivocations by validator {peer}, but no node has evidence"
-                self._ledger.report(rules[0], min(numbers), node, detail)
+                self._history.report(rules[0], min(numbers), node, detail)
 
     def _is_signed(self, signer: int, message: SignedMessage) -> bool:
-        genesis = self._ledger.genesis
+        genesis = self._history.genesis
         signed = compute_signing_bytes(genesis.chain_id, genesis.committee.epoch, *_get_signed_fields(message))
-        return self._ledger.verify(signer, signed, message.signature)
+        return self._history.verify(signer, signed, message.signature)
 
 
 def _get_signed_fields(message: SignedMessage) -> tuple[SignatureKind, int, Digest]:

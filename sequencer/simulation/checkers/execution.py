@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from sequencer.simulation.allocation import GenesisAllocation
-from sequencer.simulation.checkers.ledger import Ledger
+from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.clients import Clients
 from sequencer.simulation.reference import ReferenceInterpreter
 from sequencer.simulation.runtime.node import Observer
@@ -35,8 +35,10 @@ _RULE_BY_REASON = {"DEP:": "A16", "ACCESS@": "A7", "SEQUENCE_": "A6", "UNFUNDED"
 class ExecutionChecker(Observer):
     """Checks that all nodes get the reference interpreter's results and decide each bundle once (E2, A6, A8)."""
 
-    def __init__(self, ledger: Ledger, reference: ReferenceInterpreter, check: Callable[[bytes], CheckedItem]) -> None:
-        self._ledger = ledger
+    def __init__(
+        self, history: RunHistory, reference: ReferenceInterpreter, check: Callable[[bytes], CheckedItem]
+    ) -> None:
+        self._history = history
         self._reference = reference
         self._check_item = check
         self._height = 0
@@ -48,30 +50,30 @@ class ExecutionChecker(Observer):
         height = block.header.height
         first = self._executed.setdefault(height, block)
         if first.commitment.digest != block.commitment.digest:
-            self._ledger.report("E2", height, node.index, "commitment differs from another node's")
+            self._history.report("E2", height, node.index, "commitment differs from another node's")
         if first.results != block.results:
-            self._ledger.report("A8", height, node.index, "results differ from another node's")
+            self._history.report("A8", height, node.index, "results differ from another node's")
         if first is block:
             self._check_first(block)
 
     def on_installed(self, node: SimulatedNode, header: BlockHeader, commitment: Commitment) -> None:
         executed = self._executed.get(header.height)
         if executed is None or executed.commitment != commitment:
-            self._ledger.report("R2", header.height, node.index, "installed a snapshot with an unknown commitment")
+            self._history.report("R2", header.height, node.index, "installed a snapshot with an unknown commitment")
 
     def on_certified(self, node: SimulatedNode, certificate: CommitmentCertificate) -> None:
         executed = self._executed.get(certificate.height)
         if executed is None or executed.commitment.digest != certificate.digest:
-            self._ledger.report("E2", certificate.height, node.index, "certified an unknown commitment")
+            self._history.report("E2", certificate.height, node.index, "certified an unknown commitment")
 
     def _check_first(self, block: ExecutedBlock) -> None:
         height = block.header.height
-        finalized = self._ledger.log.get(height)
+        finalized = self._history.log.get(height)
         if finalized is None or finalized.header.digest != block.header.digest:
-            self._ledger.report_shared("O1", height, "executed a block that was not delivered")
+            self._history.report_shared("O1", height, "executed a block that was not delivered")
             return
         if height != self._height + 1:
-            self._ledger.report_shared("O1", height, f"executed after height {self._height}")
+            self._history.report_shared("O1", height, f"executed after height {self._height}")
             return
         self._height = height
         self._check_commitment(block)
@@ -81,24 +83,24 @@ class ExecutionChecker(Observer):
             self._count(result, height)
         if block.results != expected:
             rule, detail = _describe_difference(block.results, expected)
-            self._ledger.report_shared(rule, height, detail)
+            self._history.report_shared(rule, height, detail)
 
     def _check_commitment(self, block: ExecutedBlock) -> None:
         """Check the commitment's header fields and parent link. A comparison of nodes would miss a shared bug (E2)."""
         commitment, header = block.commitment, block.header
         named = (commitment.height, commitment.block_digest, commitment.time_ms, commitment.epoch)
         if named != (header.height, header.digest, header.time_ms, header.epoch):
-            self._ledger.report_shared("E2", header.height, "commitment does not match its block header")
+            self._history.report_shared("E2", header.height, "commitment does not match its block header")
         before = self._executed.get(header.height - 1)
         if before is not None and commitment.parent != before.commitment.digest:
-            self._ledger.report_shared("E2", header.height, "commitment does not link to the previous one")
+            self._history.report_shared("E2", header.height, "commitment does not link to the previous one")
 
     def _count(self, result: ItemResult, height: Height) -> None:
         if result.status is Status.INADMISSIBLE:
             self.counts["inadmissible"] += 1
             return
         if result.item_id in self._decided:
-            self._ledger.report_shared("A6", height, f"already decided at height {self._decided[result.item_id]}")
+            self._history.report_shared("A6", height, f"already decided at height {self._decided[result.item_id]}")
         self._decided[result.item_id] = height
         self.counts["final"] += 1
 
@@ -109,28 +111,30 @@ class ExecutionChecker(Observer):
     def check_end(self, nodes: Sequence[SimulatedNode]) -> None:
         """Compare every key of the reference state with each up-to-date node (A11)."""
         for node in nodes:
-            executor = None if node.replica is None else node.replica.engine
-            if executor is not None and executor.height == self._height:
-                self._compare_states(node.index, executor)
+            engine = None if node.replica is None else node.replica.engine
+            if engine is not None and engine.height == self._height:
+                self._compare_states(node.index, engine)
 
-    def _compare_states(self, node: int, executor: ExecutionEngine) -> None:
+    def _compare_states(self, node: int, engine: ExecutionEngine) -> None:
         for rollup, state in self._reference.states.items():
             for key, value in state.items():
-                if executor.get_state_value(rollup, key) != value:
-                    self._ledger.report("A11", executor.height, node, f"{key} of rollup {rollup} differs")
+                if engine.get_state_value(rollup, key) != value:
+                    self._history.report("A11", engine.height, node, f"{key} of rollup {rollup} differs")
                     return
 
 
 class AtomicityChecker(Observer):
     """Checks that a bundle applies on all its rollups or none, and that assets and fees add up (A11, A17, A20)."""
 
-    def __init__(self, ledger: Ledger, allocation: GenesisAllocation, clients: Clients, counts: Counter[str]) -> None:
-        self._ledger = ledger
+    def __init__(
+        self, history: RunHistory, allocation: GenesisAllocation, clients: Clients, counts: Counter[str]
+    ) -> None:
+        self._history = history
         self._conserved = allocation.get_conserved()
         self._clients = clients
         self._counts = counts
         self._height = 0
-        self._initial_fee_total = sum(amount for _, amount in ledger.genesis.fee_balances)
+        self._initial_fee_total = sum(amount for _, amount in history.genesis.fee_balances)
         self._burned = 0
 
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
@@ -151,25 +155,25 @@ class AtomicityChecker(Observer):
                 name = "bundles_committed" if result.status is Status.COMMIT else "bundles_aborted"
                 self._counts[name] += 1
 
-    def _check_results(self, executor: ExecutionEngine, block: ExecutedBlock) -> None:
+    def _check_results(self, engine: ExecutionEngine, block: ExecutedBlock) -> None:
         for result in block.results:
             marker = self._clients.get_marker(result.item_id)
             if result.status is Status.INADMISSIBLE or marker is None:
                 continue
             rollups = self._clients.bundles[result.item_id].rollups
-            marked = [executor.get_state_value(rollup, marker) is not None for rollup in rollups]
+            marked = [engine.get_state_value(rollup, marker) is not None for rollup in rollups]
             if marked != [result.status is Status.COMMIT] * len(marked):
-                self._ledger.report_shared("A11", executor.height, f"{result.status.name} with markers {marked}")
+                self._history.report_shared("A11", engine.height, f"{result.status.name} with markers {marked}")
 
-    def _check_sums(self, executor: ExecutionEngine) -> None:
+    def _check_sums(self, engine: ExecutionEngine) -> None:
         for rollup, asset, keys, total in self._conserved:
-            if sum(_get_amount(executor, rollup, key) for key in keys) != total:
-                self._ledger.report_shared(
-                    "A20", executor.height, f"supply of {asset} on rollup {rollup} is not {total}"
+            if sum(_get_amount(engine, rollup, key) for key in keys) != total:
+                self._history.report_shared(
+                    "A20", engine.height, f"supply of {asset} on rollup {rollup} is not {total}"
                 )
-        fee_total = sum(executor.get_fee_balance(payer) for payer, _ in self._ledger.genesis.fee_balances)
+        fee_total = sum(engine.get_fee_balance(payer) for payer, _ in self._history.genesis.fee_balances)
         if fee_total + self._burned != self._initial_fee_total:
-            self._ledger.report_shared("A17", executor.height, "fee balances and burned fees do not add up")
+            self._history.report_shared("A17", engine.height, "fee balances and burned fees do not add up")
 
     def check_end(self, nodes: Sequence[SimulatedNode]) -> None:
         """Check the asset and fee totals on each up-to-date node."""
@@ -182,8 +186,8 @@ def _get_items(block: FinalizedBlock) -> list[bytes]:
     return [item for batch in block.batches for item in decode_payload(batch.payload)]
 
 
-def _get_amount(executor: ExecutionEngine, rollup: int, key: str) -> int:
-    value = executor.get_state_value(rollup, key)
+def _get_amount(engine: ExecutionEngine, rollup: int, key: str) -> int:
+    value = engine.get_state_value(rollup, key)
     return value if isinstance(value, int) else 0
 
 

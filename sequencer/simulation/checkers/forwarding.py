@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from sequencer.simulation.checkers.knowledge import DecisionMonitor, Mind, is_late
-from sequencer.simulation.checkers.ledger import Ledger
+from sequencer.simulation.checkers.history import RunHistory
+from sequencer.simulation.checkers.model import DecisionMonitor, ValidatorModel, is_stale
 from sequencer.types.effects import Broadcast, Effect
 from sequencer.types.events import Event, MessageReceived
 from sequencer.types.peer_messages import MAX_HELLO_CERTIFICATES, MAX_HELLO_VOTES, Hello
@@ -21,59 +21,61 @@ if TYPE_CHECKING:
     from sequencer.simulation.runtime.node import SimulatedNode
 
 RETRY_FACTOR = 5
-LEAST_WAIT_FACTOR = 3
+MIN_WAIT_FACTOR = 3
 """After this many base timeouts in a view, the timer for forwarding the entry certificate must have fired."""
 
 
 class ForwardingMonitor(DecisionMonitor):
     """Checks that certificates are sent to the next leader, to lagging peers and to newly connected peers."""
 
-    def __init__(self, ledger: Ledger, validators: int) -> None:
-        self._ledger = ledger
-        self._parameters = ledger.genesis.parameters
+    def __init__(self, history: RunHistory, validators: int) -> None:
+        self._history = history
+        self._parameters = history.genesis.parameters
         self._sent_ms: list[dict[tuple[int, View], int]] = [{} for _ in range(validators)]
         """Per validator: when it last sent a certificate, keyed by (peer, view)."""
 
-    def on_vote(self, node: SimulatedNode, mind: Mind, vote: Vote) -> None:
+    def on_vote(self, node: SimulatedNode, model: ValidatorModel, vote: Vote) -> None:
         """Check that a nullify vote carries the entry certificate (F3)."""
-        if vote.kind is not VoteKind.NULLIFY or vote.view != mind.view or not mind.is_entered_by_certificate:
+        if vote.kind is not VoteKind.NULLIFY or vote.view != model.view or not model.is_entered_by_certificate:
             return
         if vote.entry_certificate is None or vote.entry_certificate.view != vote.view - 1:
-            self._ledger.report("F3", vote.view, node.index, "nullify vote lacks the entry certificate")
+            self._history.report("F3", vote.view, node.index, "nullify vote lacks the entry certificate")
 
-    def _check_entry_forwarded(self, node: SimulatedNode, mind: Mind, effects: tuple[Effect, ...]) -> None:
+    def _check_entry_forwarded(self, node: SimulatedNode, model: ValidatorModel, effects: tuple[Effect, ...]) -> None:
         """Check that a validator sent its entry certificate to a possibly lagging leader before timing out (F1)."""
-        view = mind.view
-        has_nullified = (RecordKind.NULLIFY, view) in mind.decided and any(
+        view = model.view
+        has_nullified = (RecordKind.NULLIFY, view) in model.signed and any(
             _is_new_nullify(effect, view) for effect in effects
         )
-        if not has_nullified or not mind.is_entered_by_certificate:
+        if not has_nullified or not model.is_entered_by_certificate:
             return
         # Use the latest possible entry time, because a view with an inactive leader is nullified at once (T5).
-        waited_ms = node.get_instant().mono_ms - mind.sure_entered_ms if mind.sure_view == view else 0
-        if waited_ms < LEAST_WAIT_FACTOR * self._parameters.view_timeout_base_ms:
+        waited_ms = node.get_instant().mono_ms - model.certain_entered_ms if model.certain_view == view else 0
+        if waited_ms < MIN_WAIT_FACTOR * self._parameters.view_timeout_base_ms:
             return
-        leader = self._ledger.genesis.committee.get_leader(view)
-        is_informed = leader == node.index or mind.peer_views.get(leader, 0) >= view or view in mind.proposals
+        leader = self._history.genesis.committee.get_leader(view)
+        is_informed = leader == node.index or model.peer_views.get(leader, 0) >= view or view in model.proposals
         if not is_informed and (leader, view - 1) not in self._sent_ms[node.index]:
-            self._ledger.report("F1", view, node.index, f"did not forward its entry certificate to leader {leader}")
+            self._history.report("F1", view, node.index, f"did not forward its entry certificate to leader {leader}")
 
-    def on_certificate(self, node: SimulatedNode, mind: Mind, peer: int | None, certificate: Certificate) -> None:
+    def on_certificate(
+        self, node: SimulatedNode, model: ValidatorModel, peer: int | None, certificate: Certificate
+    ) -> None:
         if peer is not None:
             self._sent_ms[node.index][peer, certificate.view] = node.get_instant().mono_ms
 
-    def on_hello(self, node: SimulatedNode, mind: Mind, peer: int, hello: Hello) -> None:
+    def on_hello(self, node: SimulatedNode, model: ValidatorModel, peer: int, hello: Hello) -> None:
         """Check that a hello carries the latest finalization and the later certificates and own votes (F5)."""
-        report, view = self._ledger.report, hello.finalized_view
+        report, view = self._history.report, hello.finalized_view
         included = {(certificate.kind, certificate.view) for certificate in hello.certificates}
-        if view != mind.installed_view and (VoteKind.FINALIZE, view) not in included:
+        if view != model.installed_view and (VoteKind.FINALIZE, view) not in included:
             report("F5", view, node.index, "hello lacks the latest finalization")
-        held = [key for key in mind.certain if key[1] > view and key[0] is not VoteKind.FINALIZE]
+        held = [key for key in model.certain if key[1] > view and key[0] is not VoteKind.FINALIZE]
         missing = [key for key in held if key not in included]
         if missing and len(included) < MAX_HELLO_CERTIFICATES:
             report("F5", missing[0][1], node.index, f"hello lacks a {missing[0][0].name.lower()} certificate")
         included_votes = {(RecordKind(vote.kind), vote.view) for vote in hello.votes}
-        own = {key for key in mind.decided if key[1] > view and key[0] is not RecordKind.PROPOSAL}
+        own = {key for key in model.signed if key[1] > view and key[0] is not RecordKind.PROPOSAL}
         if (
             own - included_votes
             and len(included_votes) < MAX_HELLO_VOTES
@@ -83,33 +85,35 @@ class ForwardingMonitor(DecisionMonitor):
             kind, number = min(own - included_votes)
             report("F5", number, node.index, f"hello lacks a logged {kind.name.lower()} vote")
 
-    def on_decided(self, node: SimulatedNode, mind: Mind, event: Event | None, effects: tuple[Effect, ...]) -> None:
+    def on_decided(
+        self, node: SimulatedNode, model: ValidatorModel, event: Event | None, effects: tuple[Effect, ...]
+    ) -> None:
         """Check that stale votes get a response (F4) and that newly assembled nullifications are broadcast (F6)."""
         if event is None:
             self._sent_ms[node.index] = {}
             return
         if effects:
-            self._check_entry_forwarded(node, mind, effects)
-        for view in mind.assembled:
+            self._check_entry_forwarded(node, model, effects)
+        for view in model.assembled:
             if not any(_broadcasts_certificate(effect, VoteKind.NULLIFY, view) for effect in effects):
-                self._ledger.report("F6", view, node.index, "assembled a nullification but did not broadcast it")
-        if isinstance(event, MessageReceived) and isinstance(event.message, Vote) and is_late(event.message, mind):
-            self._check_response(node, mind, event.peer, event.message)
+                self._history.report("F6", view, node.index, "assembled a nullification but did not broadcast it")
+        if isinstance(event, MessageReceived) and isinstance(event.message, Vote) and is_stale(event.message, model):
+            self._check_response(node, model, event.peer, event.message)
 
-    def _check_response(self, node: SimulatedNode, mind: Mind, peer: int, vote: Vote) -> None:
+    def _check_response(self, node: SimulatedNode, model: ValidatorModel, peer: int, vote: Vote) -> None:
         view = vote.view
-        if peer in self._ledger.faulty or mind.is_adopting:
+        if peer in self._history.faulty or model.is_installing:
             return  # Faulty peers are owed no response, and messages are queued during a snapshot install (R2).
-        if view <= mind.finalized_before:
-            keys = [(VoteKind.FINALIZE, mind.finalized_before)]
+        if view <= model.finalized_before:
+            keys = [(VoteKind.FINALIZE, model.finalized_before)]
         else:
-            keys = [key for key in ((VoteKind.NOTARIZE, view), (VoteKind.NULLIFY, view)) if mind.held_before(*key)][:1]
-        if not keys or not mind.held_before(*keys[0]):
+            keys = [key for key in ((VoteKind.NOTARIZE, view), (VoteKind.NULLIFY, view)) if model.held_before(*key)][:1]
+        if not keys or not model.held_before(*keys[0]):
             return
         now_ms, retry_ms = node.get_instant().mono_ms, RETRY_FACTOR * self._parameters.view_timeout_base_ms
         sent = self._sent_ms[node.index].items()
         if not any(p == peer and w >= view and now_ms - sent_ms < retry_ms for (p, w), sent_ms in sent):
-            self._ledger.report("F4", view, node.index, f"did not send a certificate to lagging validator {peer}")
+            self._history.report("F4", view, node.index, f"did not send a certificate to lagging validator {peer}")
 
 
 def _broadcasts_certificate(effect: Effect, kind: VoteKind, view: View) -> bool:

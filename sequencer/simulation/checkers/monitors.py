@@ -2,31 +2,30 @@
 
 from __future__ import annotations
 
-from sequencer.simulation.checkers.availability import SupportMonitor, VoteAvailabilityChecker
-from sequencer.simulation.checkers.decisions import ProposalMonitor, VoteMonitor
+from sequencer.simulation.checkers.availability import ProposedTipMonitor, VoteAvailabilityChecker
+from sequencer.simulation.checkers.decisions import JustificationMonitor, ProposalMonitor, VoteMonitor
 from sequencer.simulation.checkers.forwarding import ForwardingMonitor
-from sequencer.simulation.checkers.grounds import GroundMonitor
-from sequencer.simulation.checkers.knowledge import Knowledge
-from sequencer.simulation.checkers.ledger import Ledger
-from sequencer.simulation.checkers.pushing import PushMonitor
-from sequencer.simulation.checkers.signing import SigningMonitor
-from sequencer.simulation.checkers.timing import TimeMonitor
+from sequencer.simulation.checkers.history import RunHistory
+from sequencer.simulation.checkers.lanes import LaneMonitor
+from sequencer.simulation.checkers.model import ModelTracker
+from sequencer.simulation.checkers.signing import SignatureValidityChecker
+from sequencer.simulation.checkers.timing import TimeoutMonitor
 from sequencer.simulation.runtime.node import Observer
 
 
-def make_monitors(ledger: Ledger, validators: int) -> tuple[Observer, ...]:
+def make_monitors(history: RunHistory, validators: int) -> tuple[Observer, ...]:
     """Return the observers that the simulator must attach, in order, to run all monitors."""
-    haves = VoteAvailabilityChecker(ledger, validators)
-    tracker = Knowledge(ledger, validators)
-    support = SupportMonitor(ledger, haves, validators)
+    haves = VoteAvailabilityChecker(history, validators)
+    tracker = ModelTracker(history, validators)
+    support = ProposedTipMonitor(history, haves, validators)
     for monitor in (
-        VoteMonitor(ledger),
-        ProposalMonitor(ledger),
+        VoteMonitor(history),
+        ProposalMonitor(history),
         support,
-        TimeMonitor(ledger, validators),
-        ForwardingMonitor(ledger, validators),
-        PushMonitor(ledger, validators),
-        GroundMonitor(ledger, validators),
+        TimeoutMonitor(history, validators),
+        ForwardingMonitor(history, validators),
+        LaneMonitor(history, validators),
+        JustificationMonitor(history, validators),
     ):
-        tracker.ask(monitor)
-    return (haves, support, tracker, SigningMonitor(ledger))
+        tracker.add_monitor(monitor)
+    return (haves, support, tracker, SignatureValidityChecker(history))

@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from sequencer.simulation.checkers.ledger import Ledger
+from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.runtime.node import Observer
 from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.recovery import RecordKind, VoteRecord
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 HEIGHTS_AFTER_HEAL = 3
 """Number of new blocks that every validator must deliver after the faults heal."""
-STANDSTILL_MS = 16_000
+STALL_WINDOW_MS = 16_000
 """The last part of a run, which must also produce `HEIGHTS_AFTER_HEAL` blocks. An idle network makes twice as many."""
 MAX_FORGED = 12
 """A validator that sends this many invalid certificates must be banned for at least one of them."""
@@ -33,13 +33,13 @@ DRAINING_BLOCKS = 8
 class ProgressChecker(Observer):
     """Checks that every validator delivers new blocks and catches up after the faults heal (I12)."""
 
-    def __init__(self, ledger: Ledger) -> None:
-        self._ledger = ledger
+    def __init__(self, history: RunHistory) -> None:
+        self._history = history
         self._healed_at = 0
 
-    def note_heal(self) -> None:
+    def record_heal(self) -> None:
         """Record the height at which the faults ended."""
-        self._healed_at = max(self._ledger.log, default=0)
+        self._healed_at = max(self._history.log, default=0)
 
     def check_after_heal(self, nodes: Sequence[SimulatedNode]) -> None:
         """Check that every validator has delivered new blocks since the faults ended."""
@@ -47,83 +47,83 @@ class ProgressChecker(Observer):
         for node in nodes:
             delivered = max(node.store.durable.blocks, default=0)
             if delivered < goal:
-                self._ledger.report("I12", delivered, node.index, f"reached height {delivered}, expected {goal}")
+                self._history.report("I12", delivered, node.index, f"reached height {delivered}, expected {goal}")
 
     def check_end(self, nodes: Sequence[SimulatedNode]) -> None:
         """Check that the network is still producing blocks and that no validator lags."""
-        newest = max(self._ledger.log, default=0)
+        newest = max(self._history.log, default=0)
         if self._count_recent_blocks() < HEIGHTS_AFTER_HEAL:
-            self._ledger.report("I12", newest, -1, f"the network stalled at height {newest}")
+            self._history.report("I12", newest, -1, f"the network stalled at height {newest}")
         for node in nodes:
             delivered = max(node.store.durable.blocks, default=0)
             if delivered < newest - HEIGHTS_AFTER_HEAL:
-                self._ledger.report("I12", delivered, node.index, f"delivered {delivered} of {newest} heights")
+                self._history.report("I12", delivered, node.index, f"delivered {delivered} of {newest} heights")
 
     def _count_recent_blocks(self) -> int:
         """Return the number of blocks produced in the last `STALL_WINDOW_MS`."""
-        oldest_ms = self._ledger.genesis.time_ms + self._ledger.now_us // 1_000 - STANDSTILL_MS
-        return sum(block.header.time_ms > oldest_ms for block in self._ledger.log.values())
+        oldest_ms = self._history.genesis.time_ms + self._history.now_us // 1_000 - STALL_WINDOW_MS
+        return sum(block.header.time_ms > oldest_ms for block in self._history.log.values())
 
 
 class InclusionChecker(Observer):
     """Checks that every batch that an honest validator created before `deadline_us` is delivered (I13)."""
 
-    def __init__(self, ledger: Ledger, deadline_us: int) -> None:
-        self._ledger = ledger
+    def __init__(self, history: RunHistory, deadline_us: int) -> None:
+        self._history = history
         self._deadline_us = deadline_us
         self._required: dict[int, int] = {}
         """Per lane: the highest position that its owner logged before the deadline."""
 
     def on_durable(self, node: SimulatedNode, votes: Sequence[VoteRecord], records: Sequence[StoreRecord]) -> None:
         for record in votes:
-            if record.kind is RecordKind.OWN_BATCH and self._ledger.now_us <= self._deadline_us:
+            if record.kind is RecordKind.OWN_BATCH and self._history.now_us <= self._deadline_us:
                 self._required[node.index] = max(record.number, self._required.get(node.index, 0))
 
     def check_end(self, nodes: Sequence[SimulatedNode]) -> None:
         """Check that the last delivered block covers the required position of every lane."""
-        newest = self._ledger.log[max(self._ledger.log)].header.cut if self._ledger.log else ()
+        newest = self._history.log[max(self._history.log)].header.cut if self._history.log else ()
         for lane, required in sorted(self._required.items()):
             if nodes[lane].store.is_corrupted:
                 continue
             has_batch = any(
                 header.lane == lane and header.position == required
-                for header in (self._ledger.batches[digest] for digest in nodes[lane].store.durable.batches)
+                for header in (self._history.batches[digest] for digest in nodes[lane].store.durable.batches)
             )
             position = newest[lane].position if newest else 0
             if has_batch and position < required and not self._is_draining(lane):
-                self._ledger.report("I13", position, lane, f"own batch {required} was never delivered")
+                self._history.report("I13", position, lane, f"own batch {required} was never delivered")
 
     def _is_draining(self, lane: int) -> bool:
         """Return whether the lane is advancing at half the maximum rate or more, so that it is merely backlogged."""
-        log = self._ledger.log
+        log = self._history.log
         newest = log[max(log)].header
         before = log.get(newest.height - DRAINING_BLOCKS)
-        allowed = DRAINING_BLOCKS * self._ledger.genesis.parameters.max_lane_advance
+        allowed = DRAINING_BLOCKS * self._history.genesis.parameters.max_lane_advance
         return before is not None and 2 * (newest.cut[lane].position - before.header.cut[lane].position) >= allowed
 
 
-class HonestyChecker(Observer):
+class NodeHealthChecker(Observer):
     """Checks that honest nodes do not ban each other, raise an alarm, stop signing or fail (C1, C2, D1)."""
 
-    def __init__(self, ledger: Ledger) -> None:
-        self._ledger = ledger
+    def __init__(self, history: RunHistory) -> None:
+        self._history = history
 
     def on_started(self, node: SimulatedNode) -> None:
         is_observer = node.replica is not None and node.replica.observer_reason is not None
         if node.replica is not None and is_observer and not node.store.is_corrupted:
             detail = f"restarted as an observer with an intact disk: {node.replica.observer_reason}"
-            self._ledger.report("D1", 0, node.index, detail)
+            self._history.report("D1", 0, node.index, detail)
 
     def on_banned(self, node: SimulatedNode, peer: int, reason: str) -> None:
-        if peer in self._ledger.faulty:
+        if peer in self._history.faulty:
             return
-        self._ledger.report("C1", 0, node.index, f"banned honest validator {peer}: {reason}")
+        self._history.report("C1", 0, node.index, f"banned honest validator {peer}: {reason}")
 
     def on_alarm(self, node: SimulatedNode, reason: str) -> None:
-        self._ledger.report("C2", 0, node.index, f"raised an alarm: {reason}")
+        self._history.report("C2", 0, node.index, f"raised an alarm: {reason}")
 
     def on_error(self, node: SimulatedNode, error: SequencerError) -> None:
-        self._ledger.report("STOPPED", 0, node.index, f"{type(error).__name__}: {error}")
+        self._history.report("STOPPED", 0, node.index, f"{type(error).__name__}: {error}")
 
 
 class BanChecker(Observer):
@@ -134,8 +134,8 @@ class BanChecker(Observer):
 
     received_types = (Certificate,)
 
-    def __init__(self, ledger: Ledger) -> None:
-        self._ledger = ledger
+    def __init__(self, history: RunHistory) -> None:
+        self._history = history
         self._forged: Counter[int] = Counter()
         """The number of invalid certificates received from each sender."""
         self._newest: tuple[int, int, int] | None = None
@@ -143,15 +143,15 @@ class BanChecker(Observer):
         self._banned: set[int] = set()
 
     def on_received(self, node: SimulatedNode, peer: int, message: PeerMessage) -> None:
-        if not isinstance(message, Certificate) or peer not in self._ledger.faulty:
+        if not isinstance(message, Certificate) or peer not in self._history.faulty:
             return
-        if not self._ledger.is_genuine(message):
+        if not self._history.is_valid_certificate(message):
             self._forged[peer] += 1
-            self._newest = (node.index, peer, self._ledger.now_us)
+            self._newest = (node.index, peer, self._history.now_us)
 
     def on_banned(self, node: SimulatedNode, peer: int, reason: str) -> None:
         """Count a ban only if it immediately follows an invalid certificate."""
-        if self._newest == (node.index, peer, self._ledger.now_us):
+        if self._newest == (node.index, peer, self._history.now_us):
             self._banned.add(peer)
 
     def check_end(self) -> None:
@@ -159,4 +159,4 @@ class BanChecker(Observer):
         for peer, count in self._forged.items():
             if count >= MAX_FORGED and peer not in self._banned:
                 detail = f"validator {peer} sent {count} invalid certificates and was not banned"
-                self._ledger.report("C2", 0, -1, detail)
+                self._history.report("C2", 0, -1, detail)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import struct
 from typing import TYPE_CHECKING
 
-from sequencer.simulation.checkers.ledger import Ledger
+from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.runtime.node import Observer
 from sequencer.types.batch import Batch
 from sequencer.types.commitment import CommitmentVote
@@ -21,13 +21,13 @@ _LAYOUT = struct.Struct(">4s32sQBQ32s")
 PROPOSAL, BATCH_HEADER, COMMITMENT = 1, 5, 6
 
 
-class SigningMonitor(Observer):
+class SignatureValidityChecker(Observer):
     """Checks that signatures cover the specified bytes and that certificates hold a quorum of valid signatures (I7)."""
 
     sent_types = (Vote, Batch, CommitmentVote, Proposal, Certificate, Hello)
 
-    def __init__(self, ledger: Ledger) -> None:
-        self._ledger = ledger
+    def __init__(self, history: RunHistory) -> None:
+        self._history = history
         self._checked: set[bytes] = set()
         self._certificates: set[tuple[object, ...]] = set()
 
@@ -60,32 +60,32 @@ class SigningMonitor(Observer):
             return
         self._checked.add(signature)
         if not self._is_signature(signer, epoch, kind, number, digest, signature):
-            self._ledger.report("G2", number, signer, "signature does not cover the specified bytes")
+            self._history.report("G2", number, signer, "signature does not cover the specified bytes")
 
     def _is_signature(self, signer: int, epoch: int, kind: int, number: int, digest: Digest, signature: bytes) -> bool:
-        message = _LAYOUT.pack(b"SSQ1", self._ledger.genesis.chain_id, epoch, kind, number, digest)
-        return self._ledger.verify(signer, message, signature)
+        message = _LAYOUT.pack(b"SSQ1", self._history.genesis.chain_id, epoch, kind, number, digest)
+        return self._history.verify(signer, message, signature)
 
     def _check_certificates(self, node: int, certificates: tuple[Certificate, ...]) -> None:
         for certificate in certificates:
             key = (certificate.kind, certificate.view, certificate.digest, certificate.signers)
-            if node not in self._ledger.faulty and key not in self._certificates:
+            if node not in self._history.faulty and key not in self._certificates:
                 self._certificates.add(key)
                 self._check_certificate(node, certificate)
 
     def _check_certificate(self, node: int, certificate: Certificate) -> None:
-        report, view = self._ledger.report, certificate.view
+        report, view = self._history.report, certificate.view
         for signer, signature in zip(certificate.signers, certificate.signatures, strict=True):
             fields = (certificate.epoch, certificate.kind, view, certificate.digest, signature)
             if self._is_signature(signer, *fields):
                 continue
             others = [
-                other for other in range(len(self._ledger.genesis.validators)) if self._is_signature(other, *fields)
+                other for other in range(len(self._history.genesis.validators)) if self._is_signature(other, *fields)
             ]
             if others:
                 report("G4", view, node, f"attributed the vote of validator {others[0]} to validator {signer}")
             else:
                 report("C2", view, node, f"sent a certificate with an invalid signature for validator {signer}")
             return
-        if not self._ledger.is_quorum(set(certificate.signers)):
+        if not self._history.is_quorum(set(certificate.signers)):
             report("G1", view, node, f"sent a certificate with only {len(certificate.signers)} signers")

@@ -10,8 +10,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from sequencer.crypto.hashing import ZERO_DIGEST
-from sequencer.simulation.checkers.knowledge import DecisionMonitor, Mind
-from sequencer.simulation.checkers.ledger import Ledger
+from sequencer.simulation.checkers.history import RunHistory
+from sequencer.simulation.checkers.model import DecisionMonitor, ValidatorModel
 from sequencer.simulation.faults.fault import HEAL_US
 from sequencer.simulation.runtime.scheduler import MILLISECOND
 from sequencer.types.primitives import View
@@ -25,74 +25,74 @@ MAX_LATE_MS = 300
 """Allowed delay of a vote beyond its deadline, once all faults have healed."""
 
 
-class TimeMonitor(DecisionMonitor):
+class TimeoutMonitor(DecisionMonitor):
     """Checks that a validator nullifies neither too early nor too late, and does not resend too often."""
 
-    def __init__(self, ledger: Ledger, validators: int) -> None:
-        self._ledger = ledger
-        self._committee = ledger.genesis.committee
-        self._parameters = ledger.genesis.parameters
+    def __init__(self, history: RunHistory, validators: int) -> None:
+        self._history = history
+        self._committee = history.genesis.committee
+        self._parameters = history.genesis.parameters
         self._growth_views = min(max(1, self._committee.max_faulty_leader_run) + 1, 4)
         self._last_sent: list[tuple[View, int]] = [(0, 0)] * validators
         """Per validator: the view and time of its last nullify or resent vote."""
 
-    def on_vote(self, node: SimulatedNode, mind: Mind, vote: Vote) -> None:
+    def on_vote(self, node: SimulatedNode, model: ValidatorModel, vote: Vote) -> None:
         now_ms = node.get_instant().mono_ms
         if vote.is_resend:
-            self._check_resend(node.index, mind, vote, now_ms)
+            self._check_resend(node.index, model, vote, now_ms)
         elif vote.kind is VoteKind.NULLIFY:
-            self._check_not_early(node.index, mind, vote, now_ms - mind.entered_ms)
-            self._check_not_late(node.index, mind, vote.view, now_ms - mind.sure_entered_ms)
+            self._check_not_early(node.index, model, vote, now_ms - model.entered_ms)
+            self._check_not_late(node.index, model, vote.view, now_ms - model.certain_entered_ms)
         if vote.is_resend or vote.kind is VoteKind.NULLIFY:
             self._last_sent[node.index] = (vote.view, now_ms)
 
-    def compute_view_time(self, mind: Mind, view: View) -> int:
+    def compute_min_timeout(self, model: ValidatorModel, view: View) -> int:
         """Return the view timeout in milliseconds without adaptive backoff, which can only lengthen it (T1)."""
-        k = view - 1 - mind.finalized_view
+        k = view - 1 - model.finalized_view
         exponent = min(max(0, k - 2) // self._growth_views, 40)
         grown_ms = self._parameters.view_timeout_base_ms * int(3**exponent) // (1 << exponent)
         return min(grown_ms, self._parameters.max_view_timeout_ms)
 
-    def _check_resend(self, node: int, mind: Mind, vote: Vote, now_ms: int) -> None:
+    def _check_resend(self, node: int, model: ValidatorModel, vote: Vote, now_ms: int) -> None:
         view, sent_ms = self._last_sent[node]
         # A Byzantine vote can put the model ahead of the replica.
-        entered_ms = mind.entered_ms if mind.view == view else 0
+        entered_ms = model.entered_ms if model.view == view else 0
         earliest_ms = max(sent_ms, entered_ms) + RETRY_FACTOR * self._parameters.view_timeout_base_ms
         if view == vote.view and now_ms < earliest_ms:
-            self._ledger.report("T4", view, node, f"resent its vote {earliest_ms - now_ms} ms too early")
+            self._history.report("T4", view, node, f"resent its vote {earliest_ms - now_ms} ms too early")
 
-    def _check_not_early(self, node: int, mind: Mind, vote: Vote, waited_ms: int) -> None:
+    def _check_not_early(self, node: int, model: ValidatorModel, vote: Vote, waited_ms: int) -> None:
         view = vote.view
-        if view != mind.view or self._may_nullify_early(node, mind, view, waited_ms):
+        if view != model.view or self._may_nullify_early(node, model, view, waited_ms):
             return
-        is_proposed = view in mind.proposals
+        is_proposed = view in model.proposals
         factor = ADVANCE_FACTOR if is_proposed else PROPOSAL_FACTOR
         if waited_ms < factor * self._parameters.view_timeout_base_ms:
             is_immediate = waited_ms < self._parameters.view_timeout_base_ms
             rule = "T3" if is_proposed else "T5" if is_immediate else "T2"
-            self._ledger.report(rule, view, node, f"nullified after {waited_ms} ms, less than {factor} view timeouts")
-        elif waited_ms < factor * self.compute_view_time(mind, view):
-            self._ledger.report("T1", view, node, f"nullified after {waited_ms} ms: the view timeout did not grow")
+            self._history.report(rule, view, node, f"nullified after {waited_ms} ms, less than {factor} view timeouts")
+        elif waited_ms < factor * self.compute_min_timeout(model, view):
+            self._history.report("T1", view, node, f"nullified after {waited_ms} ms: the view timeout did not grow")
 
-    def _check_not_late(self, node: int, mind: Mind, view: View, waited_ms: int) -> None:
+    def _check_not_late(self, node: int, model: ValidatorModel, view: View, waited_ms: int) -> None:
         """Check that, once faults have healed, no view outlasts the maximum timeout (T2, T3)."""
-        if view != mind.sure_view or self._ledger.now_us - waited_ms * MILLISECOND < HEAL_US:
+        if view != model.certain_view or self._history.now_us - waited_ms * MILLISECOND < HEAL_US:
             return
-        factor = ADVANCE_FACTOR if view in mind.proposals else PROPOSAL_FACTOR
+        factor = ADVANCE_FACTOR if view in model.proposals else PROPOSAL_FACTOR
         limit_ms = self._parameters.idle_ms + factor * self._parameters.max_view_timeout_ms + MAX_LATE_MS
         if waited_ms > limit_ms:
-            rule = "T3" if view in mind.proposals else "T2"
-            self._ledger.report(rule, view, node, f"nullified after {waited_ms} ms, limit {limit_ms} ms")
+            rule = "T3" if view in model.proposals else "T2"
+            self._history.report(rule, view, node, f"nullified after {waited_ms} ms, limit {limit_ms} ms")
 
-    def _may_nullify_early(self, node: int, mind: Mind, view: View, waited_ms: int) -> bool:
+    def _may_nullify_early(self, node: int, model: ValidatorModel, view: View, waited_ms: int) -> bool:
         """Return whether the leader has nullified, is inactive or may have no valid proposal (V11, P6, T5)."""
         leader = self._committee.get_leader(view)
         if leader == node:
             return waited_ms >= self._parameters.view_timeout_base_ms
-        if leader in mind.votes.get((VoteKind.NULLIFY, view, ZERO_DIGEST), ()):
+        if leader in model.votes.get((VoteKind.NULLIFY, view, ZERO_DIGEST), ()):
             return True
-        proposed = mind.proposals.get(view)
+        proposed = model.proposals.get(view)
         if proposed is None:  # A leader is inactive after as many views without a vote as there are validators (T5).
-            inactive_views = mind.views_entered - mind.heard_at_entry.get(leader, 0)
-            return leader in self._ledger.faulty or inactive_views >= self._committee.size
-        return leader in self._ledger.faulty or proposed[0].header.parent_view <= mind.finalized_view
+            inactive_views = model.views_entered - model.last_active_at_entry.get(leader, 0)
+            return leader in self._history.faulty or inactive_views >= self._committee.size
+        return leader in self._history.faulty or proposed[0].header.parent_view <= model.finalized_view

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from sequencer.simulation.checkers.ledger import Ledger
+from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.runtime.node import Observer
 from sequencer.types.batch import Batch
 from sequencer.types.block import BlockHeader
@@ -26,13 +26,13 @@ if TYPE_CHECKING:
 _VIEW_KINDS = (RecordKind.PROPOSAL, RecordKind.NOTARIZE, RecordKind.NULLIFY, RecordKind.FINALIZE)
 
 
-class SignatureChecker(Observer):
+class DoubleSignChecker(Observer):
     """Checks that an honest validator never equivocates and logs every signed message first (I9, I10, D1, L1)."""
 
     sent_types = (Vote, Proposal, CommitmentVote, Hello, Batch)
 
-    def __init__(self, ledger: Ledger, validators: int) -> None:
-        self._ledger = ledger
+    def __init__(self, history: RunHistory, validators: int) -> None:
+        self._history = history
         self._signed: list[dict[tuple[RecordKind, int], Digest]] = [{} for _ in range(validators)]
         """Per validator: everything that it has signed and sent, including before a crash."""
         self._floor: list[View] = [0] * validators
@@ -49,7 +49,7 @@ class SignatureChecker(Observer):
         views = [
             record.number
             for record in node.store.vote_log
-            if record.kind in _VIEW_KINDS and record.epoch == self._ledger.genesis.committee.epoch
+            if record.kind in _VIEW_KINDS and record.epoch == self._history.genesis.committee.epoch
         ]
         self._floor[node.index] = self._view[node.index] = max(views, default=0)
 
@@ -57,7 +57,7 @@ class SignatureChecker(Observer):
         for record in votes:
             before = self._recorded[node.index].setdefault((record.kind, record.number), record.digest)
             if before != record.digest:
-                self._ledger.report("I9", record.number, node.index, f"logged conflicting {_name(record)} records")
+                self._history.report("I9", record.number, node.index, f"logged conflicting {_name(record)} records")
 
     def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
         if isinstance(message, Vote):
@@ -75,30 +75,30 @@ class SignatureChecker(Observer):
             self._record_signature(node, RecordKind.OWN_BATCH, message.header.position, message.digest)
             header = message.header
             if message.digest not in node.store.durable.batches:
-                self._ledger.report("L1", header.position, node.index, "own batch sent before it is durable")
+                self._history.report("L1", header.position, node.index, "own batch sent before it is durable")
             record = VoteRecord(RecordKind.OWN_BATCH, header.epoch, header.position, message.digest)
             if record not in node.store.durable.votes:
-                self._ledger.report("D1", header.position, node.index, "own batch sent before its record is durable")
+                self._history.report("D1", header.position, node.index, "own batch sent before its record is durable")
 
     def _on_signed_message(
         self, node: SimulatedNode, kind: RecordKind, epoch: Epoch, number: int, digest: Digest
     ) -> None:
         if VoteRecord(kind, epoch, number, digest) not in node.store.durable.votes:
-            self._ledger.report("D1", number, node.index, f"{kind.name.lower()} sent before it is durable")
+            self._history.report("D1", number, node.index, f"{kind.name.lower()} sent before it is durable")
         self._record_signature(node, kind, number, digest)
 
     def _on_vote(self, node: SimulatedNode, vote: Vote) -> None:
         record = VoteRecord(RecordKind(vote.kind), vote.epoch, vote.view, vote.digest)
         if (record.kind, vote.view) not in self._signed[node.index]:
             if record not in node.store.durable.votes:
-                self._ledger.report("D1", vote.view, node.index, f"{_name(record)} sent before it is durable")
+                self._history.report("D1", vote.view, node.index, f"{_name(record)} sent before it is durable")
             if record not in self._logged[node.index]:
                 self._check_order(node.index, record)
         self._record_signature(node, record.kind, vote.view, vote.digest)
 
     def _check_order(self, node: int, record: VoteRecord) -> None:
         """Check a new vote against those sent before it."""
-        signed, report, view = self._signed[node], self._ledger.report, record.number
+        signed, report, view = self._signed[node], self._history.report, record.number
         if view < self._floor[node]:
             report("R1", view, node, f"new {_name(record)} below view {self._floor[node]} of the vote log")
         if record.kind is RecordKind.NOTARIZE and (RecordKind.NULLIFY, view) in signed:
@@ -115,7 +115,7 @@ class SignatureChecker(Observer):
     def _record_signature(self, node: SimulatedNode, kind: RecordKind, number: int, digest: Digest) -> None:
         before = self._signed[node.index].setdefault((kind, number), digest)
         if before != digest:
-            self._ledger.report("I9", number, node.index, f"signed conflicting {kind.name.lower()} messages")
+            self._history.report("I9", number, node.index, f"signed conflicting {kind.name.lower()} messages")
 
 
 class VotingRulesChecker(Observer):
@@ -124,10 +124,10 @@ class VotingRulesChecker(Observer):
     sent_types = (Vote, Hello)
     effect_types = (PersistVote,)
 
-    def __init__(self, ledger: Ledger) -> None:
-        self._ledger = ledger
-        self._max_advance = ledger.genesis.parameters.max_lane_advance
-        self._drift_ms = ledger.genesis.parameters.max_clock_drift_ms
+    def __init__(self, history: RunHistory) -> None:
+        self._history = history
+        self._max_advance = history.genesis.parameters.max_lane_advance
+        self._drift_ms = history.genesis.parameters.max_clock_drift_ms
         self._checked: set[tuple[int, Digest]] = set()
         self._decided_ms: dict[tuple[int, Digest], int] = {}
         """The voter's wall clock when it decided to vote (V7). The clock may jump before the vote is sent."""
@@ -138,7 +138,7 @@ class VotingRulesChecker(Observer):
             self._decided_ms[node.index, effect.record.digest] = node.get_instant().wall_ms
         elif isinstance(effect, PersistVote) and effect.record.kind is RecordKind.PROPOSAL:
             assert effect.header is not None  # Proposal records always carry the header.
-            self._ledger.headers.setdefault(effect.record.digest, effect.header)
+            self._history.headers.setdefault(effect.record.digest, effect.header)
 
     def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
         """Check notarize votes, including those that first appear in a hello after a crash."""
@@ -147,16 +147,16 @@ class VotingRulesChecker(Observer):
                 self._on_notarize(node, vote)
 
     def _on_notarize(self, node: SimulatedNode, vote: Vote) -> None:
-        header = self._ledger.headers.get(vote.digest)
+        header = self._history.headers.get(vote.digest)
         if header is None:
-            self._ledger.report("V2", vote.view, node.index, "voted for a block that was never proposed")
+            self._history.report("V2", vote.view, node.index, "voted for a block that was never proposed")
         elif (node.index, vote.digest) not in self._checked:
             self._checked.add((node.index, vote.digest))
             self._check_parent(node.index, header)
             self._check_header(node, header)
 
     def _check_parent(self, node: int, header: BlockHeader) -> None:
-        has, report, view = self._ledger.has_certificate, self._ledger.report, header.view
+        has, report, view = self._history.has_certificate, self._history.report, header.view
         if not header.parent_view < view or not has(VoteKind.NOTARIZE, header.parent_view, header.parent_digest):
             report("V3", view, node, "the parent is not notarized")
         for skipped in range(header.parent_view + 1, view):
@@ -164,10 +164,10 @@ class VotingRulesChecker(Observer):
                 report("V3", view, node, f"skipped view {skipped} is not nullified")
 
     def _check_header(self, node: SimulatedNode, header: BlockHeader) -> None:
-        report, view = self._ledger.report, header.view
+        report, view = self._history.report, header.view
         if header.flags:
             report("V9", view, node.index, f"the block has the unknown flags {header.flags:#x}")
-        parent = self._ledger.headers.get(header.parent_digest)
+        parent = self._history.headers.get(header.parent_digest)
         if parent is None or header.height != parent.height + 1:
             report("V4", view, node.index, "the height is not the parent's plus 1")
             return

@@ -10,10 +10,10 @@ from collections import Counter
 from dataclasses import replace
 from random import Random
 
-from sequencer.simulation.external.checks import LogWatch
+from sequencer.simulation.external.checks import LogChecker
 from sequencer.simulation.external.executors import Executors
-from sequencer.simulation.external.network import Network, Shape, draw_shape
-from sequencer.simulation.external.nodes import NodeWatch
+from sequencer.simulation.external.generator import CaseConfig, LogGenerator, draw_config
+from sequencer.simulation.external.nodes import NodeChecker
 from sequencer.types.primitives import RollupId
 
 BLOCKS = 14
@@ -29,20 +29,20 @@ NODES = 3
 class Case:
     """A log generator with its checkers attached. Its steps can be called in any order."""
 
-    def __init__(self, seed: int, shape: Shape) -> None:
-        self.network = Network(seed, shape)
-        self.log = LogWatch(self.network)
-        self.nodes = NodeWatch(self.network, self.log, (SUBSETS[0], SUBSETS[1 + seed % 2], ALL))
-        if not shape.is_ideal:
-            Executors(self.network, self.nodes.nodes[0])
+    def __init__(self, seed: int, config: CaseConfig) -> None:
+        self.generator = LogGenerator(seed, config)
+        self.log = LogChecker(self.generator)
+        self.nodes = NodeChecker(self.generator, self.log, (SUBSETS[0], SUBSETS[1 + seed % 2], ALL))
+        if not config.uses_oracle:
+            Executors(self.generator, self.nodes.nodes[0])
 
     @property
     def counts(self) -> Counter[str]:
-        return self.network.counts
+        return self.generator.counts
 
-    def toggle(self, rollup: RollupId) -> None:
+    def toggle_executors(self, rollup: RollupId) -> None:
         """Crash all executors of a rollup, or recover them if they are down."""
-        self.network.crashed ^= {rollup}
+        self.generator.crashed ^= {rollup}
 
     def restart(self, node: int) -> None:
         """Restart a node from its latest snapshot."""
@@ -51,31 +51,35 @@ class Case:
 
     def finish(self, late: tuple[RollupId, ...]) -> None:
         """Recover all executors, drain the log and run the final checks, with a new node that executes `late`."""
-        self.network.crashed.clear()
-        self.network.drain()
+        self.generator.crashed.clear()
+        self.generator.drain()
         self.log.check_end()
         self.nodes.check_end()
-        self.nodes.check_late(late)
+        self.nodes.check_replay(late)
 
 
-def make_shape(seed: int) -> Shape:
+def make_config(seed: int) -> CaseConfig:
     """Return a seed's configuration. Half use the product's executors, and 1/8 have a compromised rollup."""
     random = Random(seed)
-    shape = replace(draw_shape(random, ALL if seed % 3 == 0 else None), is_ideal=seed % 2 == 0)
-    return replace(shape, liars=frozenset({random.choice(sorted(shape.split))})) if seed % 16 in (6, 15) else shape
+    config = replace(draw_config(random, ALL if seed % 3 == 0 else None), uses_oracle=seed % 2 == 0)
+    return (
+        replace(config, compromised=frozenset({random.choice(sorted(config.external))}))
+        if seed % 16 in (6, 15)
+        else config
+    )
 
 
-def play_case(seed: int) -> Counter[str]:
+def run_case(seed: int) -> Counter[str]:
     """Run the case for a seed and return event counts, such as "commits" and "restarts".
 
     Raises:
         InvariantError: A check failed.
     """
-    random, case = Random(~seed), Case(seed, make_shape(seed))
+    random, case = Random(~seed), Case(seed, make_config(seed))
     for _ in range(BLOCKS):
         if random.random() < 0.08:
-            case.toggle(random.choice(sorted(case.network.shape.split)))
-        case.network.add_block(random.randint(0, MAX_BUNDLES_PER_BLOCK), random.randint(0, MAX_HOSTILE_PER_BLOCK))
+            case.toggle_executors(random.choice(sorted(case.generator.config.external)))
+        case.generator.add_block(random.randint(0, MAX_BUNDLES_PER_BLOCK), random.randint(0, MAX_HOSTILE_PER_BLOCK))
         if random.random() < 0.1:
             case.restart(random.randrange(NODES))
     case.finish(random.choice(SUBSETS))

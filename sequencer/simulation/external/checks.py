@@ -10,8 +10,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 
 from sequencer.codec import decode_untyped
-from sequencer.simulation.external.network import Items, Network
-from sequencer.simulation.reference.machine import OUTBOX
+from sequencer.simulation.external.generator import Items, LogGenerator
+from sequencer.simulation.reference.vm import OUTBOX
 from sequencer.types.block import BlockHeader
 from sequencer.types.bundle import Bundle
 from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
@@ -23,7 +23,7 @@ MARKER = "kv/mark/"
 State = dict[str, StateValue]
 
 
-class Broken(AssertionError):
+class InvariantError(AssertionError):
     """A case violated the specification rule `rule`."""
 
     def __init__(self, rule: str, detail: str) -> None:
@@ -35,10 +35,10 @@ class Broken(AssertionError):
         return f"{self.rule}: {self.detail}"
 
 
-def demand(holds: bool, rule: str, detail: str) -> None:
+def require(holds: bool, rule: str, detail: str) -> None:
     """Raise `InvariantError` unless `holds` is true."""
     if not holds:
-        raise Broken(rule, detail)
+        raise InvariantError(rule, detail)
 
 
 def sum_assets(states: dict[RollupId, State]) -> Counter[str]:
@@ -55,11 +55,11 @@ def sum_assets(states: dict[RollupId, State]) -> Counter[str]:
     return totals
 
 
-class LogWatch:
+class LogChecker:
     """Checks authorization, replay protection, atomicity, deadlines and conservation after every block."""
 
-    def __init__(self, network: Network) -> None:
-        self._network = network
+    def __init__(self, generator: LogGenerator) -> None:
+        self._generator = generator
         self.bundles: dict[Digest, Bundle] = {}
         """The admitted bundles, by id."""
         self.positions: dict[Digest, Height] = {}
@@ -69,60 +69,60 @@ class LogWatch:
         self.writers: defaultdict[tuple[RollupId, str], list[Digest]] = defaultdict(list)
         """The bundles that set each (rollup, marker). There are several if a client reused its legs."""
         self.arrived: Counter[Digest] = Counter()
-        self._assets = sum_assets(network.reference.states)
-        self._initial_fee_total = sum(network.reference.deposits.values())
-        network.followers.append(self.on_block)
+        self._assets = sum_assets(generator.reference.states)
+        self._initial_fee_total = sum(generator.reference.fee_balances.values())
+        generator.listeners.append(self.on_block)
 
     def on_block(self, header: BlockHeader, items: Items, results: tuple[ItemResult, ...]) -> None:
         self._check_items(header.height, items, results)
         self._check_decisions(header.height)
-        reference = self._network.reference
+        reference = self._generator.reference
         states = reference.states
         check_markers(self, states, set(reference.frozen), self.recent)
-        if not self._network.shape.liars:
-            demand(sum_assets(states) == self._assets, "A20", "the supply of an asset changed")
-            demand(not reference.lies, "A9", f"false verdicts were certified: {reference.lies}")
-            demand(not reference.frozen, "A12", f"uncompromised rollups are frozen: {reference.frozen}")
-        total = sum(reference.deposits.values()) + reference.held + reference.burned
-        demand(total == self._initial_fee_total, "A17", "fee balances, held fees and burned fees do not add up")
+        if not self._generator.config.compromised:
+            require(sum_assets(states) == self._assets, "A20", "the supply of an asset changed")
+            require(not reference.false_verdicts, "A9", f"false verdicts were certified: {reference.false_verdicts}")
+            require(not reference.frozen, "A12", f"uncompromised rollups are frozen: {reference.frozen}")
+        total = sum(reference.fee_balances.values()) + reference.held + reference.burned
+        require(total == self._initial_fee_total, "A17", "fee balances, held fees and burned fees do not add up")
 
     def _check_items(self, height: Height, items: Items, results: tuple[ItemResult, ...]) -> None:
         for (_, checked), result in zip(items, results, strict=True):
             if result.status is Status.INADMISSIBLE:
                 continue
             if isinstance(checked, SignedBundle):
-                signed = self._network.workload.signed.get(result.item_id)
-                demand(signed == checked.bundle.legs, "A1", "an admitted bundle was never signed")
-                demand(result.item_id not in self.bundles, "A6", "a bundle was admitted twice")
+                signed = self._generator.workload.signed.get(result.item_id)
+                require(signed == checked.bundle.legs, "A1", "an admitted bundle was never signed")
+                require(result.item_id not in self.bundles, "A6", "a bundle was admitted twice")
                 self.bundles[result.item_id] = checked.bundle
                 self.positions[result.item_id] = height
                 for marker in find_markers(checked.bundle):
                     self.writers[marker].append(result.item_id)
             elif isinstance(checked, MessageDelivery):
                 self.arrived[result.item_id] += 1
-                demand(self.arrived[result.item_id] == 1, "A19", "a message was delivered twice")
+                require(self.arrived[result.item_id] == 1, "A19", "a message was delivered twice")
 
     def _check_decisions(self, height: Height) -> None:
         self.recent = [bundle_id for bundle_id in self.bundles if bundle_id not in self.decided]
-        for decision in self._network.reference.rulings:
-            demand(decision.item_id not in self.decided, "A8", "a bundle was decided twice")
+        for decision in self._generator.reference.decisions:
+            require(decision.item_id not in self.decided, "A8", "a bundle was decided twice")
             self.decided[decision.item_id] = decision.status
         for bundle_id, bundle in self.bundles.items():
             if bundle.decide_within and bundle_id not in self.decided:
-                demand(
+                require(
                     height < self.positions[bundle_id] + bundle.decide_within, "A8", "a bundle outlived its deadline"
                 )
 
     def check_end(self) -> None:
         """Check that no item is undecided, no fee is held and all markers are correct."""
-        reference = self._network.reference
-        demand(not reference.undecided, "A8", "items are still undecided at the end")
-        demand(reference.held == 0, "A17", "fees are still held at the end")
+        reference = self._generator.reference
+        require(not reference.undecided, "A8", "items are still undecided at the end")
+        require(reference.held == 0, "A17", "fees are still held at the end")
         check_markers(self, reference.states, set(reference.frozen), self.bundles)
 
 
 def check_markers(
-    log: LogWatch, states: dict[RollupId, State], frozen: set[RollupId], bundle_ids: Iterable[Digest]
+    log: LogChecker, states: dict[RollupId, State], frozen: set[RollupId], bundle_ids: Iterable[Digest]
 ) -> None:
     """Check that each bundle's markers are present in `states` if and only if it committed (A8)."""
     for bundle_id in bundle_ids:
@@ -130,8 +130,8 @@ def check_markers(
             if rollup in states:
                 is_marked = key in states[rollup]
                 is_committed = any(log.decided.get(writer) is Status.COMMIT for writer in log.writers[rollup, key])
-                demand(is_committed or not is_marked, "A8", f"an uncommitted bundle wrote to rollup {rollup}")
-                demand(
+                require(is_committed or not is_marked, "A8", f"an uncommitted bundle wrote to rollup {rollup}")
+                require(
                     is_marked or not is_committed or rollup in frozen, "A8", f"a commit is missing on rollup {rollup}"
                 )
 

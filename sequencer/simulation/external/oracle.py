@@ -9,25 +9,25 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 
 from sequencer.simulation.reference import ReferenceInterpreter
-from sequencer.simulation.reference.entry import Entry
+from sequencer.simulation.reference.entry import LogEntry
 from sequencer.simulation.reference.interpreter import write_all
-from sequencer.simulation.reference.legs import get_inputs, get_outputs, pick, run_legs
-from sequencer.simulation.reference.machine import Exports, State
+from sequencer.simulation.reference.legs import get_inputs, get_outputs, run_legs, select_outputs
+from sequencer.simulation.reference.vm import Exports, State
 from sequencer.types.attestation import Verdict, VerdictAttestation, compute_assumption
 from sequencer.types.bundle import Bundle
 from sequencer.types.outcome import Status
 from sequencer.types.primitives import Digest, RollupId
 
-Guess = Callable[[Entry], Status | None]
+Predictor = Callable[[LogEntry], Status | None]
 """Predicts an undecided bundle's outcome, or returns None to use the result of running it."""
 
 
-class Foresight:
+class VerdictOracle:
     """A single-use pass over the unresolved items that applies each one with its predicted outcome."""
 
-    def __init__(self, reference: ReferenceInterpreter, guess: Guess = lambda entry: None) -> None:
+    def __init__(self, reference: ReferenceInterpreter, predict: Predictor = lambda entry: None) -> None:
         self._reference = reference
-        self._guess = guess
+        self._predict = predict
         self._states: dict[RollupId, State] = {r: dict(state) for r, state in reference.base.items()}
         self._statuses: dict[Digest, Status] = {}
         self._links: dict[tuple[Digest, RollupId], tuple[Digest, Status, Digest]] = {}
@@ -40,34 +40,34 @@ class Foresight:
             else:
                 yield from self._speculate(entry, entry.bundle)
 
-    def _apply(self, entry: Entry) -> None:
+    def _apply(self, entry: LogEntry) -> None:
         """Apply an item that is certain to commit: a message delivery or a resolved bundle."""
         writes = entry.writes
         if writes is None and entry.message is not None:
-            writes = self._reference.mail.move(entry.message, self._states[entry.message.destination])
+            writes = self._reference.messages.compute_writes(entry.message, self._states[entry.message.destination])
         for rollup, written in (writes or {}).items():
             write_all(self._states[rollup], written)
         self._record(entry, Status.COMMIT, {})
 
-    def _speculate(self, entry: Entry, bundle: Bundle) -> Iterator[VerdictAttestation]:
+    def _speculate(self, entry: LogEntry, bundle: Bundle) -> Iterator[VerdictAttestation]:
         exports, rejections, post_states = self._run(entry, bundle)
-        status = self._guess_status(entry, bundle, rejections, post_states)
+        status = self._predict_status(entry, bundle, rejections, post_states)
         for rollup in bundle.rollups:
             links = [self._get_link(parent, rollup) for parent in entry.parents[rollup]]
             inputs = get_inputs(bundle, rollup)
             is_known = all(leg in exports for leg, _ in inputs)
-            if rollup in self._reference.rollups.split and entry.is_undecided and is_known:
+            if rollup in self._reference.rollups.external and entry.is_undecided and is_known:
                 reason = rejections.get(rollup, "")
                 verdict = Verdict.NO if reason else Verdict.YES
                 outputs = () if reason else get_outputs(bundle, rollup, exports)
-                assumption = compute_assumption(links, pick(inputs, exports))
+                assumption = compute_assumption(links, select_outputs(inputs, exports))
                 yield VerdictAttestation(rollup, entry.item_id, verdict, reason, outputs, assumption)
         self._record(entry, status, exports)
         if status is Status.COMMIT:
             self._states.update(post_states)
 
     def _run(
-        self, entry: Entry, bundle: Bundle
+        self, entry: LogEntry, bundle: Bundle
     ) -> tuple[dict[int, Exports], dict[RollupId, str], dict[RollupId, State]]:
         exports: dict[int, Exports] = {}
         rejections: dict[RollupId, str] = {}
@@ -76,35 +76,39 @@ class Foresight:
             for rollup in bundle.rollups:
                 foreign = {i: x for i, x in exports.items() if bundle.legs[i].rollup != rollup}
                 rollups = self._reference.rollups
-                run = run_legs(bundle, rollup, self._states[rollup], foreign, rollups, entry.place)
+                run = run_legs(bundle, rollup, self._states[rollup], foreign, rollups, entry.block)
                 exports.update(run.exports)
                 post_states[rollup] = run.state
-                if run.refusal:
-                    rejections[rollup] = run.refusal
-                elif not run.is_whole:
+                if run.rejection:
+                    rejections[rollup] = run.rejection
+                elif not run.is_complete:
                     post_states.pop(rollup)
         return exports, rejections, post_states
 
-    def _guess_status(
-        self, entry: Entry, bundle: Bundle, rejections: dict[RollupId, str], post_states: dict[RollupId, State]
+    def _predict_status(
+        self, entry: LogEntry, bundle: Bundle, rejections: dict[RollupId, str], post_states: dict[RollupId, State]
     ) -> Status:
         if not entry.is_undecided:
             return entry.status
-        guess = self._guess(entry)
-        if guess is not None and (guess is Status.ABORT or not rejections):
-            return guess
-        waits = [self._statuses.get(dep, Status.COMMIT) for dep, _ in entry.waits]
-        can_commit = not rejections and len(post_states) == len(bundle.rollups) and entry.unmet is None
+        predict = self._predict(entry)
+        if predict is not None and (predict is Status.ABORT or not rejections):
+            return predict
+        waits = [self._statuses.get(dep, Status.COMMIT) for dep, _ in entry.pending_deps]
+        can_commit = not rejections and len(post_states) == len(bundle.rollups) and entry.failed_dep is None
         return Status.COMMIT if can_commit and Status.ABORT not in waits else Status.ABORT
 
-    def _record(self, entry: Entry, status: Status, exports: dict[int, Exports]) -> None:
+    def _record(self, entry: LogEntry, status: Status, exports: dict[int, Exports]) -> None:
         self._statuses[entry.item_id] = status
         for rollup in entry.rollups:
             links = [self._get_link(parent, rollup) for parent in entry.parents[rollup]]
             known = entry.exports if entry.exports and not entry.is_undecided else exports
             wanted = get_inputs(entry.bundle, rollup) if entry.bundle and status is Status.COMMIT else []
-            self._links[entry.item_id, rollup] = (entry.item_id, status, compute_assumption(links, pick(wanted, known)))
+            self._links[entry.item_id, rollup] = (
+                entry.item_id,
+                status,
+                compute_assumption(links, select_outputs(wanted, known)),
+            )
 
-    def _get_link(self, parent: Entry, rollup: RollupId) -> tuple[Digest, Status, Digest]:
+    def _get_link(self, parent: LogEntry, rollup: RollupId) -> tuple[Digest, Status, Digest]:
         found = self._links.get((parent.item_id, rollup))
         return found or (parent.item_id, parent.status, parent.compute_own_assumption(rollup))

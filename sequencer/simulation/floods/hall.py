@@ -43,7 +43,7 @@ class Hall:
     def __init__(self, behaviour: type[Behaviour] = Behaviour, parameters: Parameters = PARAMETERS) -> None:
         options = SimulationOptions(faults=(), parameters=parameters, byzantine=1, behaviours=("flooding_peer",))
         self.simulation = _RichSimulation(1, options)
-        self.checker = BoundsChecker(self.simulation.ledger)
+        self.checker = BoundsChecker(self.simulation.history)
         (index,) = self.simulation.roles.byzantine
         node = self.simulation.nodes[index]
         assert isinstance(node, ByzantineNode)  # the cast says so
@@ -62,7 +62,7 @@ class Hall:
 
     def give(self, node: SimulatedNode, message: PeerMessage, peer: ValidatorIndex | None = None) -> None:
         """Let a validator have a message as the network would deliver it."""
-        self.simulation.ledger.add_shown(message)
+        self.simulation.history.record_headers(message)
         node.on_message(self.attacker.node.index if peer is None else peer, message)
 
     def look(self) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
 from sequencer.simulation.byzantine.behaviour import Behaviour
-from sequencer.simulation.checkers.ledger import Violation
+from sequencer.simulation.checkers.history import Violation
 from sequencer.simulation.floods import clients, data, votes
 from sequencer.simulation.floods.hall import PARAMETERS, Hall
 from sequencer.types.parameters import Parameters
@@ -93,7 +93,7 @@ def run_floods(
         hall = Hall(flood.behaviour, flood.parameters)
         flood.run(hall)
         seen = hall.checker.largest
-        report.violations.extend(hall.simulation.ledger.violations)
+        report.violations.extend(hall.simulation.history.violations)
         for table, (size, bound) in seen.items():
             before, limit = report.largest.get(table, (0, 1))
             if size * limit >= before * bound:

@@ -18,17 +18,17 @@ from sequencer.simulation.mutants.runner import HALT, Mutant
 from sequencer.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
 from sequencer.simulation.runtime.scheduler import SECOND
 from sequencer.simulation.scenarios import (
-    play_fork_above_finality,
-    play_forwarding_deadlock,
-    play_gap_below_tip,
-    play_late_notarization,
-    play_log_of_another_epoch,
-    play_lost_push,
-    play_relayed_vote,
-    play_restart_alone,
-    play_restart_with_finalize,
-    play_restart_with_own_batch,
-    play_skipped_view,
+    fork_above_finality,
+    forwarding_deadlock,
+    gap_below_tip,
+    late_notarization,
+    log_of_another_epoch,
+    lost_push,
+    relayed_vote,
+    restart_alone,
+    restart_with_finalize,
+    restart_with_own_batch,
+    skipped_view,
 )
 
 
@@ -54,7 +54,7 @@ _AGREEMENT = (
             "$VERIFY($VALIDATORS[$_].$KEY, $MESSAGE, $SIGNATURE)",
             "any($VERIFY(v.$KEY, $MESSAGE, $SIGNATURE) for v in $VALIDATORS)",
         ),
-        scenario=play_relayed_vote,
+        scenario=relayed_vote,
         scenario_only=True,
     ),
     Mutant(
@@ -82,7 +82,7 @@ _AGREEMENT = (
     Mutant("block_time_ignores_clock", "P5", Edit("max($EARLIEST, $_)", "$EARLIEST")),
     Mutant("non_leader_proposal", "V2", (NEVER, NEVER), options=_byzantine("usurping_leader")),
     Mutant("notarize_twice", "V1", Edit("$_.NOTARIZE not in $_", "True")),
-    Mutant("skipped_nullification", "V3", NEVER, options=_byzantine("misplacing_leader"), scenario=play_skipped_view),
+    Mutant("skipped_nullification", "V3", NEVER, options=_byzantine("misplacing_leader"), scenario=skipped_view),
     Mutant("unknown_flags", "V9", NEVER, options=_byzantine("misplacing_leader")),
     Mutant("height_skipped", "V4", (NEVER, Edit("$HEIGHT + 1", "$HEIGHT + 2"))),
     Mutant(
@@ -99,7 +99,7 @@ _AGREEMENT = (
         "V11",
         (Edit("$_.FINALIZE not in $_", "True"), Edit("$_", "()")),
         killed_by=("V11", "I4", "I9"),
-        scenario=play_restart_alone,
+        scenario=restart_alone,
         scenario_only=True,
     ),
     Mutant(
@@ -109,7 +109,7 @@ _AGREEMENT = (
         "finalize_rederived",
         "V12",
         (Edit("$_ <= $_", "True"), Edit("$_ >= $_", "True")),
-        scenario=play_late_notarization,
+        scenario=late_notarization,
         scenario_only=True,
     ),
     Mutant("certificate_unverified", "C2", DROP, options=_byzantine("forging_certifier")),
@@ -123,7 +123,7 @@ _DATA = (
         "L1",
         Edit("$_ if $_ else $NONE", "$NONE"),
         killed_by=("I9", "L1"),
-        scenario=play_restart_with_own_batch,
+        scenario=restart_with_own_batch,
         scenario_only=True,
     ),
     Mutant(
@@ -138,7 +138,7 @@ _DATA = (
             Edit("$_ + $DELAY", "10**12 + $DELAY"),
         ),
         killed_by=("L2b", HALT),
-        scenario=play_lost_push,
+        scenario=lost_push,
     ),
     Mutant("have_before_persist", "L4", Edit("$EFFECTS.append($A)", "$EFFECTS.insert(0, $A)"), killed_by=("L4", "I8")),
     Mutant(
@@ -149,13 +149,13 @@ _DATA = (
             Edit("False", "header.position not in self.chain"),
             Edit("$_ + len($CHAIN)", "max($CHAIN, default=0)"),
         ),
-        scenario=play_gap_below_tip,
+        scenario=gap_below_tip,
     ),
     Mutant(
         "have_choice_not_restored",
         "L4",
         Edit("{**$_, **$CHOICES}", "dict($CHOICES)"),
-        scenario=play_fork_above_finality,
+        scenario=fork_above_finality,
         scenario_only=True,
     ),
     Mutant(
@@ -215,14 +215,14 @@ _LIVENESS = (
         "F1",
         (NEVER, ALWAYS, Edit("$_", "()"), Edit("entry", "None")),
         killed_by=("F1", "F3", "F4", HALT),
-        scenario=play_forwarding_deadlock,
+        scenario=forwarding_deadlock,
         scenario_only=True,
     ),
     Mutant("entry_not_forwarded", "F1", NEVER),
     Mutant("entry_not_attached", "F3", Edit("entry", "None")),
     Mutant("stale_vote_ignored", "F4", ALWAYS),
     Mutant("state_sync_drops_certificates", "D1", Edit("$_", "$MATCH[:1]"), killed_by=("D1", "F5")),
-    Mutant("votes_not_resent", "F5", (ALWAYS, Edit("$_", "()")), scenario=play_restart_with_finalize),
+    Mutant("votes_not_resent", "F5", (ALWAYS, Edit("$_", "()")), scenario=restart_with_finalize),
     Mutant("nullification_not_broadcast", "F6", NEVER),
     Mutant(
         "runaway_backoff",
@@ -251,7 +251,7 @@ _LIVENESS = (
     Mutant("torn_write_as_corruption", "D1", Edit("$A and $_", "$A")),
     Mutant("vote_not_logged", "D1", DROP),
     Mutant("certificates_not_logged", "D1", NEVER),
-    Mutant("old_epoch_wal", "R1", Edit("$_ == $_", "True"), scenario=play_log_of_another_epoch, scenario_only=True),
+    Mutant("old_epoch_wal", "R1", Edit("$_ == $_", "True"), scenario=log_of_another_epoch, scenario_only=True),
     Mutant("vote_log_not_restored", "R1", Edit("$_", "()"), killed_by=("R1", "V12")),
 )
 

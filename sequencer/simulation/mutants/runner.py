@@ -11,12 +11,12 @@ from contextlib import AbstractContextManager
 from dataclasses import KW_ONLY, dataclass, field, replace
 from functools import cache
 
-from sequencer.simulation.directed import COMES_THROUGH, Play, perform
-from sequencer.simulation.external.case import play_case
-from sequencer.simulation.external.checks import Broken
+from sequencer.simulation.external.case import run_case
+from sequencer.simulation.external.checks import InvariantError
 from sequencer.simulation.mutants.edits import Edit, apply_edits
 from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.runner import run_seed
+from sequencer.simulation.scenarios import PASSED, DirectedScenario, run_scenario
 
 HALT = "HALT"
 """Reported in place of a rule id when a scenario fails to complete although no checker found a violation."""
@@ -40,7 +40,7 @@ class Mutant:
     seed: int = 0
     """A seed that killed the mutant before. It is tried first."""
     options: SimulationOptions = field(default_factory=SimulationOptions)
-    scenario: Play | None = None
+    scenario: DirectedScenario | None = None
     """A directed scenario that kills the mutant."""
     scenario_only: bool = False
     """Whether random seeds are too unlikely to trigger the bug, so that only `scenario` is run."""
@@ -104,11 +104,11 @@ def run_mutant_scenario(mutant: Mutant) -> MutantResult:
     """Run the mutant's directed scenario, which it must have, with and without the mutant."""
     assert mutant.scenario is not None
     with mutant.apply():
-        outcome = perform(mutant.scenario)
-    if outcome == COMES_THROUGH:
+        outcome = run_scenario(mutant.scenario)
+    if outcome == PASSED:
         return MutantResult(mutant.name, mutant.options.validators, "survived")
     rule = outcome.rules[0] if outcome.rules else HALT
-    status = _classify(mutant, rule, perform(mutant.scenario) == COMES_THROUGH)
+    status = _classify(mutant, rule, run_scenario(mutant.scenario) == PASSED)
     return MutantResult(mutant.name, mutant.options.validators, status, None, rule, outcome.detail)
 
 
@@ -127,8 +127,8 @@ def _find_violation(seed: int, options: SimulationOptions, external: bool) -> tu
     """Return the rule and description of the seed's first violation, or two empty strings."""
     if external:
         try:
-            play_case(seed)
-        except Broken as error:
+            run_case(seed)
+        except InvariantError as error:
             return error.rule, error.detail
         return "", ""
     violations = run_seed(seed, options).violations

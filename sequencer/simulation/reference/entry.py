@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from sequencer.simulation.reference.legs import get_inputs, pick
-from sequencer.simulation.reference.machine import Exports, Place
+from sequencer.simulation.reference.legs import get_inputs, select_outputs
+from sequencer.simulation.reference.vm import BlockPosition, Exports
 from sequencer.types.attestation import VerdictAttestation, compute_assumption
 from sequencer.types.bundle import AccessMode, Bundle
 from sequencer.types.cross_rollup import CrossRollupMessage
@@ -24,23 +24,23 @@ Access: TypeAlias = dict[str, bool] | None
 
 
 @dataclass(eq=False)
-class Entry:
+class LogEntry:
     """An admitted bundle or cross-rollup message delivery (A8, A19)."""
 
     item_id: Digest
     index: int
-    place: Place
+    block: BlockPosition
     """The block that ordered the item, against which height and time conditions are evaluated (A10)."""
     access: dict[RollupId, Access]
     bundle: Bundle | None = None
     message: CrossRollupMessage | None = None
     status: Status = Status.PENDING
     hold: int = 0
-    parents: dict[RollupId, list[Entry]] = field(default_factory=dict)
+    parents: dict[RollupId, list[LogEntry]] = field(default_factory=dict)
     """Per rollup: the conflicting items that were unresolved when this one was admitted."""
-    waits: list[tuple[Digest, Entry]] = field(default_factory=list)
+    pending_deps: list[tuple[Digest, LogEntry]] = field(default_factory=list)
     """Explicit dependencies that were undecided when this item was admitted (A16)."""
-    unmet: Digest | None = None
+    failed_dep: Digest | None = None
     """The first explicit dependency that was neither committed nor pending at admission."""
     certificates: dict[tuple[RollupId, Digest], VerdictAttestation] = field(default_factory=dict)
     """Certified verdicts, keyed by rollup and assumption (A9)."""
@@ -50,7 +50,7 @@ class Entry:
     """The known outputs, by leg index (A15)."""
     ready: dict[RollupId, Height] = field(default_factory=dict)
     """Per external rollup: the height since which its executors have had all inputs for a verdict (A13)."""
-    native_writes: dict[RollupId, dict[str, StateValue]] = field(default_factory=dict)
+    embedded_writes: dict[RollupId, dict[str, StateValue]] = field(default_factory=dict)
     """Writes on the embedded rollups that have given a verdict. They apply only if the item commits (A8)."""
     writes: dict[RollupId, dict[str, StateValue]] | None = None
     """The writes on each rollup, set once the item is committed and resolved (A11)."""
@@ -67,19 +67,19 @@ class Entry:
         return self.status is Status.PENDING
 
     @property
-    def is_final(self) -> bool:
+    def is_fully_resolved(self) -> bool:
         """Whether the item is resolved on all its rollups."""
-        return all(self.is_settled(rollup) for rollup in self.parents)
+        return all(self.is_resolved(rollup) for rollup in self.parents)
 
-    def is_settled(self, rollup: RollupId) -> bool:
+    def is_resolved(self, rollup: RollupId) -> bool:
         """Return whether the item and all its ancestors on the rollup are decided (A11)."""
-        if rollup not in self._resolved and not self.is_undecided and self.is_ripe(rollup):
+        if rollup not in self._resolved and not self.is_undecided and self.has_resolved_parents(rollup):
             self._resolved.add(rollup)
         return rollup in self._resolved
 
-    def is_ripe(self, rollup: RollupId) -> bool:
+    def has_resolved_parents(self, rollup: RollupId) -> bool:
         """Return whether all parents on the rollup are resolved, so that the item's pre-state is known."""
-        return all(parent.is_settled(rollup) for parent in self.parents[rollup])
+        return all(parent.is_resolved(rollup) for parent in self.parents[rollup])
 
     def compute_own_assumption(self, rollup: RollupId) -> Digest:
         """Return the digest that this resolved item contributes to its children. Inputs count only if it committed."""
@@ -95,13 +95,13 @@ class Entry:
     def _compute_assumption(self, rollup: RollupId, inputs: list[tuple[int, str]]) -> Digest:
         parents = self.parents[rollup]
         links = [(parent.item_id, parent.status, parent.compute_own_assumption(rollup)) for parent in parents]
-        return compute_assumption(links, pick(inputs, self.exports))
+        return compute_assumption(links, select_outputs(inputs, self.exports))
 
     @property
     def deadline(self) -> Height | None:
         """The height at whose end the item times out, or None if it has no deadline (A8, A21)."""
         within = 0 if self.bundle is None else self.bundle.decide_within
-        return self.place.height + within if within else None
+        return self.block.height + within if within else None
 
 
 def read_access(bundle: Bundle) -> dict[RollupId, Access]:
@@ -117,16 +117,16 @@ def read_access(bundle: Bundle) -> dict[RollupId, Access]:
     return found
 
 
-def find_parents(entries: Sequence[Entry], rollup: RollupId, access: Access) -> list[Entry]:
+def find_parents(entries: Sequence[LogEntry], rollup: RollupId, access: Access) -> list[LogEntry]:
     """Return the unresolved items that a new item with `access` must wait for.
 
     For each key, these are the last writer and, if the new item writes the key, all later readers. `entries` must be in
     log order. An item without an access set writes every key, including keys that no other item declares.
     """
-    unresolved = [entry for entry in entries if rollup in entry.access and not entry.is_settled(rollup)]
+    unresolved = [entry for entry in entries if rollup in entry.access and not entry.is_resolved(rollup)]
     declared_keys = {key for entry in unresolved for key in entry.access[rollup] or ()}
     keys = {*declared_keys, "any other key"} if access is None else set(access)
-    found: list[Entry] = []
+    found: list[LogEntry] = []
     for key in keys:
         is_written = access is None or access[key]
         for entry in reversed(unresolved):

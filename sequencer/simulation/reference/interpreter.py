@@ -13,11 +13,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from sequencer.simulation.reference.accounts import Accounts
-from sequencer.simulation.reference.entry import Entry, find_parents, read_access
-from sequencer.simulation.reference.legs import Rollups, Run, get_inputs, get_outputs, run_legs
-from sequencer.simulation.reference.machine import Place, State
-from sequencer.simulation.reference.mail import Mail
+from sequencer.simulation.reference.entry import LogEntry, find_parents, read_access
+from sequencer.simulation.reference.legs import LegsResult, RollupTable, get_inputs, get_outputs, run_legs
+from sequencer.simulation.reference.messages import MessageTracker
+from sequencer.simulation.reference.vm import BlockPosition, State
 from sequencer.types.attestation import (
     ExecutorCertificate,
     HeartbeatAttestation,
@@ -33,13 +32,61 @@ from sequencer.types.item import CheckedItem, SignedBundle, compute_item_id
 from sequencer.types.outcome import ItemResult, Rejection, Status
 from sequencer.types.primitives import Address, Digest, Height, RollupId
 
+
+class FeeAccounts:
+    """Sequence numbers and fees. The sum of fee balances, held fees and burned fees is constant (A6, A17)."""
+
+    def __init__(self, genesis: Genesis) -> None:
+        self.fee_balances = dict(genesis.fee_balances)
+        self.sequences: dict[tuple[Address, int], int] = {}
+        self.held = 0
+        self.burned = 0
+        self._base = genesis.parameters.fee_base
+        self._per_operation = genesis.parameters.fee_per_operation
+        self._per_rollup_height = genesis.parameters.fee_per_rollup_height
+
+    def compute_hold(self, bundle: Bundle) -> int:
+        """Return the bundle's maximum fee, which applies if it stays pending until its deadline."""
+        return self._compute_fee(bundle, bundle.decide_within)
+
+    def _compute_fee(self, bundle: Bundle, heights: int) -> int:
+        operations = sum(len(leg.operations) for leg in bundle.legs)
+        rent = self._per_rollup_height * len(bundle.rollups) * heights
+        return self._base + self._per_operation * operations + rent
+
+    def check_admission(self, bundle: Bundle, height: Height, hold: int) -> str:
+        """Return the reason why the bundle is inadmissible, or an empty string (A3)."""
+        expected = self.sequences.get((bundle.payer, bundle.channel), 0)
+        if bundle.sequence != expected:
+            return "SEQUENCE_USED" if bundle.sequence < expected else "SEQUENCE_GAP"
+        if not bundle.valid_from <= height <= bundle.valid_until:
+            return "NOT_YET_VALID" if height < bundle.valid_from else "EXPIRED"
+        return "" if self.fee_balances.get(bundle.payer, 0) >= hold else "UNFUNDED"
+
+    def admit(self, bundle: Bundle, hold: int) -> None:
+        """Consume the sequence number and reserve the maximum fee (A6)."""
+        self.sequences[bundle.payer, bundle.channel] = bundle.sequence + 1
+        self.fee_balances[bundle.payer] -= hold
+        self.held += hold
+
+    def charge(self, bundle: Bundle, hold: int, reason: str, heights: int) -> int:
+        """Burn the fee of a bundle that was pending for `heights` blocks, refund the rest and return the fee."""
+        fee = self._compute_fee(bundle, heights if bundle.decide_within else 0)
+        if reason.startswith(("TIMEOUT:", "SUSPENDED:")):
+            fee = self._base  # The payer is not charged for an executor outage.
+        self.held -= hold
+        self.burned += fee
+        self.fee_balances[bundle.payer] += hold - fee
+        return fee
+
+
 LOOK_BACK_HEIGHTS = 1_024
 MAX_ASSUMPTIONS = 8
-LINKS_PER_WAITING = 16
-WORK_PER_WAITING = 16
+EDGES_PER_ITEM = 16
+WORK_PER_ITEM = 16
 
 
-class Ruling(NamedTuple):
+class ReferenceDecision(NamedTuple):
     """The final outcome of an admitted item."""
 
     item_id: Digest
@@ -57,11 +104,11 @@ class ReferenceInterpreter:
         self.parameters = genesis.parameters
         self.grace = genesis.item_rules.min_decide_within
         """A timeout suspends a rollup whose executors had all their inputs for this many heights (A13, A21)."""
-        self.rollups = Rollups.of(genesis)
-        self.accounts = Accounts(genesis)
-        self.mail = Mail(self.rollups)
+        self.rollups = RollupTable.from_genesis(genesis)
+        self.accounts = FeeAccounts(genesis)
+        self.messages = MessageTracker(self.rollups)
         self.height: Height = 0
-        self.rulings: list[Ruling] = []
+        self.decisions: list[ReferenceDecision] = []
         """The decisions of the latest block, in the order in which they were made."""
         self.committed: dict[Digest, Height] = {}
         self.suspended: dict[RollupId, Height] = {}
@@ -69,16 +116,16 @@ class ReferenceInterpreter:
         """The latest certified roots of each external rollup."""
         self.frozen: dict[RollupId, Digest] = {}
         """Rollups whose executors certified a false YES, each with the first bundle that committed on one (A12)."""
-        self.lies: list[tuple[Digest, RollupId]] = []
+        self.false_verdicts: list[tuple[Digest, RollupId]] = []
         """The (bundle id, rollup) of each certified verdict that differs from the result of running the legs."""
-        self.entries: list[Entry] = []
+        self.entries: list[LogEntry] = []
         """The admitted items in log order, starting at the oldest unresolved one."""
         self.base: dict[RollupId, State] = {rollup.id: dict(rollup.state) for rollup in genesis.rollups}
         """Each rollup's state before the first of `entries`."""
 
     @property
-    def deposits(self) -> dict[Address, int]:
-        return self.accounts.deposits
+    def fee_balances(self) -> dict[Address, int]:
+        return self.accounts.fee_balances
 
     @property
     def sequences(self) -> dict[tuple[Address, int], int]:
@@ -98,11 +145,11 @@ class ReferenceInterpreter:
         return {rollup: self.get_state(rollup, None) for rollup in self.base}
 
     @property
-    def undecided(self) -> list[Entry]:
+    def undecided(self) -> list[LogEntry]:
         """The undecided items, in log order."""
         return [entry for entry in self.entries if entry.is_undecided]
 
-    def get_state(self, rollup: RollupId, before: Entry | None) -> State:
+    def get_state(self, rollup: RollupId, before: LogEntry | None) -> State:
         """Return the rollup's resolved state just before an item, or at the end of the log if `before` is None."""
         state = dict(self.base[rollup])
         for entry in self.entries:
@@ -114,20 +161,20 @@ class ReferenceInterpreter:
 
     def get_resolved_height(self, rollup: RollupId) -> Height:
         """Return the highest height up to which all items on the rollup are decided."""
-        waiting = [entry.place.height for entry in self.undecided if rollup in entry.access]
+        waiting = [entry.block.height for entry in self.undecided if rollup in entry.access]
         return min(waiting) - 1 if waiting else self.height
 
     def apply(self, header: BlockHeader, items: Sequence[tuple[bytes, CheckedItem]]) -> tuple[ItemResult, ...]:
         """Apply a block's items and then its deadlines. Return each item's result at the time it was applied."""
-        self.height, self.rulings = header.height, []
-        block = Place(header.height, header.time_ms)
+        self.height, self.decisions = header.height, []
+        block = BlockPosition(header.height, header.time_ms)
         results = tuple(self._apply_item(block, index, *item) for index, item in enumerate(items))
         self._expire()
-        if self.rulings:  # Only a decision can change an outbox.
-            self.mail.close(self.height, self.states)
+        if self.decisions:  # Only a decision can change an outbox.
+            self.messages.end_block(self.height, self.states)
         return results
 
-    def _apply_item(self, block: Place, index: int, item: bytes, checked: CheckedItem) -> ItemResult:
+    def _apply_item(self, block: BlockPosition, index: int, item: bytes, checked: CheckedItem) -> ItemResult:
         item_id = compute_item_id(item, checked)
         if isinstance(checked, Rejection):
             return ItemResult(index, item_id, Status.INADMISSIBLE, checked.reason.value, 0)
@@ -135,22 +182,22 @@ class ReferenceInterpreter:
             return self._apply_bundle(block, index, checked.bundle)
         if isinstance(checked, MessageDelivery):
             return self._deliver(block, index, checked)
-        refusal = self._apply_certificate(checked)
+        rejection = self._apply_certificate(checked)
         self._advance()
-        return ItemResult(index, item_id, Status.INADMISSIBLE if refusal else Status.COMMIT, refusal, 0)
+        return ItemResult(index, item_id, Status.INADMISSIBLE if rejection else Status.COMMIT, rejection, 0)
 
-    def _apply_bundle(self, block: Place, index: int, bundle: Bundle) -> ItemResult:
-        entry = Entry(bundle.id, index, block, read_access(bundle), bundle)
+    def _apply_bundle(self, block: BlockPosition, index: int, bundle: Bundle) -> ItemResult:
+        entry = LogEntry(bundle.id, index, block, read_access(bundle), bundle)
         entry.hold = self.accounts.compute_hold(bundle)
-        refusal = self.accounts.refuse(bundle, block.height, entry.hold)
+        rejection = self.accounts.check_admission(bundle, block.height, entry.hold)
         suspended = [rollup for rollup in bundle.rollups if rollup in self.suspended]
-        if not refusal and not suspended:
+        if not rejection and not suspended:
             self._link(entry)
-            refusal = self._check_limits(entry) or self.mail.refuse_full(bundle, _must_wait(entry))
-        if refusal:
-            return self._get_result(entry, refusal)
+            rejection = self._check_limits(entry) or self.messages.check_capacity(bundle, _must_wait(entry))
+        if rejection:
+            return self._get_result(entry, rejection)
         self.accounts.admit(bundle, entry.hold)
-        self.mail.reserve(bundle)
+        self.messages.reserve(bundle)
         if suspended:
             self._decide(entry, Status.ABORT, f"SUSPENDED:{self.rollups.names[suspended[0]]}")
         else:
@@ -160,102 +207,102 @@ class ReferenceInterpreter:
                 self.entries.remove(entry)  # An item that aborts at admission never becomes a parent.
         return self._get_result(entry, "")
 
-    def _get_result(self, entry: Entry, refusal: str) -> ItemResult:
-        if refusal:
-            return ItemResult(entry.index, entry.item_id, Status.INADMISSIBLE, refusal, 0)
+    def _get_result(self, entry: LogEntry, rejection: str) -> ItemResult:
+        if rejection:
+            return ItemResult(entry.index, entry.item_id, Status.INADMISSIBLE, rejection, 0)
         if entry.is_undecided:
             return ItemResult(entry.index, entry.item_id, Status.PENDING, "", entry.hold)
-        decision = next(decision for decision in self.rulings if decision.item_id == entry.item_id)
+        decision = next(decision for decision in self.decisions if decision.item_id == entry.item_id)
         return ItemResult(entry.index, entry.item_id, decision.status, decision.reason, decision.fee)
 
-    def _link(self, entry: Entry) -> None:
+    def _link(self, entry: LogEntry) -> None:
         """Find the item's conflicting parents and explicit dependencies (A9, A16)."""
         for rollup in entry.rollups:
             entry.parents[rollup] = find_parents(self.entries, rollup, entry.access[rollup])
         for dep in entry.bundle.deps if entry.bundle else ():
             pending = [other for other in self.undecided if other.item_id == dep]
             if pending:
-                entry.waits.append((dep, pending[0]))
-            elif entry.place.height - self.committed.get(dep, -LOOK_BACK_HEIGHTS - 1) > LOOK_BACK_HEIGHTS:
-                entry.unmet = entry.unmet or dep
+                entry.pending_deps.append((dep, pending[0]))
+            elif entry.block.height - self.committed.get(dep, -LOOK_BACK_HEIGHTS - 1) > LOOK_BACK_HEIGHTS:
+                entry.failed_dep = entry.failed_dep or dep
 
-    def _check_limits(self, entry: Entry) -> str:
+    def _check_limits(self, entry: LogEntry) -> str:
         """Enforce the per-rollup limits on unresolved items, work, dependency edges and joint bundles (A3)."""
         if not _must_wait(entry):
             return ""
         for rollup in entry.rollups:
-            others = [other for other in self.entries if rollup in other.access and not other.is_settled(rollup)]
-            joint = [other for other in others if is_crossing(other)]
+            others = [other for other in self.entries if rollup in other.access and not other.is_resolved(rollup)]
+            joint = [other for other in others if is_joint(other)]
             max_waiting = self.parameters.max_pending_items_per_rollup
             if len(others) >= max_waiting:
                 return "PENDING_FULL"
-            if _get_work(entry) > WORK_PER_WAITING and sum(map(_get_work, others)) >= WORK_PER_WAITING * max_waiting:
+            if _get_work(entry) > WORK_PER_ITEM and sum(map(_get_work, others)) >= WORK_PER_ITEM * max_waiting:
                 return "PENDING_FULL"
             links = sum(len(other.parents[rollup]) for other in others)
-            if entry.parents[rollup] and links >= LINKS_PER_WAITING * max_waiting:
+            if entry.parents[rollup] and links >= EDGES_PER_ITEM * max_waiting:
                 return "PENDING_FULL"
-            if is_crossing(entry) and self._exceeds_joint_limit(entry, rollup, joint):
+            if is_joint(entry) and self._exceeds_joint_limit(entry, rollup, joint):
                 return "PENDING_FULL"
         return ""
 
-    def _exceeds_joint_limit(self, entry: Entry, rollup: RollupId, joint: Sequence[Entry]) -> bool:
+    def _exceeds_joint_limit(self, entry: LogEntry, rollup: RollupId, joint: Sequence[LogEntry]) -> bool:
         """Return whether the rollup has no slot for another joint bundle (A3).
 
         Joint bundles are grouped by the other external rollup that they touch, and those that touch several form one
         group. A group may not grow once its size reaches three times the number of free slots.
         """
         free_slots = self.parameters.max_joint_bundles_per_rollup - len(joint)
-        partners = [self.rollups.split.intersection(each.access) - {rollup} for each in (entry, *joint)]
+        partners = [self.rollups.external.intersection(each.access) - {rollup} for each in (entry, *joint)]
         group = [end for end in partners[1:] if end == partners[0] or min(len(end), len(partners[0])) > 1]
         return free_slots <= 0 or (bool(partners[0]) and len(group) >= 3 * free_slots)
 
-    def _deliver(self, block: Place, index: int, delivery: MessageDelivery) -> ItemResult:
+    def _deliver(self, block: BlockPosition, index: int, delivery: MessageDelivery) -> ItemResult:
         """Admit a proven cross-rollup message. Like a bundle, it waits for conflicting earlier items (A19)."""
         message = delivery.message
         key = f"balance/{message.asset}/{message.to.hex()}"
-        entry = Entry(message.id, index, block, {message.destination: {key: True}}, message=message)
-        refusal = self.mail.refuse(delivery)
-        if not refusal:
+        entry = LogEntry(message.id, index, block, {message.destination: {key: True}}, message=message)
+        rejection = self.messages.check_delivery(delivery)
+        if not rejection:
             self._link(entry)
-            refusal = self._check_limits(entry)
-        if not refusal:
-            self.mail.take(message)
+            rejection = self._check_limits(entry)
+        if not rejection:
+            self.messages.mark_delivered(message)
             self.entries.append(entry)
             self._advance()
-        return self._get_result(entry, refusal)
+        return self._get_result(entry, rejection)
 
     def _apply_certificate(self, certificate: ExecutorCertificate) -> str:
         """Apply a certified verdict, heartbeat or set of roots from a rollup's executors (A9, A13)."""
-        statement = certificate.attestation
-        if isinstance(statement, VerdictAttestation):
-            return self._apply_verdict(statement)
-        if isinstance(statement, HeartbeatAttestation):
-            if not self.suspended.get(statement.rollup, self.height) < statement.height < self.height:
+        attestation = certificate.attestation
+        if isinstance(attestation, VerdictAttestation):
+            return self._apply_verdict(attestation)
+        if isinstance(attestation, HeartbeatAttestation):
+            if not self.suspended.get(attestation.rollup, self.height) < attestation.height < self.height:
                 return "STALE"
-            del self.suspended[statement.rollup]
+            del self.suspended[attestation.rollup]
             return ""
-        newest = self.roots[statement.rollup].height if statement.rollup in self.roots else 0
-        if not newest < statement.height < self.height:
+        newest = self.roots[attestation.rollup].height if attestation.rollup in self.roots else 0
+        if not newest < attestation.height < self.height:
             return "STALE"
-        self.roots[statement.rollup] = statement
-        self.mail.record(statement.rollup, statement.height, statement.outbox_root)
+        self.roots[attestation.rollup] = attestation
+        self.messages.record_root(attestation.rollup, attestation.height, attestation.outbox_root)
         return ""
 
-    def _apply_verdict(self, statement: VerdictAttestation) -> str:
-        found = [entry for entry in self.undecided if entry.item_id == statement.bundle_id]
-        if not found or found[0].bundle is None or statement.rollup not in found[0].access:
+    def _apply_verdict(self, attestation: VerdictAttestation) -> str:
+        found = [entry for entry in self.undecided if entry.item_id == attestation.bundle_id]
+        if not found or found[0].bundle is None or attestation.rollup not in found[0].access:
             return "STALE"
-        if not is_read(statement, found[0].bundle):
+        if not are_outputs_referenced(attestation, found[0].bundle):
             return "STALE"
         known = found[0].certificates
-        if (statement.rollup, statement.assumption) in known:
+        if (attestation.rollup, attestation.assumption) in known:
             return "DUPLICATE"
-        if statement.rollup in found[0].ready:
-            if statement.assumption != found[0].compute_assumption(statement.rollup):
+        if attestation.rollup in found[0].ready:
+            if attestation.assumption != found[0].compute_assumption(attestation.rollup):
                 return "STALE"
-        elif sum(rollup == statement.rollup for rollup, _ in known) >= MAX_ASSUMPTIONS:
+        elif sum(rollup == attestation.rollup for rollup, _ in known) >= MAX_ASSUMPTIONS:
             return "PENDING_FULL"
-        known[statement.rollup, statement.assumption] = statement
+        known[attestation.rollup, attestation.assumption] = attestation
         return ""
 
     def _advance(self) -> None:
@@ -264,102 +311,109 @@ class ReferenceInterpreter:
             if entry.is_undecided:
                 self._collect_verdicts(entry)
                 self._try_decide(entry)
-            if entry.status is Status.COMMIT and entry.writes is None and entry.is_final:
+            if entry.status is Status.COMMIT and entry.writes is None and entry.is_fully_resolved:
                 self._resolve(entry)
-        while self.entries and self.entries[0].is_final:
+        while self.entries and self.entries[0].is_fully_resolved:
             for rollup, writes in (self.entries.pop(0).writes or {}).items():
                 write_all(self.base[rollup], writes)
 
-    def _collect_verdicts(self, entry: Entry) -> None:
+    def _collect_verdicts(self, entry: LogEntry) -> None:
         """Collect verdicts up to a fixed point, since one rollup's outputs can be another's inputs (A8, A9, A15)."""
         if entry.bundle is None:
-            entry.verdicts = {rollup: "" for rollup in entry.rollups if entry.is_ripe(rollup)}
+            entry.verdicts = {rollup: "" for rollup in entry.rollups if entry.has_resolved_parents(rollup)}
             return
         before = -1
         while before != len(entry.verdicts) + len(entry.exports):
             before = len(entry.verdicts) + len(entry.exports)
             for rollup in entry.rollups:
-                if rollup not in entry.verdicts and entry.is_ripe(rollup):
-                    if rollup in self.rollups.split:
+                if rollup not in entry.verdicts and entry.has_resolved_parents(rollup):
+                    if rollup in self.rollups.external:
                         self._collect_external(entry, rollup)
                     else:
                         self._collect_embedded(entry, rollup)
 
-    def _collect_embedded(self, entry: Entry, rollup: RollupId) -> None:
+    def _collect_embedded(self, entry: LogEntry, rollup: RollupId) -> None:
         run = self.run(entry, rollup)
         entry.exports.update(run.exports)
-        if run.refusal or run.is_whole:
-            entry.verdicts[rollup] = run.refusal
-            entry.native_writes[rollup] = run.writes
+        if run.rejection or run.is_complete:
+            entry.verdicts[rollup] = run.rejection
+            entry.embedded_writes[rollup] = run.writes
 
-    def _collect_external(self, entry: Entry, rollup: RollupId) -> None:
+    def _collect_external(self, entry: LogEntry, rollup: RollupId) -> None:
         assert entry.bundle is not None
         inputs = get_inputs(entry.bundle, rollup)
         if any(leg not in entry.exports for leg, _ in inputs):
             return
         entry.ready.setdefault(rollup, self.height)
-        statement = entry.certificates.get((rollup, entry.compute_assumption(rollup)))
-        if statement is not None:
-            entry.verdicts[rollup] = statement.reason
-            if statement.verdict is Verdict.YES:
+        attestation = entry.certificates.get((rollup, entry.compute_assumption(rollup)))
+        if attestation is not None:
+            entry.verdicts[rollup] = attestation.reason
+            if attestation.verdict is Verdict.YES:
                 legs = [index for index, leg in enumerate(entry.bundle.legs) if leg.rollup == rollup]
-                entry.exports.update({leg: {n: v for at, n, v in statement.outputs if at == leg} for leg in legs})
-            self._audit_verdict(entry, rollup, statement)
+                entry.exports.update({leg: {n: v for at, n, v in attestation.outputs if at == leg} for leg in legs})
+            self._audit_verdict(entry, rollup, attestation)
 
-    def _audit_verdict(self, entry: Entry, rollup: RollupId, statement: VerdictAttestation) -> None:
+    def _audit_verdict(self, entry: LogEntry, rollup: RollupId, attestation: VerdictAttestation) -> None:
         """Record a certified verdict that is false, which requires more faulty executors than are tolerated (A9)."""
         assert entry.bundle is not None
         run = self.run(entry, rollup)
-        expected = (run.refusal, () if run.refusal else get_outputs(entry.bundle, rollup, run.exports))
-        if rollup not in self.frozen and (statement.reason, statement.outputs) != expected:
-            self.lies.append((entry.item_id, rollup))
+        expected = (run.rejection, () if run.rejection else get_outputs(entry.bundle, rollup, run.exports))
+        if rollup not in self.frozen and (attestation.reason, attestation.outputs) != expected:
+            self.false_verdicts.append((entry.item_id, rollup))
 
-    def run(self, entry: Entry, rollup: RollupId) -> Run:
+    def run(self, entry: LogEntry, rollup: RollupId) -> LegsResult:
         """Run the item's legs on one rollup against the resolved state at the item's position (A8)."""
         assert entry.bundle is not None
         foreign = {i: x for i, x in entry.exports.items() if entry.bundle.legs[i].rollup != rollup}
-        return run_legs(entry.bundle, rollup, self.get_state(rollup, entry), foreign, self.rollups, entry.place)
+        return run_legs(entry.bundle, rollup, self.get_state(rollup, entry), foreign, self.rollups, entry.block)
 
-    def _try_decide(self, entry: Entry) -> None:
+    def _try_decide(self, entry: LogEntry) -> None:
         """Abort on a NO or a failed dependency, and commit once all verdicts and dependencies are in (A8)."""
         names = self.rollups.names
         rejecting = [rollup for rollup in entry.rollups if entry.verdicts.get(rollup)]
-        unmet = entry.unmet or next((dep for dep, other in entry.waits if other.status is Status.ABORT), None)
+        unmet = entry.failed_dep or next(
+            (dep for dep, other in entry.pending_deps if other.status is Status.ABORT), None
+        )
         if rejecting:
             self._decide(entry, Status.ABORT, f"NO:{names[rejecting[0]]}:{entry.verdicts[rejecting[0]]}")
         elif unmet:
             self._decide(entry, Status.ABORT, f"DEP:{unmet.hex()}")
-        elif len(entry.verdicts) == len(entry.access) and not any(other.is_undecided for _, other in entry.waits):
+        elif len(entry.verdicts) == len(entry.access) and not any(
+            other.is_undecided for _, other in entry.pending_deps
+        ):
             self._decide(entry, Status.COMMIT, "")
 
-    def _decide(self, entry: Entry, status: Status, reason: str) -> None:
+    def _decide(self, entry: LogEntry, status: Status, reason: str) -> None:
         entry.status = status
         fee = 0
         if entry.bundle is not None:
-            fee = self.accounts.settle(entry.bundle, entry.hold, reason, self.height - entry.place.height)
+            fee = self.accounts.charge(entry.bundle, entry.hold, reason, self.height - entry.block.height)
             if status is Status.ABORT:
-                self.mail.release(entry.bundle)
+                self.messages.release(entry.bundle)
         if status is Status.COMMIT:
             self.committed[entry.item_id] = self.height
-        self.rulings.append(Ruling(entry.item_id, entry.place.height, entry.index, status, reason, fee))
+        self.decisions.append(ReferenceDecision(entry.item_id, entry.block.height, entry.index, status, reason, fee))
 
-    def _resolve(self, entry: Entry) -> None:
+    def _resolve(self, entry: LogEntry) -> None:
         """Compute the writes of a committed, resolved item. Frozen rollups receive no writes (A11, A12)."""
         entry.writes = {}
         if entry.message is not None:
-            entry.writes = self.mail.move(entry.message, self.get_state(entry.message.destination, entry))
+            entry.writes = self.messages.compute_writes(entry.message, self.get_state(entry.message.destination, entry))
         elif entry.bundle is not None:
-            split = [rollup for rollup in entry.rollups if rollup in self.rollups.split]
-            entry.writes = {**entry.native_writes, **{rollup: self._run_certified(entry, rollup) for rollup in split}}
+            external = [rollup for rollup in entry.rollups if rollup in self.rollups.external]
+            entry.writes = {
+                **entry.embedded_writes,
+                **{rollup: self._run_certified(entry, rollup) for rollup in external},
+            }
         for rollup in self.frozen:
             entry.writes.pop(rollup, None)
 
-    def _run_certified(self, entry: Entry, rollup: RollupId) -> State:
+    def _run_certified(self, entry: LogEntry, rollup: RollupId) -> State:
         """Return an external rollup's writes, and freeze it if the run contradicts the certified verdict (A12)."""
         assert entry.bundle is not None
         run = self.run(entry, rollup)
         outputs = get_outputs(entry.bundle, rollup, run.exports)
-        if not run.is_whole or outputs != get_outputs(entry.bundle, rollup, entry.exports):
+        if not run.is_complete or outputs != get_outputs(entry.bundle, rollup, entry.exports):
             self.frozen.setdefault(rollup, entry.item_id)
         return run.writes
 
@@ -372,7 +426,7 @@ class ReferenceInterpreter:
             self._time_out(due[0])
             self._advance()
 
-    def _time_out(self, entry: Entry) -> None:
+    def _time_out(self, entry: LogEntry) -> None:
         missing = [rollup for rollup in entry.rollups if rollup not in entry.verdicts]
         for rollup in missing:
             if rollup in entry.ready and entry.ready[rollup] <= self.height - self.grace:
@@ -380,19 +434,19 @@ class ReferenceInterpreter:
         if missing:
             self._decide(entry, Status.ABORT, "TIMEOUT:" + ",".join(self.rollups.names[rollup] for rollup in missing))
         else:
-            waiting = next(dep for dep, other in entry.waits if other.is_undecided)
+            waiting = next(dep for dep, other in entry.pending_deps if other.is_undecided)
             self._decide(entry, Status.ABORT, f"DEP:{waiting.hex()}")
 
 
-def is_read(statement: VerdictAttestation, bundle: Bundle) -> bool:
+def are_outputs_referenced(attestation: VerdictAttestation, bundle: Bundle) -> bool:
     """Return whether every output in the verdict is referenced by a leg on another rollup (A9)."""
-    others = [rollup for rollup in bundle.rollups if rollup != statement.rollup]
+    others = [rollup for rollup in bundle.rollups if rollup != attestation.rollup]
     read = [found for rollup in others for found in get_inputs(bundle, rollup)]
-    stated = [(leg, name) for leg, name, _ in statement.outputs]
-    return all(each in read and bundle.legs[each[0]].rollup == statement.rollup for each in stated)
+    stated = [(leg, name) for leg, name, _ in attestation.outputs]
+    return all(each in read and bundle.legs[each[0]].rollup == attestation.rollup for each in stated)
 
 
-def is_crossing(entry: Entry) -> bool:
+def is_joint(entry: LogEntry) -> bool:
     """Return whether the item is a joint bundle, which touches an external rollup and at least one other (A3)."""
     return entry.deadline is not None and len(entry.access) > 1
 
@@ -406,12 +460,12 @@ def write_all(state: State, writes: State) -> None:
             state.pop(key, None)
 
 
-def _must_wait(entry: Entry) -> bool:
+def _must_wait(entry: LogEntry) -> bool:
     """Return whether the item has to wait for executors, dependencies or conflicting items (A3)."""
-    return entry.deadline is not None or bool(entry.waits) or any(entry.parents.values())
+    return entry.deadline is not None or bool(entry.pending_deps) or any(entry.parents.values())
 
 
-def _get_work(entry: Entry) -> int:
+def _get_work(entry: LogEntry) -> int:
     """Return the item's work: 1, plus 1/4 per operation or condition, plus 1/16 per reference or declared key (A3)."""
     legs = () if entry.bundle is None else entry.bundle.legs
     arguments = [argument for leg in legs for operation in leg.operations for argument in operation.arguments]

@@ -9,61 +9,76 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
-from sequencer.simulation.reference.machine import OPERATIONS, Exports, No, Place, State, View, demand, meets, shape
+from sequencer.simulation.reference.vm import (
+    OPERATIONS,
+    BlockPosition,
+    Exports,
+    LegView,
+    Revert,
+    State,
+    check_arguments,
+    check_condition,
+    require,
+)
 from sequencer.types.bundle import Bundle, Leg, Operation, OutputReference
 from sequencer.types.genesis import Genesis
 from sequencer.types.primitives import RollupId
 
 
 @dataclass
-class Run:
+class LegsResult:
     """The result of running a bundle's legs on one rollup."""
 
     state: State
     """A copy of the state with the legs' writes applied."""
     exports: dict[int, Exports] = field(default_factory=dict)
     """The outputs of the completed legs, by leg index."""
-    refusal: str = ""
+    rejection: str = ""
     """`<code>@<path>` of the first condition or operation that failed."""
-    is_whole: bool = False
+    is_complete: bool = False
     """Whether all of the rollup's legs succeeded."""
     writes: State = field(default_factory=dict)
     """The changed keys, with 0 for a deleted key. It is empty unless all legs succeeded."""
 
 
 @dataclass(frozen=True)
-class Rollups:
+class RollupTable:
     """The names and VMs of the rollups in the genesis, and the ids of the external ones."""
 
     names: Mapping[RollupId, str]
-    machines: Mapping[RollupId, str]
-    split: frozenset[RollupId]
+    vms: Mapping[RollupId, str]
+    external: frozenset[RollupId]
 
     @classmethod
-    def of(cls, genesis: Genesis) -> Rollups:
+    def from_genesis(cls, genesis: Genesis) -> RollupTable:
         rollups = genesis.rollups
-        split = frozenset(rollup.id for rollup in rollups if rollup.kind.value == "external")
-        return cls({r.id: r.name for r in rollups}, {r.id: r.vm for r in rollups}, split)
+        external = frozenset(rollup.id for rollup in rollups if rollup.kind.value == "external")
+        return cls({r.id: r.name for r in rollups}, {r.id: r.vm for r in rollups}, external)
 
 
 def run_legs(
-    bundle: Bundle, rollup: RollupId, state: State, foreign: Mapping[int, Exports], rollups: Rollups, block: Place
-) -> Run:
+    bundle: Bundle,
+    rollup: RollupId,
+    state: State,
+    foreign: Mapping[int, Exports],
+    rollups: RollupTable,
+    block: BlockPosition,
+) -> LegsResult:
     """Run the rollup's legs in order on a copy of `state`.
 
     `foreign` holds the known outputs of other rollups' legs. The run stops at the first revert, or at the first leg
     that references a leg whose outputs are not yet known.
     """
-    run = Run(dict(state))
+    run = LegsResult(dict(state))
     for index, leg in enumerate(bundle.legs):
         if leg.rollup == rollup:
             known = {**foreign, **run.exports}
             if any(reference.leg not in known for reference in get_references(leg)):
                 return run
-            run.refusal = _run_leg(bundle, index, run, known, rollups, block)
-            if run.refusal:
+            run.rejection = _run_leg(bundle, index, run, known, rollups, block)
+            if run.rejection:
                 return run
-    run.is_whole, run.writes = True, _find_writes(state, run.state)
+    run.is_complete, run.writes = True, _find_writes(state, run.state)
     return run
 
 
@@ -72,29 +87,36 @@ def _find_writes(before: State, after: State) -> State:
     return {**changed, **{key: 0 for key in before if key not in after}}
 
 
-def _run_leg(bundle: Bundle, index: int, run: Run, known: Mapping[int, Exports], rollups: Rollups, block: Place) -> str:
+def _run_leg(
+    bundle: Bundle,
+    index: int,
+    run: LegsResult,
+    known: Mapping[int, Exports],
+    rollups: RollupTable,
+    block: BlockPosition,
+) -> str:
     leg, path = bundle.legs[index], ""
-    view = View(run.state, leg, bundle.id, index, rollups.machines)
+    view = LegView(run.state, leg, bundle.id, index, rollups.vms)
     try:
         for number, condition in enumerate(leg.conditions):
             path = f"legs[{index}].conditions[{number}]"
-            meets(condition, view, block)
+            check_condition(condition, view, block)
         for number, operation in enumerate(leg.operations):
             path = f"legs[{index}].operations[{number}]"
             view.operation = number
             _run_operation(operation, view, known)
-    except No as revert:
+    except Revert as revert:
         return f"{revert}@{path}"
     run.exports[index] = view.exports
     return ""
 
 
-def _run_operation(operation: Operation, view: View, known: Mapping[int, Exports]) -> None:
-    operations = OPERATIONS[view.machines[view.rollup]]
-    demand(operation.name in operations, "UNKNOWN_OPERATION")
+def _run_operation(operation: Operation, view: LegView, known: Mapping[int, Exports]) -> None:
+    operations = OPERATIONS[view.vms[view.rollup]]
+    require(operation.name in operations, "UNKNOWN_OPERATION")
     run, pattern = operations[operation.name]
     arguments = [_resolve(argument, known) for argument in operation.arguments]
-    shape(view, arguments, pattern)
+    check_arguments(view, arguments, pattern)
     run(view, *arguments)
 
 
@@ -102,7 +124,7 @@ def _resolve(argument: object, known: Mapping[int, Exports]) -> object:
     """Replace a reference with the output that it names (A15)."""
     if not isinstance(argument, OutputReference):
         return argument
-    demand(argument.name in known[argument.leg], "NO_OUTPUT")
+    require(argument.name in known[argument.leg], "NO_OUTPUT")
     return known[argument.leg][argument.name]
 
 
@@ -129,9 +151,11 @@ def get_outputs(bundle: Bundle, rollup: RollupId, exports: Mapping[int, Exports]
     for other in bundle.rollups:
         if other != rollup:
             wanted.update(entry for entry in get_inputs(bundle, other) if bundle.legs[entry[0]].rollup == rollup)
-    return pick(sorted(wanted), exports)
+    return select_outputs(sorted(wanted), exports)
 
 
-def pick(wanted: Iterable[tuple[int, str]], exports: Mapping[int, Exports]) -> tuple[tuple[int, str, int], ...]:
+def select_outputs(
+    wanted: Iterable[tuple[int, str]], exports: Mapping[int, Exports]
+) -> tuple[tuple[int, str, int], ...]:
     """Return (leg index, name, amount) for each wanted output that exists."""
     return tuple((leg, name, exports[leg][name]) for leg, name in wanted if name in exports.get(leg, {}))

@@ -80,26 +80,27 @@ def read_ids(batch: Batch) -> Iterator[Digest]:
             yield checked.id
 
 
-def find_early(ledger: Ledger, message: PeerMessage) -> Iterator[str]:
+def find_early(history: Ledger, message: PeerMessage) -> Iterator[str]:
     """Yield what a message says that is not durable."""
     match message:
-        case Vote() if (RecordKind(message.kind), message.view, message.digest) not in ledger.records:
+        case Vote() if (RecordKind(message.kind), message.view, message.digest) not in history.records:
             yield f"{message.kind.name} of view {message.view}"
-        case Proposal(header) if (RecordKind.PROPOSAL, header.view, header.digest) not in ledger.records:
+        case Proposal(header) if (RecordKind.PROPOSAL, header.view, header.digest) not in history.records:
             yield f"proposal of view {header.view}"
         case Batch(header) if not (
-            header.digest in ledger.batches and (RecordKind.OWN_BATCH, header.position, header.digest) in ledger.records
+            header.digest in history.batches
+            and (RecordKind.OWN_BATCH, header.position, header.digest) in history.records
         ):
             yield f"own batch {header.position}"
         case CommitmentVote(_, height, digest):
-            if (RecordKind.COMMITMENT, height, digest) not in ledger.records or ledger.height < height:
+            if (RecordKind.COMMITMENT, height, digest) not in history.records or history.height < height:
                 yield f"commitment of height {height}"
         case Have(entries):
-            yield from (f"HAVE of {e.position} in {e.lane}" for e in entries if e.digest not in ledger.batches)
+            yield from (f"HAVE of {e.position} in {e.lane}" for e in entries if e.digest not in history.batches)
         case Hello():
-            yield from find_early(ledger, message.have)
+            yield from find_early(history, message.have)
             for vote in message.votes:
-                yield from find_early(ledger, vote)
+                yield from find_early(history, vote)
         case _:
             pass
 
@@ -109,14 +110,14 @@ def find_violations(turns: Iterable[ReplicaStep]) -> list[str]:
     ledgers: dict[int, Ledger] = {}
     found: list[str] = []
     for turn in turns:
-        ledger = ledgers.setdefault(turn.replica, Ledger())
+        history = ledgers.setdefault(turn.replica, Ledger())
         for effect in turn.effects:
-            ledger.add(effect)
+            history.add(effect)
             if isinstance(effect, out.Send | out.Broadcast):
-                found.extend(find_early(ledger, effect.message))
+                found.extend(find_early(history, effect.message))
             if isinstance(effect, out.RespondToSubmission):
                 accepted = [s for s in effect.submissions if s.status is out.SubmissionStatus.ACCEPTED]
-                found.extend("accepted" for s in accepted if s.item_id not in ledger.items)
+                found.extend("accepted" for s in accepted if s.item_id not in history.items)
     return found
 
 

@@ -14,11 +14,11 @@ from random import Random
 from typing import Protocol
 
 from sequencer.codec import decode_untyped
-from sequencer.simulation.external.economy import EXECUTOR_SIGNERS, EXECUTORS, VERIFIER, make_genesis, make_workload
-from sequencer.simulation.external.oracle import Foresight
+from sequencer.simulation.external.oracle import VerdictOracle
+from sequencer.simulation.external.workload import EXECUTOR_SIGNERS, EXECUTORS, VERIFIER, make_genesis, make_workload
 from sequencer.simulation.reference import ReferenceInterpreter
-from sequencer.simulation.reference.entry import Entry
-from sequencer.simulation.reference.mail import get_outbox
+from sequencer.simulation.reference.entry import LogEntry
+from sequencer.simulation.reference.messages import get_outbox
 from sequencer.types.attestation import (
     Attestation,
     ExecutorCertificate,
@@ -40,65 +40,67 @@ from sequencer.types.receipt import MerklePath
 
 Items = list[tuple[bytes, CheckedItem]]
 ROOT_INTERVAL = 3
-BEAT_INTERVAL = 2
-MISGUESSED = 25
+HEARTBEAT_INTERVAL = 2
+MISPREDICTION_PERCENT = 25
 """Percentage of heights at which oracle executors also vote on randomly predicted outcomes."""
-MAX_DRAIN = 12
+MAX_DRAIN_BLOCKS = 12
 """Number of blocks after which every generated deadline has passed."""
-MAX_PAST = 40
+MAX_RECENT_ITEMS = 40
 """Number of recent items from which replays are drawn."""
 
 
 @dataclass(frozen=True, slots=True)
-class Shape:
+class CaseConfig:
     """The configuration of one case."""
 
-    split: frozenset[RollupId]
+    external: frozenset[RollupId]
     lags: tuple[int, ...]
     """The number of blocks by which each rollup's executors lag, indexed by rollup id minus 1."""
     undeclared: int = 20
     """Percentage of legs that get no access set."""
     dropped: int = 0
     """Probability, in percent, that a block omits an available certificate."""
-    liars: frozenset[RollupId] = frozenset()
+    compromised: frozenset[RollupId] = frozenset()
     """Rollups where two of the three executors are Byzantine, which is more than is tolerated (A12)."""
-    is_ideal: bool = True
+    uses_oracle: bool = True
     """Whether votes come from the oracle instead of the product's executors."""
 
 
-def draw_shape(random: Random, split: Iterable[RollupId] | None = None) -> Shape:
+def draw_config(random: Random, external: Iterable[RollupId] | None = None) -> CaseConfig:
     """Return a random configuration. The external rollups are random too, unless they are given."""
-    if split is None:
-        split = random.choice(((1, 2, 3), (1, 2, 3), (2, 3), (3,), (1,), (1, 3)))
+    if external is None:
+        external = random.choice(((1, 2, 3), (1, 2, 3), (2, 3), (3,), (1,), (1, 3)))
     lags = tuple(random.choice((0, 0, 1, 2, 3)) for _ in range(3))
-    return Shape(frozenset(split), lags, random.choice((0, 10, 40)), random.choice((0, 0, 20, 60)))
+    return CaseConfig(frozenset(external), lags, random.choice((0, 10, 40)), random.choice((0, 0, 20, 60)))
 
 
-class Voters(Protocol):
+class CertificateSource(Protocol):
     """A source of encoded executor certificates for the next block."""
 
-    def take(self, should_include: Callable[[], bool]) -> list[bytes]: ...
+    def select_certificates(self, should_include: Callable[[], bool]) -> list[bytes]: ...
 
 
-class Votes:
+class OracleVotePool:
     """Collects the oracle executors' votes until their certificate is included in a block."""
 
-    def __init__(self, network: Network) -> None:
-        self._network = network
+    def __init__(self, generator: LogGenerator) -> None:
+        self._generator = generator
         self._votes: dict[bytes, dict[int, ExecutorVote]] = {}
         self._ready: dict[bytes, Height] = {}
         self.signed: set[bytes] = set()
 
-    def state(self, statement: Attestation, height: Height) -> None:
+    def attest(self, attestation: Attestation, height: Height) -> None:
         """Have each executor of the rollup vote at `height`. Byzantine executors sign a falsified attestation."""
-        if statement.digest in self.signed:
+        if attestation.digest in self.signed:
             return
-        self.signed.add(statement.digest)
-        forged = make_lie(statement)
-        is_compromised = statement.rollup in self._network.shape.liars and isinstance(statement, VerdictAttestation)
+        self.signed.add(attestation.digest)
+        forged = falsify(attestation)
+        is_compromised = attestation.rollup in self._generator.config.compromised and isinstance(
+            attestation, VerdictAttestation
+        )
         for index in range(EXECUTORS):
             is_byzantine = index == EXECUTORS - 1 or (is_compromised and index == EXECUTORS - 2)
-            self._add(self._network.sign(forged if is_byzantine else statement, index), height)
+            self._add(self._generator.sign(forged if is_byzantine else attestation, index), height)
 
     def _add(self, vote: ExecutorVote, height: Height) -> None:
         votes = self._votes.setdefault(vote.attestation.digest, {})
@@ -106,7 +108,7 @@ class Votes:
         if len(votes) == 2:
             self._ready[vote.attestation.digest] = height
 
-    def take(self, height: Height, should_include: Callable[[], bool]) -> list[ExecutorCertificate]:
+    def pop_certificates(self, height: Height, should_include: Callable[[], bool]) -> list[ExecutorCertificate]:
         """Remove and return the certificates that were complete before `height` and are chosen for inclusion."""
         ready = [digest for digest, since in self._ready.items() if since < height and should_include()]
         for digest in ready:
@@ -114,39 +116,39 @@ class Votes:
         return [make_executor_certificate(list(self._votes[digest].values())[:2]) for digest in ready]
 
 
-def make_lie(statement: Attestation) -> Attestation:
+def falsify(attestation: Attestation) -> Attestation:
     """Return a false version: a flipped verdict, an unreferenced output, a future heartbeat or a wrong outbox root."""
-    if isinstance(statement, VerdictAttestation):
-        if statement.bundle_id[0] % 4 == 0:
-            return replace(statement, verdict=Verdict.YES, reason="", outputs=((MAX_LEGS - 1, "unasked", 1),))
-        if statement.verdict is Verdict.YES:
-            return replace(statement, verdict=Verdict.NO, reason="LIE@legs[0].operations[0]", outputs=())
-        return replace(statement, verdict=Verdict.YES, reason="")
-    if isinstance(statement, HeartbeatAttestation):
-        return replace(statement, height=statement.height + 1_000)
-    return replace(statement, outbox_root=bytes(32))
+    if isinstance(attestation, VerdictAttestation):
+        if attestation.bundle_id[0] % 4 == 0:
+            return replace(attestation, verdict=Verdict.YES, reason="", outputs=((MAX_LEGS - 1, "unasked", 1),))
+        if attestation.verdict is Verdict.YES:
+            return replace(attestation, verdict=Verdict.NO, reason="LIE@legs[0].operations[0]", outputs=())
+        return replace(attestation, verdict=Verdict.YES, reason="")
+    if isinstance(attestation, HeartbeatAttestation):
+        return replace(attestation, height=attestation.height + 1_000)
+    return replace(attestation, outbox_root=bytes(32))
 
 
-class Network:
+class LogGenerator:
     """Builds the log, applies it to `reference`, and calls `listeners` with each block and its expected results."""
 
-    def __init__(self, seed: int, shape: Shape) -> None:
+    def __init__(self, seed: int, config: CaseConfig) -> None:
         self.random = Random(seed)
-        self.shape = shape
-        self.genesis = make_genesis(shape.split)
+        self.config = config
+        self.genesis = make_genesis(config.external)
         self.reference = ReferenceInterpreter(self.genesis)
-        self.workload = make_workload(self.genesis, self.random, shape.undeclared)
+        self.workload = make_workload(self.genesis, self.random, config.undeclared)
         self.workload.peek = lambda rollup, key: int(str(self.reference.get_state(rollup, None).get(key, 0)))
-        self.votes = Votes(self)
+        self.votes = OracleVotePool(self)
         self.blocks: list[tuple[BlockHeader, Items]] = []
         self.crashed: set[RollupId] = set()
         self.counts: Counter[str] = Counter()
-        self.followers: list[Callable[[BlockHeader, Items, tuple[ItemResult, ...]], None]] = []
+        self.listeners: list[Callable[[BlockHeader, Items, tuple[ItemResult, ...]], None]] = []
         self._header = self.genesis.header
         self._outboxes: dict[tuple[RollupId, Height], tuple[bytes, ...]] = {}
         self._voted: dict[bytes, int] = {}
         self._recent_items: list[bytes] = []
-        self.voters: Voters | None = None
+        self.voters: CertificateSource | None = None
         """The product's executors, or None if the oracle votes."""
         self._delayed: list[tuple[Height, Attestation]] = []
 
@@ -154,10 +156,10 @@ class Network:
     def height(self) -> Height:
         return self._header.height
 
-    def sign(self, statement: Attestation, index: int) -> ExecutorVote:
+    def sign(self, attestation: Attestation, index: int) -> ExecutorVote:
         """Return one executor's vote."""
-        message = compute_attestation_signing_bytes(self.genesis.chain_id, statement)
-        return ExecutorVote(statement, index, EXECUTOR_SIGNERS[statement.rollup, index].sign(message))
+        message = compute_attestation_signing_bytes(self.genesis.chain_id, attestation)
+        return ExecutorVote(attestation, index, EXECUTOR_SIGNERS[attestation.rollup, index].sign(message))
 
     def check(self, item: bytes) -> tuple[bytes, CheckedItem]:
         """Pair an encoded item with the result of its stateless validation."""
@@ -186,12 +188,12 @@ class Network:
         )
         results = self.reference.apply(self._header, items)
         self.blocks.append((self._header, items))
-        self._recent_items = [*self._recent_items, *(item for item, _ in items)][-MAX_PAST:]
+        self._recent_items = [*self._recent_items, *(item for item, _ in items)][-MAX_RECENT_ITEMS:]
         self.workload.sequences = dict(self.reference.sequences)
         for rollup, state in self.reference.states.items():
             self._outboxes[rollup, self.height] = get_outbox(state)
         self._count(items, results)
-        for listener in self.followers:
+        for listener in self.listeners:
             listener(self._header, items, results)
         if self.voters is None:
             self._vote()
@@ -199,7 +201,7 @@ class Network:
 
     def drain(self) -> None:
         """Add blocks without bundles until every item is decided, as the deadlines guarantee (A21)."""
-        for _ in range(MAX_DRAIN):
+        for _ in range(MAX_DRAIN_BLOCKS):
             self.add_block(0)
             if not self.reference.undecided:
                 return
@@ -207,25 +209,25 @@ class Network:
 
     def _vote(self) -> None:
         """Schedule the running oracle executors' attestations for this block, and sign those whose lag has elapsed."""
-        attestations: list[Attestation] = list(Foresight(self.reference).walk())
-        if self.random.randrange(100) < MISGUESSED:
-            attestations += Foresight(self.reference, self._predict_randomly).walk()
-        for rollup in sorted(self.shape.split):
+        attestations: list[Attestation] = list(VerdictOracle(self.reference).walk())
+        if self.random.randrange(100) < MISPREDICTION_PERCENT:
+            attestations += VerdictOracle(self.reference, self._predict_randomly).walk()
+        for rollup in sorted(self.config.external):
             if self.height % ROOT_INTERVAL == 0:
                 attestations.append(self._make_root(rollup))
-            if rollup in self.reference.suspended and self.height % BEAT_INTERVAL == 0:
+            if rollup in self.reference.suspended and self.height % HEARTBEAT_INTERVAL == 0:
                 attestations.append(HeartbeatAttestation(rollup, self.height))
         for attestation in attestations:
             if attestation.rollup not in self.crashed and attestation.rollup not in self.reference.frozen:
-                self._delayed.append((self.height + self.shape.lags[attestation.rollup - 1], attestation))
+                self._delayed.append((self.height + self.config.lags[attestation.rollup - 1], attestation))
         due = [entry for entry in self._delayed if entry[0] <= self.height]
         self._delayed = [entry for entry in self._delayed if entry[0] > self.height]
-        for _, statement in due:
-            if isinstance(statement, VerdictAttestation):
-                self._count_vote(statement)
-            self.votes.state(statement, self.height)
+        for _, attestation in due:
+            if isinstance(attestation, VerdictAttestation):
+                self._count_vote(attestation)
+            self.votes.attest(attestation, self.height)
 
-    def _predict_randomly(self, entry: Entry) -> Status | None:
+    def _predict_randomly(self, entry: LogEntry) -> Status | None:
         """Predict an outcome at random, to produce votes whose assumptions turn out to be false."""
         return self.random.choice((None, None, Status.ABORT, Status.COMMIT))
 
@@ -236,29 +238,29 @@ class Network:
         resolved = self.reference.get_resolved_height(rollup)
         return RootAttestation(rollup, self.height, resolved, bytes(32), bytes(32), root or bytes(32))
 
-    def _count_vote(self, statement: VerdictAttestation) -> None:
-        key = statement.bundle_id + statement.rollup.to_bytes(4, "big")
-        if key in self._voted and statement.digest not in self.votes.signed:
+    def _count_vote(self, attestation: VerdictAttestation) -> None:
+        key = attestation.bundle_id + attestation.rollup.to_bytes(4, "big")
+        if key in self._voted and attestation.digest not in self.votes.signed:
             self.counts["re-votes"] += 1
         self._voted[key] = 1
 
     def _select_certificates(self, height: Height) -> list[bytes]:
         if self.voters is not None:
-            return self.voters.take(self._should_include)
-        selected = self.votes.take(height, self._should_include)
+            return self.voters.select_certificates(self._should_include)
+        selected = self.votes.pop_certificates(height, self._should_include)
         return [certificate.item_bytes for certificate in selected]
 
     def _should_include(self) -> bool:
-        return self.random.randrange(100) >= self.shape.dropped
+        return self.random.randrange(100) >= self.config.dropped
 
     def _relay(self) -> list[bytes]:
         """Return deliveries of provable messages, with occasional duplicates and forgeries."""
         items: list[bytes] = []
-        for (rollup, _), (height, _) in sorted(self.reference.mail.roots.items()):
+        for (rollup, _), (height, _) in sorted(self.reference.messages.roots.items()):
             outbox = self._outboxes.get((rollup, height), ())
             for index in range(len(outbox)):
                 delivery = make_delivery(outbox, index, height)
-                if delivery.message.id not in self.reference.mail.delivered and self.random.randrange(100) < 60:
+                if delivery.message.id not in self.reference.messages.delivered and self.random.randrange(100) < 60:
                     items.append(delivery.item_bytes)
                 if self.random.randrange(100) < 10:
                     items.append(self.random.choice((delivery, forge_delivery(delivery, self.random))).item_bytes)
@@ -286,17 +288,17 @@ class Network:
 
     def _make_forged_certificate(self) -> bytes:
         """Return a certificate with too few signers, a duplicated signature or a signature from another rollup."""
-        honest = list(Foresight(self.reference).walk())
+        honest = list(VerdictOracle(self.reference).walk())
         if not honest:
             return b""
-        statement = make_lie(self.random.choice(honest))
-        vote = self.sign(statement, EXECUTORS - 1)
-        foreign = self.sign(replace(statement, rollup=1 + statement.rollup % 3), 0).signature
+        attestation = falsify(self.random.choice(honest))
+        vote = self.sign(attestation, EXECUTORS - 1)
+        foreign = self.sign(replace(attestation, rollup=1 + attestation.rollup % 3), 0).signature
         signers = self.random.choice(((2,), (0, 2), (0, 2)))
         signatures = (
             (vote.signature,) if len(signers) == 1 else (self.random.choice((foreign, vote.signature)), vote.signature)
         )
-        return ExecutorCertificate(statement, signers, signatures).item_bytes
+        return ExecutorCertificate(attestation, signers, signatures).item_bytes
 
     def _count(self, items: Items, results: Sequence[ItemResult]) -> None:
         for (_, checked), result in zip(items, results, strict=True):
@@ -307,7 +309,7 @@ class Network:
             elif isinstance(checked, ExecutorCertificate) and isinstance(checked.attestation, HeartbeatAttestation):
                 self.counts["beats"] += 1
         self.counts["freezes"] = len(self.reference.frozen)
-        for decision in self.reference.rulings:
+        for decision in self.reference.decisions:
             kind = decision.reason.split(":")[0]
             self.counts[f"aborts {kind}" if kind else "commits"] += 1
 

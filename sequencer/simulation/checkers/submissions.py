@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
-from sequencer.simulation.checkers.ledger import Ledger
+from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.runtime.node import Observer
 from sequencer.types.batch import Batch, decode_payload
 from sequencer.types.bundle import Bundle
@@ -20,19 +20,23 @@ if TYPE_CHECKING:
     from sequencer.simulation.runtime.store import StoreRecord
 
 
-class AnswerChecker(Observer):
+class SubmissionChecker(Observer):
     """Checks that an accepted item is durable and that the reason for a rejection is true."""
 
     stored_types = (Batch,)
 
     def __init__(
-        self, ledger: Ledger, validators: int, bundles: Mapping[Digest, Bundle], check: Callable[[bytes], CheckedItem]
+        self,
+        history: RunHistory,
+        validators: int,
+        bundles: Mapping[Digest, Bundle],
+        check: Callable[[bytes], CheckedItem],
     ) -> None:
         """`bundles` holds every well-formed bundle submitted so far, and `check` validates an encoded item."""
-        self._ledger = ledger
+        self._history = history
         self._bundles = bundles
         self._check_item = check
-        self._funded = frozenset(payer for payer, _ in ledger.genesis.fee_balances)
+        self._funded = frozenset(payer for payer, _ in history.genesis.fee_balances)
         self._batched: list[set[Digest]] = [set() for _ in range(validators)]
         """Per validator: the ids of the items in its own durable batches."""
 
@@ -48,7 +52,7 @@ class AnswerChecker(Observer):
             error = self._find_error(node, submission)
             if error:
                 name = submission.item_id.hex()[:8]
-                self._ledger.report("O5", response.request, node.index, f"reported {name} to a client as {error}")
+                self._history.report("O5", response.request, node.index, f"reported {name} to a client as {error}")
 
     def _find_error(self, node: SimulatedNode, submission: SubmissionResult) -> str:
         """Describe a false response. Return an empty string if the response is true or cannot be checked."""
@@ -69,15 +73,15 @@ class AnswerChecker(Observer):
         blocks = reversed(list(node.store.durable.blocks.values()))
         return any(item_id in self._list_ids(batch) for block in blocks for batch in block.batches)
 
-    def _is_justified(self, reason: Reason, bundle: Bundle, executor: ExecutionEngine) -> bool:
+    def _is_justified(self, reason: Reason, bundle: Bundle, engine: ExecutionEngine) -> bool:
         """Return whether the rejection reason applies (A3). QUEUE_FULL cannot be verified and is always allowed."""
         match reason:
             case Reason.SEQUENCE_USED:
-                return bundle.sequence < executor.get_sequence(bundle.payer, bundle.channel)
+                return bundle.sequence < engine.get_sequence(bundle.payer, bundle.channel)
             case Reason.NOT_YET_VALID:  # The workload uses only distant or past heights, so no margin is needed.
-                return bundle.valid_from > executor.height
+                return bundle.valid_from > engine.height
             case Reason.EXPIRED:
-                return bundle.valid_until <= executor.height
+                return bundle.valid_until <= engine.height
             case Reason.UNFUNDED:
                 return bundle.payer not in self._funded
             case _:

@@ -10,8 +10,8 @@ from collections import Counter
 from collections.abc import Mapping
 
 from sequencer.codec import U64_MAX
-from sequencer.simulation.reference.legs import Rollups
-from sequencer.simulation.reference.machine import OUTBOX, State
+from sequencer.simulation.reference.legs import RollupTable
+from sequencer.simulation.reference.vm import OUTBOX, State
 from sequencer.types.bundle import Bundle
 from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.types.primitives import Digest, Height, RollupId, StateValue
@@ -23,10 +23,10 @@ MAX_IN_FLIGHT = 1_024
 """Limit per source rollup on undelivered messages plus the sends of undecided bundles."""
 
 
-class Mail:
+class MessageTracker:
     """Delivered message ids, in-flight counts and recent outbox roots."""
 
-    def __init__(self, rollups: Rollups) -> None:
+    def __init__(self, rollups: RollupTable) -> None:
         self._rollups = rollups
         self.delivered: set[Digest] = set()
         self.in_flight: Counter[RollupId] = Counter()
@@ -34,7 +34,7 @@ class Mail:
         """The height and outbox root in each slot, keyed by (source rollup, ring buffer index)."""
         self._newest: dict[RollupId, Digest | None] = {}
 
-    def refuse_full(self, bundle: Bundle, is_waiting: bool) -> str:
+    def check_capacity(self, bundle: Bundle, is_waiting: bool) -> str:
         """Check that the outboxes can take the bundle's messages. A bundle that must wait has to leave 1/4 free."""
         sends = count_sends(bundle)
         limit = MAX_IN_FLIGHT - MAX_IN_FLIGHT // 4 * is_waiting
@@ -49,7 +49,7 @@ class Mail:
         """Release the capacity reserved by an aborted bundle."""
         self.in_flight.subtract(count_sends(bundle))
 
-    def refuse(self, delivery: MessageDelivery) -> str:
+    def check_delivery(self, delivery: MessageDelivery) -> str:
         """Check that the message is undelivered and is proven against a known outbox root."""
         if delivery.message.id in self.delivered:
             return "DELIVERED"
@@ -59,12 +59,12 @@ class Mail:
             return "NO_PROOF"
         return "" if self.in_flight[source] > 0 else "DELIVERED"
 
-    def take(self, message: CrossRollupMessage) -> None:
+    def mark_delivered(self, message: CrossRollupMessage) -> None:
         """Record a delivery and free the message's outbox capacity."""
         self.delivered.add(message.id)
         self.in_flight[message.source] -= 1
 
-    def move(self, message: CrossRollupMessage, destination: State) -> dict[RollupId, dict[str, StateValue]]:
+    def compute_writes(self, message: CrossRollupMessage, destination: State) -> dict[RollupId, dict[str, StateValue]]:
         """Return the writes that remove the message from its outbox and credit the recipient."""
         key = f"balance/{message.asset}/{message.to.hex()}"
         balance = destination.get(key, 0)
@@ -74,17 +74,17 @@ class Mail:
             message.destination: {key: min(balance + message.amount, U64_MAX)},
         }
 
-    def record(self, rollup: RollupId, height: Height, root: Digest) -> None:
+    def record_root(self, rollup: RollupId, height: Height, root: Digest) -> None:
         """Store an outbox root for later deliveries to be proven against."""
         self.roots[rollup, height % MAX_ROOTS] = (height, root)
 
-    def close(self, height: Height, states: Mapping[RollupId, State]) -> None:
+    def end_block(self, height: Height, states: Mapping[RollupId, State]) -> None:
         """Store the outbox roots of embedded rollups that changed in this block."""
         for rollup, state in states.items():
-            if rollup not in self._rollups.split:
+            if rollup not in self._rollups.external:
                 root = compute_outbox_root(state)
                 if root is not None and root != self._newest.get(rollup):
-                    self.record(rollup, height, root)
+                    self.record_root(rollup, height, root)
                 self._newest[rollup] = root
 
 

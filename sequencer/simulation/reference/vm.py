@@ -32,29 +32,29 @@ OUTBOX = "outbox/"
 """Key prefix of undelivered cross-rollup messages. Legs cannot access these keys directly (A19)."""
 MAX_SENDS_PER_LEG = 16
 _KINDS: Mapping[str, tuple[type, ...]] = {"i": (int,), "b": (bytes,), "v": (int, bytes)}
-BALANCE_MACHINES = ("transfer", "amm")
+BALANCE_VMS = ("transfer", "amm")
 """VMs that have balances and can therefore receive a cross-rollup message."""
 
 
-class Place(NamedTuple):
+class BlockPosition(NamedTuple):
     """The height and time of the block that ordered an item (A10)."""
 
     height: Height
     time_ms: int
 
 
-class No(Exception):
+class Revert(Exception):
     """A condition or operation failed. The message is the revert code."""
 
 
-class View:
+class LegView:
     """One leg's view of a rollup's state, which enforces the leg's declared access set (A7)."""
 
-    def __init__(self, state: State, leg: Leg, bundle_id: Digest, index: int, machines: Mapping[RollupId, str]) -> None:
+    def __init__(self, state: State, leg: Leg, bundle_id: Digest, index: int, vms: Mapping[RollupId, str]) -> None:
         self.state = state
         self.rollup = leg.rollup
         self.signer = leg.signer
-        self.machines = machines
+        self.vms = vms
         self.exports: Exports = {}
         self.operation = 0
         """The index of the running operation."""
@@ -65,20 +65,20 @@ class View:
 
     def read(self, key: str) -> StateValue:
         if key.startswith(OUTBOX) or (self._declared is not None and key not in self._declared):
-            raise No("ACCESS")
+            raise Revert("ACCESS")
         return self.state.get(key, 0)
 
     def amount(self, key: str) -> int:
         value = self.read(key)
         if isinstance(value, bytes):
-            raise No("NOT_AN_AMOUNT")
+            raise Revert("NOT_AN_AMOUNT")
         return value
 
     def write(self, key: str, value: StateValue) -> None:
         if key.startswith(OUTBOX) or (self._declared is not None and self._declared.get(key) != AccessMode.WRITE):
-            raise No("ACCESS")
+            raise Revert("ACCESS")
         if isinstance(value, int) and value > U64_MAX:
-            raise No("OVERFLOW")
+            raise Revert("OVERFLOW")
         if value:
             self.state[key] = value
         else:
@@ -87,38 +87,38 @@ class View:
     def send(self, destination: RollupId, asset: str, to: Address, amount: int) -> None:
         """Add a message to the outbox. This needs no declared access, because no leg can read the outbox (A19)."""
         self._sent += 1
-        demand(self._sent <= MAX_SENDS_PER_LEG, "TOO_MANY_MESSAGES")
+        require(self._sent <= MAX_SENDS_PER_LEG, "TOO_MANY_MESSAGES")
         origin = (self._bundle_id, self._index, self.operation)
         message = CrossRollupMessage(self.rollup, destination, asset, self.signer, to, amount, *origin)
         self.state[OUTBOX + message.id.hex()] = message.to_bytes()
 
 
-def meets(condition: Condition, view: View, block: Place) -> None:
+def check_condition(condition: Condition, view: LegView, block: BlockPosition) -> None:
     """Raise `Revert` unless the condition holds. A nonce condition also increments the nonce (A5, A10)."""
     if isinstance(condition, Equals):
-        demand((view.read(condition.key) or None) == condition.value, "NOT_EQUAL")
+        require((view.read(condition.key) or None) == condition.value, "NOT_EQUAL")
     elif isinstance(condition, AtLeast):
-        demand(view.amount(condition.key) >= condition.low, "TOO_LOW")
+        require(view.amount(condition.key) >= condition.low, "TOO_LOW")
     elif isinstance(condition, InRange):
-        demand(condition.low <= view.amount(condition.key) <= condition.high, "OUT_OF_RANGE")
+        require(condition.low <= view.amount(condition.key) <= condition.high, "OUT_OF_RANGE")
     elif isinstance(condition, HeightWindow):
-        demand(condition.low <= block.height <= condition.high, "OUTSIDE_HEIGHTS")
+        require(condition.low <= block.height <= condition.high, "OUTSIDE_HEIGHTS")
     elif isinstance(condition, TimeWindow):
-        demand(condition.low_ms <= block.time_ms <= condition.high_ms, "OUTSIDE_TIMES")
+        require(condition.low_ms <= block.time_ms <= condition.high_ms, "OUTSIDE_TIMES")
     elif isinstance(condition, NonceIs):
-        demand(condition.account == view.signer, "NOT_SIGNER")
+        require(condition.account == view.signer, "NOT_SIGNER")
         key = "nonce/" + condition.account.hex()
-        demand(view.amount(key) == condition.nonce, "WRONG_NONCE")
+        require(view.amount(key) == condition.nonce, "WRONG_NONCE")
         view.write(key, condition.nonce + 1)
 
 
-def demand(holds: bool, code: str) -> None:
+def require(holds: bool, code: str) -> None:
     """Raise `Revert(code)` unless `holds` is true."""
     if not holds:
-        raise No(code)
+        raise Revert(code)
 
 
-def shape(view: View, arguments: Sequence[object], pattern: str) -> None:
+def check_arguments(view: LegView, arguments: Sequence[object], pattern: str) -> None:
     """Raise `Revert` unless the arguments match `pattern`, which has one letter per argument.
 
     The letters are b (bytes), i (integer), v (either), p (positive integer), a (asset), r (any key), k (key under
@@ -126,22 +126,22 @@ def shape(view: View, arguments: Sequence[object], pattern: str) -> None:
     """
     if pattern.endswith("+"):
         pattern = pattern[:-1] + pattern[-2] * (len(arguments) - len(pattern) + 1)
-    demand(len(arguments) == len(pattern), "BAD_ARGUMENT")
+    require(len(arguments) == len(pattern), "BAD_ARGUMENT")
     for letter, value in zip(pattern, arguments, strict=True):
         if letter in "kr":
-            demand(isinstance(value, str), "BAD_ARGUMENT")
-            demand(is_key(str(value)) and (letter == "r" or is_free_key(str(value))), "BAD_KEY")
+            require(isinstance(value, str), "BAD_ARGUMENT")
+            require(is_key(str(value)) and (letter == "r" or is_user_key(str(value))), "BAD_KEY")
         elif letter == "a":
             is_asset = isinstance(value, str) and value.isascii() and value.isalnum() and len(value) <= 16
-            demand(is_asset, "BAD_ARGUMENT")
+            require(is_asset, "BAD_ARGUMENT")
         elif letter == "d":
-            demand(isinstance(value, int), "BAD_ARGUMENT")
-            others = [r for r, machine in view.machines.items() if machine in BALANCE_MACHINES and r != view.rollup]
-            demand(value in others, "BAD_DESTINATION")
+            require(isinstance(value, int), "BAD_ARGUMENT")
+            others = [r for r, vm in view.vms.items() if vm in BALANCE_VMS and r != view.rollup]
+            require(value in others, "BAD_DESTINATION")
         elif letter == "p":
-            demand(isinstance(value, int) and value > 0, "BAD_ARGUMENT")
+            require(isinstance(value, int) and value > 0, "BAD_ARGUMENT")
         else:
-            demand(isinstance(value, _KINDS[letter]), "BAD_ARGUMENT")
+            require(isinstance(value, _KINDS[letter]), "BAD_ARGUMENT")
 
 
 def is_key(key: str) -> bool:
@@ -152,102 +152,102 @@ def is_key(key: str) -> bool:
         return False
 
 
-def is_free_key(key: str) -> bool:
+def is_user_key(key: str) -> bool:
     """Return whether the key is under `kv/`, where legs may write arbitrary values."""
     return key.startswith("kv/") and len(key) > 3
 
 
-def _run_set(view: View, key: str, value: StateValue) -> None:
+def _run_set(view: LegView, key: str, value: StateValue) -> None:
     view.write(key, value)
 
 
-def _run_delete(view: View, key: str) -> None:
+def _run_delete(view: LegView, key: str) -> None:
     view.write(key, 0)
 
 
-def _run_add(view: View, key: str, amount: int) -> None:
+def _run_add(view: LegView, key: str, amount: int) -> None:
     total = view.amount(key) + amount
     view.write(key, total)
     view.exports["value"] = total
 
 
-def _run_read(view: View, key: str) -> None:
+def _run_read(view: LegView, key: str) -> None:
     view.exports["value"] = view.amount(key)
 
 
-def _run_require_at_least(view: View, minimum: int, *values: int) -> None:
-    demand(sum(values) >= minimum, "BELOW_MINIMUM")
+def _run_require_at_least(view: LegView, minimum: int, *values: int) -> None:
+    require(sum(values) >= minimum, "BELOW_MINIMUM")
 
 
-def _run_require_at_most(view: View, maximum: int, *values: int) -> None:
-    demand(sum(values) <= maximum, "ABOVE_MAXIMUM")
+def _run_require_at_most(view: LegView, maximum: int, *values: int) -> None:
+    require(sum(values) <= maximum, "ABOVE_MAXIMUM")
 
 
-def _run_require_equal(view: View, first: int, second: int) -> None:
-    demand(first == second, "VALUES_DIFFER")
+def _run_require_equal(view: LegView, first: int, second: int) -> None:
+    require(first == second, "VALUES_DIFFER")
 
 
-def _run_burn(view: View, asset: str, amount: int) -> None:
-    pay(view, asset, amount)
+def _run_burn(view: LegView, asset: str, amount: int) -> None:
+    debit(view, asset, amount)
     view.exports["amount"] = amount
 
 
-def _run_mint(view: View, asset: str, to: Address, amount: int) -> None:
-    demand(len(to) == 32, "BAD_ARGUMENT")
-    receive(view, asset, to, amount)
+def _run_mint(view: LegView, asset: str, to: Address, amount: int) -> None:
+    require(len(to) == 32, "BAD_ARGUMENT")
+    credit(view, asset, to, amount)
 
 
-def _run_read_balance(view: View, asset: str, address: Address) -> None:
-    demand(len(address) == 32, "BAD_ARGUMENT")
+def _run_read_balance(view: LegView, asset: str, address: Address) -> None:
+    require(len(address) == 32, "BAD_ARGUMENT")
     view.exports["balance"] = view.amount(f"balance/{asset}/{address.hex()}")
 
 
-def _run_transfer(view: View, asset: str, to: Address, amount: int) -> None:
-    demand(len(to) == 32, "BAD_ARGUMENT")
-    pay(view, asset, amount)
-    receive(view, asset, to, amount)
+def _run_transfer(view: LegView, asset: str, to: Address, amount: int) -> None:
+    require(len(to) == 32, "BAD_ARGUMENT")
+    debit(view, asset, amount)
+    credit(view, asset, to, amount)
     view.exports["amount"] = amount
 
 
-def _run_send(view: View, destination: RollupId, asset: str, to: Address, amount: int) -> None:
-    demand(len(to) == 32, "BAD_ARGUMENT")
-    pay(view, asset, amount)
+def _run_send(view: LegView, destination: RollupId, asset: str, to: Address, amount: int) -> None:
+    require(len(to) == 32, "BAD_ARGUMENT")
+    debit(view, asset, amount)
     view.send(destination, asset, to, amount)
     view.exports["amount"] = amount
 
 
-def _run_swap(view: View, sold: str, bought: str, amount: int, min_out: int) -> None:
-    demand(sold != bought, "BAD_ARGUMENT")
+def _run_swap(view: LegView, sold: str, bought: str, amount: int, min_out: int) -> None:
+    require(sold != bought, "BAD_ARGUMENT")
     pool = "pool/" + "-".join(sorted((sold, bought))) + "/"
     x, y = view.amount(pool + sold), view.amount(pool + bought)
-    demand(x > 0 and y > 0, "NO_POOL")
+    require(x > 0 and y > 0, "NO_POOL")
     after_fee = amount - (amount * 30) // 10_000
     out = (y * after_fee) // (x + after_fee)
-    demand(out >= 1 and out >= min_out, "SLIPPAGE")
-    pay(view, sold, amount)
+    require(out >= 1 and out >= min_out, "SLIPPAGE")
+    debit(view, sold, amount)
     view.write(pool + sold, x + amount)
     view.write(pool + bought, y - out)
-    receive(view, bought, view.signer, out)
+    credit(view, bought, view.signer, out)
     view.exports["out"] = out
 
 
-def _run_add_liquidity(view: View, first: str, second: str, first_amount: int, second_amount: int) -> None:
-    demand(first != second, "BAD_ARGUMENT")
+def _run_add_liquidity(view: LegView, first: str, second: str, first_amount: int, second_amount: int) -> None:
+    require(first != second, "BAD_ARGUMENT")
     pool = "pool/" + "-".join(sorted((first, second))) + "/"
     for asset, amount in ((first, first_amount), (second, second_amount)):
-        pay(view, asset, amount)
+        debit(view, asset, amount)
         view.write(pool + asset, view.amount(pool + asset) + amount)
 
 
-def pay(view: View, asset: str, amount: int) -> None:
+def debit(view: LegView, asset: str, amount: int) -> None:
     """Subtract from the signer's balance, or revert if it is insufficient."""
     key = f"balance/{asset}/{view.signer.hex()}"
     balance = view.amount(key)
-    demand(balance >= amount, "INSUFFICIENT")
+    require(balance >= amount, "INSUFFICIENT")
     view.write(key, balance - amount)
 
 
-def receive(view: View, asset: str, to: Address, amount: int) -> None:
+def credit(view: LegView, asset: str, to: Address, amount: int) -> None:
     """Add to the balance of `to`."""
     key = f"balance/{asset}/{to.hex()}"
     view.write(key, view.amount(key) + amount)

@@ -25,7 +25,7 @@ MIN_DECIDE_WITHIN = 6
 """The shortest deadline, in heights, that a committee of four validators allows (A21)."""
 BALANCE = 100_000_000
 RESERVE = 1_000_000_000
-DEPOSIT = 10**9
+FEE_BALANCE = 10**9
 PARAMETERS = replace(Parameters(), max_joint_bundles_per_rollup=10, max_pending_items_per_rollup=14)
 """The pending limits are small so that short cases reach them."""
 
@@ -41,17 +41,17 @@ EXECUTOR_SIGNERS = {
 VERIFIER = SCHEME.make_verifier()
 
 
-def make_genesis(split: frozenset[RollupId]) -> Genesis:
+def make_genesis(external: frozenset[RollupId]) -> Genesis:
     """Return a genesis in which the given rollups are external and the others are embedded."""
     rollups = []
-    for rollup, name, machine in ROLLUPS:
+    for rollup, name, vm in ROLLUPS:
         executors = tuple(
             GenesisExecutor(f"{name}{index}", EXECUTOR_SIGNERS[rollup, index].public_key) for index in range(EXECUTORS)
         )
-        kind = RollupKind.EXTERNAL if rollup in split else RollupKind.EMBEDDED
-        state = tuple(sorted(_make_state(machine)))
-        rollups.append(Rollup(rollup, name, machine, kind, state, executors if rollup in split else ()))
-    deposits = tuple(sorted((account, DEPOSIT) for account in ACCOUNTS[:-1]))
+        kind = RollupKind.EXTERNAL if rollup in external else RollupKind.EMBEDDED
+        state = tuple(sorted(_make_state(vm)))
+        rollups.append(Rollup(rollup, name, vm, kind, state, executors if rollup in external else ()))
+    fee_balances = tuple(sorted((account, FEE_BALANCE) for account in ACCOUNTS[:-1]))
     host = HostAddress("peer", "/ip4/127.0.0.1/tcp/1")
     keys = (Ed25519Signer(bytes([number]) * 32).public_key for number in range(9, 13))
     validators = tuple(GenesisValidator(f"val{index}", key, 1, host, host, host) for index, key in enumerate(keys))
@@ -61,20 +61,20 @@ def make_genesis(split: frozenset[RollupId]) -> Genesis:
         scheme=SIGNATURE_SCHEME,
         validators=validators,
         rollups=tuple(rollups),
-        fee_balances=deposits,
+        fee_balances=fee_balances,
         parameters=PARAMETERS,
     )
 
 
-def _make_state(machine: str) -> list[tuple[str, StateValue]]:
+def _make_state(vm: str) -> list[tuple[str, StateValue]]:
     state: list[tuple[str, StateValue]] = [
         (f"balance/{asset}/{account.hex()}", BALANCE) for asset in ASSETS for account in ACCOUNTS
     ]
-    return state + [(f"pool/{'-'.join(ASSETS)}/{asset}", RESERVE) for asset in ASSETS if machine == "amm"]
+    return state + [(f"pool/{'-'.join(ASSETS)}/{asset}", RESERVE) for asset in ASSETS if vm == "amm"]
 
 
 @dataclass(slots=True)
-class SplitWorkload(Workload):
+class ExternalWorkload(Workload):
     """Extends the simulator's workload with deadlines, access sets and cross-rollup transfers and references."""
 
     undeclared: int = 20
@@ -95,8 +95,10 @@ class SplitWorkload(Workload):
         legs = tuple(
             self._declare(leg) for leg in (*bundle.legs, *self._make_cross_rollup_legs(len(bundle.legs), bundle.payer))
         )
-        split = {rollup.id for rollup in self.genesis.rollups if rollup.kind is RollupKind.EXTERNAL}
-        within = MIN_DECIDE_WITHIN + self.random.randrange(4) if split.intersection(leg.rollup for leg in legs) else 0
+        external = {rollup.id for rollup in self.genesis.rollups if rollup.kind is RollupKind.EXTERNAL}
+        within = (
+            MIN_DECIDE_WITHIN + self.random.randrange(4) if external.intersection(leg.rollup for leg in legs) else 0
+        )
         return replace(bundle, legs=legs, decide_within=within)
 
     def _make_cross_rollup_legs(self, start: int, payer: Address) -> list[Leg]:
@@ -125,10 +127,10 @@ class SplitWorkload(Workload):
     def _declare(self, leg: Leg) -> Leg:
         """Add an access set to the leg, except in `undeclared` percent of cases."""
         stays_undeclared = self.random.randrange(100) < self.undeclared
-        return leg if leg.access is not None or stays_undeclared else replace(leg, access=declare(leg))
+        return leg if leg.access is not None or stays_undeclared else replace(leg, access=make_access_set(leg))
 
 
-def declare(leg: Leg) -> AccessSet:
+def make_access_set(leg: Leg) -> AccessSet:
     """Return an access set that covers every key that a generated leg may touch."""
     reads, writes = {"kv/never", f"balance/USD/{leg.signer.hex()}"}, set[str]()
     if any(isinstance(condition, NonceIs) for condition in leg.conditions):
@@ -149,10 +151,10 @@ def declare(leg: Leg) -> AccessSet:
     return tuple(sorted(modes.items()))
 
 
-def make_workload(genesis: Genesis, random: Random, undeclared: int) -> SplitWorkload:
+def make_workload(genesis: Genesis, random: Random, undeclared: int) -> ExternalWorkload:
     """Return a workload in which most bundles can commit."""
     mix = Mix(bundles=50, invalid=6, aborting=5, hot=20)
-    return SplitWorkload(genesis, ACCOUNTS, _sign, random, mix, undeclared=undeclared)
+    return ExternalWorkload(genesis, ACCOUNTS, _sign, random, mix, undeclared=undeclared)
 
 
 def _sign(address: Address, message: bytes) -> bytes:

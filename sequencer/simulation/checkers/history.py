@@ -52,7 +52,7 @@ class Violation:
     detail: str
 
 
-class Ledger(Observer):
+class RunHistory(Observer):
     """All headers, votes, certificates, batches and delivered blocks of one run, across all nodes."""
 
     sent_types = (Vote, Hello, Proposal, BlockHeaders, Batch)
@@ -70,9 +70,9 @@ class Ledger(Observer):
         self._fault_power = (sum(self._powers) - 1) // 3
         self._quorum_power = sum(self._powers) - self._fault_power
         self.violations: list[Violation] = []
-        self.is_broken = False
+        self.has_failed = False
         """Whether a reported violation has ended the run."""
-        self.on_broken: Callable[[], None] | None = None
+        self.on_failure: Callable[[], None] | None = None
         """Callback that stops the simulation after a violation."""
         self.is_beyond_fault_power = self._get_power(self.faulty) > self._fault_power
         """If Byzantine power exceeds F, the run continues until agreement fails. This tests the I1 checker."""
@@ -87,7 +87,7 @@ class Ledger(Observer):
         }
         self.log: dict[Height, FinalizedBlock] = {}
         """The first block that any node stored at each height."""
-        self.chosen_leaders: tuple[int, ...] = ()
+        self.leader_override: tuple[int, ...] = ()
         """A leader schedule set by a test scenario. If it is empty, the normal schedule applies (E7)."""
         self._scheduler = scheduler
         self._certificate_listeners: list[CertificateListener] = []
@@ -102,9 +102,9 @@ class Ledger(Observer):
         if node in self.faulty:
             return
         self.violations.append(Violation(rule, number, node, self._scheduler.now_us // 1_000, detail))
-        self.is_broken |= rule in ("I1", "RAISED", "STOPPED") or not self.is_beyond_fault_power
-        if self.is_broken and self.on_broken is not None:
-            self.on_broken()
+        self.has_failed |= rule in ("I1", "RAISED", "STOPPED") or not self.is_beyond_fault_power
+        if self.has_failed and self.on_failure is not None:
+            self.on_failure()
 
     def report_shared(self, rule: str, number: int, detail: str) -> None:
         """Record a violation in a result that all nodes compute, even if a faulty node computed it first."""
@@ -137,12 +137,12 @@ class Ledger(Observer):
         is_honest = signer not in self.faulty
         return is_honest or self.verify(signer, vote.compute_signing_bytes(self.genesis.chain_id), vote.signature)
 
-    def is_signed_by_anybody(self, vote: Vote) -> bool:
+    def is_signed_by_any(self, vote: Vote) -> bool:
         """Return whether any validator signed the vote."""
         message = vote.compute_signing_bytes(self.genesis.chain_id)
         return any(self.verify(signer, message, vote.signature) for signer in range(len(self.genesis.validators)))
 
-    def is_genuine(self, certificate: Certificate) -> bool:
+    def is_valid_certificate(self, certificate: Certificate) -> bool:
         """Return whether the certificate has a quorum of signers and only valid signatures (C2)."""
         known = self._verified.get(id(certificate))
         if known is None:
@@ -191,14 +191,14 @@ class Ledger(Observer):
             for vote in message.votes:
                 self._add_vote(node.index, vote.kind, vote.view, vote.digest)
         else:
-            self.add_shown(message)
+            self.record_headers(message)
 
     def add_signed(self, node: int, kind: SignatureKind, number: int, digest: Digest) -> None:
         """Record a vote signed by a Byzantine validator, which counts even if it is never sent."""
         if kind in (SignatureKind.NOTARIZE, SignatureKind.NULLIFY, SignatureKind.FINALIZE):
             self._add_vote(node, VoteKind(kind), number, digest)
 
-    def add_shown(self, message: PeerMessage) -> None:
+    def record_headers(self, message: PeerMessage) -> None:
         """Index the block and batch headers in a message by digest."""
         if isinstance(message, Proposal):
             self.headers.setdefault(message.header.digest, message.header)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.crypto.signatures import SCHEME
 from sequencer.replica.config import ReplicaConfig
-from sequencer.simulation.checkers.ledger import Ledger
+from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.runtime.network import DelayProfile, SimulatedNetwork
 from sequencer.simulation.runtime.node import Environment, SimulatedNode
 from sequencer.simulation.runtime.observers import Observers
@@ -22,7 +22,7 @@ from sequencer.types.recovery import RecordKind, VoteRecord
 from sequencer.types.vote import Proposal, Vote, VoteKind
 
 
-class Scene:
+class CheckerHarness:
     """Idle simulated nodes whose votes, proposals and disk writes are scripted by the test."""
 
     def __init__(self, size: int = 4) -> None:
@@ -36,8 +36,8 @@ class Scene:
             for index, signer in enumerate(signers)
         )
         self.genesis = Genesis("scene", 1_000_000, SCHEME, validators, (), (), Parameters())
-        self.ledger = Ledger(self.scheduler, self.genesis)
-        self.observers.add(self.ledger)
+        self.history = RunHistory(self.scheduler, self.genesis)
+        self.observers.add(self.history)
         network = SimulatedNetwork(self.scheduler, "0", size, DelayProfile(1_000, 1_000, 10_000))
         machine = Environment(
             self.scheduler,
@@ -56,7 +56,7 @@ class Scene:
     @property
     def rules(self) -> list[str]:
         """The ids of the rules violated so far."""
-        return [violation.rule for violation in self.ledger.violations]
+        return [violation.rule for violation in self.history.violations]
 
     def log_vote(self, node: int, kind: RecordKind, number: int, digest: Digest = ZERO_DIGEST) -> None:
         """Make a vote record durable."""

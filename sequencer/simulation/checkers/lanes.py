@@ -9,8 +9,8 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from sequencer.simulation.checkers.knowledge import DecisionMonitor, Mind
-from sequencer.simulation.checkers.ledger import Ledger
+from sequencer.simulation.checkers.history import RunHistory
+from sequencer.simulation.checkers.model import DecisionMonitor, ValidatorModel
 from sequencer.types.batch import Batch
 from sequencer.types.effects import Effect, PersistVote, Send
 from sequencer.types.events import Event, MessageReceived, PeerDisconnected
@@ -23,12 +23,12 @@ if TYPE_CHECKING:
     from sequencer.simulation.runtime.node import SimulatedNode
 
 
-class PushMonitor(DecisionMonitor):
+class LaneMonitor(DecisionMonitor):
     """Checks that lanes grow and are pushed in order, and that only valid or referenced batches are accepted."""
 
-    def __init__(self, ledger: Ledger, validators: int) -> None:
-        self._ledger = ledger
-        self._parameters = ledger.genesis.parameters
+    def __init__(self, history: RunHistory, validators: int) -> None:
+        self._history = history
+        self._parameters = history.genesis.parameters
         self._tips: list[Tip | None] = [None] * validators
         """Each validator's latest own batch, or None before it has started."""
         self._pushed: list[dict[int, Position]] = [{} for _ in range(validators)]
@@ -40,55 +40,57 @@ class PushMonitor(DecisionMonitor):
         self._referenced: set[Digest] = set()
         self._headers_seen = self._batches_seen = 0
         self._checked: set[Digest] = set()
-        ledger.listen(self._on_certificate)
+        history.listen(self._on_certificate)
 
     def _on_certificate(self, kind: VoteKind, view: int, digest: Digest, node: int) -> None:
-        header = self._ledger.headers.get(digest) if kind is VoteKind.FINALIZE else None
+        header = self._history.headers.get(digest) if kind is VoteKind.FINALIZE else None
         if header is not None:
             self._final = [max(old, tip.position) for old, tip in zip(self._final, header.cut, strict=True)]
 
-    def _get_floor(self, mind: Mind, lane: int) -> Position:
+    def _get_floor(self, model: ValidatorModel, lane: int) -> Position:
         """Return the lane's finalized position, allowing for a finalization that includes an unsent own vote."""
-        digest = mind.certificates.get((VoteKind.FINALIZE, mind.finalized_view))
-        header = None if digest is None else self._ledger.headers.get(digest)
+        digest = model.certificates.get((VoteKind.FINALIZE, model.finalized_view))
+        header = None if digest is None else self._history.headers.get(digest)
         return max(self._final[lane], 0 if header is None else header.cut[lane].position)
 
-    def on_decided(self, node: SimulatedNode, mind: Mind, event: Event | None, effects: tuple[Effect, ...]) -> None:
+    def on_decided(
+        self, node: SimulatedNode, model: ValidatorModel, event: Event | None, effects: tuple[Effect, ...]
+    ) -> None:
         if event is None:
             self._pushed[node.index] = {}
             self._connected[node.index] = set()
             self._tips[node.index] = self._find_own_tip(node)
-        for batch in mind.kept:
+        for batch in model.stored_batches:
             if batch.digest in _find_created(effects):
-                self._on_created(node, mind, batch)
+                self._on_created(node, model, batch)
             else:
-                self._check_stored(node.index, mind, batch, event)
+                self._check_stored(node.index, model, batch, event)
         if isinstance(event, PeerDisconnected):
             self._pushed[node.index].pop(event.peer, None)
             self._connected[node.index].discard(event.peer)
         elif isinstance(event, MessageReceived) and isinstance(event.message, Hello):
-            self._check_resent(node, mind, event.peer, effects)
+            self._check_resent(node, model, event.peer, effects)
 
     def _find_own_tip(self, node: SimulatedNode) -> Tip:
         durable = node.store.durable
         tips = [Tip(b.header.position, b.digest) for b in durable.batches.values() if b.header.lane == node.index]
         tips += [block.header.cut[node.index] for block in durable.blocks.values()]
-        return max(tips, default=self._ledger.genesis.header.cut[node.index])
+        return max(tips, default=self._history.genesis.header.cut[node.index])
 
-    def _on_created(self, node: SimulatedNode, mind: Mind, batch: Batch) -> None:
-        header, tip, report = batch.header, self._tips[node.index], self._ledger.report
+    def _on_created(self, node: SimulatedNode, model: ValidatorModel, batch: Batch) -> None:
+        header, tip, report = batch.header, self._tips[node.index], self._history.report
         if tip is not None and batch.digest != tip.digest:
-            floor = self._get_floor(mind, node.index)  # A validator that lost its disk resumes above the floor.
+            floor = self._get_floor(model, node.index)  # A validator that lost its disk resumes above the floor.
             is_next = header.position == tip.position + 1 and (header.parent == tip.digest or tip.position == 0)
             if not is_next and not header.position - 1 == floor > tip.position:
                 report(
                     "L1", header.position, node.index, f"created a batch that does not extend position {tip.position}"
                 )
-            if header.position > self._get_floor(mind, node.index) + self._parameters.lane_window:
+            if header.position > self._get_floor(model, node.index) + self._parameters.lane_window:
                 report("L1", header.position, node.index, "created a batch beyond the lane window")
         self._tips[node.index] = Tip(header.position, batch.digest)
 
-    def _check_stored(self, node: int, mind: Mind, batch: Batch, event: Event | None) -> None:
+    def _check_stored(self, node: int, model: ValidatorModel, batch: Batch, event: Event | None) -> None:
         """Check that a pushed batch is stored only if it is intact, signed by its owner and within the window (L3)."""
         header = batch.header
         if (
@@ -98,63 +100,63 @@ class PushMonitor(DecisionMonitor):
         ):
             return
         self._checked.add(batch.digest)
-        limit = self._get_floor(mind, header.lane) + self._parameters.lane_window + self._parameters.lane_window_slack
+        limit = self._get_floor(model, header.lane) + self._parameters.lane_window + self._parameters.lane_window_slack
         is_intact = batch.is_payload_intact and header.payload_bytes <= self._parameters.max_batch_bytes
-        is_signed = self._ledger.verify(
-            header.lane, header.compute_signing_bytes(self._ledger.genesis.chain_id), batch.signature
+        is_signed = self._history.verify(
+            header.lane, header.compute_signing_bytes(self._history.genesis.chain_id), batch.signature
         )
         if not (is_intact and is_signed and header.position <= limit):
-            self._ledger.report("L3", header.position, node, f"stored an invalid batch of lane {header.lane}")
+            self._history.report("L3", header.position, node, f"stored an invalid batch of lane {header.lane}")
 
-    def on_push(self, node: SimulatedNode, mind: Mind, peer: int, batch: Batch) -> None:
+    def on_push(self, node: SimulatedNode, model: ValidatorModel, peer: int, batch: Batch) -> None:
         """Check that batches are pushed to each peer in order and within that peer's window (L2)."""
-        if batch.header.lane != node.index or peer in self._ledger.faulty:
+        if batch.header.lane != node.index or peer in self._history.faulty:
             return
         position, pushed = batch.header.position, self._pushed[node.index]
-        delivered, held = mind.reported.get(peer, (0, 0))
-        if position > max(pushed.get(peer, 0), held, delivered, self._get_floor(mind, node.index)) + 1:
-            self._ledger.report("L2", position, node.index, f"pushed out of order to validator {peer}")
+        delivered, held = model.reported.get(peer, (0, 0))
+        if position > max(pushed.get(peer, 0), held, delivered, self._get_floor(model, node.index)) + 1:
+            self._history.report("L2", position, node.index, f"pushed out of order to validator {peer}")
         if position > delivered + self._parameters.lane_window:
-            self._ledger.report("L2", position, node.index, f"pushed beyond the window of validator {peer}")
+            self._history.report("L2", position, node.index, f"pushed beyond the window of validator {peer}")
         pushed[peer] = max(position, pushed.get(peer, 0))
 
-    def _check_resent(self, node: SimulatedNode, mind: Mind, peer: int, effects: tuple[Effect, ...]) -> None:
+    def _check_resent(self, node: SimulatedNode, model: ValidatorModel, peer: int, effects: tuple[Effect, ...]) -> None:
         """Check that a reconnecting peer is immediately sent the first batch that it lacks (L2b)."""
         tip = self._tips[node.index]
         is_new = peer not in self._connected[node.index]
-        delivered, held = mind.reported.get(peer, (0, 0))
+        delivered, held = model.reported.get(peer, (0, 0))
         following = max(delivered, held) + 1
         self._connected[node.index].add(peer)
-        if mind.is_adopting:
+        if model.is_installing:
             return  # The hello is queued until the snapshot is durable.
         if (
-            peer in self._ledger.faulty
+            peer in self._history.faulty
             or tip is None
             or not is_new
-            or not self._get_floor(mind, node.index) < following <= tip.position
+            or not self._get_floor(model, node.index) < following <= tip.position
             or following > delivered + self._parameters.lane_window  # The peer's window is full (L2).
         ):
             return
         sent = [effect.message for effect in effects if isinstance(effect, Send) and effect.peer == peer]
         if not any(isinstance(message, Batch) and message.header.position == following for message in sent):
             detail = f"did not resend a missing batch to validator {peer}"
-            self._ledger.report("L2b", following, node.index, detail)
+            self._history.report("L2b", following, node.index, detail)
 
-    def on_fetch(self, node: SimulatedNode, mind: Mind, peer: int, request: GetBatches) -> None:
+    def on_fetch(self, node: SimulatedNode, model: ValidatorModel, peer: int, request: GetBatches) -> None:
         """Check that a batch is fetched only if a block or a child batch references it (L6)."""
         if request.tip_digest not in self._referenced:
             self._index_references()
             if request.tip_digest not in self._referenced:
                 detail = f"fetched an unreferenced batch of lane {request.lane}"
-                self._ledger.report("L6", request.high, node.index, detail)
+                self._history.report("L6", request.high, node.index, detail)
 
     def _index_references(self) -> None:
-        ledger = self._ledger
-        for header in islice(ledger.headers.values(), self._headers_seen, None):
+        history = self._history
+        for header in islice(history.headers.values(), self._headers_seen, None):
             self._referenced.update(tip.digest for tip in header.cut)
-        for batch in islice(ledger.batches.values(), self._batches_seen, None):
+        for batch in islice(history.batches.values(), self._batches_seen, None):
             self._referenced.add(batch.parent)
-        self._headers_seen, self._batches_seen = len(ledger.headers), len(ledger.batches)
+        self._headers_seen, self._batches_seen = len(history.headers), len(history.batches)
 
 
 def _find_created(effects: tuple[Effect, ...]) -> set[Digest]:
