@@ -31,7 +31,7 @@ from libp2p.pubsub.pubsub import Pubsub
 from libp2p.tools.anyio_service import background_trio_service
 
 from p2p.gossip_router import MAX_PACKET_BYTES, HardenedRouter, PeerQueue, read_packet
-from p2p.gossip_topic import Topic
+from p2p.gossip_topic import GossipLimiter, Topic
 from p2p.host import Host
 from p2p.network import NetworkEvent
 from p2p.protocols import (
@@ -39,7 +39,6 @@ from p2p.protocols import (
     GOSSIP_FORWARDER_BYTES_PER_SECOND,
     MAX_GOSSIP_BYTES,
 )
-from p2p.rate_limit import OriginBudget
 
 REPLAY_WINDOW_SIZE: Final = 1_024
 """Numbers below the highest of an origin that may still come, for gossip takes different ways."""
@@ -90,7 +89,7 @@ class _HardenedPubsub(Pubsub):
     """
 
     counters: Counter[str]
-    forwarders: Mapping[str, OriginBudget]
+    forwarders: Mapping[str, GossipLimiter]
     """By topic: a flood on one must leave the others their room."""
     streams: Counter[ID]
     """Gossip streams that each peer has open here."""
@@ -153,7 +152,7 @@ class _HardenedPubsub(Pubsub):
     async def push_msg(self, msg_forwarder: ID, msg: rpc_pb2.Message) -> None:
         is_own = msg_forwarder == self.my_id
         budget = self.forwarders[msg.topicIDs[0]]
-        if not is_own and not budget.take(str(msg_forwarder), len(msg.data), trio.current_time()):
+        if not is_own and not budget.admit(str(msg_forwarder), len(msg.data), trio.current_time()):
             self.counters["gossip_forwarder_over_budget"] += 1
             return
         try:
@@ -203,7 +202,7 @@ class GossipService:
         self._pubsub.close_peer = host.close_peer
         self._pubsub.counter = time.time_ns() // 1_000_000  # numbers that were used before a restart do not come again
         self._pubsub.forwarders = {
-            topic.id: OriginBudget(GOSSIP_FORWARDER_BYTES_PER_SECOND, GOSSIP_FORWARDER_BURST_BYTES) for topic in topics
+            topic.id: GossipLimiter(GOSSIP_FORWARDER_BYTES_PER_SECOND, GOSSIP_FORWARDER_BURST_BYTES) for topic in topics
         }
         for topic in topics:
             self._pubsub.set_topic_validator(topic.id, partial(self._on_message, topic), False)

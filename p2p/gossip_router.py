@@ -23,8 +23,8 @@ from libp2p.pubsub.pb import rpc_pb2
 from libp2p.pubsub.rpc_queue import RpcQueue
 from libp2p.utils.varint import read_varint_prefixed_bytes_limited
 
+from p2p.gossip_topic import GossipLimiter
 from p2p.protocols import MAX_GOSSIP_PEER_QUEUE, MAX_GOSSIP_PEER_QUEUE_BYTES, PARTIAL_MESSAGE_SECONDS
-from p2p.rate_limit import OriginBudget
 
 MAX_PENDING_MESSAGES: Final = 8
 """Messages kept for a peer that has taken no stream of ours yet; what it misses it may ask for."""
@@ -67,7 +67,7 @@ class HardenedRouter(GossipSub):
             max_pending_messages_per_peer=MAX_PENDING_MESSAGES,
         )
         self._known = known
-        self._iwant_limiter = OriginBudget()
+        self._iwant_limiter = GossipLimiter()
 
     def _get_peers_to_send(
         self, topic_ids: Iterable[str], msg_forwarder: ID, origin: ID, msg_id: bytes | None = None
@@ -113,7 +113,7 @@ class HardenedRouter(GossipSub):
             message = self.mcache.get(message_id)
             if message is None:
                 continue
-            if not self._iwant_limiter.take(str(sender_peer_id), len(message.data), trio.current_time()):
+            if not self._iwant_limiter.admit(str(sender_peer_id), len(message.data), trio.current_time()):
                 return
             self.send_rpc(sender_peer_id, rpc_pb2.RPC(publish=[message]))
 

@@ -15,13 +15,17 @@ import trio
 from p2p.errors import ConfigurationError
 from p2p.network import GossipArrived, NetworkConfig
 from p2p.protocols import (
+    GOSSIP_MESSAGE_COST_BYTES,
+    GOSSIP_ORIGIN_BURST_BYTES,
+    GOSSIP_ORIGIN_BYTES_PER_SECOND,
     MAX_GOSSIP_BYTES,
     MAX_GOSSIP_INBOX,
+    MAX_GOSSIP_ORIGINS,
     MAX_GOSSIP_PUBLISH_QUEUE,
     TopicName,
     get_gossip_topic,
 )
-from p2p.rate_limit import OriginBudget
+from p2p.rate_limit import RateLimiter
 
 
 def is_subscribed(configuration: NetworkConfig, topic: TopicName) -> bool:
@@ -39,6 +43,17 @@ def make_topics(configuration: NetworkConfig, counters: Counter[str]) -> dict[To
         for name in names
         if is_subscribed(configuration, name)
     }
+
+
+class GossipLimiter(RateLimiter):
+    """A byte rate per peer id, with a fixed charge per message so that small messages are limited too."""
+
+    def __init__(self, rate: int = GOSSIP_ORIGIN_BYTES_PER_SECOND, burst: int = GOSSIP_ORIGIN_BURST_BYTES) -> None:
+        super().__init__(rate, burst, MAX_GOSSIP_ORIGINS)
+
+    def admit(self, peer_id: str, size: int, now: float) -> bool:
+        """Charge for a message of `size` bytes, or return False if it exceeds the peer's budget."""
+        return self.acquire(peer_id, size + GOSSIP_MESSAGE_COST_BYTES, now) == 0
 
 
 class Topic:
@@ -60,7 +75,7 @@ class Topic:
         self._name = name
         self._is_valid = is_valid
         self._counters = counters
-        self._budget = OriginBudget()
+        self._budget = GossipLimiter()
         self._outbox: deque[bytes] = deque()
         self._inbox: deque[GossipArrived] = deque()
         self._outbox_filled = trio.Event()
@@ -97,7 +112,7 @@ class Topic:
 
     def is_within_budget(self, origin: str, data: bytes) -> bool:
         """Charge the origin for one message; False when it has published too much."""
-        if self._budget.take(origin, len(data), trio.current_time()):
+        if self._budget.admit(origin, len(data), trio.current_time()):
             return True
         self.count("over_budget")
         return False

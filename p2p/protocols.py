@@ -87,6 +87,10 @@ class ChannelLimits:
     bytes_per_second: int
     """The same by size; a message costs its share of both."""
 
+    def get_cost_seconds(self, size: int) -> float:
+        """Return the time that a message of `size` bytes uses up. The costs under both rates are added."""
+        return 1 / self.messages_per_second + size / self.bytes_per_second
+
 
 LIMITS: Final[dict[ChannelName, ChannelLimits]] = {
     "votes": ChannelLimits("votes", 1 << 20, 4 << 20, True, 500, 1 << 20),

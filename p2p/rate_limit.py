@@ -1,62 +1,56 @@
-"""Bound how fast the messages of one session are taken, so that a flood slows down itself and nobody else. Pure.
+"""Token buckets, used to rate-limit sessions, gossip, peer requests and RPC clients.
 
-What is taken too fast waits; nothing is lost. While it waits it keeps its credit, so soon the
-peer may send no more.
-
-Bound what each origin of gossip may publish: a bucket of bytes that fills with time. Pure.
+Callers choose the unit of a token and pass the current time in seconds from a monotonic clock.
 """
 
 from __future__ import annotations
 
+import math
 from collections import OrderedDict
 
-from p2p.protocols import (
-    GOSSIP_MESSAGE_COST_BYTES,
-    GOSSIP_ORIGIN_BURST_BYTES,
-    GOSSIP_ORIGIN_BYTES_PER_SECOND,
-    MAX_GOSSIP_ORIGINS,
-    SESSION_BURST_SECONDS,
-)
+from p2p.errors import ConfigurationError
 
 
-class OriginBudget:
-    """One bucket per origin; at most `MAX_GOSSIP_ORIGINS`, the longest unused one goes first."""
+class TokenBucket:
+    """A bucket that starts with `burst` tokens and refills at `rate` tokens per second, up to `burst`."""
 
-    def __init__(
-        self,
-        bytes_per_second: int = GOSSIP_ORIGIN_BYTES_PER_SECOND,
-        burst_bytes: int = GOSSIP_ORIGIN_BURST_BYTES,
-    ) -> None:
-        self._bytes_per_second = bytes_per_second
-        self._burst_bytes = burst_bytes
-        self._buckets: OrderedDict[str, tuple[float, float]] = OrderedDict()
+    def __init__(self, rate: float, burst: float) -> None:
+        self._rate = rate
+        self._burst = self._tokens = burst
+        self._refilled_at = -math.inf
 
-    def take(self, origin: str, size: int, now: float) -> bool:
-        """Take the cost of one message of `size` bytes; False, and nothing taken, when too little is left."""
-        level, then = self._buckets.get(origin, (float(self._burst_bytes), now))
-        level = min(float(self._burst_bytes), level + (now - then) * self._bytes_per_second)
-        cost = size + GOSSIP_MESSAGE_COST_BYTES
-        is_allowed = cost <= level
-        self._buckets[origin] = (level - cost if is_allowed else level, now)
-        self._buckets.move_to_end(origin)
-        if len(self._buckets) > MAX_GOSSIP_ORIGINS:
+    def get_delay(self, now: float, cost: float = 0) -> float:
+        """Return the seconds until the bucket is out of debt and holds `cost` tokens, or 0 if it already does."""
+        self._refill(now)
+        return max(0.0, cost - self._tokens) / self._rate
+
+    def charge(self, cost: float, now: float) -> None:
+        """Remove `cost` tokens, going into debt if necessary."""
+        self._refill(now)
+        self._tokens -= cost
+
+    def _refill(self, now: float) -> None:
+        self._tokens = min(self._burst, self._tokens + (now - self._refilled_at) * self._rate)
+        self._refilled_at = now
+
+
+class RateLimiter:
+    """One token bucket per key, such as a peer id. Beyond `max_keys`, the least recently used bucket is evicted."""
+
+    def __init__(self, rate: float, burst: float, max_keys: int) -> None:
+        if rate <= 0 or burst < 1:
+            raise ConfigurationError("rate limit: the rate must be positive and the burst at least 1")
+        self._rate = rate
+        self._burst = burst
+        self._max_keys = max_keys
+        self._buckets: OrderedDict[str, TokenBucket] = OrderedDict()
+
+    def acquire(self, key: str, cost: float, now: float) -> float:
+        """Charge `key` and return 0. If it has too few tokens, charge nothing and return the seconds to wait."""
+        bucket = self._buckets[key] = self._buckets.pop(key, None) or TokenBucket(self._rate, self._burst)
+        if len(self._buckets) > self._max_keys:
             self._buckets.popitem(last=False)
-        return is_allowed
-
-
-class Pace:
-    """One session's allowance: each message costs time, by number and by bytes; unused time is saved up to a burst."""
-
-    def __init__(
-        self, messages_per_second: int, bytes_per_second: int, burst_seconds: float = SESSION_BURST_SECONDS
-    ) -> None:
-        self._message_seconds = 1 / messages_per_second
-        self._byte_seconds = 1 / bytes_per_second
-        self._burst_seconds = burst_seconds
-        self._paid_until = float("-inf")
-
-    def take(self, size: int, now: float) -> float:
-        """Charge one message of `size` bytes; return for how many seconds it must wait, 0 within the burst."""
-        cost = self._message_seconds + size * self._byte_seconds
-        self._paid_until = max(self._paid_until, now - self._burst_seconds) + cost
-        return max(0.0, self._paid_until - now)
+        delay = bucket.get_delay(now, cost)
+        if not delay:
+            bucket.charge(cost, now)
+        return delay

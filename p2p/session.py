@@ -18,8 +18,8 @@ from p2p.connection import Connection, ConnectionLost, Stream
 from p2p.errors import ProtocolViolation
 from p2p.flow_control import ReceiveCredit, SendQueue
 from p2p.framing import HEADER_BYTES, MessageAssembler, RecordReader, RecordType, decode_acknowledgement
-from p2p.protocols import LIMITS, MAX_CONTROL_RECORDS, PARTIAL_MESSAGE_SECONDS, ChannelName
-from p2p.rate_limit import Pace
+from p2p.protocols import LIMITS, MAX_CONTROL_RECORDS, PARTIAL_MESSAGE_SECONDS, SESSION_BURST_SECONDS, ChannelName
+from p2p.rate_limit import TokenBucket
 
 STREAM_SECONDS: Final = 10.0
 """Time from the connection to both streams being open."""
@@ -58,7 +58,7 @@ class Session:
         self._records = RecordReader()
         self._assembler = MessageAssembler(self._limits.max_message_bytes)
         self._credit = ReceiveCredit()
-        self._pace = Pace(self._limits.messages_per_second, self._limits.bytes_per_second)
+        self._bucket = TokenBucket(1, SESSION_BURST_SECONDS)  # One token is one second at the channel's full rate.
         self._inbox: deque[tuple[bytes, int]] = deque()
         self._arrived = trio.Event()
         self._has_received = True
@@ -83,7 +83,9 @@ class Session:
             self._arrived = trio.Event()
             await self._arrived.wait()
         message, count = self._inbox.popleft()
-        delay = self._pace.take(len(message), trio.current_time())
+        now = trio.current_time()
+        self._bucket.charge(self._limits.get_cost_seconds(len(message)), now)
+        delay = self._bucket.get_delay(now)
         if delay:
             self._counters[f"{self.channel}_paced"] += 1
             await trio.sleep(delay)

@@ -87,9 +87,9 @@ def make_lies(home: Home, view: int) -> list[tuple[str, PeerMessage]]:
 
 def sign(home: Home, kind: SignatureKind, number: int, digest: Digest) -> bytes:
     """Sign as the validator whose home it is."""
-    assert home.keys.vote is not None
+    assert home.keys.consensus is not None
     message = compute_signing_bytes(home.genesis.chain_id, 0, kind, number, digest)
-    return Ed25519Signer(home.keys.vote).sign(message)
+    return Ed25519Signer(home.keys.consensus).sign(message)
 
 
 def make_vote(home: Home, kind: VoteKind, view: int, digest: Digest) -> Vote:

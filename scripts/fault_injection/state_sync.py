@@ -154,7 +154,7 @@ def get_lowest_asked(cluster: Cluster, name: str) -> dict[str, int]:
             continue
         with urllib.request.urlopen(f"{cluster.get_url(validator)}/metrics", timeout=5) as answer:
             lines = answer.read().decode().splitlines()
-        asked = [line.rpartition(" ")[2] for line in lines if "lowest_height_asked" in line and peer_id in line]
+        asked = [line.rpartition(" ")[2] for line in lines if "lowest_requested_height" in line and peer_id in line]
         if asked:
             found[validator] = int(float(asked[0]))
     return found

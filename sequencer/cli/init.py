@@ -110,11 +110,9 @@ def write_full_node(options: argparse.Namespace) -> dict[str, object]:
 
 def verify_settings(settings: NodeSettings, genesis: Genesis) -> None:
     """Raise `CommandError` for what the node would refuse at its start."""
-    from sequencer.node.home import find_wrong_setting
+    from sequencer.node.home import validate_settings
 
-    wrong = find_wrong_setting(settings)
-    if wrong is not None:
-        raise CommandError(wrong, "usage")
+    validate_settings(settings)
     if any(validator.name == settings.name for validator in genesis.validators):
         raise CommandError(f"--name {settings.name}: is a validator of this network", "usage")
 

@@ -20,6 +20,7 @@ from sequencer.api.results import AccountResponse, StatusResponse
 from sequencer.api.transactions import make_rollup_reader, read_bundle
 from sequencer.cli.common import CommandError
 from sequencer.errors import LocalError
+from sequencer.keys import read_key
 from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, DEFAULT_VALID_HEIGHTS, Account, sign_bundle
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.transport import Endpoint
@@ -54,7 +55,7 @@ class Wallet:
         if name in self.accounts or name.startswith("0x"):
             return
         try:
-            self.accounts[name] = Account(bytes.fromhex(Path(name).read_text().strip()), name)
+            self.accounts[name] = Account(read_key(Path(name)), name)
         except (OSError, ValueError, LocalError):
             known = ", ".join(self.accounts) or "none"
             raise CommandError(f"{name!r} is neither a key file nor an account known here ({known})", "usage") from None

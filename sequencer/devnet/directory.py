@@ -2,7 +2,7 @@
 
 devnet.json      what the network was made with
 genesis.bin      what `sequencer verify --genesis` takes
-accounts/NAME.key   development keys, one line of hex each
+accounts/NAME.pem   account keys
 val0/, val1/, …  the validators' homes (`sequencer.node.home`)
 gamma-0/, …      the homes of the executors of a split rollup gamma
 full0/, …        the full nodes' homes
@@ -17,18 +17,19 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
+from p2p.addresses import is_peer_id
 from sequencer.cli.common import CommandError
 from sequencer.devnet.executors import get_executor_rollups, parse_behaviours
 from sequencer.devnet.network import DevnetConfig, NetworkSpec, generate_network, make_full_node_keys, write_homes
 from sequencer.devnet.ports import HOST, describe_owner, find_free_ports, is_port_free
 from sequencer.errors import LocalError
+from sequencer.keys import write_key
 from sequencer.node.home import (
     MAX_PORT,
     Home,
     NodeKeys,
     NodeSettings,
     compute_peer_ids,
-    find_wrong_peer_id,
     get_p2p_addresses,
     read_home,
     write_home,
@@ -162,7 +163,7 @@ def make_settings(names: Sequence[str], running: RunOptions, kept: Sequence[int]
     unknown = sorted(set(running.disabled_lanes) - set(validators))
     if unknown:
         raise LocalError(f"--lane-off {unknown[0]}: there is no such validator ({', '.join(validators)})")
-    wrong = find_wrong_peer_id(running.allowed_peer_ids)
+    wrong = next((peer_id for peer_id in running.allowed_peer_ids if not is_peer_id(peer_id)), None)
     if wrong is not None:
         raise CommandError(f"--allow-peer {wrong}: is no peer id (12D3Koo…, Qm…)", "usage")
     ports = kept if kept is not None and all(map(is_port_free, kept)) else choose_rpc_ports(len(names), running.port)
@@ -235,9 +236,7 @@ def _require_p2p_ports(home: Home) -> None:
 def _write_accounts(folder: Path, blueprint: NetworkSpec) -> None:
     folder.mkdir(mode=0o700)
     for account in blueprint.accounts:
-        file = folder / f"{account.name}.key"
-        file.touch(mode=0o600)
-        file.write_text(account.seed.hex() + "\n")
+        write_key(folder / f"{account.name}.pem", account.seed)
 
 
 def _read_homes(directory: Path, prefix: str) -> list[Home]:

@@ -139,13 +139,13 @@ def _make_keys(root: bytes, name: str) -> NodeKeys:
 
 
 def _make_validator(seat: Endpoints, keys: NodeKeys) -> GenesisValidator:
-    assert keys.vote is not None
+    assert keys.consensus is not None
     peer_ids = compute_peer_ids(keys)
     hosts = [
         HostAddress(peer_ids[role], f"/ip4/{seat.host}/tcp/{port}")
         for role, port in zip(HOST_ROLES, seat.ports, strict=True)
     ]
-    return GenesisValidator(seat.name, Ed25519Signer(keys.vote).public_key, 1, *hosts)
+    return GenesisValidator(seat.name, Ed25519Signer(keys.consensus).public_key, 1, *hosts)
 
 
 def _make_rollups(text: str, accounts: Sequence[DevAccount], executors: Sequence[ExecutorSpec]) -> tuple[Rollup, ...]:

@@ -1,18 +1,9 @@
-"""Drive one replica: hand it events one by one, perform its effects in order.
+"""Run the replica's event loop under trio.
 
-Promises (the duties of a replica's caller): `handle` is called from one task only; what follows
-a Persist leaves only once that is durable; every request is answered by an event; a timer is
-never early. A turn handles at most 64 events or 10 ms, then other tasks run.
-
-Run work in a thread that nobody waits for once it is cancelled: only for work without effects.
-
-Queue the events that wait for the replica, in the order of their arrival.
-
-Promises: what comes from outside waits at the door while 256 events are queued, so its
-source slows down and nothing is lost; answers to the replica's own requests always
-enter, for it bounds them by asking.
-
-Read the clocks of this machine; the core knows no other time than what is read here.
+The replica is a pure state machine: it takes an event and the current time, and returns effects. The driver feeds it
+from one task, in short batches of events called turns. Signature checks and store reads run in worker threads, and
+their
+results return as events. Outgoing effects pass through `GroupCommit`, so they never overtake a preceding write.
 """
 
 from __future__ import annotations
@@ -24,9 +15,10 @@ from functools import partial
 from typing import Protocol, TypeAlias, TypeVar
 
 import trio
+from prometheus_client import CollectorRegistry, Histogram
 
 from sequencer.crypto.signatures import Verifier
-from sequencer.node.group_commit import GroupCommit
+from sequencer.node.group_commit import DURATION_BUCKETS, GroupCommit
 from sequencer.store.interface import Store
 from sequencer.types.attestation import ExecutorVote
 from sequencer.types.commitment import Commitment
@@ -67,39 +59,29 @@ from sequencer.types.item import CheckedItem, check_items
 from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.primitives import Instant, ValidatorIndex
 
-_ROUNDING_SECONDS = 0.000_5
-"""A timer is waited for this much longer, so that the rounded clock has reached it."""
-
-
-class Clock(Protocol):
-    """Gives the time of an event."""
-
-    def get_now(self) -> Instant: ...
-
-
-class SystemClock:
-    """Trio's monotonic clock, so that tests may use a simulated one, and the system's wall clock."""
-
-    def get_now(self) -> Instant:
-        """Return what the clocks show."""
-        return Instant(int(trio.current_time() * 1000), time.time_ns() // 1_000_000)
-
-
-def compute_deadline(mono_ms: int) -> float:
-    """Return the time of trio's clock at which a timer has come."""
-    return mono_ms / 1000 + _ROUNDING_SECONDS
-
-
 MAX_INBOX_EVENTS = 256
-"""Queued events at which sources outside must wait; the network's own bounded queues stand behind."""
+"""The queue length at which the network and RPC clients must wait."""
+MAX_TURN_EVENTS = 64
+MAX_TURN_MS = 10
+"""After this time, a turn starts no further event and yields to other tasks."""
+CHECK_CHUNK_ITEMS = 256
+"""Items per call to a signature-checking thread, which is about 15 ms of work."""
+CHECK_THREADS = 2
+LOAD_THREADS = 1
+MAX_PENDING_SUBMISSIONS = 512
+_ROUNDING_SECONDS = 0.000_5
+"""Added to deadlines so that the clock, truncated to milliseconds, has reached the timer."""
+
+LoadEffect: TypeAlias = LoadBlocks | LoadBatches | LoadSnapshot | LoadSnapshotChunk
+_T = TypeVar("_T")
 
 
 class Inbox:
-    """Many tasks put, one takes."""
+    """The replica's FIFO event queue, with many producers and one consumer."""
 
     def __init__(self) -> None:
         self.waits = 0
-        """How often a source had to wait for room."""
+        """The number of times that a producer waited for capacity."""
         self._events: deque[Event] = deque()
         self._consumer = trio.lowlevel.ParkingLot()
         self._producers = trio.lowlevel.ParkingLot()
@@ -108,12 +90,12 @@ class Inbox:
         return len(self._events)
 
     def put_nowait(self, event: Event) -> None:
-        """Queue the answer to one of the replica's own requests."""
+        """Queue an event even if the inbox is full. Use this only for results that the replica has requested."""
         self._events.append(event)
         self._consumer.unpark()
 
     async def put(self, event: Event) -> None:
-        """Queue an event from outside, when there is room."""
+        """Queue an external event, waiting while the inbox is full."""
         while len(self._events) >= MAX_INBOX_EVENTS:
             self.waits += 1
             await self._producers.park()
@@ -129,39 +111,23 @@ class Inbox:
         return event
 
     async def wait(self, deadline: float) -> None:
-        """Return when an event is queued or trio's clock shows `deadline`; one task only."""
+        """Wait until an event is queued or trio's clock reaches `deadline`."""
         with trio.move_on_at(deadline):
             while not self._events:
                 await self._consumer.park()
 
 
-_T = TypeVar("_T")
+def _read_clocks() -> Instant:
+    return Instant(int(trio.current_time() * 1000), time.time_ns() // 1_000_000)
 
 
 async def run_abandonable(work: Callable[[], _T], limiter: trio.CapacityLimiter | None = None) -> _T:
-    """Return what `work` returns; when cancelled, return at once and forget it."""
+    """Run `work` in a thread. On cancellation, stop waiting for the thread and discard its result."""
     return await trio.to_thread.run_sync(work, abandon_on_cancel=True, limiter=limiter)  # type: ignore[call-arg]  # the stubs that libp2p brings are older than trio
 
 
-MAX_TURN_EVENTS = 64
-"""Events of one turn."""
-MAX_TURN_MS = 10
-"""A turn takes no further event after this long."""
-CHECK_CHUNK_ITEMS = 256
-"""Items whose signatures one call of a worker thread checks: about 15 ms."""
-CHECK_THREADS = 2
-"""Worker threads that check signatures."""
-LOAD_THREADS = 1
-"""Worker threads that read blocks for peers."""
-MAX_PENDING_SUBMISSIONS = 512
-"""Submissions of clients that may wait for their answer."""
-
-LoadEffect: TypeAlias = LoadBlocks | LoadBatches | LoadSnapshot | LoadSnapshotChunk
-"""What is read beside the loop, for peers."""
-
-
 class Core(Protocol):
-    """What the driver needs of a replica."""
+    """The part of the `Replica` interface that the driver uses."""
 
     def start(self, now: Instant) -> tuple[Effect, ...]: ...
 
@@ -171,7 +137,7 @@ class Core(Protocol):
 
 
 class EffectSink(Protocol):
-    """Where effects go that leave the node or are told to people; none of the calls blocks."""
+    """Receives outgoing messages and notifications once preceding writes are complete. Methods must not block."""
 
     def send(self, peer: ValidatorIndex, message: PeerMessage) -> None: ...
 
@@ -189,70 +155,83 @@ class EffectSink(Protocol):
 
     def on_evidence(self, evidence: Evidence) -> None: ...
 
-    def on_installed(self, commitment: Commitment) -> None: ...
+    def on_installed(self, commitment: Commitment) -> None:
+        """Report that a snapshot from peers has been stored."""
 
-    def on_alarm(self, reason: str) -> None: ...
+    def on_alarm(self, reason: str) -> None:
+        """Report that the replica has stopped signing."""
 
 
 class TooManyRequests(Exception):
-    """More submissions wait than the node answers at once."""
+    """`MAX_PENDING_SUBMISSIONS` client submissions are already waiting for a result."""
 
 
 class Driver:
-    """Owns the replica while it runs."""
+    """Feeds events to a replica and performs its effects."""
 
     def __init__(
-        self, core: Core, store: Store, outside: EffectSink, clock: Clock, rules: ItemRules, verifier: Verifier
+        self,
+        core: Core,
+        store: Store,
+        sink: EffectSink,
+        rules: ItemRules,
+        verifier: Verifier,
+        registry: CollectorRegistry,
     ) -> None:
         self.inbox = Inbox()
-        """Where the network's events enter."""
-        self.group_commit = GroupCommit(store, self._release)
+        self.group_commit = GroupCommit(store, self._release, registry)
         self.counters: Counter[str] = Counter()
         self._core = core
         self._store = store
-        self._sink = outside
-        self._clock = clock
+        self._sink = sink
         self._rules = rules
         self._verifier = verifier
         self._pending: dict[int, trio.Event] = {}
-        self._submissions: dict[int, tuple[SubmissionResult, ...]] = {}
+        self._results: dict[int, tuple[SubmissionResult, ...]] = {}
         self._last_request = 0
         self._check_limiter = trio.CapacityLimiter(CHECK_THREADS)
         self._load_limiter = trio.CapacityLimiter(LOAD_THREADS)
         self._snapshot_limiter = trio.CapacityLimiter(1)
         self._nursery: trio.Nursery | None = None
+        self._turn_seconds = Histogram(
+            "sequencer_turn_seconds",
+            "Time for which one batch of replica events blocks the event loop.",
+            registry=registry,
+            buckets=DURATION_BUCKETS,
+        )
 
     async def run(self) -> None:
-        """Run until cancelled; raises `StoreError` or `InvariantViolation` when the node must stop."""
+        """Run until cancelled. Raises `StoreError` or `InvariantViolation` if the node must stop."""
         async with trio.open_nursery() as nursery:
             self._nursery = nursery
             nursery.start_soon(self.group_commit.run)
             nursery.start_soon(self._drive)
 
     async def _drive(self) -> None:
-        self._dispatch(self._core.start(self._clock.get_now()))
+        self._dispatch(self._core.start(_read_clocks()))
         while True:
             await self.inbox.wait(self._get_deadline())
-            self._run_turn()
+            with self._turn_seconds.time():
+                self._run_turn()
             await self.group_commit.wait_for_capacity()
 
     def _get_deadline(self) -> float:
         timer = self._core.get_timer()
-        return float("inf") if timer is None else compute_deadline(timer)
+        return float("inf") if timer is None else timer / 1000 + _ROUNDING_SECONDS
 
     def _run_turn(self) -> None:
-        """Handle what waits, within the bounds of a turn, then fire the timer if its time has come.
+        """Handle a bounded batch of queued events, then fire the timer if it is due.
 
-        In this order, for a busy node must not give a leader up whose proposal it has and has not looked at.
+        Events go first so that a busy node does not time out a leader whose proposal is already in the inbox.
         """
-        started = now = self._clock.get_now()
+        started = now = _read_clocks()
         effects: list[Effect] = []
         for _ in range(MAX_TURN_EVENTS):
             event = self.inbox.pop()
             if event is None:
                 break
             effects.extend(self._core.handle(event, now))
-            now = self._clock.get_now()
+            now = _read_clocks()
             if now.mono_ms - started.mono_ms >= MAX_TURN_MS:
                 break
         timer = self._core.get_timer()
@@ -262,7 +241,7 @@ class Driver:
         self._dispatch(effects)
 
     def _dispatch(self, effects: Sequence[Effect]) -> None:
-        """Start at once what stays inside the node; the rest waits for the store where it must."""
+        """Start effects that do not depend on the disk, and submit the others to the group commit."""
         outgoing = []
         for effect in effects:
             match effect:
@@ -275,7 +254,7 @@ class Driver:
         self.group_commit.submit(outgoing)
 
     def _release(self, effect: Effect) -> None:
-        """Perform an effect whose predecessors are durable."""
+        """Perform an effect after all preceding writes are complete."""
         match effect:
             case Send(peer, message):
                 self._sink.send(peer, message)
@@ -289,8 +268,8 @@ class Driver:
                 self._respond(request, submissions)
             case LoadBlocks() | LoadBatches() | LoadSnapshot() | LoadSnapshotChunk():
                 self._start(self._load, effect)
-            case InstallSnapshot(claim):
-                self._sink.on_installed(claim.commitment)
+            case InstallSnapshot(manifest):
+                self._sink.on_installed(manifest.commitment)
                 self._start(self._recover)
             case SaveSnapshot():
                 self._start(self._save, effect)
@@ -310,7 +289,7 @@ class Driver:
         self._nursery.start_soon(work, *arguments)
 
     async def _check(self, request: int, items: tuple[bytes, ...]) -> None:
-        """Check signatures in worker threads, chunk by chunk."""
+        """Decode items and verify their signatures in worker threads."""
         results: list[CheckedItem] = []
         for start in range(0, len(items), CHECK_CHUNK_ITEMS):
             work = partial(check_items, items[start : start + CHECK_CHUNK_ITEMS], self._rules, self._verifier)
@@ -333,16 +312,16 @@ class Driver:
                 return self._store.load_snapshot_chunk(effect)
 
     async def _recover(self) -> None:
-        """Read back what the store holds, now that a snapshot from peers is in it. # R2"""
+        """Reload the replica's state from the store after a snapshot from peers was installed (R2)."""
         recovery = await trio.to_thread.run_sync(self._store.load, limiter=self.group_commit.limiter)
         self.inbox.put_nowait(SnapshotInstalled(recovery))
 
     async def _save(self, effect: SaveSnapshot) -> None:
-        # Not in the store's thread: a large snapshot must not delay a vote.
+        # Snapshots have their own thread, so that a large one cannot delay writing a vote.
         await trio.to_thread.run_sync(self._store.save_snapshot, effect, limiter=self._snapshot_limiter)
 
     async def submit(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
-        """Hand in a client's items; returns one submission per item. Raises `TooManyRequests`."""
+        """Submit a client's items and return one result per item. Raises `TooManyRequests` under overload."""
         if len(self._pending) >= MAX_PENDING_SUBMISSIONS:
             self.counters["submissions_rejected"] += 1
             raise TooManyRequests
@@ -352,14 +331,14 @@ class Driver:
         try:
             await self.inbox.put(ItemsSubmitted(request, tuple(items)))
             await done.wait()
-            return self._submissions[request]
+            return self._results[request]
         finally:
             del self._pending[request]
-            self._submissions.pop(request, None)
+            self._results.pop(request, None)
 
     def _respond(self, request: int, submissions: tuple[SubmissionResult, ...]) -> None:
         if request not in self._pending:
-            self.counters["answers_unwanted"] += 1  # the client went away
+            self.counters["submissions_abandoned"] += 1  # The client has disconnected or timed out.
             return
-        self._submissions[request] = submissions
+        self._results[request] = submissions
         self._pending[request].set()

@@ -1,58 +1,38 @@
-"""Hold effects back until what they follow is durable, and write many turns with one sync.
+"""Delay the replica's effects until the writes that precede them are complete (D2).
 
-Promises: effects are released in the order in which they were given; one that follows a store
-effect is released only after that is performed; while one group is written, the next one
-gathers, so the sync is shared (group commit). When the store fails nothing more is released.
+This ensures that a vote is on disk before it is sent. While a worker thread writes one group of effects, the driver
+keeps submitting new ones. These form the next group and share its fsync. After a failed write, no effect is released.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import TypeGuard
 
 import trio
+from prometheus_client import CollectorRegistry, Histogram
 
 from sequencer.store.interface import Store, StoreEffect
-from sequencer.types.effects import (
-    Effect,
-    InstallSnapshot,
-    PersistBatch,
-    PersistBlock,
-    PersistVote,
-    StoreCommitmentCertificate,
-    StoreEvidence,
-    StoreExecution,
-)
+from sequencer.types.effects import Effect
 
 MAX_PENDING_EFFECTS = 4_096
-"""Effects that may wait for the disk; beyond, the replica is given no further event."""
+"""The backlog at which the driver pauses the replica."""
 
-_STORE_EFFECTS = (
-    PersistVote,
-    PersistBatch,
-    PersistBlock,
-    StoreExecution,
-    StoreCommitmentCertificate,
-    StoreEvidence,
-    InstallSnapshot,
-)
-
-
-def is_store_effect(effect: Effect) -> TypeGuard[StoreEffect]:
-    """Tell whether the store performs the effect."""
-    return isinstance(effect, _STORE_EFFECTS)
+DURATION_BUCKETS = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5)
+"""Histogram buckets, in seconds, for work that delays a vote."""
 
 
 class GroupCommit:
-    """One task gives, one task (`run`) writes; `release` is called for every effect, in order."""
+    """Writes store effects in groups, and calls `release` for every effect in submission order."""
 
-    def __init__(self, store: Store, release: Callable[[Effect], None]) -> None:
-        self.groups = 0
-        """Times the store was called."""
+    def __init__(self, store: Store, release: Callable[[Effect], None], registry: CollectorRegistry) -> None:
         self.waits = 0
-        """Times the replica had to wait for the disk."""
-        self.max_sync_seconds = 0.0
-        """Longest time that one group took."""
+        """The number of times that the backlog paused the replica."""
+        self._write_seconds = Histogram(
+            "sequencer_store_write_seconds",
+            "Time to write and sync one group of effects.",
+            registry=registry,
+            buckets=DURATION_BUCKETS,
+        )
         self._store = store
         self._release = release
         self._waiting: list[Effect] = []
@@ -60,12 +40,12 @@ class GroupCommit:
         self._changed = trio.lowlevel.ParkingLot()
         self._drained = trio.lowlevel.ParkingLot()
         self.limiter = trio.CapacityLimiter(1)
-        """One thread at a time touches the store's files. # D2"""
+        """Must be held by any thread that calls `Store.perform` or `Store.load`."""
 
     def submit(self, effects: Iterable[Effect]) -> None:
-        """Take over the effects of one turn; those that wait for nothing are released at once."""
+        """Queue effects. An effect with no write ahead of it is released immediately."""
         for effect in effects:
-            if self._waiting or self._is_writing or is_store_effect(effect):
+            if self._waiting or self._is_writing or isinstance(effect, StoreEffect):
                 self._waiting.append(effect)
             else:
                 self._release(effect)
@@ -73,20 +53,20 @@ class GroupCommit:
             self._changed.unpark()
 
     async def wait_for_capacity(self) -> None:
-        """Return when fewer than the limit wait; always lets other tasks run."""
+        """Wait until the backlog is below its limit. This is always a trio checkpoint."""
         await trio.lowlevel.checkpoint()
         while len(self._waiting) >= MAX_PENDING_EFFECTS:
             self.waits += 1
             await self._drained.park()
 
     async def run(self) -> None:
-        """Write and release until cancelled; raises `StoreError` when the disk fails."""
+        """Write and release effects until cancelled. Raises `StoreError` if a write fails."""
         while True:
             while not self._waiting:
                 await self._changed.park()
             group, self._waiting = self._waiting, []
             self._is_writing = True
-            await self._write([effect for effect in group if is_store_effect(effect)])
+            await self._write([effect for effect in group if isinstance(effect, StoreEffect)])
             for effect in group:
                 self._release(effect)
             self._is_writing = False
@@ -95,7 +75,5 @@ class GroupCommit:
     async def _write(self, effects: list[StoreEffect]) -> None:
         if not effects:
             return
-        started = trio.current_time()
-        await trio.to_thread.run_sync(self._store.perform, effects, limiter=self.limiter)
-        self.groups += 1
-        self.max_sync_seconds = max(self.max_sync_seconds, trio.current_time() - started)
+        with self._write_seconds.time():
+            await trio.to_thread.run_sync(self._store.perform, effects, limiter=self.limiter)

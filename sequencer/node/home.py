@@ -1,27 +1,31 @@
-"""Lay out the directory of one node: who it is, its keys, its network, how it shall run.
+"""Create and read a node's home directory, which holds its settings, keys and genesis.
 
-    node.json        settings, below; may be edited while the node is stopped
-    genesis.bin      the genesis' canonical bytes
-    keys/NAME.key    one line of 64 hex digits: the Ed25519 seed of `vote`, `votes`, `data`, `open` or `executor`
-    accounts.json    devnet only: the accounts whose keys are public by intention
+    node.json             `NodeSettings`, read at startup
+    genesis.bin           the canonical encoding of the genesis
+    keys/consensus.pem    signs proposals, votes and batches (validators only)
+    keys/p2p-votes.pem    identifies the libp2p host for votes (validators only)
+    keys/p2p-data.pem     identifies the libp2p host for batches (validators only)
+    keys/p2p-open.pem     identifies the public libp2p host
+    keys/executor.pem     signs attestations (executors only)
+    accounts.json         development accounts, whose keys are public (devnets only)
 
-Everything else in the directory is the store's. The vote key never enters libp2p, and neither does the executor
-key, with which an executor signs what it attests; the other three are the identities of the node's hosts, of
-which a full node has only `open`.
+`sequencer init` and `sequencer devnet` create homes. A running node adds its store and logs to the same directory.
 """
 
 from __future__ import annotations
 
 import json
-import os
 import re
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, fields
 from pathlib import Path
 
+import msgspec
+
 from p2p.addresses import compute_peer_id, is_peer_id
-from sequencer.crypto.signatures import SEED_BYTES, Ed25519Signer
+from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.errors import DecodeError, LocalError
+from sequencer.keys import KeyFileError, read_key, write_key
 from sequencer.rpc.backend import DevAccount
 from sequencer.store.disk import Disk
 from sequencer.store.node_store import initialize_store
@@ -31,48 +35,72 @@ SETTINGS_FILE = "node.json"
 GENESIS_FILE = "genesis.bin"
 ACCOUNTS_FILE = "accounts.json"
 KEY_DIRECTORY = "keys"
-KEY_NAMES = ("vote", "votes", "data", "open", "executor")
+KEY_FILES = {
+    "consensus": "consensus.pem",
+    "votes": "p2p-votes.pem",
+    "data": "p2p-data.pem",
+    "open": "p2p-open.pem",
+    "executor": "executor.pem",
+}
+"""The file name for each field of `NodeKeys`."""
 BEHAVIOURS = ("lying-executor",)
-"""What `behaviour` may be, beside empty."""
+"""Byzantine behaviours that a devnet node can be given."""
 MAX_FILE_BYTES = 32 << 20
-"""Bytes of any one file of the home that is read here."""
-PORT = re.compile(r"[0-9]{1,5}")
 MAX_PORT = 65_535
+
+_CHOICES = {
+    "durability": ("fsync", "os"),
+    "behaviour": ("", *BEHAVIOURS),
+    "log_level": ("debug", "info", "warning", "error"),
+}
+
+
+class SettingsError(LocalError):
+    """The setting named by `field` is missing, unknown or invalid."""
+
+    reason = "invalid_settings"
+
+    def __init__(self, field: str, problem: str, path: Path | None = None) -> None:
+        super().__init__(f"{path or 'invalid setting'}: {field}: {problem}")
+        self.field = field
+        self.problem = problem
 
 
 @dataclass(frozen=True, slots=True)
 class NodeSettings:
-    """How one node runs."""
+    """The contents of `node.json`."""
 
     name: str
-    """`val0`, … for a validator: its name in the genesis."""
+    """The node's name. For a validator, this must be its name in the genesis."""
     rpc: str
-    """HOST:PORT that the RPC server binds; port 0 lets the system choose."""
+    """The HOST:PORT of the RPC server. Port 0 selects a free port."""
     durability: str = "fsync"
-    """`fsync`: nothing is sent before what it depends on is on disk; `os`: in the page cache."""
+    """`fsync` survives a power loss. `os` skips syncs and survives only a process crash (D2)."""
     is_gossip_enabled: bool = True
-    """Whether transactions are gossiped and taken from gossip."""
+    """Whether the node publishes and receives transactions by gossip."""
     is_lane_enabled: bool = True
-    """Whether this validator puts transactions into its own lane."""
+    """Whether the validator adds transactions to its lane (its own chain of batches)."""
     allowed_peer_ids: tuple[str, ...] = ()
-    """Peer ids that the open host always serves."""
+    """Peers, typically executors, that are exempt from the connection limit and are served first."""
     is_wire_recorded: bool = False
-    """Whether what other validators say is written to `wire.jsonl`, for whoever judges them later."""
+    """Whether to record signatures received from validators in `wire.jsonl`, for later audits."""
     open: str = "127.0.0.1:0"
-    """HOST:PORT where the open host of a full node listens; a validator's addresses are in the genesis."""
+    """The HOST:PORT of a full node's public libp2p host. Validators use their addresses from the genesis."""
     peers: tuple[str, ...] = ()
-    """Validators that a full node follows, NAME or NAME=HOST:PORT of the open host; none named: all of the genesis."""
+    """The validators that a full node follows, as NAME or NAME=HOST:PORT. Empty means all."""
     executes: str = ""
-    """Split rollup that this full node executes and attests; empty: none. Its key is `keys/executor.key`. # A9"""
+    """The external rollup that this node executes and attests to, if any (A9)."""
     behaviour: str = ""
-    """`lying-executor` on a devnet, to see what it does to others; empty: honest."""
+    """One of `BEHAVIOURS`, or empty for an honest node."""
+    log_level: str = "info"
+    """The lowest level written to `events.jsonl`. `debug` adds one line per transaction."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, repr=False)
 class NodeKeys:
-    """Seeds of 32 bytes; a full node has only `open`, an executor `executor` too."""
+    """A node's private keys as 32-byte seeds. `votes`, `data` and `open` identify its libp2p hosts."""
 
-    vote: bytes | None
+    consensus: bytes | None
     votes: bytes | None
     data: bytes | None
     open: bytes
@@ -81,14 +109,14 @@ class NodeKeys:
 
 @dataclass(frozen=True, slots=True)
 class Home:
-    """What `read_home` found."""
+    """The contents of a home directory."""
 
     path: Path
     settings: NodeSettings
     keys: NodeKeys
     genesis: Genesis
     accounts: tuple[DevAccount, ...] | None
-    """None on anything but a devnet."""
+    """Development accounts, or None outside a devnet."""
 
 
 def write_home(
@@ -97,143 +125,163 @@ def write_home(
     keys: NodeKeys,
     genesis: Genesis,
     accounts: Sequence[DevAccount] | None = None,
+    *,
+    passphrase: bytes | None = None,
 ) -> None:
-    """Create the directory with its files, readable by this user only; raises `LocalError` if it is a home already."""
+    """Create a home that only the current user can access. A passphrase encrypts its key files.
+
+    Raises:
+        LocalError: The settings are invalid, or `path` already contains a home.
+    """
+    validate_settings(settings)
     if (path / SETTINGS_FILE).exists():
-        raise LocalError(f"{path} is the home of a node already")
+        raise LocalError(f"{path} is already a node home; choose another directory")
     (path / KEY_DIRECTORY).mkdir(mode=0o700, parents=True, exist_ok=True)
     path.chmod(0o700)
-    for name, seed in _name_keys(keys):
+    for role, seed in asdict(keys).items():
         if seed is not None:
-            _write_secret(path / KEY_DIRECTORY / f"{name}.key", seed.hex() + "\n")
+            write_key(get_key_path(path, role), seed, passphrase)
     (path / GENESIS_FILE).write_bytes(genesis.to_bytes())
     if accounts is not None:
-        entries = [{"name": account.name, "seed": account.seed.hex()} for account in accounts]
-        _write_secret(path / ACCOUNTS_FILE, json.dumps(entries, indent=1) + "\n")
-    if keys.vote is not None:
-        initialize_store(path, genesis.header.digest, Disk())  # so that a missing vote log differs from a new one # D1
-    write_settings(path, settings)
+        _write_json(path / ACCOUNTS_FILE, [{"name": account.name, "seed": account.seed.hex()} for account in accounts])
+    if keys.consensus is not None:
+        # Creating the vote log now lets the node distinguish a lost log from a first start (D1).
+        initialize_store(path, genesis.header.digest, Disk())
+    write_settings(path, settings)  # Written last, because its presence marks the home as complete.
 
 
 def write_settings(path: Path, settings: NodeSettings) -> None:
-    """Write `node.json`, whole or not at all; it comes last, so a home without it was never finished."""
-    Disk().replace(path / SETTINGS_FILE, json.dumps(asdict(settings), indent=1).encode() + b"\n")
+    """Validate the settings and atomically replace `node.json` in the home at `path`."""
+    validate_settings(settings)
+    _write_json(path / SETTINGS_FILE, asdict(settings))
 
 
-def read_home(path: Path) -> Home:
-    """Read and check the home; raises `LocalError` naming the file that is missing or wrong."""
-    if not (path / SETTINGS_FILE).is_file():
-        raise LocalError(f"{path} is no home of a node: {SETTINGS_FILE} is missing (`sequencer init` writes one)")
-    settings = _read_settings(path / SETTINGS_FILE)
+def read_home(path: Path, passphrase: bytes | None = None) -> Home:
+    """Read a home, decrypting its keys with `passphrase` if necessary.
+
+    Raises:
+        KeyFileError: A key is unusable, or the home was created by an incompatible version.
+        LocalError: Another file is missing or invalid.
+    """
+    settings = read_settings(path)
     genesis = read_genesis(path / GENESIS_FILE)
-    seeds = {name: _read_key(path / KEY_DIRECTORY / f"{name}.key") for name in KEY_NAMES}
-    if seeds["open"] is None:
-        raise LocalError(f"{path / KEY_DIRECTORY}: open.key is missing")
-    keys = NodeKeys(seeds["vote"], seeds["votes"], seeds["data"], seeds["open"], seeds["executor"])
-    home = Home(path, settings, keys, genesis, _read_accounts(path / ACCOUNTS_FILE))
-    if settings.behaviour and home.accounts is None:
-        raise LocalError(f"{path / SETTINGS_FILE}: behaviour {settings.behaviour} is for devnets only")
-    return home
+    accounts = _read_accounts(path / ACCOUNTS_FILE)
+    if settings.behaviour and accounts is None:
+        raise SettingsError("behaviour", "this setting is for devnets only", path / SETTINGS_FILE)
+    return Home(path, settings, _read_keys(path, passphrase), genesis, accounts)
 
 
-def find_wrong_peer_id(peer_ids: Sequence[object]) -> object | None:
-    """Return the first that is no libp2p peer id, or None."""
-    return next((peer_id for peer_id in peer_ids if not is_peer_id(peer_id)), None)
+def get_key_path(home: Path, role: str) -> Path:
+    """Return the path of the key file for a field of `NodeKeys`."""
+    return home / KEY_DIRECTORY / KEY_FILES[role]
 
 
 def compute_peer_ids(keys: NodeKeys) -> dict[str, str]:
-    """Return the libp2p peer id of each host that has a key, by role."""
+    """Return the peer id of each of the node's libp2p hosts, by role."""
     hosts = {"votes": keys.votes, "data": keys.data, "open": keys.open}
     return {role: compute_peer_id(seed) for role, seed in hosts.items() if seed is not None}
 
 
 def get_p2p_addresses(home: Home) -> dict[str, str]:
-    """Return the multiaddress of each of the node's hosts, by role; port 0 is chosen at the start."""
-    if home.keys.vote is None:
-        host, _, port = home.settings.open.rpartition(":")
-        return {"open": f"/ip4/{host}/tcp/{port}"}
+    """Return the configured multiaddress of each of the node's libp2p hosts, by role."""
+    if home.keys.consensus is None:
+        return {"open": to_multiaddress(home.settings.open)}
     validator = home.genesis.validators[home.genesis.committee.get_index(home.settings.name)]
     return {"votes": validator.votes.address, "data": validator.data.address, "open": validator.open.address}
 
 
-def _name_keys(keys: NodeKeys) -> tuple[tuple[str, bytes | None], ...]:
-    return tuple((name, getattr(keys, name)) for name in KEY_NAMES)
+def to_multiaddress(host_and_port: str) -> str:
+    """Convert HOST:PORT to /ip4/HOST/tcp/PORT."""
+    host, _, port = host_and_port.rpartition(":")
+    return f"/ip4/{host}/tcp/{port}"
 
 
-def _write_secret(path: Path, text: str) -> None:
-    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:
-        file.write(text)
+def read_genesis(path: Path) -> Genesis:
+    """Read a genesis file, raising `LocalError` if it is unreadable or invalid."""
+    try:
+        return Genesis.from_bytes(_read(path))
+    except DecodeError as error:
+        raise LocalError(f"{path} is not a valid genesis: {error}") from None
+
+
+def read_settings(home: Path) -> NodeSettings:
+    """Read `node.json` from a home.
+
+    Raises:
+        SettingsError: A field is missing, unknown or invalid.
+        LocalError: The directory is not a home of this version, or the file is not a JSON object.
+    """
+    path = home / SETTINGS_FILE
+    if not path.is_file():
+        raise LocalError(f"{home} is not a node home: {SETTINGS_FILE} is missing; create one with `sequencer init`")
+    if (home / KEY_DIRECTORY / "open.key").exists():
+        problem = (
+            "this home was created by an older, incompatible version (its keys are *.key files); "
+            "create a new network in another directory with `sequencer init` or `sequencer devnet`"
+        )
+        raise KeyFileError(home, problem, "old_key_format")
+    try:
+        return _parse_settings(msgspec.json.decode(_read(path), type=dict[str, object]))
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        raise LocalError(f"{path} is not a JSON object: {error}") from None
+    except SettingsError as error:
+        raise SettingsError(error.field, error.problem, path) from None
+
+
+def _parse_settings(values: dict[str, object]) -> NodeSettings:
+    known = [field.name for field in fields(NodeSettings)]
+    if unknown := values.keys() - known:
+        raise SettingsError(min(unknown), f"unknown setting; expected one of {', '.join(known)}")
+    try:
+        settings = msgspec.convert(values, NodeSettings)
+    except msgspec.ValidationError as error:
+        # msgspec's message ends with "field `name`" or " - at `$.name[0]`".
+        field = re.findall(r"`(?:\$\.)?(\w+)", str(error))[-1]
+        raise SettingsError(field, str(error).partition(" - at ")[0]) from None
+    validate_settings(settings)
+    return settings
+
+
+def validate_settings(settings: NodeSettings) -> None:
+    """Raise `SettingsError` if a setting has the right type but an invalid value."""
+    for field, choices in _CHOICES.items():
+        if (value := getattr(settings, field)) not in choices:
+            raise SettingsError(field, f"expected one of {', '.join(map(repr, choices))}, got {value!r}")
+    for field, address in (("rpc", settings.rpc), ("open", settings.open)):
+        if not is_host_and_port(address):
+            raise SettingsError(field, f"expected HOST:PORT with a port of 0 to {MAX_PORT}, got {address!r}")
+    for peer in settings.peers:
+        if "=" in peer and not is_host_and_port(peer.partition("=")[2]):
+            raise SettingsError("peers", f"expected NAME or NAME=HOST:PORT, got {peer!r}")
+    for peer_id in settings.allowed_peer_ids:
+        if not is_peer_id(peer_id):
+            raise SettingsError("allowed_peer_ids", f"expected a libp2p peer id (12D3Koo… or Qm…), got {peer_id!r}")
+    if settings.behaviour and not settings.executes:
+        raise SettingsError("behaviour", "this setting applies only to executors")
+
+
+def is_host_and_port(text: str) -> bool:
+    host, _, port = text.rpartition(":")
+    return bool(host) and re.fullmatch(r"[0-9]{1,5}", port) is not None and int(port) <= MAX_PORT
+
+
+def _write_json(path: Path, value: object) -> None:
+    Disk().replace(path, json.dumps(value, indent=1).encode() + b"\n")
 
 
 def _read(path: Path) -> bytes:
     try:
         if path.stat().st_size > MAX_FILE_BYTES:
-            raise LocalError(f"{path} has more than {MAX_FILE_BYTES} bytes")
+            raise LocalError(f"{path} is larger than {MAX_FILE_BYTES} bytes")
         return path.read_bytes()
     except OSError as error:
         raise LocalError(f"{path} cannot be read: {error.strerror}") from None
 
 
-def read_genesis(path: Path) -> Genesis:
-    """Read a genesis file; raises `LocalError` naming it."""
-    try:
-        return Genesis.from_bytes(_read(path))
-    except DecodeError as error:
-        raise LocalError(f"{path} is no genesis: {error}") from None
-
-
-def _read_settings(path: Path) -> NodeSettings:
-    try:
-        members = json.loads(_read(path))
-        lists = {name: tuple(members.get(name, ())) for name in ("allowed_peer_ids", "peers")}
-        settings = NodeSettings(**{**members, **lists})
-    except (ValueError, TypeError, AttributeError) as error:
-        raise LocalError(f"{path} is not the settings of a node: {error}") from None
-    wrong = find_wrong_setting(settings)
-    if wrong is not None:
-        raise LocalError(f"{path}: {wrong}")
-    return settings
-
-
-def find_wrong_setting(settings: NodeSettings) -> str | None:
-    """Return what a person must mend in `node.json`, or None."""
-    if not isinstance(settings.name, str):
-        return f"name must be text, is {settings.name!r}"
-    if settings.durability not in ("fsync", "os"):
-        return f"durability must be fsync or os, is {settings.durability!r}"
-    for name in ("rpc", "open"):
-        if not is_host_and_port(getattr(settings, name)):
-            return f"{name} must be HOST:PORT with a port of 0..{MAX_PORT}, is {getattr(settings, name)!r}"
-    for peer in settings.peers:
-        if not isinstance(peer, str) or ("=" in peer and not is_host_and_port(peer.partition("=")[2])):
-            return f"peers: must be NAME or NAME=HOST:PORT, is {peer!r}"
-    for name in ("is_gossip_enabled", "is_lane_enabled", "is_wire_recorded"):
-        if not isinstance(getattr(settings, name), bool):
-            return f"{name} must be true or false, is {getattr(settings, name)!r}"
-    if settings.behaviour and (settings.behaviour not in BEHAVIOURS or not settings.executes):
-        return f"behaviour must be empty, or on an executor one of {BEHAVIOURS}, is {settings.behaviour!r}"
-    if not isinstance(settings.executes, str):
-        return f"executes must be the name of a rollup, is {settings.executes!r}"
-    wrong = find_wrong_peer_id(settings.allowed_peer_ids)
-    return None if wrong is None else f"allowed_peer_ids: {wrong!r} is no peer id (12D3Koo…, Qm…)"
-
-
-def is_host_and_port(text: object) -> bool:
-    """Tell whether `text` reads as HOST:PORT."""
-    host, _, port = str(text).rpartition(":")
-    return bool(host) and PORT.fullmatch(port) is not None and int(port) <= MAX_PORT
-
-
-def _read_key(path: Path) -> bytes | None:
-    if not path.exists():
-        return None
-    try:
-        seed = bytes.fromhex(_read(path).decode().strip())
-    except ValueError:
-        seed = b""
-    if len(seed) != SEED_BYTES:
-        raise LocalError(f"{path} must be one line of {2 * SEED_BYTES} hex digits")
-    return seed
+def _read_keys(home: Path, passphrase: bytes | None) -> NodeKeys:
+    paths = {role: get_key_path(home, role) for role in KEY_FILES}
+    seeds = {role: read_key(path, passphrase) for role, path in paths.items() if role == "open" or path.exists()}
+    return NodeKeys(seeds.get("consensus"), seeds.get("votes"), seeds.get("data"), seeds["open"], seeds.get("executor"))
 
 
 def _read_accounts(path: Path) -> tuple[DevAccount, ...] | None:
@@ -242,5 +290,5 @@ def _read_accounts(path: Path) -> tuple[DevAccount, ...] | None:
     try:
         entries = [(entry["name"], bytes.fromhex(entry["seed"])) for entry in json.loads(_read(path))]
     except (ValueError, TypeError, KeyError) as error:
-        raise LocalError(f"{path} is no list of accounts: {error}") from None
+        raise LocalError(f"{path} is not a valid list of accounts: {error}") from None
     return tuple(DevAccount(name, Ed25519Signer(seed).public_key, seed) for name, seed in entries)

@@ -1,23 +1,22 @@
-"""Write down what validators said on the wire, so that their words can be held against their vote logs.
+"""Write a node's structured logs, with one JSON object per line.
 
-Off unless `is_wire_recorded` stands in `node.json`. Promises: every proposal, vote, commitment
-vote and batch header that arrives is one line of `wire.jsonl`, with its signature as it came and before
-anybody checked it; the file is bounded as the event log is.
-
-Write what happened to a node as one JSON object per line, for people and scripts; never more than 32 MiB.
-
-Promises: a line is whole or not there (one write each); the file is renamed to `.1` when it
-reaches 16 MiB, replacing the one before. Losing it costs nothing else.
+`events.jsonl` is the operator's log. The optional `wire.jsonl` records signatures received from validators, so that an
+audit can compare them with those validators' vote logs. Each node has its own loggers, with no global configuration.
+Use only structlog's synchronous methods, because `ainfo` and its relatives require asyncio.
 """
 
 from __future__ import annotations
 
-import json
-import os
-import time
-from collections.abc import Iterator, Mapping, Sequence
+import logging
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from logging.handlers import RotatingFileHandler
 from pathlib import Path
 from typing import NamedTuple
+
+import structlog
+from structlog.processors import JSONRenderer, TimeStamper, add_log_level
+from structlog.typing import FilteringBoundLogger
 
 from sequencer.store.disk import wrap_os_errors
 from sequencer.types.batch import Batch
@@ -27,96 +26,66 @@ from sequencer.types.primitives import Digest, Epoch, Signature, ValidatorIndex
 from sequencer.types.recovery import RecordKind
 from sequencer.types.vote import Proposal, Vote
 
-MAX_EVENT_LOG_BYTES = 16 << 20
-"""Size at which the file is renamed."""
-
-
-class EventLog:
-    """One node's log; None as path writes nothing."""
-
-    def __init__(self, path: Path | None) -> None:
-        self._path = path
-        self._descriptor = -1
-        self._size = 0
-        if path is not None:
-            self._open(path)
-
-    @property
-    def is_open(self) -> bool:
-        """Whether lines go anywhere."""
-        return self._descriptor >= 0
-
-    def write(self, event: str, members: Mapping[str, object]) -> None:
-        """Append one line: the time in milliseconds since 1970, the event's name, its members."""
-        if self._path is None or not self.is_open:
-            return
-        line = json.dumps({"time_ms": time.time_ns() // 1_000_000, "event": event, **members}) + "\n"
-        with wrap_os_errors("write", self._path):
-            self._size += os.write(self._descriptor, line.encode())
-        if self._size >= MAX_EVENT_LOG_BYTES:
-            self._roll(self._path)
-
-    def close(self) -> None:
-        """Close the file; later lines go nowhere."""
-        if self._descriptor >= 0:
-            os.close(self._descriptor)
-            self._descriptor = -1
-
-    def _open(self, path: Path) -> None:
-        with wrap_os_errors("open", path):
-            self._descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
-            self._size = os.fstat(self._descriptor).st_size
-
-    def _roll(self, path: Path) -> None:
-        self.close()
-        with wrap_os_errors("rename", path):
-            os.replace(path, path.with_name(path.name + ".1"))
-        self._open(path)
-
-
+EVENT_LOG_FILE = "events.jsonl"
 WIRE_LOG_FILE = "wire.jsonl"
+MAX_LOG_BYTES = 16 << 20
+
+
+class _BestEffortHandler(RotatingFileHandler):
+    def handleError(self, record: logging.LogRecord) -> None:
+        """Ignore a failed write. If the disk is full, the store reports it and stops the node."""
+
+
+@contextmanager
+def open_log(path: Path, level: str = "info", max_bytes: int = MAX_LOG_BYTES) -> Iterator[FilteringBoundLogger]:
+    """Yield a logger that appends events at `level` or above to `path`, and rotates it to `path.1` at `max_bytes`."""
+    with wrap_os_errors("open", path):
+        handler = _BestEffortHandler(path, maxBytes=max_bytes, backupCount=1, encoding="utf-8")
+    output = logging.Logger(path.name)
+    output.addHandler(handler)
+    processors = (add_log_level, TimeStamper(fmt="iso"), JSONRenderer())
+    try:
+        yield structlog.wrap_logger(output, processors, structlog.make_filtering_bound_logger(level)).bind()
+    finally:
+        with suppress(OSError):
+            handler.close()
 
 
 class WireSignature(NamedTuple):
-    """What one signature says, if it is good."""
+    """An unverified signature from a peer message, with the fields that it covers."""
 
     signer: ValidatorIndex
     kind: RecordKind
     epoch: Epoch
     number: int
-    """View, lane position or height, as the kind demands."""
+    """The view, lane position or height, depending on `kind`."""
     digest: Digest
     signature: Signature
 
 
 class WireRecorder:
-    """One node's record of what others said."""
+    """Logs every proposal, vote and batch signature as it arrives, before verification."""
 
-    def __init__(self, log: EventLog, names: Sequence[str]) -> None:
+    def __init__(self, log: FilteringBoundLogger, names: Sequence[str]) -> None:
         self._log = log
         self._names = names
 
     def record(self, sender: ValidatorIndex, message: PeerMessage) -> None:
-        """Append one line per statement of the message; nothing if it makes none or the log is off."""
-        if not self._log.is_open:
-            return
-        for statement in extract_signatures(sender, message):
-            self._log.write("said", self._describe(sender, statement))
-
-    def _describe(self, sender: ValidatorIndex, statement: WireSignature) -> dict[str, object]:
-        return {
-            "from": self._names[sender],
-            "signer": statement.signer,
-            "kind": statement.kind.name,
-            "epoch": statement.epoch,
-            "number": statement.number,
-            "digest": statement.digest.hex(),
-            "signature": statement.signature.hex(),
-        }
+        for signed in extract_signatures(sender, message):
+            self._log.info(
+                "signature_received",
+                peer=self._names[sender],
+                signer=signed.signer,
+                kind=signed.kind.name,
+                epoch=signed.epoch,
+                number=signed.number,
+                digest=signed.digest.hex(),
+                signature=signed.signature.hex(),
+            )
 
 
 def extract_signatures(sender: ValidatorIndex, message: PeerMessage) -> Iterator[WireSignature]:
-    """Yield what validators say in a message: the sender itself, or the owners of batches that it hands on."""
+    """Yield the signatures in a message. Batches are signed by their lane's owner, and all else by the sender."""
     match message:
         case Proposal(header=header):
             yield WireSignature(

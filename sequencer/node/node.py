@@ -1,32 +1,39 @@
-"""Join store, replica, network and RPC into one running node.
+"""Assemble the store, replica, network and RPC server into a running node.
 
-Promises: started when every port accepts connections; one process per home; when the disk or
-an invariant fails everything stops, and nothing that depended on it is sent; cancelling stops
-it clean.
+    network -> MessageRouter -> Driver <-> Replica
+    RPC server -> NodeBackend ---^  |
+                                    v
+                               GroupCommit -> store, then Publisher -> network, RPC subscribers, log
+
+All services share one nursery, so a disk failure or a violated invariant stops the whole node. `process.run_process`
+calls `run_node` for the CLI, and tests call it directly with an in-memory network.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
 import trio
+from prometheus_client import CollectorRegistry
+from structlog.typing import FilteringBoundLogger
 
 from p2p.errors import ListenError
 from p2p.network import Network, NetworkConfig
 from p2p.protocols import ChannelName
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.errors import InvariantViolation, LocalError, StoreError
-from sequencer.node.driver import Driver, SystemClock, run_abandonable
+from sequencer.node.driver import Driver, run_abandonable
 from sequencer.node.faulty_executor import falsify_votes
 from sequencer.node.follower_server import FollowerServer
 from sequencer.node.gossip import GossipBatcher, make_item_validator
 from sequencer.node.home import Home
 from sequencer.node.identity import find_executor_identity, find_validator_index, make_network_config
-from sequencer.node.logs import WIRE_LOG_FILE, EventLog, WireRecorder
-from sequencer.node.metrics import MetricsCollector
+from sequencer.node.logs import EVENT_LOG_FILE, WIRE_LOG_FILE, WireRecorder, open_log
+from sequencer.node.metrics import NodeCollector
 from sequencer.node.publisher import Publisher
 from sequencer.node.router import MessageRouter
 from sequencer.node.rpc_backend import NodeBackend
@@ -42,33 +49,30 @@ if TYPE_CHECKING:
 
 NetworkFactory: TypeAlias = Callable[[NetworkConfig], Network]
 
-EVENT_LOG_FILE = "events.jsonl"
-
 
 @dataclass(frozen=True, slots=True)
 class NodeAddresses:
-    """Where a started node can be reached."""
+    """The listening addresses that `run_node` reports once it has started."""
 
     rpc: str
-    """URL."""
+    """The URL of the RPC server."""
     hosts: Mapping[ChannelName, str]
-    """Multiaddress of each libp2p host, by role."""
+    """The multiaddress of each libp2p host, by role."""
     observer_reason: str | None = None
-    """Why this validator signs nothing; None if it does, or is none. # D1"""
+    """Set if the validator's vote log is unusable, so that it follows the chain without signing (D1)."""
 
 
 class PortBusyError(LocalError):
-    """An address that the node must listen on is taken."""
+    """A libp2p host cannot listen on its address."""
 
     reason = "port_busy"
-    """For programs that would try another port."""
 
 
-def make_libp2p_network(configuration: NetworkConfig) -> Network:
-    """Return the network of a real node; imports libp2p, which takes a second."""
+def make_libp2p_network(config: NetworkConfig) -> Network:
+    """Create the production network. libp2p is imported here because loading it takes about a second."""
     from p2p.libp2p_network import Libp2pNetwork
 
-    return Libp2pNetwork(configuration)
+    return Libp2pNetwork(config)
 
 
 async def run_node(
@@ -78,30 +82,33 @@ async def run_node(
     sync_file: SyncFile = sync_data,
     task_status: TaskStatus[NodeAddresses] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Run until cancelled; reports the addresses once all of them accept connections.
+    """Run a node until cancelled. The task counts as started once all ports accept connections.
 
-    Raises `LocalError` if the home is in use, belongs to another network or a port is taken,
-    `StoreError` or `InvariantViolation` if the node had to stop.
+    Raises:
+        LocalError: The home is in use or inconsistent with the genesis, or a port is busy.
+        StoreError: A disk operation failed.
+        InvariantViolation: The node detected an internal inconsistency.
     """
     index = find_validator_index(home)
     store = await trio.to_thread.run_sync(partial(_open_store, home, sync_file, is_validator=index is not None))
-    event_log = EventLog(home.path / EVENT_LOG_FILE)
-    wire_log = EventLog(home.path / WIRE_LOG_FILE if home.settings.is_wire_recorded else None)
-    try:
-        replica = await _load_replica(home, index, store)
-        network = make_network(make_network_config(home, index, make_verdict_validator(home.genesis)))
-        await _run_services(home, store, replica, network, event_log, wire_log, task_status)
-    except* (StoreError, InvariantViolation) as failures:
-        event_log.write("stopped", {"text": str(unwrap_exception_group(failures))})
-        raise
-    finally:
-        wire_log.close()
-        event_log.close()
-        store.close()
+    with ExitStack() as stack:
+        stack.callback(store.close)
+        log = stack.enter_context(open_log(home.path / EVENT_LOG_FILE, home.settings.log_level))
+        recorder = None
+        if home.settings.is_wire_recorded:
+            wire_log = stack.enter_context(open_log(home.path / WIRE_LOG_FILE))
+            recorder = WireRecorder(wire_log, [validator.name for validator in home.genesis.validators])
+        try:
+            replica = await _load_replica(home, index, store)
+            network = make_network(make_network_config(home, index, make_verdict_validator(home.genesis)))
+            await _run_services(home, store, replica, network, log, recorder, task_status)
+        except* (StoreError, InvariantViolation) as failures:
+            log.error("stopped", reason=str(unwrap_exception_group(failures)))
+            raise
 
 
 def unwrap_exception_group(error: BaseException) -> BaseException:
-    """Return the first error inside nested groups: what a person is told."""
+    """Return the first exception inside any nested exception groups."""
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
     return error
@@ -114,7 +121,7 @@ def _open_store(home: Home, sync_file: SyncFile, *, is_validator: bool) -> NodeS
 
 
 def make_verdict_gossip(home: Home, network: Network) -> VerdictGossip:
-    """Return where votes of executors leave and arrive; what a liar of a devnet says is made up here."""
+    """Create the gossip endpoint for executor votes. For a Byzantine devnet executor, it falsifies outgoing votes."""
     identity = find_executor_identity(home)
     if identity is None or not home.settings.behaviour:
         return VerdictGossip(network)
@@ -122,11 +129,11 @@ def make_verdict_gossip(home: Home, network: Network) -> VerdictGossip:
 
 
 async def _load_replica(home: Home, index: int | None, store: NodeStore) -> Replica:
-    """Execute the stored blocks above the newest snapshot again, beside the loop so that signals are heard."""
+    """Recover the replica from the store. Blocks are replayed in a thread so that signals can still stop the node."""
     config = ReplicaConfig(
         home.genesis,
         index,
-        None if index is None or home.keys.vote is None else Ed25519Signer(home.keys.vote),
+        None if index is None or home.keys.consensus is None else Ed25519Signer(home.keys.consensus),
         verify_ed25519,
         home.settings.is_lane_enabled,
         home.settings.is_gossip_enabled,
@@ -140,57 +147,57 @@ async def _run_services(
     store: NodeStore,
     replica: Replica,
     network: Network,
-    event_log: EventLog,
-    wire_log: EventLog,
+    log: FilteringBoundLogger,
+    recorder: WireRecorder | None,
     task_status: TaskStatus[NodeAddresses],
 ) -> None:
     genesis, settings, identity = home.genesis, home.settings, find_executor_identity(home)
     followers = FollowerServer(network, store, replica.get_evidence, frozenset(settings.allowed_peer_ids))
     gossip = GossipBatcher(network, is_sound=make_item_validator(genesis.item_rules))
     verdicts = make_verdict_gossip(home, network)
-    is_validator = home.keys.vote is not None
-    border = MessageRouter(
+    is_validator = home.keys.consensus is not None
+    router = MessageRouter(
         network,
         genesis,
         is_validator=is_validator,
         gossip=gossip,
         verdicts=verdicts,
         followers=followers,
-        event_log=event_log,
-        recorder=WireRecorder(wire_log, [validator.name for validator in genesis.validators]),
+        log=log,
+        recorder=recorder,
     )
-    reports = Publisher(border, gossip, verdicts, event_log, replica.engine.commitment)
-    driver = Driver(replica, store, reports, SystemClock(), genesis.item_rules, verify_ed25519)
-    counters = (border.counters, gossip.counters, verdicts.counters)
-    metrics = MetricsCollector(genesis, replica, driver, store, network, followers, counters)
-    queries = NodeBackend(
+    registry = CollectorRegistry()
+    publisher = Publisher(router, gossip, verdicts, log, replica.engine.commitment, registry)
+    driver = Driver(replica, store, publisher, genesis.item_rules, verify_ed25519, registry)
+    counters = (driver.counters, followers.counters, router.counters, gossip.counters, verdicts.counters)
+    registry.register(NodeCollector(genesis, replica, driver, store, network, followers, counters))
+    backend = NodeBackend(
         settings.name,
         genesis,
         replica,
         driver,
-        reports,
+        publisher,
         store.reader,
         durability=settings.durability,
         executes=None if identity is None else identity.rollup,
         accounts=home.accounts,
-        get_metrics=metrics.collect,
     )
     host, _, port = settings.rpc.rpartition(":")
     async with trio.open_nursery() as nursery:
         await _start_network(nursery, network)
-        rpc_port = await nursery.start(partial(serve_rpc, queries, RpcAddress(host, int(port))))
+        rpc_port = await nursery.start(partial(serve_rpc, backend, RpcAddress(host, int(port)), registry=registry))
         for task in (
-            partial(border.run, driver.inbox),
+            partial(router.run, driver.inbox),
             gossip.run,
             verdicts.run,
-            partial(followers.run, reports),
+            partial(followers.run, publisher),
             driver.run,
         ):
             nursery.start_soon(task)
         addresses = NodeAddresses(f"http://{host}:{rpc_port}", network.get_listen_addresses(), replica.observer_reason)
-        event_log.write(
-            "started", {"height": reports.height, "rpc": addresses.rpc, "observer_reason": addresses.observer_reason}
-        )
+        log.info("started", height=publisher.height, rpc=addresses.rpc)
+        if replica.observer_reason is not None:
+            log.warning("observer_mode", reason=replica.observer_reason)
         task_status.started(addresses)
 
 

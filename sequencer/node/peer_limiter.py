@@ -1,14 +1,14 @@
-"""Judge, by its number alone, whether a peer may say now what it says. Pure.
+"""Filter and rate-limit a validator's messages by type, before they are decoded.
 
-Promises: an answer is read only if it was asked for; a peer that has drawn more than its share
-of answers is served nothing until time has passed; HELLO is read once per connection. What is
-refused here has cost no decoding, no signature check and no disk.
+The message router keeps one `PeerLimiter` per connection. It drops unsolicited responses, repeated HELLOs and requests
+from a peer that has exhausted its byte budget. A dropped message costs no decoding, signature check or disk read.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 
+from p2p.rate_limit import TokenBucket
 from sequencer.types.peer_messages import (
     Batches,
     BlockHeaders,
@@ -25,13 +25,12 @@ from sequencer.types.peer_messages import (
 )
 
 RESPONSE_BYTES_PER_SECOND = 16 << 20
-"""Answers that one of up to four peers may draw from this node in the long run; more of them share what four may."""
+"""The sustained rate of responses to one peer."""
 RESPONSE_BURST_BYTES = 32 << 20
-"""The same at once, after a quiet time."""
 FULL_RATE_PEERS = 4
-"""Peers that may each draw the whole."""
+"""With more peers than this, each peer's budget shrinks so that the total stays constant."""
 HEADERS_SHARE = 1 / 4
-"""Of the same, once more for headers alone: a vote may wait for one of them while a debt for batches is paid back."""
+"""The relative size of the separate budget for headers, so that bulk downloads cannot delay a peer's vote."""
 REQUEST_COST_BYTES: dict[type, int] = {
     GetBlockHeaders: 128 << 10,
     GetBatches: 64 << 10,
@@ -39,9 +38,9 @@ REQUEST_COST_BYTES: dict[type, int] = {
     GetSnapshot: 2 << 20,
     GetSnapshotChunk: 64 << 10,
 }
-"""What a request costs beside its answer, in bytes: 32 blocks are read from the disk one by one."""
+"""The fixed charge for each request type, which covers disk reads. The response's size is charged in addition."""
 MAX_OUTSTANDING_REQUESTS = 256
-"""Requests of one kind to one peer for which an answer is still taken."""
+"""The most responses of one type that are expected from a peer at a time."""
 
 _RESPONSE_TYPES: dict[type, type] = {
     GetBlockHeaders: BlockHeaders,
@@ -53,66 +52,49 @@ _RESPONSE_TYPES: dict[type, type] = {
 
 
 class PeerLimiter:
-    """One connection with one validator, from its PeerUp on."""
+    """The request budget and the expected responses of one connected validator."""
 
     def __init__(self, counters: Counter[str], peers: int = 1) -> None:
-        """`peers`: how many there are; together they must not draw more than this node can give."""
+        """Create the limiter for one of `peers` validators. Dropped messages are counted in `counters`."""
         share = min(1.0, FULL_RATE_PEERS / max(1, peers))
-        self._headers, self._bulk = _Allowance(share * HEADERS_SHARE), _Allowance(share)
+        self._headers, self._bulk = _make_bucket(share * HEADERS_SHARE), _make_bucket(share)
         self._counters = counters
         self._outstanding: Counter[type] = Counter()
         self._has_hello = False
 
-    def on_sent(self, message: PeerMessage, size: int) -> None:
-        """A message of `size` bytes leaves: expect its answer, or charge the peer for the one that it asked for."""
-        answer = _RESPONSE_TYPES.get(type(message))
-        if answer is not None:
-            self._outstanding[answer] = min(self._outstanding[answer] + 1, MAX_OUTSTANDING_REQUESTS)
+    def on_sent(self, message: PeerMessage, size: int, now: float) -> None:
+        """Record an outgoing message: expect a response to a request, or charge the peer for a response."""
+        response_type = _RESPONSE_TYPES.get(type(message))
+        if response_type is not None:
+            self._outstanding[response_type] = min(self._outstanding[response_type] + 1, MAX_OUTSTANDING_REQUESTS)
         elif type(message) in _RESPONSE_TYPES.values():
-            self._get_allowance(type(message)).charge(size)
+            self._get_bucket(type(message)).charge(size, now)
 
     def admit(self, kind: type | None, now: float) -> bool:
-        """Tell whether to read a message of this kind; what is refused is counted."""
+        """Return whether an incoming message of type `kind` should be decoded, and charge for it if it is a request."""
         if kind is Hello:
-            # A peer whose process stood still greets again for each time that the connection broke
+            # This is not a violation. A peer that was suspended sends one HELLO for each reconnection that it missed.
             if self._has_hello:
                 self._counters["hellos_repeated"] += 1
                 return False
             self._has_hello = True
-        if kind in _RESPONSE_TYPES.values() and not self._take_answer(kind):
-            self._counters["answers_unasked"] += 1
-            return False
-        if kind in REQUEST_COST_BYTES and not self._get_allowance(kind).take(REQUEST_COST_BYTES[kind], now):
-            self._counters["requests_over_budget"] += 1
-            return False
+        elif kind is not None and kind in _RESPONSE_TYPES.values():
+            if not self._outstanding[kind]:
+                self._counters["responses_unsolicited"] += 1
+                return False
+            self._outstanding[kind] -= 1
+        elif kind in REQUEST_COST_BYTES:
+            # The size of the response is not known yet, so any peer that is not in debt is served.
+            bucket = self._get_bucket(kind)
+            if bucket.get_delay(now) > 0:
+                self._counters["requests_over_budget"] += 1
+                return False
+            bucket.charge(REQUEST_COST_BYTES[kind], now)
         return True
 
-    def _take_answer(self, kind: type | None) -> bool:
-        if kind is None or not self._outstanding[kind]:
-            return False
-        self._outstanding[kind] -= 1
-        return True
-
-    def _get_allowance(self, kind: type) -> _Allowance:
+    def _get_bucket(self, kind: type) -> TokenBucket:
         return self._headers if kind in (GetBlockHeaders, BlockHeaders) else self._bulk
 
 
-class _Allowance:
-    """What a peer may still draw, in bytes; it grows with time, and below zero nothing is served."""
-
-    def __init__(self, share: float) -> None:
-        self._bytes_per_second = RESPONSE_BYTES_PER_SECOND * share
-        self._burst_bytes = self._level = RESPONSE_BURST_BYTES * share
-        self._filled_at: float | None = None
-
-    def charge(self, size: int) -> None:
-        self._level -= size
-
-    def take(self, cost: int, now: float) -> bool:
-        since = now if self._filled_at is None else self._filled_at
-        self._level = min(self._burst_bytes, self._level + (now - since) * self._bytes_per_second)
-        self._filled_at = now
-        if self._level < 0:
-            return False
-        self._level -= cost
-        return True
+def _make_bucket(share: float) -> TokenBucket:
+    return TokenBucket(RESPONSE_BYTES_PER_SECOND * share, RESPONSE_BURST_BYTES * share)

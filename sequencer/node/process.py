@@ -1,7 +1,6 @@
-"""Run one node as a process of its own: signals, standard input, memory settings and the exit status.
+"""Run a node as an operating system process: tune the interpreter, handle signals and choose the exit status.
 
-Promises: SIGTERM, SIGINT, SIGHUP or a closed standard input (if watched) end it with status 0
-and no traceback; a disk or an invariant that failed ends it with one line and status 1.
+`sequencer node` and the devnet's child processes call `run_process`.
 """
 
 from __future__ import annotations
@@ -16,6 +15,7 @@ from functools import partial
 from importlib import import_module
 
 import trio
+from prometheus_client import disable_created_metrics
 
 from sequencer.errors import InvariantViolation, StoreError
 from sequencer.node.home import Home
@@ -23,20 +23,20 @@ from sequencer.node.node import NetworkFactory, NodeAddresses, make_libp2p_netwo
 
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 GC_THRESHOLDS = (100_000, 50, 1_000)
-"""The state is a large tree of small objects that live long; the defaults would walk it all the time."""
+"""The state is a large tree of long-lived objects, which the default thresholds would rescan constantly."""
 GIL_SWITCH_SECONDS = 0.000_5
-"""A worker thread gives the interpreter back to the loop after this long, not 5 ms: a vote must not wait for it."""
+"""With the default of 5 ms, a worker thread that holds the GIL would delay votes on the event loop."""
 DESCRIPTOR_LIMIT = 8_192
-"""Open files and sockets that a node asks the system for; many systems give 1,024 or 256 to who does not ask."""
+"""The requested limit on open files. Many systems default to 1,024 or 256."""
 
 
 def preload() -> None:
-    """Import all that a node needs, libp2p too, so that processes forked from this one share it."""
+    """Import libp2p now, so that forked node processes share its memory and start quickly."""
     import_module("p2p.libp2p_network")
 
 
 def raise_descriptor_limit() -> None:
-    """Take as many as the system lets us: connections of strangers and clients must leave some to the store."""
+    """Raise the soft limit on open files, so that connections cannot use up the descriptors that the store needs."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = DESCRIPTOR_LIMIT if hard == resource.RLIM_INFINITY else min(DESCRIPTOR_LIMIT, hard)
     if soft != resource.RLIM_INFINITY and soft < wanted:
@@ -50,11 +50,16 @@ def run_process(
     is_stdin_watched: bool,
     make_network: NetworkFactory = make_libp2p_network,
 ) -> int:
-    """Run until told to stop and return the exit status; `announce` is called once the node listens.
+    """Run a node, call `announce` once it is listening, and return the exit status.
 
-    Raises `LocalError` if the node cannot start.
+    The status is 0 after a stop signal or, with `is_stdin_watched`, the end of standard input. It is 1 after a disk
+    failure or a violated invariant.
+
+    Raises:
+        LocalError: The node cannot start.
     """
     raise_descriptor_limit()
+    disable_created_metrics()  # type: ignore[no-untyped-call]  # omits a `_created` series per counter
     gc.set_threshold(*GC_THRESHOLDS)
     sys.setswitchinterval(GIL_SWITCH_SECONDS)
     try:
@@ -83,7 +88,7 @@ async def _run(
 
 
 async def _stop_on_signal(scope: trio.CancelScope, task_status: trio.TaskStatus = trio.TASK_STATUS_IGNORED) -> None:  # type: ignore[name-defined]  # the stubs that libp2p brings lack it
-    """Cancel at the first signal; end the process at the second, whatever it is doing."""
+    """Cancel `scope` at the first stop signal."""
     with trio.open_signal_receiver(*STOP_SIGNALS) as signals:
         task_status.started()
         await anext(signals)
@@ -93,7 +98,7 @@ async def _stop_on_signal(scope: trio.CancelScope, task_status: trio.TaskStatus 
 
 
 async def _stop_on_closed_stdin(scope: trio.CancelScope) -> None:
-    """Cancel when whoever holds the other end of standard input is gone."""
+    """Cancel `scope` at the end of standard input, which indicates that the parent process has exited."""
     async with trio.lowlevel.FdStream(os.dup(sys.stdin.fileno())) as stdin:
         while await stdin.receive_some():
             pass

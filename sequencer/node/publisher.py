@@ -1,13 +1,20 @@
-"""Tell people and subscribers what the node did: executed blocks, certificates, alarms."""
+"""Deliver the replica's output to peers, RPC subscribers, the log and the metrics.
+
+The driver calls `Publisher` only after the writes that precede an effect are complete. `Publisher.height` is therefore
+the newest height that the RPC backend and the follower server can read from the store.
+"""
 
 from __future__ import annotations
 
+import time
+from collections import Counter
 from collections.abc import Sequence
 
 import trio
+from prometheus_client import CollectorRegistry, Histogram
+from structlog.typing import FilteringBoundLogger
 
 from sequencer.node.gossip import GossipBatcher
-from sequencer.node.logs import EventLog
 from sequencer.node.router import MessageRouter
 from sequencer.node.verdict_gossip import VerdictGossip
 from sequencer.types.attestation import ExecutorVote
@@ -20,100 +27,103 @@ from sequencer.types.primitives import Digest, Height, ValidatorIndex
 
 
 class Publisher:
-    """What left the replica and is durable: the driver's outside."""
+    """The driver's `EffectSink` in a running node."""
 
     def __init__(
         self,
-        border: MessageRouter,
+        router: MessageRouter,
         gossip: GossipBatcher,
         verdicts: VerdictGossip,
-        event_log: EventLog,
+        log: FilteringBoundLogger,
         newest: Commitment,
+        registry: CollectorRegistry,
     ) -> None:
         self.height: Height = newest.height
-        """Highest height that is finalized, executed and durable here."""
+        """The highest height that is executed and stored."""
         self.commitment: Digest = newest.digest
-        """What this node computed for that height."""
+        """The digest of this node's execution result at that height."""
         self.update_count = 0
-        """Blocks executed and certificates stored since start."""
-        self._router = border
+        """The number of blocks, certificates and peer snapshots stored since startup."""
+        self._router = router
         self._gossip = gossip
         self._verdicts = verdicts
-        self._event_log = event_log
+        self._log = log
+        self._block_latency = Histogram(
+            "sequencer_block_latency_seconds",
+            "Time from a block's timestamp until it is executed and stored.",
+            registry=registry,
+        )
+        self._block_items = Histogram(
+            "sequencer_block_items", "Items per block.", registry=registry, buckets=(0, 1, 4, 16, 64, 256, 1024, 4096)
+        )
         self._changed = trio.lowlevel.ParkingLot()
 
     def send(self, peer: ValidatorIndex, message: PeerMessage) -> None:
-        """Pass a message on."""
         self._router.send(peer, message)
 
     def broadcast(self, message: PeerMessage) -> None:
-        """Pass a message on."""
         self._router.broadcast(message)
 
     def ban(self, peer: ValidatorIndex, reason: str) -> None:
-        """Close the connections to a peer."""
         self._router.ban(peer, reason)
 
     def publish(self, items: Sequence[bytes]) -> None:
-        """Pass items on to gossip."""
         self._gossip.publish(items)
 
     def publish_votes(self, votes: Sequence[ExecutorVote]) -> None:
-        """Pass an executor's votes on to gossip. # A14"""
         self._verdicts.publish(votes)
 
     def on_executed(self, block: ExecutedBlock) -> None:
-        """Note a block that is executed and stored."""
         if block.header.height <= self.height:
-            return  # executed again at the start
+            return  # This block was replayed during recovery.
         self.height, self.commitment = block.header.height, block.commitment.digest
         self._notify()
-        self._event_log.write("block", summarize(block))
-        for result in block.results:
-            if result.status is not Status.INADMISSIBLE:
-                members = {"id": result.item_id.hex(), "height": block.header.height, "status": result.status.name}
-                self._event_log.write("bundle", {**members, "reason": result.reason})
+        self._block_latency.observe(max(0.0, time.time() - block.header.time_ms / 1000))
+        self._block_items.observe(len(block.results))
+        self._log_block(block)
 
     def on_certified(self, height: Height) -> None:
-        """Note a certificate that is stored."""
         self._notify()
 
     def on_evidence(self, evidence: Evidence) -> None:
-        """Note that a validator is proven faulty. # X1-X7"""
-        members = {"rule": evidence.kind.rule, "validator": evidence.signer, "number": evidence.number}
-        self._event_log.write("evidence", {**members, "id": compute_evidence_id(evidence).hex()})
+        self._log.warning(
+            "evidence_stored",
+            rule=evidence.kind.rule,
+            validator=evidence.signer,
+            number=evidence.number,
+            id=compute_evidence_id(evidence).hex(),
+        )
 
     def on_installed(self, commitment: Commitment) -> None:
-        """Note a snapshot from peers that is stored. # R2"""
         self.height, self.commitment = commitment.height, commitment.digest
         self._notify()
-        members = {"height": commitment.height, "commitment": commitment.digest.hex()}
-        self._event_log.write("snapshot_installed", members)
+        self._log.info("snapshot_installed", height=commitment.height, commitment=commitment.digest.hex())
 
     def on_alarm(self, reason: str) -> None:
-        """Note that the replica has stopped signing."""
-        self._event_log.write("alarm", {"text": reason})
+        self._log.error("alarm", reason=reason)
 
     def _notify(self) -> None:
         self.update_count += 1
         self._changed.unpark_all()
 
     async def wait_for_update(self, seen: int) -> int:
-        """Return `news` once it is above `seen`."""
+        """Wait until `update_count` exceeds `seen`, and return it."""
         while self.update_count <= seen:
             await self._changed.park()
         return self.update_count
 
-
-def summarize(block: ExecutedBlock) -> dict[str, object]:
-    """Return the members of a block's line."""
-    counts = {status: sum(result.status is status for result in block.results) for status in Status}
-    return {
-        "height": block.header.height,
-        "view": block.header.view,
-        "digest": block.header.digest.hex(),
-        "commitment": block.commitment.digest.hex(),
-        "committed": counts[Status.COMMIT],
-        "aborted": counts[Status.ABORT],
-        "inadmissible": counts[Status.INADMISSIBLE],
-    }
+    def _log_block(self, block: ExecutedBlock) -> None:
+        counts = Counter(result.status for result in block.results)
+        log = self._log.bind(height=block.header.height)
+        log.info(
+            "block_executed",
+            view=block.header.view,
+            digest=block.header.digest.hex(),
+            commitment=block.commitment.digest.hex(),
+            committed=counts[Status.COMMIT],
+            aborted=counts[Status.ABORT],
+            inadmissible=counts[Status.INADMISSIBLE],
+        )
+        for result in block.results:
+            if result.status is not Status.INADMISSIBLE:
+                log.debug("item_executed", id=result.item_id.hex(), status=result.status.name, reason=result.reason)

@@ -1,9 +1,8 @@
-"""Translate between the network, which knows names and bytes, and the replica, which knows validators and messages.
+"""Translate between the network's peer names and bytes and the replica's validator indices and messages.
 
-Promises: bytes become typed messages here and nowhere else; a peer whose bytes are no message
-of the channel is banned for 60 s and counted, and nothing more of it is read; `Conversation`
-says what is not even decoded. A full node reaches validators over the open
-channel, on which only catch-up travels. # G4
+Incoming messages are filtered by type and then decoded. Messages from validators and gossip go to the driver's inbox.
+Requests from followers (full nodes and executors) go to the `FollowerServer`. A peer that sends an undecodable message
+is banned (G4).
 """
 
 from __future__ import annotations
@@ -11,14 +10,15 @@ from __future__ import annotations
 from collections import Counter
 
 import trio
+from structlog.typing import FilteringBoundLogger
 
 from p2p.network import FollowerDown, FollowerUp, GossipArrived, MessageArrived, Network, PeerDown, PeerUp
-from p2p.protocols import ChannelName
+from p2p.protocols import BAN_SECONDS, ChannelName
 from sequencer.errors import DecodeError, PeerError
 from sequencer.node.driver import Inbox
 from sequencer.node.follower_server import FollowerServer
 from sequencer.node.gossip import GossipBatcher
-from sequencer.node.logs import EventLog, WireRecorder
+from sequencer.node.logs import WireRecorder
 from sequencer.node.peer_limiter import PeerLimiter
 from sequencer.node.verdict_gossip import VerdictGossip
 from sequencer.types.events import (
@@ -39,12 +39,9 @@ from sequencer.types.peer_messages import (
 )
 from sequencer.types.primitives import ValidatorIndex
 
-BAN_SECONDS = 60.0
-"""How long a peer that broke the protocol is refused."""
-
 
 class MessageRouter:
-    """Both directions of one node's traffic."""
+    """Encodes a node's outgoing messages, and decodes and dispatches its incoming ones."""
 
     def __init__(
         self,
@@ -55,8 +52,8 @@ class MessageRouter:
         gossip: GossipBatcher,
         verdicts: VerdictGossip,
         followers: FollowerServer,
-        event_log: EventLog,
-        recorder: WireRecorder,
+        log: FilteringBoundLogger,
+        recorder: WireRecorder | None,
     ) -> None:
         self.counters: Counter[str] = Counter()
         self._network = network
@@ -66,18 +63,18 @@ class MessageRouter:
         self._gossip = gossip
         self._verdicts = verdicts
         self._followers = followers
-        self._event_log = event_log
+        self._log = log
         self._recorder = recorder
         self._limiters: dict[str, PeerLimiter] = {}
         self._banned: set[str] = set()
-        """Who was banned and has not connected again; what is still queued of them is dropped."""
+        """Banned peers that have not reconnected. Their messages that are still queued are dropped."""
 
     def send(self, peer: ValidatorIndex, message: PeerMessage) -> None:
-        """Queue a message for one validator; lost if its channel is down or full."""
+        """Queue a message for one validator. It is dropped if the peer is down or its queue is full."""
         if self._is_sendable(message):
             name, channel, payload = self._names[peer], self._get_channel_name(message), encode_message(message)
             if name in self._limiters:
-                self._limiters[name].on_sent(message, len(payload))
+                self._limiters[name].on_sent(message, len(payload), trio.current_time())
             if not self._network.send(name, channel, payload):
                 self.counters[f"{channel}_not_sent"] += 1
 
@@ -87,7 +84,7 @@ class MessageRouter:
             self._network.broadcast(self._get_channel_name(message), encode_message(message))
 
     def ban(self, peer: ValidatorIndex, reason: str) -> None:
-        """Close the connections to a validator that broke the protocol."""
+        """Disconnect a validator that violated the protocol, and reject it for `BAN_SECONDS`."""
         self._ban(self._names[peer], reason)
 
     def _ban(self, name: str, reason: str) -> None:
@@ -95,11 +92,11 @@ class MessageRouter:
             return
         self._banned.add(name)
         self.counters["peers_banned"] += 1
-        self._event_log.write("fault", {"peer": name, "text": f"banned for {BAN_SECONDS:g} s: {reason}"})
+        self._log.warning("peer_banned", peer=name, seconds=BAN_SECONDS, reason=reason)
         self._network.ban(name, BAN_SECONDS)
 
     def _is_sendable(self, message: PeerMessage) -> bool:
-        """A full node only asks: nobody hears anything else of a stranger."""
+        # Validators accept only requests from a full node.
         return self._is_validator or self._followers.is_request(type(message))
 
     def _get_channel_name(self, message: PeerMessage) -> ChannelName:
@@ -108,17 +105,17 @@ class MessageRouter:
         return "votes" if get_channel(message) is Channel.VOTES else "data"
 
     async def run(self, inbox: Inbox) -> None:
-        """Hand everything that arrives to the inbox, until the network stops."""
+        """Dispatch network events until the network stops."""
         async for event in self._network.events:
             match event:
                 case PeerUp(name):
                     self._banned.discard(name)
                     self._limiters[name] = PeerLimiter(self.counters, len(self._indices) - 1)
-                    self._event_log.write("peer_up", {"peer": name})
+                    self._log.info("peer_connected", peer=name)
                     await inbox.put(PeerConnected(self._indices[name]))
                 case PeerDown(name):
                     del self._limiters[name]
-                    self._event_log.write("fault", {"peer": name, "text": "connection lost"})
+                    self._log.warning("peer_disconnected", peer=name)
                     await inbox.put(PeerDisconnected(self._indices[name]))
                 case MessageArrived():
                     await self._receive(event, inbox)
@@ -154,19 +151,20 @@ class MessageRouter:
         if sender is None:
             self._followers.receive(event.name, message)
             return
-        self._recorder.record(sender, message)
+        if self._recorder is not None:
+            self._recorder.record(sender, message)
         await inbox.put(MessageReceived(sender, message))
 
     def _decode(self, event: MessageArrived) -> PeerMessage | None:
-        """Return the message, None if it is refused unread; raises `DecodeError` and `PeerError`."""
-        conversation = self._limiters.get(event.name)
+        """Return the decoded message, or None if it was filtered out. Raises `PeerError` if it is malformed."""
+        limiter = self._limiters.get(event.name)
         kind = peek_message_type(event.payload)
-        if conversation is not None and not conversation.admit(kind, trio.current_time()):
+        if limiter is not None and not limiter.admit(kind, trio.current_time()):
             return None
         if event.name not in self._indices and not self._followers.is_request(kind):
             self._followers.reject(event.name)
             return None
-        # On the open channel only catch-up and evidence travel, as messages of the data channel.
+        # The open channel carries a subset of the data channel's message types.
         channel = Channel.VOTES if event.channel == "votes" else Channel.DATA
         try:
             return decode_message(event.payload, channel)

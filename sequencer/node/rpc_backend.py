@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 import trio
 
@@ -28,7 +28,6 @@ from sequencer.rpc.backend import (
     BlockRecord,
     DevAccount,
     HeightNotRetainedError,
-    Metric,
     NodeStatus,
     NotExecutedError,
     RollupStatus,
@@ -93,12 +92,6 @@ HALT_REASON = "too many commitments lack a certificate: leaders propose empty bl
 _T = TypeVar("_T")
 
 
-class MetricsSource(Protocol):
-    """Who has numbers to show."""
-
-    def __call__(self) -> tuple[Metric, ...]: ...
-
-
 class NodeBackend:
     """One node's answers. Keeps the promises of `rpc.queries.Queries`."""
 
@@ -114,7 +107,6 @@ class NodeBackend:
         durability: str,
         executes: RollupId | None,
         accounts: Sequence[DevAccount] | None,
-        get_metrics: MetricsSource,
     ) -> None:
         self._name = name
         self._genesis = genesis
@@ -125,7 +117,6 @@ class NodeBackend:
         self._durability = durability
         self._executes = executes
         self._accounts = None if accounts is None else tuple(accounts)
-        self._get_metrics = get_metrics
         self._limiter = trio.CapacityLimiter(READ_THREADS)
 
     async def _read(self, work: Callable[..., _T], *arguments: object) -> _T:
@@ -300,10 +291,6 @@ class NodeBackend:
     def get_dev_accounts(self) -> tuple[DevAccount, ...] | None:
         """Return the accounts of a devnet."""
         return self._accounts
-
-    def get_metrics(self) -> tuple[Metric, ...]:
-        """Return every sample."""
-        return self._get_metrics()
 
     async def wait_for_update(self, seen: int) -> int:
         """Return the number of news once it is above `seen`."""

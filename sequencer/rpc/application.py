@@ -6,20 +6,22 @@ import math
 from collections.abc import Awaitable, Callable
 
 import trio
+from prometheus_client import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
-from starlette.responses import JSONResponse, PlainTextResponse, Response
+from starlette.responses import JSONResponse, Response
 from starlette.routing import Route
 
+from p2p.rate_limit import RateLimiter
 from sequencer.api.errors import ErrorCode, RpcError
-from sequencer.rpc.backend import Metric, NodeStatus, RpcBackend, UnavailableError
+from sequencer.rpc.backend import NodeStatus, RpcBackend, UnavailableError
 from sequencer.rpc.connections import EVENTS_PATH
 from sequencer.rpc.dispatch import RpcDispatcher, encode_error
 from sequencer.rpc.events import EventStream, read_start_height
 from sequencer.rpc.guard import HttpError, RequestGuard
-from sequencer.rpc.limits import CapacityCounter, RateLimiter, RpcLimits
-from sequencer.rpc.metrics import render_metrics
+from sequencer.rpc.limits import MAX_ADDRESSES, CapacityCounter, RpcLimits
+from sequencer.rpc.metrics import RpcMetrics
 
 RouteHandler = Callable[[Request], Awaitable[Response]]
 
@@ -28,19 +30,26 @@ STALE_BLOCKS = 1
 
 
 class RpcApplication:
-    """The routes of one node; `get_own_metrics` tells what was refused."""
+    """The HTTP routes of one node."""
 
-    def __init__(self, queries: RpcBackend, dispatcher: RpcDispatcher, guard: RequestGuard, limits: RpcLimits) -> None:
+    def __init__(
+        self,
+        queries: RpcBackend,
+        dispatcher: RpcDispatcher,
+        guard: RequestGuard,
+        limits: RpcLimits,
+        metrics: RpcMetrics,
+    ) -> None:
         self._queries = queries
         self._dispatcher = dispatcher
         self._guard = guard
         self._limits = limits
-        self._rates = RateLimiter(limits.rate_per_second, limits.rate_burst)
+        self._rates = RateLimiter(limits.rate_per_second, limits.rate_burst, MAX_ADDRESSES)
         self._bodies = CapacityCounter(limits.body_budget_bytes)
         self._requests = CapacityCounter(limits.max_requests)
         self._streams = CapacityCounter(limits.max_streams)
-        self._refused: dict[int, int] = {}
-        self.get_connection_metrics: Callable[[], tuple[Metric, ...]] = tuple
+        self._metrics = metrics
+        metrics.streams.set_function(lambda: self._streams.used)
         self.asgi = Starlette(
             routes=[
                 Route("/", self._guarded(self._answer_rpc), methods=["POST"]),
@@ -66,7 +75,7 @@ class RpcApplication:
         return answer
 
     def _refuse(self, error: HttpError) -> Response:
-        self._refused[error.http_status] = self._refused.get(error.http_status, 0) + 1
+        self._metrics.rejected.labels(error.http_status).inc()
         # The body may not have been read: the connection cannot serve another request.
         headers = {"connection": "close"}
         if error.http_status == 429 and error.data is not None:
@@ -95,13 +104,13 @@ class RpcApplication:
 
     def _charge_http(self, address: str, units: int) -> None:
         """Refuse a request of an address that has no unit left, before its body is read or parsed."""
-        wait = self._rates.take(address, units, trio.current_time())
+        wait = self._rates.acquire(address, units, trio.current_time())
         if wait > 0:
             data: dict[str, object] = {"limit": "rate", "retry_after_seconds": math.ceil(wait)}
             raise HttpError(429, "too many requests from this address", ErrorCode.LIMIT_EXCEEDED, data)
 
     def _charge(self, address: str, units: int) -> None:
-        wait = self._rates.take(address, units, trio.current_time())
+        wait = self._rates.acquire(address, units, trio.current_time())
         if wait > 0:
             data = {"limit": "rate", "retry_after_seconds": math.ceil(wait)}
             raise RpcError(ErrorCode.LIMIT_EXCEEDED, f"rate limit: {units} units are not granted now", data)
@@ -155,25 +164,7 @@ class RpcApplication:
         )
 
     async def _answer_metrics(self, request: Request) -> Response:
-        text = render_metrics((*self._queries.get_metrics(), *self.get_own_metrics()))
-        return PlainTextResponse(text, media_type="text/plain; version=0.0.4")
-
-    def get_own_metrics(self) -> tuple[Metric, ...]:
-        """Return what this server counted."""
-        calls = [
-            Metric("sequencer_rpc_calls_total", "counter", "Calls by method.", count, {"method": name})
-            for name, count in self._dispatcher.calls.items()
-        ]
-        errors = [
-            Metric("sequencer_rpc_errors_total", "counter", "Error answers by code.", count, {"code": str(code)})
-            for code, count in self._dispatcher.errors.items()
-        ]
-        refused = [
-            Metric("sequencer_rpc_refused_total", "counter", "Refused HTTP requests.", count, {"status": str(status)})
-            for status, count in sorted(self._refused.items())
-        ]
-        streams = Metric("sequencer_rpc_streams", "gauge", "Open event streams.", self._streams.used)
-        return (*calls, *errors, *refused, streams, *self.get_connection_metrics())
+        return Response(generate_latest(self._metrics.registry), media_type=CONTENT_TYPE_PLAIN_0_0_4)
 
 
 async def _receive(request: Request) -> tuple[bytes, bool]:

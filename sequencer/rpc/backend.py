@@ -9,7 +9,7 @@ Nothing here changes state but `submit_items`.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Protocol
 
 from sequencer.errors import LocalError
@@ -155,19 +155,6 @@ class DevAccount:
     """32-byte Ed25519 seed."""
 
 
-@dataclass(frozen=True, slots=True)
-class Metric:
-    """One sample for `GET /metrics`, in Prometheus' terms."""
-
-    name: str
-    """Full name, unit last: `sequencer_height`, `sequencer_store_sync_seconds`."""
-    kind: str
-    """`gauge` or `counter`."""
-    help: str
-    value: float
-    labels: Mapping[str, str] = field(default_factory=dict)
-
-
 class RpcBackend(Protocol):
     """What a node answers. Digests, keys and addresses have 32 bytes; heights start at 1."""
 
@@ -249,9 +236,6 @@ class RpcBackend(Protocol):
 
     def get_dev_accounts(self) -> tuple[DevAccount, ...] | None:
         """Return the accounts of a devnet; None on any other network, where `dev_*` does not exist."""
-
-    def get_metrics(self) -> tuple[Metric, ...]:
-        """Return every sample; samples of one name stand together."""
 
     async def wait_for_update(self, seen: int) -> int:
         """Return the number of blocks executed and certificates stored since start, once it is above `seen`.

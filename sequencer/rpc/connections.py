@@ -23,8 +23,8 @@ from hypercorn.trio.worker_context import WorkerContext
 from hypercorn.typing import ASGIFramework
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from sequencer.rpc.backend import Metric
 from sequencer.rpc.limits import RpcLimits
+from sequencer.rpc.metrics import RpcMetrics
 
 _LOG = logging.getLogger(__name__)
 
@@ -97,7 +97,7 @@ class HttpConnection:
 class ConnectionManager:
     """The open connections, those that were idle longest first."""
 
-    def __init__(self, app: ASGIApp, limits: RpcLimits) -> None:
+    def __init__(self, app: ASGIApp, limits: RpcLimits, metrics: RpcMetrics) -> None:
         self._app = ASGIWrapper(cast(ASGIFramework, self._track))
         self._inner = app
         self._limits = limits
@@ -105,24 +105,11 @@ class ConnectionManager:
         self._context = WorkerContext(None)
         self._idle: OrderedDict[ClientAddress, HttpConnection] = OrderedDict()
         self._busy: dict[ClientAddress, HttpConnection] = {}
-        self.dropped = 0
-        """Connections closed or refused because the table was full, or because they asked for HTTP/2."""
-        self.broken = 0
-        """Connections that an error in the HTTP library ended; clients can provoke some, so they are not logged."""
+        self._metrics = metrics
+        metrics.connections.set_function(self.__len__)
 
     def __len__(self) -> int:
         return len(self._idle) + len(self._busy)
-
-    def get_metrics(self) -> tuple[Metric, ...]:
-        """Return what was counted."""
-        prefix = "sequencer_rpc_connections"
-        return (
-            Metric(prefix, "gauge", "Open HTTP connections.", len(self)),
-            Metric(f"{prefix}_dropped_total", "counter", "Connections dropped at a limit.", self.dropped),
-            Metric(
-                f"{prefix}_broken_total", "counter", "Connections ended by an error in the HTTP library.", self.broken
-            ),
-        )
 
     async def serve(self, listeners: list[trio.SocketListener]) -> None:
         """Accept and serve until cancelled; then every connection is closed."""
@@ -139,7 +126,7 @@ class ConnectionManager:
             with connection.scope:
                 await self._speak_http1(stream)
         except Exception:  # noqa: BLE001 # edge of one connection: counted and closed; the others go on
-            self.broken += 1
+            self._metrics.connections_broken.inc()
             _LOG.debug("connection ended by an error in the HTTP library", exc_info=True)
         finally:
             self._idle.pop(client, None)
@@ -150,13 +137,13 @@ class ConnectionManager:
         try:
             await Http1Server(self._app, self._config, self._context, {}, stream)  # type: ignore[arg-type] # duck-typed
         except* (H2CProtocolRequiredError, H2ProtocolAssumedError):
-            self.dropped += 1
+            self._metrics.connections_dropped.inc()
 
     def _make_room(self) -> bool:
         """End the connection that was idle longest if the table is full; tell whether there is room."""
         if len(self) < self._limits.max_connections:
             return True
-        self.dropped += 1
+        self._metrics.connections_dropped.inc()
         if not self._idle:
             return False
         _, oldest = self._idle.popitem(last=False)

@@ -14,6 +14,7 @@ from sequencer.api.errors import ConditionLimitError, ErrorCode, RpcError
 from sequencer.errors import DecodeError, InvariantViolation, LocalError
 from sequencer.rpc.backend import HeightNotRetainedError, NotExecutedError, RpcBackend, UnavailableError
 from sequencer.rpc.limits import RpcLimits
+from sequencer.rpc.metrics import RpcMetrics
 
 _LOG = logging.getLogger(__name__)
 
@@ -43,12 +44,13 @@ class Method:
 class RpcDispatcher:
     """Answers request bodies from a table of methods; counts calls and faults."""
 
-    def __init__(self, queries: RpcBackend, methods: Mapping[str, Method], limits: RpcLimits) -> None:
+    def __init__(
+        self, queries: RpcBackend, methods: Mapping[str, Method], limits: RpcLimits, metrics: RpcMetrics
+    ) -> None:
         self._queries = queries
         self._methods = methods
         self._limits = limits
-        self.calls: dict[str, int] = dict.fromkeys(sorted(methods), 0)
-        self.errors: dict[int, int] = dict.fromkeys(sorted(int(code) for code in ErrorCode), 0)
+        self._metrics = metrics
         self._is_violated = trio.Event()
         self._violation = InvariantViolation("none")
 
@@ -105,10 +107,9 @@ class RpcDispatcher:
         method = self._methods.get(name)
         if method is None:
             raise RpcError(ErrorCode.METHOD_NOT_FOUND, f"there is no method {name[:64]!r}")
-        self.calls[name] += 1
         try:
             read = _read_parameters(parameters, method.parameters)
-            with trio.fail_at(deadline):
+            with self._metrics.call_seconds.labels(name).time(), trio.fail_at(deadline):
                 return await method.answer(CallContext(self._queries, read, self._limits, charge))
         except ConditionLimitError as error:
             raise RpcError(ErrorCode.LIMIT_EXCEEDED, str(error), {"limit": "conditions", "path": error.path}) from None
@@ -137,7 +138,7 @@ class RpcDispatcher:
             raise RpcError(ErrorCode.INTERNAL_ERROR, f"internal error ({type(error).__name__})") from error
 
     def _refuse(self, request_id: object, error: RpcError) -> dict[str, object]:
-        self.errors[int(error.code)] += 1
+        self._metrics.errors.labels(int(error.code)).inc()
         return {"jsonrpc": "2.0", "id": request_id, "error": error.to_json()}
 
 

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from dataclasses import dataclass
-
-from sequencer.errors import LocalError
 
 MAX_ADDRESSES = 4_096
 """Source addresses whose rate is remembered; beyond it the one that was quiet longest is forgotten."""
@@ -43,27 +40,6 @@ class RpcLimits:
     """Calls of one JSON-RPC batch."""
     max_response_bytes: int = 2 << 20
     """Bytes of one answer, about 20 ms of work; further calls of a batch get -32005, lists are cut and say `next`."""
-
-
-class RateLimiter:
-    """Grants units to each source address from a bucket that refills with time."""
-
-    def __init__(self, rate_per_second: float, burst: float) -> None:
-        if rate_per_second <= 0 or burst < 1:
-            raise LocalError("rate_per_second must be above 0 and rate_burst at least 1")
-        self._rate = rate_per_second
-        self._burst = burst
-        self._buckets: OrderedDict[str, tuple[float, float]] = OrderedDict()
-
-    def take(self, address: str, units: float, now: float) -> float:
-        """Take `units`; return 0, or if they are not there the seconds until they will be (nothing is taken)."""
-        level, then = self._buckets.pop(address, (self._burst, now))
-        level = min(self._burst, level + (now - then) * self._rate)
-        is_granted = level >= units
-        self._buckets[address] = (level - units if is_granted else level, now)
-        if len(self._buckets) > MAX_ADDRESSES:
-            self._buckets.popitem(last=False)
-        return 0.0 if is_granted else (units - level) / self._rate
 
 
 class CapacityCounter:

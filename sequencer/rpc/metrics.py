@@ -1,30 +1,26 @@
-"""Write metrics in Prometheus' text format, version 0.0.4."""
+"""The Prometheus metrics of the RPC server, shared by its connection, HTTP and JSON-RPC layers."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram
 
-from sequencer.rpc.backend import Metric
-
-
-def render_metrics(metrics: Iterable[Metric]) -> str:
-    """Return one line per sample, with HELP and TYPE before the first of each name."""
-    by_name: dict[str, list[Metric]] = {}
-    for metric in metrics:
-        by_name.setdefault(metric.name, []).append(metric)
-    lines = []
-    for name, samples in by_name.items():
-        lines += [f"# HELP {name} {_escape(samples[0].help)}", f"# TYPE {name} {samples[0].kind}"]
-        lines += [f"{name}{_render_labels(sample)} {sample.value:.17g}" for sample in samples]
-    return "\n".join(lines) + "\n"
+_CALL_BUCKETS = (0.001, 0.005, 0.025, 0.1, 0.25, 1, 2.5, 10)
 
 
-def _render_labels(metric: Metric) -> str:
-    if not metric.labels:
-        return ""
-    pairs = ",".join(f'{name}="{_escape(value)}"' for name, value in sorted(metric.labels.items()))
-    return f"{{{pairs}}}"
+class RpcMetrics:
+    """Adds the server's metrics to the registry that `GET /metrics` exposes."""
 
+    def __init__(self, registry: CollectorRegistry) -> None:
+        def counter(name: str, description: str, *labels: str) -> Counter:
+            return Counter(f"sequencer_rpc_{name}", description, labels, registry=registry)
 
-def _escape(text: str) -> str:
-    return text.replace("\\", "\\\\").replace("\n", "\\n").replace('"', '\\"')
+        self.registry = registry
+        self.call_seconds = Histogram(
+            "sequencer_rpc_call_seconds", "Duration of calls.", ["method"], registry=registry, buckets=_CALL_BUCKETS
+        )
+        self.errors = counter("errors", "JSON-RPC error responses.", "code")
+        self.rejected = counter("rejected", "Rejected HTTP requests.", "status")
+        self.streams = Gauge("sequencer_rpc_streams", "Open event streams.", registry=registry)
+        self.connections = Gauge("sequencer_rpc_connections", "Open HTTP connections.", registry=registry)
+        self.connections_dropped = counter("connections_dropped", "Connections closed at the limit or for HTTP/2.")
+        self.connections_broken = counter("connections_broken", "Connections ended by an error in the HTTP library.")

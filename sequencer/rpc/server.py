@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 import trio
+from prometheus_client import CollectorRegistry
 
 from sequencer.errors import LocalError
 from sequencer.rpc.application import RpcApplication
@@ -16,6 +17,7 @@ from sequencer.rpc.dispatch import RpcDispatcher
 from sequencer.rpc.guard import RequestGuard
 from sequencer.rpc.limits import RpcLimits
 from sequencer.rpc.methods import METHODS
+from sequencer.rpc.metrics import RpcMetrics
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # the type stubs of trio that libp2p brings lack trio.TaskStatus
@@ -40,6 +42,7 @@ async def serve_rpc(
     address: RpcAddress,
     limits: RpcLimits | None = None,
     *,
+    registry: CollectorRegistry | None = None,
     task_status: TaskStatus[int] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Serve until cancelled; reports the port once it listens.
@@ -47,15 +50,15 @@ async def serve_rpc(
     Raises `LocalError` if the port cannot be bound, `InvariantViolation` if an answer met one.
     """
     limits = limits or RpcLimits()
-    dispatcher = RpcDispatcher(queries, METHODS, limits)
+    metrics = RpcMetrics(registry or CollectorRegistry())
+    dispatcher = RpcDispatcher(queries, METHODS, limits, metrics)
     guard = RequestGuard((*address.allowed_hosts, f"[{address.host}]" if ":" in address.host else address.host))
-    application = RpcApplication(queries, dispatcher, guard, limits)
+    application = RpcApplication(queries, dispatcher, guard, limits, metrics)
     try:
         listeners = await trio.open_tcp_listeners(address.port, host=address.host, backlog=LISTEN_BACKLOG)
     except OSError as error:
         raise LocalError(f"cannot listen on {address.host} port {address.port}: {error.strerror or error}") from None
-    connections = ConnectionManager(application.asgi, limits)
-    application.get_connection_metrics = connections.get_metrics
+    connections = ConnectionManager(application.asgi, limits, metrics)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(dispatcher.watch_invariants)
         nursery.start_soon(connections.serve, listeners)

@@ -6,8 +6,9 @@ import threading
 from collections.abc import Callable, Sequence
 
 import trio
+from prometheus_client import CollectorRegistry
 
-from sequencer.node.driver import Driver, SystemClock
+from sequencer.node.driver import Driver
 from sequencer.store.interface import StoreEffect
 from sequencer.types.attestation import ExecutorVote
 from sequencer.types.batch import Batch
@@ -158,4 +159,4 @@ def make_send(number: int) -> Send:
 
 def make_driver(core: ScriptedCore, store: GatedStore, outside: RecordingSink) -> Driver:
     rules = ItemRules(bytes(32), frozenset({1}), {}, 6)
-    return Driver(core, store, outside, SystemClock(), rules, lambda key, message, signature: True)
+    return Driver(core, store, outside, rules, lambda key, message, signature: True, CollectorRegistry())

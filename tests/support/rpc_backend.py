@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from hashlib import sha256
 
@@ -22,7 +22,6 @@ from sequencer.rpc.backend import (
     BlockRecord,
     DevAccount,
     HeightNotRetainedError,
-    Metric,
     NodeStatus,
     NotExecutedError,
     TransactionRecord,
@@ -340,10 +339,6 @@ class InMemoryBackend:
             return None
         seed = sha256(b"alice").digest()
         return (DevAccount("alice", ALICE.public_key, seed),)
-
-    def get_metrics(self) -> tuple[Metric, ...]:
-        labels: Mapping[str, str] = {"name": "val0"}
-        return (Metric("sequencer_height", "gauge", "Executed height.", self.engine.height, labels),)
 
     async def wait_for_update(self, seen: int) -> int:
         while self._news <= seen:

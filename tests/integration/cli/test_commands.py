@@ -11,6 +11,7 @@ import trio
 from sequencer.cli.bundle import EXAMPLE
 from sequencer.devnet.network import DevnetConfig, generate_network
 from sequencer.devnet.rollups import DEFAULT_ROLLUPS
+from sequencer.keys import write_key
 from sequencer.rpc.server import RpcAddress, serve_rpc
 from tests.integration.cli.conftest import CommandResult, InstantNode, Shell
 
@@ -109,8 +110,8 @@ async def test_transfer_is_sent_and_becomes_final(shell: Shell) -> None:
 async def test_transfer_of_an_account_with_a_key_file_is_signed_by_it(shell: Shell) -> None:
     """Outside a devnet the key comes from a file."""
     alice = next(account for account in shell.node.network.accounts if account.name == "alice")
-    key = shell.directory / "my.key"
-    key.write_text(alice.seed.hex() + "\n")
+    key = shell.directory / "my.pem"
+    write_key(key, alice.seed)
     done = await shell.run_json("tx", "send", "--from", str(key), "--to", "bob", "--amount", "1")
     assert done.result["status"] == "committed"
 

@@ -49,7 +49,7 @@ async def connect_liar(cluster: NodeCluster, nursery: trio.Nursery) -> Network:
 
 def sign_vote(cluster: NodeCluster, kind: VoteKind, view: int, digest: bytes) -> bytes:
     """Return a vote of val3 as it travels."""
-    key = read_home(cluster.get_home(LIAR)).keys.vote
+    key = read_home(cluster.get_home(LIAR)).keys.consensus
     assert key is not None
     message = compute_signing_bytes(cluster.genesis.chain_id, 0, SignatureKind(kind), view, digest)
     return encode_message(Vote(kind, 0, view, digest, Ed25519Signer(key).sign(message)))

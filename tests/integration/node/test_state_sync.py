@@ -68,7 +68,7 @@ async def test_empty_full_node_joins_by_snapshot(nursery: trio.Nursery, tmp_path
     assert await get_commitment(cluster, FULL, height + 2) == await get_commitment(cluster, "val1", height + 2)
     status = await get_status(cluster, FULL)
     assert (status["role"], status["alarm"], status["liars"]) == ("full", None, {})
-    asked = [await cluster.get_metrics(name, "sequencer_follower_lowest_height_asked") for name in NAMES]
+    asked = [await cluster.get_metrics(name, "sequencer_follower_lowest_requested_height") for name in NAMES]
     assert min(lowest for samples in asked for lowest in samples) == read_snapshot_height(cluster, FULL) + 1 > RETAIN
     nursery.cancel_scope.cancel()
 

@@ -469,9 +469,8 @@ async def test_metrics_are_in_prometheus_format(served: RunningServer) -> None:
     await get(served, "seq_status")
     async with httpx.AsyncClient(trust_env=False) as http:
         lines = (await http.get(served.url + "metrics")).text.splitlines()
-    assert 'sequencer_height{name="val0"} 0' in lines
-    assert 'sequencer_rpc_calls_total{method="seq_status"} 1' in lines
-    assert lines.count("# TYPE sequencer_rpc_calls_total counter") == 1
+    assert 'sequencer_rpc_call_seconds_count{method="seq_status"} 1.0' in lines
+    assert lines.count("# TYPE sequencer_rpc_call_seconds histogram") == 1
 
 
 async def test_other_network_has_another_chain_id(served: RunningServer) -> None:

@@ -64,8 +64,8 @@ def test_validator_without_its_vote_key_is_told_which_file_is_missing(tmp_path: 
     write_homes(
         generate_network(DevnetConfig(1, "alpha", None, None)), tmp_path, [NodeSettings("val0", "127.0.0.1:9000")]
     )
-    (tmp_path / "val0" / "keys" / "vote.key").unlink()
-    with pytest.raises(LocalError, match=r"keys/vote\.key is missing"):
+    (tmp_path / "val0" / "keys" / "consensus.pem").unlink()
+    with pytest.raises(LocalError, match=r"keys/consensus\.pem"):
         find_validator_index(read_home(tmp_path / "val0"))
 
 

@@ -125,7 +125,7 @@ def test_full_nodes_have_one_key_and_the_same_network(tmp_path: Path) -> None:
     assert [home.settings.name for home in made] == ["val0", "val1", "full0", "full1"]
     full = made[2]
     assert (full.genesis, full.accounts) == (made[0].genesis, made[0].accounts)
-    assert (full.keys.vote, full.keys.votes, full.keys.data) == (None, None, None)
+    assert (full.keys.consensus, full.keys.votes, full.keys.data) == (None, None, None)
     assert find_validator_index(full) is None
     assert make_network_config(full, None).open.address == get_p2p_addresses(full)["open"]
 
@@ -153,7 +153,7 @@ def test_executors_have_homes_that_resume(tmp_path: Path) -> None:
         (2, 2),
         None,
     ]
-    assert stat.S_IMODE((tmp_path / "net" / "gamma-0" / "keys" / "executor.key").stat().st_mode) == 0o600
+    assert stat.S_IMODE((tmp_path / "net" / "gamma-0" / "keys" / "executor.pem").stat().st_mode) == 0o600
 
 
 def test_home_whose_executor_key_is_not_its_own_is_refused(tmp_path: Path) -> None:

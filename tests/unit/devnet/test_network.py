@@ -67,8 +67,8 @@ def test_homes_hold_the_keys_that_the_genesis_names(tmp_path: Path) -> None:
     write_homes(drawn, tmp_path, [NodeSettings(f"val{index}", f"127.0.0.1:{9000 + index}") for index in range(4)])
     for validator in drawn.genesis.validators:
         home = read_home(tmp_path / validator.name)
-        assert home.keys.vote is not None
-        assert Ed25519Signer(home.keys.vote).public_key == validator.public_key
+        assert home.keys.consensus is not None
+        assert Ed25519Signer(home.keys.consensus).public_key == validator.public_key
         hosts = {"votes": validator.votes, "data": validator.data, "open": validator.open}
         assert compute_peer_ids(home.keys) == {role: host.peer_id for role, host in hosts.items()}
         assert (home.genesis, home.accounts) == (drawn.genesis, drawn.accounts)
@@ -113,8 +113,8 @@ def test_second_write_to_a_home_is_refused(tmp_path: Path) -> None:
         (lambda home: (home / "node.json").write_text('{"name":"val0","rpc":"a:1","executes":7}'), "executes must be"),
         (lambda home: (home / "genesis.bin").unlink(), "genesis.bin"),
         (lambda home: (home / "genesis.bin").write_bytes(b"\x90"), "genesis.bin is no genesis"),
-        (lambda home: (home / "keys" / "open.key").unlink(), "open.key"),
-        (lambda home: (home / "keys" / "vote.key").write_text("xyz"), "vote.key"),
+        (lambda home: (home / "keys" / "p2p-open.pem").unlink(), "p2p-open.pem"),
+        (lambda home: (home / "keys" / "consensus.pem").write_text("xyz"), "consensus.pem"),
         (lambda home: (home / "accounts.json").write_text("[1]"), "accounts.json"),
     ],
 )

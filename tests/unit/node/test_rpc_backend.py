@@ -32,7 +32,7 @@ class Node:
         other: Any = SimpleNamespace(write=lambda *_: None)
         self.reports = Publisher(other, other, other, other, self.executor.commitment)
         replica: Any = SimpleNamespace(executor=self.executor)
-        settings: dict[str, Any] = {"durability": "os", "executes": None, "accounts": None, "get_metrics": tuple}
+        settings: dict[str, Any] = {"durability": "os", "executes": None, "accounts": None}
         self.queries = NodeBackend("val0", EXTERNAL_GENESIS, replica, other, self.reports, other, **settings)
         self.item, _ = self.chain.make_item(self.chain.bundle(write_leg(DELTA, "asked")))
 
