@@ -1,4 +1,4 @@
-"""An offender is proven faulty in simulated networks, and a correct validator never is, whatever crashes. # X1-X7"""
+"""Simulated networks produce evidence against equivocating validators and never against honest ones (X1-X7)."""
 
 from __future__ import annotations
 
@@ -15,96 +15,90 @@ from sequencer.types.vote import Vote, VoteKind
 from tests.support.checkers import CheckerHarness
 
 
-def make_evidence(scene: CheckerHarness, signer: int, is_signed: bool = True) -> Evidence:
-    """Return X2 against a validator, with its own signatures or with nobody's."""
+def make_evidence(harness: CheckerHarness, signer: int, is_signed: bool = True) -> Evidence:
+    """Return evidence of two finalize votes (X2), with invalid signatures unless `is_signed` is true."""
     key = SimulatedScheme().make_signer(f"val{signer}")
-    statements = []
+    signed_digests = []
     for name in (1, 2):
-        message = compute_signing_bytes(scene.genesis.chain_id, 0, SignatureKind.FINALIZE, 5, bytes([name]) * 32)
+        message = compute_signing_bytes(harness.genesis.chain_id, 0, SignatureKind.FINALIZE, 5, bytes([name]) * 32)
         signature = key.sign(message) if is_signed else bytes(64)
-        statements.append(SignedDigest(SignatureKind.FINALIZE, 0, signer, 5, bytes([name]) * 32, signature))
-    found = find_equivocation(*statements)
+        signed_digests.append(SignedDigest(SignatureKind.FINALIZE, 0, signer, 5, bytes([name]) * 32, signature))
+    found = find_equivocation(*signed_digests)
     assert found is not None
     return found
 
 
-def watch(scene: CheckerHarness) -> EvidenceChecker:
+def attach_checker(harness: CheckerHarness) -> EvidenceChecker:
     scheme = SimulatedScheme()
     for index in range(4):
         scheme.make_signer(f"val{index}")
-    checker = EvidenceChecker(scene.history, scheme.make_verifier())
-    scene.observers.add(checker)
+    checker = EvidenceChecker(harness.history, scheme.make_verifier())
+    harness.observers.add(checker)
     return checker
 
 
-def test_evidence_checker_accepts_what_is_true() -> None:
-    """A faulty validator may be proven faulty, by as many as like; it counts once."""
-    scene = CheckerHarness()
-    scene.history.faulty.add(3)
-    checker = watch(scene)
-    for node in scene.nodes[:2]:
-        scene.observers.on_evidence(node, make_evidence(scene, 3))
-    assert (scene.rules, checker.count, checker.rules) == ([], 1, ("X2",))
+def test_X2_valid_evidence_held_by_two_nodes_is_accepted_and_counted_once() -> None:
+    harness = CheckerHarness()
+    harness.history.faulty.add(3)
+    checker = attach_checker(harness)
+    for node in harness.nodes[:2]:
+        harness.observers.on_evidence(node, make_evidence(harness, 3))
+    assert (harness.rules, checker.count, checker.rules) == ([], 1, ("X2",))
 
 
-def test_evidence_checker_reports_a_correct_validator_that_is_named() -> None:
-    """Control: whoever signed it, a correct validator must never be provable."""
-    scene = CheckerHarness()
-    watch(scene)
-    scene.observers.on_evidence(scene.nodes[0], make_evidence(scene, 1))
-    assert scene.rules == ["X2"]
+def test_I9_evidence_against_an_honest_validator_is_reported() -> None:
+    harness = CheckerHarness()
+    attach_checker(harness)
+    harness.observers.on_evidence(harness.nodes[0], make_evidence(harness, 1))
+    assert harness.rules == ["X2"]
 
 
-def test_evidence_checker_reports_what_a_stranger_cannot_verify() -> None:
-    """Control: a signature that nobody made."""
-    scene = CheckerHarness()
-    scene.history.faulty.add(3)
-    watch(scene)
-    scene.observers.on_evidence(scene.nodes[0], make_evidence(scene, 3, is_signed=False))
-    assert scene.rules == ["X2"]
+def test_X2_evidence_with_invalid_signatures_is_reported() -> None:
+    harness = CheckerHarness()
+    harness.history.faulty.add(3)
+    attach_checker(harness)
+    harness.observers.on_evidence(harness.nodes[0], make_evidence(harness, 3, is_signed=False))
+    assert harness.rules == ["X2"]
 
 
-def test_offence_checker_reports_an_offender_whom_nobody_can_prove_faulty() -> None:
-    """X2: a validator says two things to one face, three times, and that must lead to evidence."""
+def test_X2_X3_repeated_equivocation_is_reported_unless_evidence_exists() -> None:
     for is_found, expected in ((True, []), (False, ["X3"])):
-        scene = CheckerHarness()
-        scene.history.faulty.add(3)
-        evidence = watch(scene)
-        offences = EquivocationChecker(scene.history, evidence, {3: ("conflicting_voter",)})
-        scene.observers.add(offences)
+        harness = CheckerHarness()
+        harness.history.faulty.add(3)
+        evidence = attach_checker(harness)
+        equivocations = EquivocationChecker(harness.history, evidence, {3: ("conflicting_voter",)})
+        harness.observers.add(equivocations)
         for view in (1, 2, 3):
             for name in (1, 2):
                 vote = Vote(VoteKind.FINALIZE, 0, view, bytes([name]) * 32, bytes(64))
-                scene.observers.on_received(scene.nodes[0], 3, vote)
+                harness.observers.on_received(harness.nodes[0], 3, vote)
         if is_found:
-            scene.observers.on_evidence(scene.nodes[1], make_evidence(scene, 3))
-        offences.check_end()
-        assert scene.rules == expected
+            harness.observers.on_evidence(harness.nodes[1], make_evidence(harness, 3))
+        equivocations.check_end()
+        assert harness.rules == expected
 
 
-def test_offence_checker_wants_no_evidence_of_forged_votes() -> None:
-    """What the offender has not signed proves nothing, whoever hears it."""
-    scene = CheckerHarness()
+def test_conflicting_votes_with_invalid_signatures_require_no_evidence() -> None:
+    harness = CheckerHarness()
     scheme = SimulatedScheme()
-    history = RunHistory(scene.scheduler, scene.genesis, (3,), scheme.make_verifier())
+    history = RunHistory(harness.scheduler, harness.genesis, (3,), scheme.make_verifier())
     for index in range(4):
         scheme.make_signer(f"val{index}")
-    offences = EquivocationChecker(
+    equivocations = EquivocationChecker(
         history, EvidenceChecker(history, scheme.make_verifier()), {3: ("conflicting_voter",)}
     )
     for view in range(1, 9):
         for name in (1, 2):
             vote = Vote(VoteKind.FINALIZE, 0, view, bytes([name]) * 32, bytes(64))
-            offences.on_received(scene.nodes[0], 3, vote)
-    offences.check_end()
+            equivocations.on_received(harness.nodes[0], 3, vote)
+    equivocations.check_end()
     assert history.violations == []
 
 
 @pytest.mark.parametrize(
     ("behaviour", "rule"), [("equivocating_leader", "X4"), ("conflicting_voter", "X1"), ("forking_lane", "X5")]
 )
-def test_offender_is_proven_faulty_in_one_of_three_seeds(behaviour: str, rule: str) -> None:
-    """Each correct half knows only what it was told; together they prove it, and it verifies offline."""
+def test_X1_X4_X5_equivocation_produces_evidence_in_one_of_three_seeds(behaviour: str, rule: str) -> None:
     found: list[str] = []
     for seed in range(3):
         simulation = Simulation(seed, SimulationOptions(byzantine=1, behaviours=(behaviour,)))
@@ -114,8 +108,7 @@ def test_offender_is_proven_faulty_in_one_of_three_seeds(behaviour: str, rule: s
     assert rule in found
 
 
-def test_correct_validators_that_crash_are_never_proven_faulty() -> None:
-    """Control of the finding: the same seeds without an offender give no evidence."""
+def test_I9_faults_without_byzantine_validators_produce_no_evidence() -> None:
     for seed in range(3):
         result = Simulation(seed, SimulationOptions()).run()
         assert (result.violations, result.evidence) == ((), 0)

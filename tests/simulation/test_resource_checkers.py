@@ -1,4 +1,4 @@
-"""The monitors of traffic fail on a run that breaks their rule, and only then; a dead node writes nothing."""
+"""Tests of the amplification checker, and of crashes between two effects."""
 
 from __future__ import annotations
 
@@ -16,114 +16,105 @@ from sequencer.types.recovery import RecordKind, VoteRecord
 from tests.support.checkers import CheckerHarness, make_batch
 
 A = bytes([1]) * 32
-ANSWER = Batches(2, (make_batch(2, 3), make_batch(2, 2)))
+RESPONSE = Batches(2, (make_batch(2, 3), make_batch(2, 2)))
 REQUEST = GetBatches(2, A, 2, 3)
 WINDOW_US = WINDOW_RETRIES * Parameters().fetch_retry_ms * MILLISECOND
-"""In which a scene's nodes may ask `MAX_REQUESTS` times."""
+"""The period in which a node may request one object `MAX_REQUESTS` times."""
 
 
-def make_scene() -> CheckerHarness:
-    scene = CheckerHarness()
-    scene.observers.add(AmplificationChecker(scene.history, 4))
-    return scene
+def make_harness() -> CheckerHarness:
+    harness = CheckerHarness()
+    harness.observers.add(AmplificationChecker(harness.history, 4))
+    return harness
 
 
-def ask(scene: CheckerHarness, count: int, request: PeerMessage = REQUEST) -> None:
-    """Let node 0 decide `count` times, now, to send `request`."""
+def send_request(harness: CheckerHarness, count: int, request: PeerMessage = REQUEST) -> None:
+    """Have node 0 emit `request` `count` times at the current time."""
     for _ in range(count):
-        scene.observers.on_handled(scene.nodes[0], None, (Send(1, request),))
+        harness.observers.on_handled(harness.nodes[0], None, (Send(1, request),))
 
 
-def test_amplification_checker_accepts_each_request_answered_once() -> None:
-    """I14: two requests, two answers, neither longer than asked."""
-    scene = make_scene()
+def test_I14_one_response_per_request_is_accepted() -> None:
+    harness = make_harness()
     for high in (3, 9):
-        scene.observers.on_received(scene.nodes[0], 1, GetBatches(2, A, 2, high))
+        harness.observers.on_received(harness.nodes[0], 1, GetBatches(2, A, 2, high))
     for _ in range(2):
-        scene.observers.on_sent(scene.nodes[0], 1, ANSWER)
-    assert scene.rules == []
+        harness.observers.on_sent(harness.nodes[0], 1, RESPONSE)
+    assert harness.rules == []
 
 
-def test_amplification_checker_reports_a_second_answer_to_one_request() -> None:
-    """I14: nobody asked for the second one."""
-    scene = make_scene()
-    scene.observers.on_received(scene.nodes[0], 1, GetBatches(2, A, 2, 3))
-    scene.observers.on_sent(scene.nodes[0], 1, ANSWER)
-    scene.observers.on_sent(scene.nodes[0], 1, ANSWER)
-    assert scene.rules == ["I14"]
+def test_I14_second_response_to_one_request_is_reported() -> None:
+    harness = make_harness()
+    harness.observers.on_received(harness.nodes[0], 1, GetBatches(2, A, 2, 3))
+    harness.observers.on_sent(harness.nodes[0], 1, RESPONSE)
+    harness.observers.on_sent(harness.nodes[0], 1, RESPONSE)
+    assert harness.rules == ["I14"]
 
 
-def test_amplification_checker_reports_answers_to_another_peer_or_too_long() -> None:
-    """I14: an answer belongs to its asker and is bounded by its request."""
-    scene = make_scene()
-    scene.observers.on_received(scene.nodes[0], 1, GetBatches(2, A, 3, 3))
-    scene.observers.on_sent(scene.nodes[0], 2, ANSWER)
-    scene.observers.on_sent(scene.nodes[0], 1, ANSWER)
-    assert scene.rules == ["I14", "I14"]
+def test_I14_response_to_another_peer_and_oversized_response_are_reported() -> None:
+    harness = make_harness()
+    harness.observers.on_received(harness.nodes[0], 1, GetBatches(2, A, 3, 3))
+    harness.observers.on_sent(harness.nodes[0], 2, RESPONSE)
+    harness.observers.on_sent(harness.nodes[0], 1, RESPONSE)
+    assert harness.rules == ["I14", "I14"]
 
 
-def test_amplification_checker_reports_one_batch_asked_for_without_pause() -> None:
-    """I14: the same request for ever; after its window it may be made again."""
-    scene = make_scene()
+def test_I14_too_many_requests_for_one_batch_within_a_window_are_reported() -> None:
+    harness = make_harness()
     for _ in range(2):
-        ask(scene, MAX_REQUESTS)
-        scene.scheduler.now_us += WINDOW_US
-    assert scene.rules == []
-    ask(scene, MAX_REQUESTS + 1)
-    assert scene.rules == ["I14"]
+        send_request(harness, MAX_REQUESTS)
+        harness.scheduler.now_us += WINDOW_US
+    assert harness.rules == []
+    send_request(harness, MAX_REQUESTS + 1)
+    assert harness.rules == ["I14"]
 
 
-def test_amplification_checker_reports_blocks_asked_for_without_pause() -> None:
-    """I14: a node that chases a liar."""
-    scene = make_scene()
-    ask(scene, MAX_REQUESTS + 1, SyncRequest(7, 32))
-    assert scene.rules == ["I14"]
+def test_I14_too_many_sync_requests_for_one_height_are_reported() -> None:
+    harness = make_harness()
+    send_request(harness, MAX_REQUESTS + 1, SyncRequest(7, 32))
+    assert harness.rules == ["I14"]
 
 
 @pytest.mark.parametrize(("early_ms", "rules"), [(0, []), (1, ["I14"])])
-def test_amplification_checker_counts_whole_milliseconds(early_ms: int, rules: list[str]) -> None:
-    """I14: the first request comes between two ticks of the clock that times the others, and costs none of them."""
-    scene = make_scene()
-    scene.scheduler.now_us += 983
-    ask(scene, MAX_REQUESTS)
-    scene.scheduler.now_us = WINDOW_US - early_ms * MILLISECOND
-    ask(scene, 1)
-    assert scene.rules == rules
+def test_I14_window_is_measured_in_whole_milliseconds(early_ms: int, rules: list[str]) -> None:
+    harness = make_harness()
+    harness.scheduler.now_us += 983
+    send_request(harness, MAX_REQUESTS)
+    harness.scheduler.now_us = WINDOW_US - early_ms * MILLISECOND
+    send_request(harness, 1)
+    assert harness.rules == rules
 
 
 @pytest.mark.parametrize("rate", RATES)
 @pytest.mark.parametrize(("early_ms", "rules"), [(0, []), (1, ["I14"])])
-def test_amplification_checker_goes_by_the_clock_of_who_asks(rate: int, early_ms: int, rules: list[str]) -> None:
-    """I14: T_FETCH passes sooner on a fast clock, and later on a slow one."""
-    scene = make_scene()
-    clock = scene.nodes[0].clock
+def test_I14_window_is_measured_on_the_requesters_clock(rate: int, early_ms: int, rules: list[str]) -> None:
+    harness = make_harness()
+    clock = harness.nodes[0].clock
     clock.set_rate(rate)
-    ask(scene, MAX_REQUESTS)
-    scene.scheduler.now_us = clock.get_due_us(WINDOW_US // MILLISECOND - early_ms)
-    ask(scene, 1)
-    assert scene.rules == rules
+    send_request(harness, MAX_REQUESTS)
+    harness.scheduler.now_us = clock.get_due_us(WINDOW_US // MILLISECOND - early_ms)
+    send_request(harness, 1)
+    assert harness.rules == rules
 
 
-def test_amplification_checker_does_not_mind_when_a_request_leaves() -> None:
-    """I14: a slow disk or a pause holds back a request that was decided in good time."""
-    scene = make_scene()
-    ask(scene, MAX_REQUESTS)
-    scene.scheduler.now_us += WINDOW_US // 2
+def test_I14_requests_delayed_by_a_slow_disk_count_when_they_were_emitted() -> None:
+    harness = make_harness()
+    send_request(harness, MAX_REQUESTS)
+    harness.scheduler.now_us += WINDOW_US // 2
     for _ in range(MAX_REQUESTS):
-        scene.observers.on_sent(scene.nodes[0], 1, REQUEST)
-    scene.scheduler.now_us += WINDOW_US // 2
-    ask(scene, MAX_REQUESTS)
-    assert scene.rules == []
+        harness.observers.on_sent(harness.nodes[0], 1, REQUEST)
+    harness.scheduler.now_us += WINDOW_US // 2
+    send_request(harness, MAX_REQUESTS)
+    assert harness.rules == []
 
 
-def test_node_that_dies_at_a_send_writes_nothing_after_it() -> None:
-    """What stands behind that send must not come to light in the next life. # D1"""
-    stage = ScenarioHarness()
-    stage.advance(0.2)
-    node = stage.nodes[0]
+def test_D1_node_that_crashes_while_sending_performs_no_later_write() -> None:
+    harness = ScenarioHarness()
+    harness.advance(0.2)
+    node = harness.nodes[0]
     node._is_syncing = False
     before = node.store.unsynced_count
-    node.scheduled_crash = ScheduledCrash(CrashPoint.SENDING, 0, lambda: stage.crash(0))
+    node.scheduled_crash = ScheduledCrash(CrashPoint.SENDING, 0, lambda: harness.crash(0))
     record = VoteRecord(RecordKind.NOTARIZE, 0, 9, A)
     node._perform((Broadcast(Have((), (0,) * 4)), PersistVote(record)))
     assert not node.is_running

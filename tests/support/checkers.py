@@ -39,7 +39,7 @@ class CheckerHarness:
         self.history = RunHistory(self.scheduler, self.genesis)
         self.observers.add(self.history)
         network = SimulatedNetwork(self.scheduler, "0", size, DelayProfile(1_000, 1_000, 10_000))
-        machine = Environment(
+        environment = Environment(
             self.scheduler,
             "0",
             network,
@@ -49,7 +49,7 @@ class CheckerHarness:
             lambda item: Rejection(Reason.MALFORMED, "item"),
         )
         self.nodes = [
-            SimulatedNode(machine, ReplicaConfig(self.genesis, index, signer, scheme.make_verifier()), index, 0)
+            SimulatedNode(environment, ReplicaConfig(self.genesis, index, signer, scheme.make_verifier()), index, 0)
             for index, signer in enumerate(signers)
         ]
 

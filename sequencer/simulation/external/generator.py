@@ -307,7 +307,7 @@ class LogGenerator:
             elif isinstance(checked, MessageDelivery):
                 self.counts["messages"] += 1
             elif isinstance(checked, ExecutorCertificate) and isinstance(checked.attestation, HeartbeatAttestation):
-                self.counts["beats"] += 1
+                self.counts["heartbeats"] += 1
         self.counts["freezes"] = len(self.reference.frozen)
         for decision in self.reference.decisions:
             kind = decision.reason.split(":")[0]

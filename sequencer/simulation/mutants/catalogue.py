@@ -12,24 +12,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from sequencer.simulation import scenarios
 from sequencer.simulation.faults.fault import Fault
 from sequencer.simulation.mutants.edits import ALWAYS, DROP, NEVER, Edit
 from sequencer.simulation.mutants.runner import HALT, Mutant
 from sequencer.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
 from sequencer.simulation.runtime.scheduler import SECOND
-from sequencer.simulation.scenarios import (
-    fork_above_finality,
-    forwarding_deadlock,
-    gap_below_tip,
-    late_notarization,
-    log_of_another_epoch,
-    lost_push,
-    relayed_vote,
-    restart_alone,
-    restart_with_finalize,
-    restart_with_own_batch,
-    skipped_view,
-)
 
 
 def _byzantine(behaviour: str) -> SimulationOptions:
@@ -54,7 +42,7 @@ _AGREEMENT = (
             "$VERIFY($VALIDATORS[$_].$KEY, $MESSAGE, $SIGNATURE)",
             "any($VERIFY(v.$KEY, $MESSAGE, $SIGNATURE) for v in $VALIDATORS)",
         ),
-        scenario=relayed_vote,
+        scenario=scenarios.relayed_vote,
         scenario_only=True,
     ),
     Mutant(
@@ -78,11 +66,18 @@ _AGREEMENT = (
         "proposal_unjustified", "P3", Edit("$PROPOSAL($HEADER, $_, $SIGNATURE)", "$PROPOSAL($HEADER, (), $SIGNATURE)")
     ),
     Mutant("pace_ignored", "P4", Edit("$_ + $_", "0")),
-    Mutant("second_proposal", "R1", Edit("$_.PROPOSAL not in $_", "True"), killed_by=("R1", "I9")),
+    Mutant("second_proposal", "R1", Edit("$_.PROPOSAL not in $_", "True"), seed=1, killed_by=("R1", "I9")),
     Mutant("block_time_ignores_clock", "P5", Edit("max($EARLIEST, $_)", "$EARLIEST")),
-    Mutant("non_leader_proposal", "V2", (NEVER, NEVER), options=_byzantine("usurping_leader")),
+    Mutant("non_leader_proposal", "V2", (NEVER, NEVER), seed=2, options=_byzantine("usurping_leader")),
     Mutant("notarize_twice", "V1", Edit("$_.NOTARIZE not in $_", "True")),
-    Mutant("skipped_nullification", "V3", NEVER, options=_byzantine("misplacing_leader"), scenario=skipped_view),
+    Mutant(
+        "skipped_nullification",
+        "V3",
+        NEVER,
+        seed=8,
+        options=_byzantine("misplacing_leader"),
+        scenario=scenarios.skipped_view,
+    ),
     Mutant("unknown_flags", "V9", NEVER, options=_byzantine("misplacing_leader")),
     Mutant("height_skipped", "V4", (NEVER, Edit("$HEIGHT + 1", "$HEIGHT + 2"))),
     Mutant(
@@ -99,7 +94,7 @@ _AGREEMENT = (
         "V11",
         (Edit("$_.FINALIZE not in $_", "True"), Edit("$_", "()")),
         killed_by=("V11", "I4", "I9"),
-        scenario=restart_alone,
+        scenario=scenarios.restart_alone,
         scenario_only=True,
     ),
     Mutant(
@@ -109,7 +104,7 @@ _AGREEMENT = (
         "finalize_rederived",
         "V12",
         (Edit("$_ <= $_", "True"), Edit("$_ >= $_", "True")),
-        scenario=late_notarization,
+        scenario=scenarios.late_notarization,
         scenario_only=True,
     ),
     Mutant("certificate_unverified", "C2", DROP, options=_byzantine("forging_certifier")),
@@ -123,11 +118,15 @@ _DATA = (
         "L1",
         Edit("$_ if $_ else $NONE", "$NONE"),
         killed_by=("I9", "L1"),
-        scenario=restart_with_own_batch,
+        scenario=scenarios.restart_with_own_batch,
         scenario_only=True,
     ),
     Mutant(
-        "lane_window_ignored", "L1", (Edit("$A or $_", "$A"), Edit("min($TIP, $_)", "$TIP")), killed_by=("L1", "L2")
+        "lane_window_ignored",
+        "L1",
+        (Edit("$A or $_", "$A"), Edit("min($TIP, $_)", "$TIP")),
+        seed=3,
+        killed_by=("L1", "L2"),
     ),
     Mutant("pushed_newest_first", "L2", Edit("range($A + 1, $B + 1)", "range($B, $A, -1)")),
     Mutant(
@@ -138,7 +137,7 @@ _DATA = (
             Edit("$_ + $DELAY", "10**12 + $DELAY"),
         ),
         killed_by=("L2b", HALT),
-        scenario=lost_push,
+        scenario=scenarios.lost_push,
     ),
     Mutant("have_before_persist", "L4", Edit("$EFFECTS.append($A)", "$EFFECTS.insert(0, $A)"), killed_by=("L4", "I8")),
     Mutant(
@@ -149,13 +148,14 @@ _DATA = (
             Edit("False", "header.position not in self.chain"),
             Edit("$_ + len($CHAIN)", "max($CHAIN, default=0)"),
         ),
-        scenario=gap_below_tip,
+        seed=1,
+        scenario=scenarios.gap_below_tip,
     ),
     Mutant(
         "have_choice_not_restored",
         "L4",
         Edit("{**$_, **$CHOICES}", "dict($CHOICES)"),
-        scenario=fork_above_finality,
+        scenario=scenarios.fork_above_finality,
         scenario_only=True,
     ),
     Mutant(
@@ -175,9 +175,9 @@ _DATA = (
     Mutant(
         "future_views_unbounded", "I11", Edit("$A < $VIEW <= $_", "$A < $VIEW"), options=_byzantine("flooding_peer")
     ),
-    Mutant("restored_chain_not_counted", "I11", Edit("$_ = $_", "pass"), options=_LOST_BLOCK),
+    Mutant("restored_chain_not_counted", "I11", Edit("$_ = $_", "pass"), seed=12, options=_LOST_BLOCK),
     Mutant("header_fetch_without_backoff", "I14", Edit("$NOW + $_", "$NOW + 1"), options=_byzantine("flooding_peer")),
-    Mutant("faulty_sync_peer_retried", "I14", DROP, options=_byzantine("forging_server")),
+    Mutant("faulty_sync_peer_retried", "I14", DROP, seed=4, options=_byzantine("forging_server")),
     Mutant(
         "delivered_with_gaps",
         "O1",
@@ -215,19 +215,20 @@ _LIVENESS = (
         "F1",
         (NEVER, ALWAYS, Edit("$_", "()"), Edit("entry", "None")),
         killed_by=("F1", "F3", "F4", HALT),
-        scenario=forwarding_deadlock,
+        scenario=scenarios.forwarding_deadlock,
         scenario_only=True,
     ),
     Mutant("entry_not_forwarded", "F1", NEVER),
     Mutant("entry_not_attached", "F3", Edit("entry", "None")),
     Mutant("stale_vote_ignored", "F4", ALWAYS),
     Mutant("state_sync_drops_certificates", "D1", Edit("$_", "$MATCH[:1]"), killed_by=("D1", "F5")),
-    Mutant("votes_not_resent", "F5", (ALWAYS, Edit("$_", "()")), scenario=restart_with_finalize),
+    Mutant("votes_not_resent", "F5", (ALWAYS, Edit("$_", "()")), scenario=scenarios.restart_with_finalize),
     Mutant("nullification_not_broadcast", "F6", NEVER),
     Mutant(
         "runaway_backoff",
         "T6",
         (Edit("$A // $_", "$A"), NEVER, ALWAYS),
+        seed=30,
         killed_by=("I12",),
         options=replace(
             _byzantine("silent_leader"), parameters=replace(SIMULATION_PARAMETERS, max_view_timeout_ms=60_000)
@@ -242,17 +243,20 @@ _LIVENESS = (
         "timeout_too_long",
         "T2",
         Edit("$_ if $_ else $_", "3 * $MATCH"),
+        seed=2,
         killed_by=("T2", "T3"),
         options=_byzantine("silent_leader"),
     ),
     Mutant("certificate_not_awaited", "T3", Edit("$_ if $_ else $SHORT", "$SHORT")),
     Mutant("inactive_too_soon", "T5", Edit("$AGE <= $_", "$AGE <= 1")),
     Mutant("resend_too_soon", "T4", Edit("$_ * $TIMEOUT", "$TIMEOUT")),
-    Mutant("torn_write_as_corruption", "D1", Edit("$A and $_", "$A")),
+    Mutant("torn_write_as_corruption", "D1", Edit("$A and $_", "$A"), seed=4),
     Mutant("vote_not_logged", "D1", DROP),
     Mutant("certificates_not_logged", "D1", NEVER),
-    Mutant("old_epoch_wal", "R1", Edit("$_ == $_", "True"), scenario=log_of_another_epoch, scenario_only=True),
-    Mutant("vote_log_not_restored", "R1", Edit("$_", "()"), killed_by=("R1", "V12")),
+    Mutant(
+        "old_epoch_wal", "R1", Edit("$_ == $_", "True"), scenario=scenarios.log_of_another_epoch, scenario_only=True
+    ),
+    Mutant("vote_log_not_restored", "R1", Edit("$_", "()"), seed=1, killed_by=("R1", "V12")),
 )
 
 _EXECUTION = (
@@ -283,6 +287,7 @@ _EVIDENCE = (
         "double_proposal_missed",
         "X4",
         Edit("$KIND is None", "$KIND in (None, EvidenceKind.DOUBLE_PROPOSAL)"),
+        seed=2,
         options=_byzantine("equivocating_leader"),
     ),
     Mutant(
@@ -301,8 +306,8 @@ _ATOMICITY = (
         killed_by=("A8", "A9"),
     ),
     Mutant("ancestors_untracked", "A9", (Edit("$_", "[]"), Edit("$_", "0")), killed_by=("A3", "A8", "A9", "A11")),
-    Mutant("executor_signature_unchecked", "A9", Edit("$_($_, $_, $SIGNATURE)", "$SIGNATURE")),
-    Mutant("executor_threshold_f", "A9", Edit("$F + 1", "$F")),
+    Mutant("executor_signature_unchecked", "A9", Edit("$_($_, $_, $SIGNATURE)", "$SIGNATURE"), seed=1),
+    Mutant("executor_threshold_f", "A9", Edit("$F + 1", "$F"), seed=1),
     Mutant("sequence_reused", "A6", NEVER),
     Mutant("legs_unsigned", "A1", Edit("tuple($_ for $_ in $_)", "()")),
     Mutant(
@@ -312,21 +317,21 @@ _ATOMICITY = (
         killed_by=("A8", "E2"),
     ),
     Mutant("timeout_late", "A21", Edit("$FIND($HEIGHT)", "$FIND($HEIGHT - 1)"), killed_by=("A8",)),
-    Mutant("suspension_not_lifted", "A13", DROP),
+    Mutant("suspension_not_lifted", "A13", DROP, seed=16),
     Mutant("suspension_without_grace", "A13", Edit("$_ >= $_", "True")),
     Mutant("abort_skips_a_rollup", "A8", Edit("$_", "list($MATCH)[1:]"), killed_by=("A8", "A11", "A20")),
     Mutant("prediction_as_outcome", "A8", Edit("$_ == 0 and $A", "$A"), killed_by=("A8", "A9", "A11")),
     Mutant("unknown_dependency_accepted", "A16", Edit("$A or $B", "$A or $B or Status.PENDING")),
     Mutant("no_refund", "A17", Edit("$HELD - $FEE", "-$FEE if not $HELD else 0")),
     Mutant("timeout_charges_full_fee", "A17", NEVER, killed_by=("A8", "A13")),
-    Mutant("inputs_unbound", "A15", Edit("($LINKS, $_)", "($LINKS, ())"), killed_by=("A9",)),
+    Mutant("inputs_unbound", "A15", Edit("($LINKS, $_)", "($LINKS, ())"), seed=1, killed_by=("A9",)),
     Mutant("write_overtakes_read", "A11", NEVER, killed_by=("A3", "A8", "A9", "A11")),
-    Mutant("embedded_bundle_times_out", "A8", (ALWAYS, NEVER)),
+    Mutant("embedded_bundle_times_out", "A8", (ALWAYS, NEVER), seed=5),
     Mutant("pending_limits_ignored", "A3", ALWAYS),
     Mutant("partner_share_ignored", "A3", Edit("$_ >= $_ * $_", "False")),
     Mutant("message_delivered_twice", "A19", Edit("$A is not None", "$A == 0")),
-    Mutant("unreferenced_outputs_accepted", "A9", NEVER),
-    Mutant("diverged_rollup_not_frozen", "A12", DROP, killed_by=("A11", "A12")),
+    Mutant("unreferenced_outputs_accepted", "A9", NEVER, seed=6),
+    Mutant("diverged_rollup_not_frozen", "A12", DROP, seed=15, killed_by=("A11", "A12")),
 )
 
 GROUPS: dict[str, tuple[Mutant, ...]] = {

@@ -1,4 +1,4 @@
-"""The judge is independent, and the workload is a function of its seed."""
+"""The reference interpreter is independent of the execution engine, and the workload is deterministic."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from tests.support.execution import ACCOUNTS, GENESIS, sign_token
 from tests.support.repository import ROOT, find_imports
 
 ALLOWED = ("sequencer.types", "sequencer.codec", "sequencer.errors", reference.__name__)
-JUDGES = [*sorted((ROOT / "sequencer/simulation/reference").glob("*.py")), ROOT / "sequencer/simulation/workload.py"]
+SOURCES = [*sorted((ROOT / "sequencer/simulation/reference").glob("*.py")), ROOT / "sequencer/simulation/workload.py"]
 
 
-@pytest.mark.parametrize("path", JUDGES, ids=lambda path: path.stem)
+@pytest.mark.parametrize("path", SOURCES, ids=lambda path: path.stem)
 def test_reference_shares_no_code_with_execution_or_state(path: Path) -> None:
-    """Two implementations of one rule can disagree; one cannot."""
+    """A bug in shared code would appear in both implementations and go unnoticed."""
     found = find_imports(path.read_text(), "sequencer.simulation")
     modules = [entry.module for entry in found if entry.module.startswith("sequencer")]
     assert modules
@@ -26,10 +26,9 @@ def test_reference_shares_no_code_with_execution_or_state(path: Path) -> None:
 
 
 def test_workload_is_a_function_of_its_seed() -> None:
-    """The same seed makes the same bytes, another seed others."""
     logs = []
     for seed in (1, 1, 2):
-        made = Workload(GENESIS, ACCOUNTS, sign_token, Random(seed))
-        logs.append([made.make_item(height) for height in range(50)])
+        workload = Workload(GENESIS, ACCOUNTS, sign_token, Random(seed))
+        logs.append([workload.make_item(height) for height in range(50)])
     assert logs[0] == logs[1]
     assert logs[0] != logs[2]

@@ -1,4 +1,4 @@
-"""Bundles over split rollups: whatever executors and proposers do, all or nothing, in time, and equal everywhere."""
+"""Bundles on external rollups are atomic, timely and deterministic, however executors and proposers behave."""
 
 from __future__ import annotations
 
@@ -13,24 +13,24 @@ from sequencer.simulation.external.case import NODES, SUBSETS, Case, run_case
 from sequencer.simulation.external.generator import CaseConfig
 
 CASES_EACH = 50
-"""For each choice of split rollups; 300 in all."""
-SPLITS = ((1, 2, 3), (1, 2), (2, 3), (1, 3), (3,), (1,))
+"""Number of cases for each set of external rollups."""
+EXTERNAL_SETS = ((1, 2, 3), (1, 2), (2, 3), (1, 3), (3,), (1,))
 LAGS = st.tuples(*(st.integers(0, 3) for _ in range(3)))
 MAX_BLOCKS = 18
 
 
-class SplitMachine(RuleBasedStateMachine):
-    """Three rollups with three executors each, one of them a liar; after every step all invariants are asked."""
+class CaseMachine(RuleBasedStateMachine):
+    """Lets Hypothesis choose the steps of a `Case`, which checks all invariants after every block."""
 
-    split: tuple[int, ...] = SPLITS[0]
+    external: tuple[int, ...] = EXTERNAL_SETS[0]
 
     @initialize(
         seed=st.integers(0, 2**32 - 1),
         lags=LAGS,
         undeclared=st.sampled_from((0, 10, 40)),
         dropped=st.sampled_from((0, 0, 20, 60, 90)),
-        liar=st.sampled_from((None, None, None, None, 0, 1)),
-        is_ideal=st.booleans(),
+        target=st.sampled_from((None, None, None, None, 0, 1)),
+        uses_oracle=st.booleans(),
     )
     def start(
         self,
@@ -38,12 +38,14 @@ class SplitMachine(RuleBasedStateMachine):
         lags: tuple[int, ...],
         undeclared: int,
         dropped: int,
-        liar: int | None,
-        is_ideal: bool,
+        target: int | None,
+        uses_oracle: bool,
     ) -> None:
-        """Draw the network; of one rollup now and then a majority lies."""
-        liars = frozenset[int]() if liar is None else frozenset({self.split[liar % len(self.split)]})
-        self.case = Case(seed, CaseConfig(frozenset(self.split), lags, undeclared, dropped, liars, is_ideal))
+        """Create the case. If `target` is set, it selects a rollup with a Byzantine majority of executors."""
+        compromised = frozenset[int]() if target is None else frozenset({self.external[target % len(self.external)]})
+        self.case = Case(
+            seed, CaseConfig(frozenset(self.external), lags, undeclared, dropped, compromised, uses_oracle)
+        )
 
     @precondition(lambda self: self.case.generator.height < MAX_BLOCKS)
     @rule(bundles=st.integers(0, 7), hostile=st.integers(0, 3))
@@ -57,9 +59,9 @@ class SplitMachine(RuleBasedStateMachine):
             self.case.generator.add_block(bundles)
 
     @rule(rollup=st.integers(0, 2))
-    def crash_or_return(self, rollup: int) -> None:
-        split = sorted(self.case.generator.config.external)
-        self.case.toggle_executors(split[rollup % len(split)])
+    def toggle_executors(self, rollup: int) -> None:
+        external = sorted(self.case.generator.config.external)
+        self.case.toggle_executors(external[rollup % len(external)])
 
     @rule(node=st.integers(0, NODES - 1))
     def restart_node(self, node: int) -> None:
@@ -70,11 +72,11 @@ class SplitMachine(RuleBasedStateMachine):
             self.case.finish(SUBSETS[self.case.generator.height % len(SUBSETS)])
 
 
-@pytest.mark.timeout(300)  # ten seconds alone, minutes beside a campaign
-@pytest.mark.parametrize("split", SPLITS, ids=lambda split: "".join(map(str, split)))
-def test_bundles_over_split_rollups_keep_every_promise(split: tuple[int, ...]) -> None:
-    """All or nothing, in time, once, conserved, as the judge says, on nodes that run any subset. # A8 A9 A11 A17"""
-    machine = type("Machine", (SplitMachine,), {"split": split})
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("external", EXTERNAL_SETS, ids=lambda external: "".join(map(str, external)))
+def test_A8_A9_A11_A17_random_logs_preserve_all_invariants(external: tuple[int, ...]) -> None:
+    machine = type("Machine", (CaseMachine,), {"external": external})
     run_state_machine_as_test(
         machine,
         settings=settings(
@@ -87,12 +89,11 @@ def test_bundles_over_split_rollups_keep_every_promise(split: tuple[int, ...]) -
     )
 
 
-def test_cases_reach_every_kind_of_outcome() -> None:
-    """Control of the cases: what never happens is not tested."""
+def test_generated_cases_reach_every_kind_of_outcome() -> None:
     counts: Counter[str] = Counter()
     for seed in range(32):
         counts.update(run_case(seed))
-    kinds = {"commits", "messages", "beats", "restarts", "freezes", "re-votes"}
+    kinds = {"commits", "messages", "heartbeats", "restarts", "freezes", "re-votes"}
     kinds |= {f"aborts {kind}" for kind in ("NO", "DEP", "TIMEOUT", "SUSPENDED")}
     kinds |= {f"inadmissible {kind}" for kind in ("STALE", "DUPLICATE", "PENDING_FULL", "DELIVERED", "NO_PROOF")}
     kinds |= {f"inadmissible {kind}" for kind in ("UNBALANCED", "BAD_REFERENCE", "BAD_DECIDE_WITHIN", "BAD_SIGNATURE")}
