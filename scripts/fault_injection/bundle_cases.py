@@ -205,7 +205,7 @@ class CaseMaker:
 
 def fail(code: str, index: int, expected: object, found: object, place: str = "conditions") -> dict[str, Any]:
     """Return what is known of a leg that fails at its condition or operation `index`."""
-    return {"code": code, "path": f"{place}[{index}]", "expected": str(expected), "found": str(found)}
+    return {"code": code, "path": f"{place}[{index}]", "expected": str(expected), "actual": str(found)}
 
 
 KINDS: tuple[str, ...] = (

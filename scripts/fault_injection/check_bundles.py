@@ -56,7 +56,7 @@ def foretell(report: Report, options: argparse.Namespace) -> None:
 
 def play_round(cluster: Cluster, cases: Sequence[Case]) -> list[dict[str, Any]]:
     """Return per case what was foretold, and the receipt once it is decided everywhere that is asked."""
-    foretold = cluster.call_many("val0", "seq_checkBundle", [{"transaction": {"item": case.item}} for case in cases])
+    foretold = cluster.call_many("val0", "seq_simulateBundle", [{"transaction": {"item": case.item}} for case in cases])
     for case in cases:
         cluster.call("val0", "seq_sendBundle", transaction={"item": case.item})
     questions = [{"id": case.bundle_id} for case in cases]
@@ -84,7 +84,7 @@ def judge(report: Report, told: Sequence[Mapping[str, Any]]) -> None:
     for text in wrong[:10]:
         report.note(text)
     kinds = Counter(one["case"].kind for one in told)
-    false = [one for one in told if one["foretold"]["would"] != "commit"]
+    false = [one for one in told if one["foretold"]["predicted_status"] != "commit"]
     report.claim(not wrong, f"{len(told)} bundles foretold, {len(told) - len(wrong)} without any difference")
     report.claim(len(false) == len(told) // 2, f"{len(false)} of them false: {describe(false)}")
     report.claim(len(kinds) >= 12, f"{len(kinds)} kinds: {', '.join(sorted(kinds))}")
@@ -103,7 +103,7 @@ def corrupt(one: Mapping[str, Any]) -> dict[str, Any]:
     """Return the case with another found value in what was foretold."""
     foretold = json.loads(json.dumps(one["foretold"]))
     for failure in foretold["failures"]:
-        failure["found"] += "7"
+        failure["actual"] += "7"
     foretold["reason"] += "7"
     return {**one, "foretold": foretold}
 
@@ -112,7 +112,7 @@ def list_differences(one: Mapping[str, Any]) -> list[str]:
     """Return at most one sentence: the first thing that is not as foretold, or not as the script knows it."""
     case, foretold, receipt = one["case"], one["foretold"], one["receipt"]
     pairs = {
-        "outcome": (ENDS.get(foretold["would"]), receipt["status"]),
+        "outcome": (ENDS.get(foretold["predicted_status"]), receipt["status"]),
         "outcome at val1": (receipt["status"], one["other"]["status"]),
         "truth": (case.is_true, receipt["status"] == "committed"),
         "reason": (foretold["reason"], receipt["reason"]),
@@ -136,12 +136,12 @@ def shape(answer: Mapping[str, Any], case: Case) -> list[dict[str, Any]]:
 def known(failure: Mapping[str, Any], case: Case) -> dict[str, Any]:
     """Return a failure; of a condition on the block what was found is left out: that block is not there yet."""
     whole = complete(failure)
-    return {**whole, "found": None} if case.kind.removeprefix("not_") in BLOCK_KINDS else whole
+    return {**whole, "actual": None} if case.kind.removeprefix("not_") in BLOCK_KINDS else whole
 
 
 def complete(failure: Mapping[str, Any]) -> dict[str, Any]:
     """Return code, path, expected and found."""
-    return {name: failure[name] for name in ("code", "path", "expected", "found")}
+    return {name: failure[name] for name in ("code", "path", "expected", "actual")}
 
 
 def make_known(case: Case, block: Mapping[str, Any] | None) -> list[dict[str, Any]]:
@@ -152,7 +152,7 @@ def make_known(case: Case, block: Mapping[str, Any] | None) -> list[dict[str, An
     found: str | None = case.found
     if kind in BLOCK_KINDS:
         found = None if block is None else str(block[BLOCK_KINDS[kind]])
-    return [{"code": case.code, "path": case.path, "expected": case.expected, "found": found}]
+    return [{"code": case.code, "path": case.path, "expected": case.expected, "actual": found}]
 
 
 if __name__ == "__main__":

@@ -94,7 +94,7 @@ class Scene:
     def look(self) -> Standing:
         """Return what the payer has left."""
         account = self.cluster.call("val0", "seq_getAccount", address="0x" + self.payer.address.hex())
-        return Standing(int(account["deposit"]), account["sequences"][0])
+        return Standing(int(account["fee_balance"]), account["sequences"][0])
 
     def send(self, signed: SignedBundle, name: str = "val0") -> tuple[int, str]:
         """Return code and reason of a refusal, or 0 and the status."""

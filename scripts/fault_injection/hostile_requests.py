@@ -18,7 +18,7 @@ from urllib.parse import urlsplit
 from scripts.fault_injection.cluster import Cluster, wait_until
 from scripts.fault_injection.report import Report, run
 from scripts.fault_injection.wallet import Wallet
-from sequencer.api.transactions import make_rollup_namer, transaction_to_json
+from sequencer.api.transactions import transaction_to_json
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.types.item import SignedBundle
 
@@ -74,7 +74,7 @@ def get_state(cluster: Cluster, wallet: Wallet) -> object:
     """Return what no bad request may change."""
     rows = cluster.call("val0", "seq_getBlock")["rollups"]
     account = cluster.call("val0", "seq_getAccount", address="0x" + wallet.accounts["alice"].address.hex())
-    return [row["state_root"] for row in rows], account["sequences"], account["deposit"]
+    return [row["state_root"] for row in rows], account["sequences"], account["fee_balance"]
 
 
 def send(url: str, bad: Bad) -> tuple[int, int, str]:
@@ -124,7 +124,7 @@ def make_transactions(wallet: Wallet) -> dict[str, Bad]:
     """Transactions that are misshapen (-32602) or not admissible (-32003), each with the path of the wrong field."""
     alice, poor = wallet.accounts["alice"], Account(b"poor" * 8)
     good = make(wallet, alice)
-    form: dict[str, Any] = transaction_to_json(good, make_rollup_namer(wallet.genesis))
+    form: dict[str, Any] = transaction_to_json(good, wallet.genesis)
     leg = form["legs"][0]
     other_chain = replace(good.bundle, chain_id=bytes(32))
     return {

@@ -44,7 +44,7 @@ def prove(report: Report) -> None:
         expected: dict[str, tuple[int, dict[str, Any]]] = {
             "balance": (int(balance), {"kind": "state", "rollup": "alpha", "key": key}),
             "sequence": (account["sequences"][0], {"kind": "sequence", "address": f"0x{alice}", "channel": 0}),
-            "deposit": (int(account["deposit"]), {"kind": "deposit", "address": f"0x{alice}"}),
+            "fee_balance": (int(account["fee_balance"]), {"kind": "fee_balance", "address": f"0x{alice}"}),
         }
         for name, (value, question) in expected.items():
             check_value(cluster, wallet.genesis, report, name, value, question)

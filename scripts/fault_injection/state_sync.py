@@ -207,14 +207,14 @@ def join_beside_rot(cluster: Cluster, report: Report, figures: dict[str, object]
     with BitRot([cluster.get_home(ROTTEN)]) as rot:
         start_joiner(cluster, name)
         seconds = wait_until(partial(cluster.is_in_step, name, cluster.names), MAX_JOIN_SECONDS, f"{name} in step")
-        liars = cluster.call(name, "seq_status")["liars"]
+        liars = cluster.call(name, "seq_status")["faulty_snapshot_peers"]
     figures["join_beside_rot_seconds"] = round(seconds, 1)
     report.note(f"altered: {rot.describe()}")
     report.claim(True, f"one byte of {ROTTEN}'s snapshots altered: {name} is in step after {seconds:.1f} s")
     report.claim(list(liars) == [ROTTEN], f"and names {liars}")
     banned = find_bans(cluster.get_home(name))
     report.claim(set(banned) == {ROTTEN}, f"and bans it: {banned}")
-    clean = cluster.call("joiner", "seq_status")["liars"]
+    clean = cluster.call("joiner", "seq_status")["faulty_snapshot_peers"]
     report.claim(not clean, f"control: the one that joined before names nobody ({clean})")
 
 
@@ -230,8 +230,8 @@ def refuse_rot(cluster: Cluster, report: Report, figures: dict[str, object]) -> 
     report.note(f"altered: {rot.describe()}")
     commitments = {(status["height"], status["commitment"]) for status in seen}
     report.claim(commitments == {(0, None)}, f"all altered: for {REFUSE_SECONDS:.0f} s {name} reported {commitments}")
-    texts = [status["sync"] for status in seen if status["sync"]]
-    liars = sorted({liar for status in seen for liar in status["liars"]})
+    texts = [status["sync_state"] for status in seen if status["sync_state"]]
+    liars = sorted({liar for status in seen for liar in status["faulty_snapshot_peers"]})
     report.claim(bool(texts) and liars == cluster.names, f"it says why: {texts[-1] if texts else ''}; names {liars}")
     heights = [cluster.get_height(validator) for validator in cluster.names]
     report.claim(min(heights) > 0, f"the validators go on: heights {heights}")

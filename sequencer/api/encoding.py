@@ -1,190 +1,230 @@
-"""Read JSON strictly: one spelling per value, every wrong field named by its path.
+"""Conversion between JSON and the API's msgspec structs.
 
-Amounts (u64) are decimal strings; heights, sequences and counts are numbers up to 2^64-1;
-bytes are `0x` and lower-case hex. Unknown members, duplicate keys, floats and NaN are refused.
+In this API, bytes are `0x` followed by lower-case hex, amounts are decimal strings, and other integers are JSON
+numbers up to 2^64-1. Decoding takes two steps. `parse_json` bounds the cost of untrusted text and rejects duplicate
+keys, which msgspec's parser accepts. `from_json` then validates the parsed value against a type. Both raise
+`DecodeError` with the path of the invalid field, such as `$.legs[0].signer`.
 """
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Sequence
-from typing import TypeVar
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import msgspec
 
 from sequencer.codec import U64_MAX
 from sequencer.errors import DecodeError
+from sequencer.types.bundle import MAX_KEY_BYTES, read_key, read_name
+from sequencer.types.outcome import MAX_REASON_BYTES
+from sequencer.types.parameters import MAX_ITEM_BYTES
+from sequencer.types.primitives import StateValue
 
 MAX_JSON_DEPTH = 32
-"""Arrays and objects within each other; a bundle needs 8."""
+"""Maximum nesting of arrays and objects. A bundle needs 8 levels."""
 MAX_JSON_ELEMENTS = 20_000
-"""Brackets, commas and colons of one text, those within strings too; bounds what parsing it may cost."""
+"""Maximum number of opening brackets, commas and colons, including those in strings. It bounds the parsing time."""
 
-_DECIMAL = re.compile(r"(?:0|[1-9][0-9]{0,19})\Z")
-_HEX_DIGITS = "0123456789abcdef"
+_MAX_QUOTED_CHARACTERS = 200
+_DECIMAL = re.compile(r"0|[1-9][0-9]{0,19}")
+_FIELD_ERROR = re.compile(r"Object (missing required|contains unknown) field `(.*)`", re.DOTALL)
 _T = TypeVar("_T")
 
 
 def parse_json(text: bytes, path: str = "body") -> object:
-    """Return the value of one JSON text; raises `DecodeError` if it is not exactly one.
+    """Parse untrusted JSON in time linear in `len(text)`, which the caller must bound.
 
-    The caller bounds `len(text)` first. Every step is linear in it, whatever it holds.
+    Raises:
+        DecodeError: The text is not UTF-8 JSON, has duplicate keys or NaN, or exceeds a limit.
     """
     if sum(text.count(mark) for mark in (b"[", b"{", b",", b":")) > MAX_JSON_ELEMENTS:
         raise DecodeError(path, f"has more than {MAX_JSON_ELEMENTS} elements")
     try:
-        value: object = json.loads(text.decode(), object_pairs_hook=_make_object, parse_constant=_refuse_constant)
+        value: object = json.loads(text.decode(), object_pairs_hook=_make_object, parse_constant=_reject_constant)
+        is_too_deep = _is_too_deep(value)
     except RecursionError:
-        raise DecodeError(path, f"is nested more than {MAX_JSON_DEPTH} deep") from None
+        is_too_deep = True
     except ValueError as error:
-        raise DecodeError(path, f"is not JSON: {error}") from None
-    if not _is_shallow(value):
-        raise DecodeError(path, f"is nested more than {MAX_JSON_DEPTH} deep")
+        raise DecodeError(path, f"is not valid JSON: {error}") from None
+    if is_too_deep:
+        raise DecodeError(path, f"is nested more than {MAX_JSON_DEPTH} levels deep")
     return value
 
 
-def _is_shallow(value: object) -> bool:
-    """Tell whether at most `MAX_DEPTH` arrays and objects stand within each other; walks level by level."""
+def _is_too_deep(value: object) -> bool:
     level = _get_containers([value])
     for _ in range(MAX_JSON_DEPTH):
-        level = [inner for outer in level for inner in _get_containers(outer)]
+        level = [child for parent in level for child in _get_containers(parent)]
         if not level:
-            return True
-    return not level
+            return False
+    return True
 
 
-def _get_containers(container: list[object] | dict[str, object]) -> list[list[object] | dict[str, object]]:
-    inner = container.values() if isinstance(container, dict) else container
-    return [value for value in inner if isinstance(value, list | dict)]
+def _get_containers(parent: list[object] | dict[str, object]) -> list[list[object] | dict[str, object]]:
+    children = parent.values() if isinstance(parent, dict) else parent
+    return [child for child in children if isinstance(child, list | dict)]
 
 
 def _make_object(pairs: list[tuple[str, object]]) -> dict[str, object]:
-    made = dict(pairs)
-    if len(made) != len(pairs):
-        raise ValueError("an object has the same key twice")
-    return made
+    fields = dict(pairs)
+    if len(fields) != len(pairs):
+        raise ValueError("an object has a duplicate key")
+    return fields
 
 
-def _refuse_constant(name: str) -> object:
-    raise ValueError(f"{name} is no JSON value")
+def _reject_constant(name: str) -> object:
+    raise ValueError(f"{name} is not a JSON value")
+
+
+def from_json(value: object, target: type[_T], path: str = "$") -> _T:
+    """Validate a parsed JSON value and convert it to `target`.
+
+    Raises:
+        DecodeError: A field is missing, unknown or invalid. The error's path starts with `path`.
+    """
+    try:
+        return msgspec.convert(value, target, dec_hook=_decode_scalar)
+    except msgspec.ValidationError as error:
+        raise _translate_error(str(error), path) from None
+    except UnicodeEncodeError:
+        raise DecodeError(path, "contains a string with an unpaired surrogate") from None
+
+
+def _decode_scalar(scalar: Any, value: object) -> object:
+    try:
+        return scalar.read(value, "")
+    except DecodeError as error:
+        raise ValueError(error.reason) from None  # msgspec adds the path to a ValueError.
+
+
+def _translate_error(message: str, root: str) -> DecodeError:
+    """Extract the field path from a msgspec message, and truncate any client input that the message quotes."""
+    reason, _, location = message.partition(" - at `$")
+    path = root + location.removesuffix("`")[:_MAX_QUOTED_CHARACTERS]
+    if match := _FIELD_ERROR.fullmatch(reason):
+        path = f"{path}.{match[2][:_MAX_QUOTED_CHARACTERS]}"
+        reason = "is missing" if match[1] == "missing required" else "is not a known field"
+    return DecodeError(path, reason[:1].lower() + reason[1:_MAX_QUOTED_CHARACTERS])
+
+
+def encode_json(value: object) -> str:
+    """Serialize structs and builtin values as compact JSON, with all bytes as hex."""
+    builtins = msgspec.to_builtins(value, builtin_types=(bytes,), enc_hook=_encode_amount)
+    return json.dumps(builtins, default=to_hex, separators=(",", ":"), allow_nan=False)
+
+
+def _encode_amount(value: object) -> str:
+    if not isinstance(value, Amount):
+        raise TypeError(f"{type(value).__name__} has no JSON form")
+    return str(value)
+
+
+def to_json(value: object) -> Any:
+    """Convert a struct to plain dicts, lists, strings and numbers. This is the inverse of `from_json`."""
+    return json.loads(encode_json(value))
 
 
 def to_hex(data: bytes) -> str:
-    """Return `0x` and lower-case hex."""
+    """Return `0x` followed by lower-case hex."""
     return "0x" + data.hex()
 
 
-class Members:
-    """Reads the members of one JSON object, each with its type and bound.
-
-    `finish` must be called last: it refuses members that nobody asked for.
-    """
-
-    __slots__ = ("_members", "_path")
-
-    def __init__(self, value: object, path: str) -> None:
-        if not isinstance(value, dict):
-            raise DecodeError(path, "must be an object")
-        self._members = dict(value)
-        self._path = path
-
-    def path(self, name: str) -> str:
-        """Return the path of a member."""
-        return f"{self._path}.{name}"
-
-    def has(self, name: str) -> bool:
-        """Tell whether the member is there and not yet read."""
-        return name in self._members
-
-    def take(self, name: str) -> object:
-        """Return the member as it is; raises `DecodeError` if it is missing."""
-        if name not in self._members:
-            raise DecodeError(self.path(name), "is missing")
-        return self._members.pop(name)
-
-    def read(self, name: str, reader: Callable[[object, str], _T]) -> _T:
-        """Return the member as `reader(value, path)` reads it."""
-        return reader(self.take(name), self.path(name))
-
-    def optional(self, name: str, reader: Callable[[object, str], _T]) -> _T | None:
-        """Return None if the member is absent or null, else as `reader` reads it."""
-        value = self._members.pop(name, None)
-        return None if value is None else reader(value, self.path(name))
-
-    def number(self, name: str, largest: int = U64_MAX, smallest: int = 0) -> int:
-        """Return a JSON integer in `smallest`..`largest`."""
-        return read_number(self.take(name), self.path(name), largest, smallest)
-
-    def digest(self, name: str) -> bytes:
-        """Return 32 bytes given as hex."""
-        return read_hex(self.take(name), self.path(name), 32, 32)
-
-    def array(self, name: str, largest: int, reader: Callable[[object, str], _T], smallest: int = 0) -> tuple[_T, ...]:
-        """Return an array of `smallest`..`largest` values, each as `reader(value, path)` reads it."""
-        path = self.path(name)
-        values = read_array(self.take(name), path, largest, smallest)
-        return tuple(reader(value, f"{path}[{index}]") for index, value in enumerate(values))
-
-    def finish(self) -> None:
-        """Refuse members that were not read."""
-        for name in self._members:
-            raise DecodeError(self.path(name[:64]), "is not a known field")
+def state_value_to_json(value: StateValue | None) -> str | None:
+    """Return a decimal string for an amount, hex for bytes, or None for an absent key."""
+    if value is None:
+        return None
+    return str(value) if isinstance(value, int) else to_hex(value)
 
 
-def read_number(value: object, path: str, largest: int = U64_MAX, smallest: int = 0) -> int:
-    """Read a JSON integer in `smallest`..`largest`."""
-    if type(value) is not int:
-        raise DecodeError(path, "must be an integer")
-    if not smallest <= value <= largest:
-        raise DecodeError(path, f"must be in {smallest}..{largest}")
+def read_number(value: object, path: str, maximum: int = U64_MAX, minimum: int = 0) -> int:
+    """Validate a JSON integer within inclusive bounds."""
+    if type(value) is not int or not minimum <= value <= maximum:
+        raise DecodeError(path, f"must be an integer in {minimum}..{maximum}")
     return value
 
 
 def read_amount(value: object, path: str) -> int:
-    """Read a u64 given as decimal string."""
-    if type(value) is not str or not _DECIMAL.match(value) or int(value) > U64_MAX:
+    """Parse a u64 from a decimal string that has no sign, spaces or leading zeros."""
+    if type(value) is not str or not _DECIMAL.fullmatch(value) or int(value) > U64_MAX:
         raise DecodeError(path, f"must be a decimal string in 0..{U64_MAX}")
     return int(value)
 
 
-def read_hex(value: object, path: str, largest: int, smallest: int = 0) -> bytes:
-    """Read `smallest`..`largest` bytes given as `0x` and lower-case hex."""
-    if type(value) is not str or value[:2] != "0x" or len(value) % 2 or value[2:].strip(_HEX_DIGITS):
-        raise DecodeError(path, "must be 0x and lower-case hex of whole bytes")
-    if not smallest <= len(value) // 2 - 1 <= largest:
-        wanted = str(largest) if smallest == largest else f"{smallest}..{largest}"
-        raise DecodeError(path, f"must have {wanted} bytes, has {len(value) // 2 - 1}")
+def read_hex(value: object, path: str, max_bytes: int = U64_MAX, min_bytes: int = 0) -> bytes:
+    """Parse bytes from `0x` followed by lower-case hex."""
+    if type(value) is not str or value[:2] != "0x" or len(value) % 2 or value[2:].strip("0123456789abcdef"):
+        raise DecodeError(path, "must be 0x followed by an even number of lower-case hex digits")
+    size = len(value) // 2 - 1
+    if not min_bytes <= size <= max_bytes:
+        expected = str(max_bytes) if min_bytes == max_bytes else f"{min_bytes}..{max_bytes}"
+        raise DecodeError(path, f"must have {expected} bytes, not {size}")
     return bytes.fromhex(value[2:])
 
 
-def read_digest(value: object, path: str) -> bytes:
-    """Read 32 bytes given as hex."""
-    return read_hex(value, path, 32, 32)
-
-
-def read_text(value: object, path: str, largest: int = 128) -> str:
-    """Read text of at most `largest` UTF-8 bytes."""
+def read_text(value: object, path: str, max_bytes: int = MAX_KEY_BYTES) -> str:
+    """Validate a string whose length is bounded in UTF-8 bytes."""
     if type(value) is not str:
-        raise DecodeError(path, "must be text")
+        raise DecodeError(path, "must be a string")
     try:
         size = len(value.encode())
-    except UnicodeEncodeError:  # a lone surrogate, spelled \ud800
-        raise DecodeError(path, "must be Unicode text") from None
-    if size > largest:
-        raise DecodeError(path, f"must have at most {largest} bytes, has {size}")
+    except UnicodeEncodeError:
+        raise DecodeError(path, "must not contain an unpaired surrogate") from None
+    if size > max_bytes:
+        raise DecodeError(path, f"must have at most {max_bytes} bytes, not {size}")
     return value
 
 
-def read_flag(value: object, path: str) -> bool:
-    """Read true or false."""
-    if type(value) is not bool:
-        raise DecodeError(path, "must be true or false")
-    return value
+class StrictStruct(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
+    """Base class of the structs that clients send. Unknown fields are rejected, so a typo is never ignored."""
 
 
-def read_array(value: object, path: str, largest: int, smallest: int = 0) -> Sequence[object]:
-    """Read an array of `smallest`..`largest` values, not looked at yet."""
-    if not isinstance(value, list):
-        raise DecodeError(path, "must be an array")
-    if not smallest <= len(value) <= largest:
-        raise DecodeError(path, f"must have {smallest}..{largest} elements, has {len(value)}")
-    return value
+class Amount(int):
+    """A u64 that JSON carries as a decimal string, because many parsers round numbers above 2^53."""
+
+    @classmethod
+    def read(cls, value: object, path: str) -> Amount:
+        return cls(read_amount(value, path))
+
+
+class _Scalar(type):
+    """Metaclass of field types that msgspec cannot express: hex, u64 bounds, and lengths in UTF-8 bytes.
+
+    msgspec passes such a field to `_decode_scalar` and requires an instance of the type in return. Accepting any
+    value as an instance lets the field hold a plain `bytes`, `int` or `str`, which is what the binary codec requires.
+    """
+
+    def __instancecheck__(cls, instance: object) -> bool:
+        return True
+
+
+def _scalar(name: str, read: Callable[..., object], **bounds: int) -> type:
+    return _Scalar(name, (), {"read": staticmethod(partial(read, **bounds))})
+
+
+if TYPE_CHECKING:
+    Hex = bytes
+    Hex32 = bytes
+    Hex64 = bytes
+    ItemHex = bytes
+    U64 = int
+    Nonce = int
+    BlockHeight = int
+    Text = str
+    ReasonText = str
+    StateKey = str
+    Identifier = str
+else:
+    Hex = _scalar("Hex", read_hex)
+    Hex32 = _scalar("Hex32", read_hex, min_bytes=32, max_bytes=32)
+    Hex64 = _scalar("Hex64", read_hex, min_bytes=64, max_bytes=64)
+    ItemHex = _scalar("ItemHex", read_hex, min_bytes=1, max_bytes=MAX_ITEM_BYTES)
+    U64 = _scalar("U64", read_number)
+    Nonce = _scalar("Nonce", read_number, maximum=U64_MAX - 1)  # The successor must fit in a u64.
+    BlockHeight = _scalar("BlockHeight", read_number, minimum=1, maximum=U64_MAX - 1)
+    Text = _scalar("Text", read_text)
+    ReasonText = _scalar("ReasonText", read_text, max_bytes=MAX_REASON_BYTES)
+    StateKey = _scalar("StateKey", read_key)
+    Identifier = _scalar("Identifier", read_name)

@@ -1,128 +1,123 @@
-"""Read conditions as ERC-7796 writes them (`knownAccounts`, block and time bounds) into those of a leg.
+"""Translation of ERC-7796 conditional options into the conditions of a leg.
 
-What they demand at admission there, they demand at the bundle's own position here (A10). Fields that
-nothing here can keep are refused by their name: nobody is left to believe that they hold.
+ERC-7796 lets an Ethereum client make a transaction conditional on account state, block number and timestamp. There the
+options only filter submissions. Here they become signed conditions that are enforced at the bundle's position in the
+log (A10). Options that have no equivalent are rejected, so that a client never relies on a condition that is ignored.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
+from typing import Any
 
-from sequencer.api.encoding import Members, read_amount, read_hex, read_number
-from sequencer.api.errors import ConditionLimitError
+import msgspec
+
+from sequencer.api.encoding import Hex32, StateKey, StrictStruct, from_json, read_amount, read_hex, read_number
 from sequencer.codec import U64_MAX
 from sequencer.errors import DecodeError
 from sequencer.execution.vm.builtin.conditions import make_nonce_key
-from sequencer.types import bundle as bundles
-from sequencer.types.bundle import Condition, Equals, HeightWindow, TimeWindow
+from sequencer.types.bundle import MAX_CONDITIONS_PER_LEG, MAX_VALUE_BYTES, Condition, Equals, HeightWindow, TimeWindow
 from sequencer.types.primitives import Address, StateValue
 
-MS_PER_SECOND = 1_000
-
-_REFUSED_ACCOUNT = {
-    "code": "accounts have no code here",
-    "codeHash": "accounts have no code here",
-    "storageRoot": "an account has no storage of its own here; name its keys",
-}
-_REFUSED = {"paysCoinbase": "no fee goes to a proposer here"}
+_MAX_SECONDS = U64_MAX // 1_000 - 1
 _MAX_QUANTITY_DIGITS = 16
+_UNSUPPORTED_ACCOUNT_FIELDS = ("code", "codeHash", "storageRoot")
 
 
-def read_conditional(value: object, path: str) -> tuple[Condition, ...]:
-    """Return the conditions in order: accounts as they stand there, then heights, then times.
+class ConditionLimitError(DecodeError):
+    """A leg has too many conditions. ERC-7796 reports this as an exceeded limit instead of an invalid parameter."""
 
-    Raises `DecodeError` naming a field that is wrong or cannot be kept, `ConditionLimitError` beyond 64.
-    """
-    read = Members(value, path)
-    _refuse(read, _REFUSED)
-    conditions = list(_read_accounts(read))
-    heights = _read_bounds(read, "blockNumberMin", "blockNumberMax", U64_MAX)
-    if heights is not None:
-        conditions.append(HeightWindow(*heights))
-    seconds = _read_bounds(read, "timestampMin", "timestampMax", U64_MAX // MS_PER_SECOND - 1)
-    if seconds is not None:
-        conditions.append(TimeWindow(seconds[0] * MS_PER_SECOND, seconds[1] * MS_PER_SECOND + MS_PER_SECOND - 1))
-    read.finish()
-    check_condition_count(len(conditions), path)
-    return tuple(conditions)
+
+class ConditionalOptions(StrictStruct, frozen=True, rename="camel"):
+    """The ERC-7796 options object. Bounds are inclusive, and are numbers, decimal strings or hex quantities."""
+
+    known_accounts: dict[str, Any] = msgspec.field(default_factory=dict)
+    """Maps an address to the expected `balance`, `nonce` and state keys."""
+    block_number_min: int | str | None = None
+    block_number_max: int | str | None = None
+    timestamp_min: int | str | None = None
+    """In seconds."""
+    timestamp_max: int | str | None = None
+
+    def to_conditions(self, path: str) -> tuple[Condition, ...]:
+        """Return the account conditions in the order given, then the height window, then the time window.
+
+        Raises:
+            DecodeError: A field below `path` is invalid or unsupported.
+            ConditionLimitError: The options need more conditions than a leg may have.
+        """
+        conditions: list[Condition] = []
+        check_condition_count(len(self.known_accounts), f"{path}.knownAccounts")
+        for address, state in self.known_accounts.items():
+            account_path = f"{path}.knownAccounts.{address[:80]}"
+            conditions += _read_account(from_json(address, Hex32, account_path), state, account_path)
+        if heights := _read_bounds(self.block_number_min, self.block_number_max, f"{path}.blockNumber", U64_MAX):
+            conditions.append(HeightWindow(*heights))
+        if seconds := _read_bounds(self.timestamp_min, self.timestamp_max, f"{path}.timestamp", _MAX_SECONDS):
+            conditions.append(TimeWindow(seconds[0] * 1_000, seconds[1] * 1_000 + 999))
+        check_condition_count(len(conditions), path)
+        return tuple(conditions)
 
 
 def check_condition_count(count: int, path: str) -> None:
-    """Raise `ConditionLimitError` if a leg would have more conditions than it may."""
-    if count > bundles.MAX_CONDITIONS_PER_LEG:
-        raise ConditionLimitError(path, f"gives {count} conditions, a leg has at most {bundles.MAX_CONDITIONS_PER_LEG}")
-
-
-def _refuse(read: Members, fields: Mapping[str, str]) -> None:
-    for name, why in fields.items():
-        if read.has(name):
-            raise DecodeError(read.path(name), f"cannot be kept: {why}")
-
-
-def _read_accounts(read: Members) -> Iterator[Condition]:
-    if not read.has("knownAccounts"):
-        return
-    path, accounts = read.path("knownAccounts"), read.take("knownAccounts")
-    if not isinstance(accounts, dict):
-        raise DecodeError(path, "must be an object of address → state")
-    check_condition_count(len(accounts), path)
-    for name, state in accounts.items():
-        yield from _read_account(read_hex(name, f"{path}.{name[:80]}", 32, 32), state, f"{path}.{name}")
+    """Raise `ConditionLimitError` if `count` conditions do not fit in a leg."""
+    if count > MAX_CONDITIONS_PER_LEG:
+        raise ConditionLimitError(path, f"needs {count} conditions, but a leg may have {MAX_CONDITIONS_PER_LEG}")
 
 
 def _read_account(address: Address, state: object, path: str) -> Iterator[Condition]:
-    if isinstance(state, str):
-        raise DecodeError(path, f"a storage root cannot be kept: {_REFUSED_ACCOUNT['storageRoot']}")
     if not isinstance(state, dict):
-        raise DecodeError(path, "must be an object of slots, or of balance and nonce")
-    _refuse(Members(state, path), _REFUSED_ACCOUNT)
+        raise DecodeError(path, "must be an object of state keys, balance and nonce; storage roots are not supported")
     check_condition_count(len(state), path)
     for name, value in state.items():
-        at = f"{path}.{name[:128]}"
+        field_path = f"{path}.{name[:128]}"
+        if name in _UNSUPPORTED_ACCOUNT_FIELDS:
+            raise DecodeError(field_path, "is not supported: accounts have no code or storage; list state keys instead")
         if name == "balance":
-            yield from _read_balances(address, value, at)
+            yield from _read_balances(address, value, field_path)
         elif name == "nonce":
-            yield Equals(make_nonce_key(address), _read_quantity(value, at) or None)
+            yield Equals(make_nonce_key(address), _read_quantity(value, field_path) or None)
         else:
-            yield Equals(bundles.read_key(name, at), _read_slot(value, at))
+            yield Equals(from_json(name, StateKey, field_path), _read_slot(value, field_path))
 
 
 def _read_balances(address: Address, value: object, path: str) -> Iterator[Condition]:
-    """A balance is one of many assets here, so it names them."""
     if not isinstance(value, dict):
-        raise DecodeError(path, "must be an object of asset → amount: there is no native asset here")
+        raise DecodeError(path, "must map asset names to amounts, because there is no default asset")
     check_condition_count(len(value), path)
     for asset, amount in value.items():
-        key = bundles.read_key(f"balance/{asset}/{address.hex()}", f"{path}.{asset[:80]}")
-        yield Equals(key, _read_quantity(amount, f"{path}.{asset}") or None)
+        asset_path = f"{path}.{asset[:80]}"
+        key = from_json(f"balance/{asset}/{address.hex()}", StateKey, asset_path)
+        yield Equals(key, _read_quantity(amount, asset_path) or None)
 
 
 def _read_slot(value: object, path: str) -> StateValue | None:
-    """Read decimal text as an amount, 0x… as bytes; null, zero, no bytes and 32 zero bytes mean absent."""
+    """Parse a state value. Null, zero, empty bytes and Ethereum's zero word all mean that the key is absent."""
     if value is None:
         return None
     if type(value) is str and value.startswith("0x"):
-        data = read_hex(value, path, bundles.MAX_VALUE_BYTES)
+        data = read_hex(value, path, MAX_VALUE_BYTES)
         return data if data not in (b"", bytes(32)) else None
     return read_amount(value, path) or None
 
 
-def _read_quantity(value: object, path: str) -> int:
-    """Read a number, decimal text, or hex as Ethereum writes quantities."""
+def _read_quantity(value: object, path: str, maximum: int = U64_MAX) -> int:
+    """Parse a JSON number, a decimal string or an Ethereum hex quantity."""
     if type(value) is str and value.startswith("0x"):
         digits = value[2:]
         if not 1 <= len(digits) <= _MAX_QUANTITY_DIGITS or digits.strip("0123456789abcdefABCDEF"):
-            raise DecodeError(path, f"must be 0x and 1..{_MAX_QUANTITY_DIGITS} hex digits")
-        return int(digits, 16)
-    return read_amount(value, path) if isinstance(value, str) else read_number(value, path)
+            raise DecodeError(path, f"must be 0x followed by 1..{_MAX_QUANTITY_DIGITS} hex digits")
+        value = int(digits, 16)
+    elif type(value) is str:
+        value = read_amount(value, path)
+    return read_number(value, path, maximum)
 
 
-def _read_bounds(read: Members, low_name: str, high_name: str, largest: int) -> tuple[int, int] | None:
-    """Return (low, high) with what is missing filled in; None if both are."""
-    low, high = read.optional(low_name, _read_quantity), read.optional(high_name, _read_quantity)
-    for name, bound in ((low_name, low), (high_name, high)):
-        if bound is not None and bound > largest:
-            raise DecodeError(read.path(name), f"must be at most {largest}")
+def _read_bounds(low: object, high: object, path_prefix: str, maximum: int) -> tuple[int, int] | None:
+    """Return the inclusive range, treating a missing bound as open, or None if both bounds are missing."""
     if low is None and high is None:
         return None
-    return low or 0, largest if high is None else high
+    return (
+        0 if low is None else _read_quantity(low, f"{path_prefix}Min", maximum),
+        maximum if high is None else _read_quantity(high, f"{path_prefix}Max", maximum),
+    )

@@ -1,55 +1,42 @@
-"""Name every answer to a request that cannot be served, with its JSON-RPC code."""
+"""JSON-RPC error codes and the exception that carries one. `specs/rpc.md` lists the `data` of each code."""
 
 from __future__ import annotations
 
 import enum
 from collections.abc import Mapping
 
-from sequencer.errors import DecodeError, SequencerError
+from sequencer.errors import SequencerError
 
 
 class ErrorCode(enum.IntEnum):
-    """JSON-RPC error codes; the texts and examples stand in `specs/rpc.md`."""
+    """The five standard JSON-RPC 2.0 codes, followed by the codes of this API."""
 
     PARSE_ERROR = -32700
-    """The body is not one JSON text of at most 1 MiB, nested at most 32 deep, without duplicate keys."""
     INVALID_REQUEST = -32600
-    """JSON, but no JSON-RPC 2.0 request, or over HTTP in a way that is refused."""
+    """The body is not a JSON-RPC 2.0 request, or the HTTP request was rejected."""
     METHOD_NOT_FOUND = -32601
     INVALID_PARAMS = -32602
-    """A parameter is missing, unknown or wrong; `data.path` names it."""
+    """`data.path` names the missing, unknown or invalid field."""
     INTERNAL_ERROR = -32603
-    """The node is at fault; it counted and logged it."""
     NOT_FOUND = -32001
     """`data.reason` is `unknown`, `pruned` or `future`."""
     UNAVAILABLE = -32002
-    """The node cannot answer now; the same request may succeed later or elsewhere."""
+    """The same request may succeed later or on another node."""
     REJECTED = -32003
-    """The transaction was not taken in; `data.reason` and `data.path` say why."""
+    """The transaction was rejected for `data.reason` at the field `data.path`."""
     UNSUPPORTED = -32004
     LIMIT_EXCEEDED = -32005
     """`data.limit` names the limit."""
     NOT_EXECUTED = -32006
-    """This node does not execute the split rollup; `data.executors` names who does."""
+    """This node does not execute the external rollup. `data.executors` lists the nodes that do."""
     NOT_FINAL = 4
-    """Taken in, but not final in the time given; `data.id` is the id to ask for."""
+    """The transaction `data.id` was submitted but did not become final in time."""
 
 
 class RpcError(SequencerError):
-    """A request is answered with an error; nothing changed unless the code is NOT_FINAL."""
+    """Raised in the server to send a JSON-RPC error response. `data` may contain bytes and API structs."""
 
     def __init__(self, code: ErrorCode, message: str, data: Mapping[str, object] | None = None) -> None:
         super().__init__(message)
         self.code = code
         self.data = data
-
-    def to_json(self) -> dict[str, object]:
-        """Return the `error` member of the answer."""
-        answer: dict[str, object] = {"code": int(self.code), "message": str(self)}
-        if self.data is not None:
-            answer["data"] = dict(self.data)
-        return answer
-
-
-class ConditionLimitError(DecodeError):
-    """A leg asks for more conditions than it may have: a limit, as ERC-7796 tells it, not a wrong field."""

@@ -1,252 +1,479 @@
-"""Read a node's answers into frozen values; what a client relies on is checked, new members are ignored."""
+"""The results of JSON-RPC methods and the payloads of server-sent events.
+
+The server builds these structs and the SDK decodes them. Decoding ignores unknown fields, so a node can add fields
+without breaking older clients. A result is only one node's report. A client that does not trust the node verifies the
+fields named `proof` and `bytes` against the genesis.
+
+An item is any entry of a block, and most items are bundles. An item is *decided* once it has committed or aborted,
+and *resolved* once the earlier items that it depends on are resolved too. A *commitment* holds the Merkle roots of an
+executed block, and a *certificate* is a quorum of validator signatures on a commitment.
+"""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+import enum
+from typing import Annotated, Literal, TypeAlias
 
-from sequencer.api.encoding import Members, read_amount, read_digest, read_hex, read_number, read_text
-from sequencer.types.evidence import MAX_EVIDENCE_BYTES
-from sequencer.types.parameters import MAX_LEGS
-from sequencer.types.primitives import Digest, Height
-from sequencer.types.receipt import MAX_PROOF_FILE_BYTES
+from msgspec import UNSET, Meta, Struct, UnsetType, field
 
-_MAX_TEXT_BYTES = 4_096
-MAX_EVIDENCE_PER_ANSWER = 100
-"""Pieces of evidence in one answer."""
-_MAX_ITEMS = 1 << 22
-"""Elements of one list in an answer."""
+from sequencer.api.encoding import U64, Amount, Hex, Hex32, ReasonText
+from sequencer.types.executed import VerdictSource
+from sequencer.types.genesis import RollupKind
+
+MAX_BLOCKS_PER_QUERY = 100
+
+ItemStatus: TypeAlias = Literal["committed", "aborted", "inadmissible", "pending"]
+"""The status of an ordered item. An inadmissible item has no effect and pays no fee."""
+PredictedStatus: TypeAlias = Literal["commit", "abort", "inadmissible", "unknown"]
 
 
-@dataclass(frozen=True, slots=True)
-class SubmissionResponse:
-    """What a node did with one transaction."""
+class EncodedObject(Struct, frozen=True):
+    """Base class of results that include their canonical encoding, which is the only field that a verifier reads."""
 
-    id: Digest | None
-    """None if it could not be read."""
-    status: str
-    """`accepted` (durable there and sent on), `held` (waits) or `rejected`."""
+    bytes: Hex
+
+
+class RejectionInfo(Struct, frozen=True):
+    """The reason code and the offending field of a rejected transaction. Paths start at `$`, the transaction."""
+
     reason: str
-    """Empty unless rejected."""
     path: str
-
-    @classmethod
-    def from_json(cls, value: object, path: str = "$") -> SubmissionResponse:
-        """Read it; raises `DecodeError`."""
-        read = Members(value, path)
-        return cls(
-            read.optional("id", read_digest),
-            read.read("status", read_text),
-            read.optional("reason", read_text) or "",
-            read.optional("path", _read_long_text) or "",
-        )
+    detail: str
 
 
-@dataclass(frozen=True, slots=True)
-class ReceiptResponse:
-    """What one node says about a transaction; only `proof` proves anything."""
-
-    id: Digest
-    status: str
-    """`pending`, `committed`, `aborted`, `inadmissible` or `unknown`."""
-    height: Height | None
-    index: int | None
-    reason: str
-    fee: int
-    proof: bytes | None
-    """Receipt bytes, once a certificate covers the outcome."""
-
-    @classmethod
-    def from_json(cls, value: object) -> ReceiptResponse:
-        """Read it; raises `DecodeError`."""
-        read = Members(value, "$")
-        return cls(
-            read.digest("id"),
-            read.read("status", read_text),
-            read.optional("height", read_number),
-            read.optional("index", read_number),
-            read.optional("reason", _read_long_text) or "",
-            read.optional("fee", read_amount) or 0,
-            read.optional("proof", lambda text, path: read_hex(text, path, MAX_PROOF_FILE_BYTES)),
-        )
-
-
-@dataclass(frozen=True, slots=True)
-class FailureInfo:
-    """Why a rollup says NO, as one node says."""
+class FailureInfo(Struct, frozen=True):
+    """The first condition or operation that failed on a rollup. `expected` and `actual` are unproven diagnostics."""
 
     rollup: str
     code: str
     path: str
-    """From `$`, the transaction."""
     expected: str
     actual: str
 
-    @classmethod
-    def from_json(cls, value: object, path: str) -> FailureInfo:
-        """Read it; raises `DecodeError`."""
-        read = Members(value, path)
-        names = ("rollup", "code", "path", "expected", "found")
-        return cls(*(read.read(name, _read_long_text) for name in names))
+
+class SubmissionResponse(Struct, frozen=True, omit_defaults=True):
+    """The result for one transaction of a bulk submission. The last three fields describe a rejection."""
+
+    id: Hex32 | None
+    """None if the transaction's JSON was invalid."""
+    status: str
+    """`accepted` (in a durable batch), `held` (waiting in the mempool) or `rejected`."""
+    reason: str = ""
+    path: str = ""
+    detail: str | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class SimulationResponse:
-    """What a bundle would come to as the only one of the next block, as one node says; a prediction, no promise."""
+class SubmissionsResponse(Struct, frozen=True):
+    """One result per submitted transaction, in order."""
 
-    predicted_status: str
-    """`commit`, `abort`, `inadmissible` or `unknown`."""
-    height: Height
-    """The state that was asked."""
+    results: tuple[SubmissionResponse, ...]
+
+
+class SimulationResponse(Struct, frozen=True):
+    """The predicted outcome of a transaction if it were the only item of the block after `height`."""
+
+    predicted_status: PredictedStatus
+    """`unknown` if no evaluated leg fails, but a rollup is unevaluated or a dependency is undecided."""
+    height: U64
     reason: str
-    fee: int
+    fee: Amount
+    rejection: RejectionInfo | None
     failures: tuple[FailureInfo, ...]
     unevaluated_rollups: tuple[str, ...]
-    """Split rollups that this node cannot judge."""
-
-    @classmethod
-    def from_json(cls, value: object) -> SimulationResponse:
-        """Read it; raises `DecodeError`."""
-        read = Members(value, "$")
-        return cls(
-            read.read("would", read_text),
-            read.number("height"),
-            read.read("reason", _read_long_text),
-            read.read("fee", read_amount),
-            read.array("failures", MAX_LEGS, FailureInfo.from_json),
-            read.array("unjudged", MAX_LEGS, read_text),
-        )
+    """The external rollups that the transaction touches and this node does not execute."""
 
 
-@dataclass(frozen=True, slots=True)
-class StatusResponse:
-    """How a node says it stands."""
+class TransactionStatus(Struct, frozen=True):
+    """A transaction's id and status."""
 
-    name: str
-    chain_id: Digest
-    role: str
-    height: Height
-    commitment: Digest | None
-    """None while nothing is final there."""
-    oldest_height: Height
-    certified_height: Height
+    id: Hex32
+    status: str
+    """`accepted` or `held` after a submission. In a receipt, an `ItemStatus` or `unknown`."""
+
+
+class TransactionInfo(TransactionStatus, frozen=True):
+    """Adds the transaction's position in the log and its result, which are None until it is ordered."""
+
+    height: U64 | None = None
+    index: U64 | None = None
+    reason: str | None = None
+    fee: Amount | None = None
+
+
+class LegPosition(Struct, frozen=True):
+    """A leg's index among its rollup's legs in the block."""
+
+    rollup: str
+    leg_hash: Hex32
+    position: int
+
+
+class ReceiptResponse(TransactionInfo, frozen=True, kw_only=True):
+    """Adds diagnostics and, once a certificate covers the outcome, the leg positions and the proof file."""
+
+    failures: tuple[FailureInfo, ...]
+    is_final: bool
+    legs: tuple[LegPosition, ...] | None
+    proof: Hex | None
+
+
+class BundleStatus(str, enum.Enum):
+    """The lifecycle state of a bundle. A bundle takes effect on all of its rollups or on none (A8)."""
+
+    UNKNOWN = "unknown"
+    """Never seen by this node, or pruned."""
+    PENDING = "pending"
+    """In the mempool, or ordered and undecided."""
+    COMMITTED = "committed"
+    ABORTED = "aborted"
+    EXPIRED = "expired"
+    """The validity window ended before the bundle was admitted."""
+    REPLACED = "replaced"
+    """Another bundle used the same payer, channel and sequence number (A18)."""
+    INADMISSIBLE = "inadmissible"
+    """Ordered without effect for another reason. The bundle can be resubmitted."""
+
+
+class LogPosition(Struct, frozen=True, omit_defaults=True):
+    """A block and, where it applies, the index of an item in that block."""
+
+    height: int
+    index: int | None = None
+
+
+class RootsInfo(Struct, frozen=True):
+    """A rollup's resolved height and Merkle roots in one commitment."""
+
+    resolved_height: int
+    state_root: Hex32
+    receipt_root: Hex32
+    outbox_root: Hex32
+
+
+class LegTrace(Struct, frozen=True):
+    """One leg of a bundle, with the verdict of its rollup."""
+
+    index: int
+    rollup: str
+    signer: Hex32
+    leg_hash: Hex32
+    position: int | None
+    """The index among the rollup's legs in the block, once the bundle is final."""
+    verdict: str | None
+    """`yes` or `no`, or None if no verdict has counted."""
+    source: VerdictSource | None
+    reason: str | None
+    expected: str | None
+    """Like `actual`, set only on the leg that failed."""
+    actual: str | None
+    roots: RootsInfo | None
+    """At the height that decided the bundle."""
+    signers: tuple[str, ...] | None
+    """The executors that signed the verdict of an external rollup."""
+
+
+class WaitInfo(Struct, frozen=True):
+    """An earlier, unresolved item that a rollup's verdict depended on."""
+
+    rollup: str
+    id: Hex32
+
+
+class VerdictCertificateInfo(Struct, frozen=True):
+    """A verdict signed by an external rollup's executors, and its position in the log (A9)."""
+
+    height: int
+    index: int
+    id: Hex32
+    rollup: str
+    verdict: str
+    reason: str
+    assumption: Hex32
+    """A digest of the earlier outcomes that the verdict assumes."""
+    outputs: tuple[tuple[int, str, Amount], ...]
+    """The leg index, name and value of each output that another rollup uses."""
+    signers: tuple[str, ...]
+    accepted: bool
+    rejection_reason: str
+    item: Hex
+
+
+class BundleReceiptResponse(Struct, frozen=True):
+    """The full trace of a bundle. A field is None if it is not determined yet or the node no longer has it."""
+
+    id: Hex32
+    status: BundleStatus
+    ordered_at: LogPosition | None
+    decided_at: LogPosition | None
+    deadline: int | None
+    """The last height at which an ordered, undecided bundle can be decided."""
+    reason: str | None
+    fee: Amount | None
+    replaced_by: Hex32 | None
+    payer: Hex32 | None
+    channel: int | None
+    sequence: int | None
+    valid_until: int | None
+    deps: tuple[Hex32, ...] | None
+    legs: tuple[LegTrace, ...] | None
+    waited_for: tuple[WaitInfo, ...]
+    certificates: tuple[VerdictCertificateInfo, ...]
+    failures: tuple[FailureInfo, ...]
+    is_final: bool
+    proof: Hex | None
+
+
+class CommitmentInfo(EncodedObject, frozen=True):
+    """A block's commitment."""
+
+    digest: Hex32
+    parent: Hex32
+    validators_hash: Hex32
+    batch_root: Hex32
+    pending_root: Hex32
+    outcome_root: Hex32
+    exec_root: Hex32
+
+
+class CertificateInfo(EncodedObject, frozen=True):
+    """A certificate, with its signers as validator indices. Also the payload of the `certificate` event."""
+
+    height: int
+    digest: Hex32
+    signers: tuple[int, ...]
+
+
+class NamespaceInfo(Struct, frozen=True):
+    """The Merkle leaves and roots of one rollup in a block. Namespace 0 has one leaf per item."""
+
+    id: U64
+    rollup: str
+    leaves: tuple[Hex, ...]
+    resolved_height: int | None
+    state_root: Hex32 | None
+    receipt_root: Hex32 | None
+    outbox_root: Hex32 | None
+
+
+class ItemResultInfo(Struct, frozen=True):
+    """The result of an item in the block that ordered it."""
+
+    index: int
+    id: Hex32
+    status: ItemStatus
+    reason: ReasonText
+    fee: Amount
+
+
+class OutcomeInfo(Struct, frozen=True):
+    """A leaf of a block's outcome tree. The item may have been ordered in an earlier block."""
+
+    id: Hex32
+    outcome: Literal["COMMIT", "ABORT"]
+    reason: ReasonText
+
+
+class BlockResponse(Struct, frozen=True):
+    """A block with the data to recompute its digest, batch root and outcome root. Also the `block` event."""
+
+    height: int
     view: int
-    peers: int
-
-    @classmethod
-    def from_json(cls, value: object) -> StatusResponse:
-        """Read it; raises `DecodeError`."""
-        read = Members(value, "$")
-        return cls(
-            read.read("name", read_text),
-            read.digest("chain_id"),
-            read.read("role", read_text),
-            read.number("height"),
-            read.optional("commitment", lambda text, path: read_hex(text, path, 32, 32)),
-            read.number("oldest_height"),
-            read.number("certified_height"),
-            read.number("view"),
-            read.number("peers"),
-        )
+    epoch: int
+    digest: Hex32
+    parent_digest: Hex32
+    time_ms: int
+    header: Hex
+    commitment: CommitmentInfo
+    is_checkpoint: bool
+    """Whether validators sign the commitment of this height."""
+    certificate: CertificateInfo | None
+    rollups: tuple[NamespaceInfo, ...]
+    results: tuple[ItemResultInfo, ...]
+    outcomes: tuple[OutcomeInfo, ...]
+    items: tuple[Hex, ...] | UnsetType | None = UNSET
+    """Present only on request. None if the items are pruned."""
 
 
-@dataclass(frozen=True, slots=True)
-class AccountResponse:
-    """A payer in the system state, as one node says."""
+class BlocksResponse(Struct, frozen=True):
+    """Consecutive blocks, the height to request next, and the node's latest certificate."""
 
-    height: Height
-    fee_balance: int
-    sequences: tuple[int, ...]
-    """Next sequence of channels 0..15."""
-
-    @classmethod
-    def from_json(cls, value: object) -> AccountResponse:
-        """Read it; raises `DecodeError`."""
-        read = Members(value, "$")
-        return cls(read.number("height"), read.read("deposit", read_amount), read.array("sequences", 16, read_number))
+    blocks: Annotated[tuple[BlockResponse, ...], Meta(max_length=MAX_BLOCKS_PER_QUERY)]
+    next: U64
+    certificate: CertificateInfo | None
 
 
-@dataclass(frozen=True, slots=True)
-class BlockResponse:
-    """One block as a node lists it; `finality` turns it into something proven."""
+class PrunedEvent(Struct, frozen=True):
+    """The payload of the `pruned` event: the stream skips from `start` to `oldest_height`."""
 
-    commitment: bytes
-    """Canonical bytes."""
-    leaves: tuple[tuple[int, tuple[bytes, ...]], ...]
-    """(namespace, leaves) of every namespace with items, ascending."""
-    outcomes: tuple[tuple[Digest, str, str], ...]
-    """(bundle id, COMMIT or ABORT, reason), ascending by id."""
-    results: tuple[tuple[Digest, str, str], ...]
-    """(item id, status, reason) of every item, in order."""
-    certificate: bytes | None
-    """Canonical bytes of the certificate of this very commitment, if the node had one."""
-
-    @classmethod
-    def from_json(cls, value: object, path: str) -> BlockResponse:
-        """Read it; raises `DecodeError`."""
-        read = Members(value, path)
-        commitment = Members(read.take("commitment"), f"{path}.commitment")
-        namespaces = read.array("rollups", 1_024, _read_namespace)
-        return cls(
-            commitment.read("bytes", lambda text, at: read_hex(text, at, 1_024)),
-            tuple(entry for entry in namespaces if entry[1]),
-            read.array("outcomes", _MAX_ITEMS, lambda entry, at: _read_result(entry, at, "outcome")),
-            read.array("results", _MAX_ITEMS, lambda entry, at: _read_result(entry, at, "status")),
-            read.optional("certificate", _read_certificate),
-        )
+    start: int = field(name="from")
+    oldest_height: int
 
 
-def _read_namespace(value: object, path: str) -> tuple[int, tuple[bytes, ...]]:
-    read = Members(value, path)
-    return read.number("id"), read.array("leaves", _MAX_ITEMS, lambda text, at: read_hex(text, at, 1_024))
+class StateResponse(Struct, frozen=True):
+    """The value of a key, reflecting the items that were resolved by the end of `height` (A11)."""
+
+    height: U64
+    resolved_height: U64
+    is_resolved: bool
+    """Whether `resolved_height` equals `height`."""
+    value: str | None
+    """A decimal amount, hex bytes, or None if the key is absent."""
 
 
-def _read_result(value: object, path: str, status: str) -> tuple[Digest, str, str]:
-    read = Members(value, path)
-    return read.digest("id"), read.read(status, read_text), read.read("reason", _read_long_text)
+class EntriesResponse(Struct, frozen=True):
+    """A page of key-value pairs. `next` is the `after` parameter for the next page, if there is one."""
+
+    height: U64
+    resolved_height: U64
+    entries: tuple[tuple[str, str | None], ...]
+    next: str | None
 
 
-def _read_long_text(value: object, path: str) -> str:
-    return read_text(value, path, _MAX_TEXT_BYTES)
+class AccountResponse(Struct, frozen=True):
+    """A payer's fee balance, and the next sequence number of each of its 16 channels."""
+
+    address: Hex32
+    height: U64
+    fee_balance: Amount
+    sequences: tuple[U64, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class BlocksResponse:
-    """A run of blocks and the newest certificate."""
+class ProofResponse(Struct, frozen=True):
+    """A proof file. Outcome and verdict proofs omit the heights, and only proofs of a value have `key` and `value`."""
 
-    blocks: tuple[BlockResponse, ...]
-    next_height: Height
-    certificate: bytes | None
-    """Canonical bytes of the newest certificate that the node knows."""
-
-    @classmethod
-    def from_json(cls, value: object) -> BlocksResponse:
-        """Read it; raises `DecodeError`."""
-        read = Members(value, "$")
-        return cls(
-            read.array("blocks", 100, BlockResponse.from_json),
-            read.number("next"),
-            read.optional("certificate", _read_certificate),
-        )
+    proof: Hex
+    height: int | UnsetType = UNSET
+    certified_height: int | UnsetType = UNSET
+    key: str | UnsetType = UNSET
+    value: str | UnsetType | None = UNSET
 
 
-def _read_certificate(value: object, path: str) -> bytes:
-    return Members(value, path).read("bytes", lambda text, at: read_hex(text, at, 65_536))
-
-
-@dataclass(frozen=True, slots=True)
-class DevelopmentAccountAnswer:
-    """A funded account of a devnet."""
+class RollupStatus(Struct, frozen=True):
+    """The status of one rollup on a node."""
 
     name: str
-    seed: bytes
+    kind: RollupKind
+    is_executed: bool
+    resolved_height: int | None
+    """All of the rollup's items up to this height are resolved (A11). None if this node does not execute it."""
+    certified_resolved_height: int | None
+    """The resolved height that the executors last certified. None for an embedded rollup."""
+    is_suspended: bool
+    """Whether its bundles abort immediately because its executors missed a deadline (A13)."""
+    is_frozen: bool
+    """Whether this executor stopped executing it after failing to apply a committed bundle (A12)."""
 
-    @classmethod
-    def from_json(cls, value: object, path: str) -> DevelopmentAccountAnswer:
-        """Read it; raises `DecodeError`."""
-        read = Members(value, path)
-        return cls(read.read("name", read_text), read.digest("seed"))
+
+class GossipCounts(Struct, frozen=True):
+    """Items that a node has published, received, and included in its own lane through gossip since it started."""
+
+    published: int
+    received: int
+    included: int
 
 
-def read_evidence_bytes(value: object, path: str) -> bytes:
-    """Read the bytes of one piece of evidence; they alone say what it proves. Raises `DecodeError`."""
-    return Members(value, path).read("bytes", lambda text, at: read_hex(text, at, MAX_EVIDENCE_BYTES))
+class StatusResponse(Struct, frozen=True):
+    """The status of a node at one instant."""
+
+    name: str
+    chain_id: Hex32
+    network: str
+    role: str
+    """`validator`, `observer` (has a validator key but does not sign), `executor` or `full`."""
+    observer_reason: str | None
+    alarm: str | None
+    """The safety violation that made the node stop signing."""
+    halt_reason: str | None
+    """The reason why leaders are proposing only empty blocks."""
+    view: U64
+    height: U64
+    """The highest height that is finalized, executed and on disk."""
+    commitment: Hex32 | None
+    """The commitment digest that this node computed for `height`. None at height 0."""
+    oldest_height: U64
+    """The lowest stored height, or `height` + 1 if no block is stored."""
+    certified_height: U64
+    peers: int
+    connected: tuple[str, ...]
+    """The names of the connected validators, which `peers` counts."""
+    following: str | None
+    """The validator that currently supplies a full node's blocks."""
+    sync_state: str | None
+    """The progress of state sync, or the reason why it last rejected a snapshot."""
+    faulty_snapshot_peers: dict[str, str]
+    """Maps each validator that has served an invalid snapshot to the reason."""
+    executes: str | None
+    """The external rollup that an executor attests."""
+    rollups: tuple[RollupStatus, ...]
+    durability: str
+    """`fsync`, or `os` if flushing is left to the operating system."""
+    gossip: GossipCounts
+
+
+class HostInfo(Struct, frozen=True):
+    """The peer id and multiaddress of a libp2p host."""
+
+    peer_id: str
+    address: str
+
+
+class ValidatorInfo(Struct, frozen=True):
+    """A validator, with its hosts for consensus votes, batch data and non-validator peers."""
+
+    index: int
+    name: str
+    public_key: Hex32
+    power: int
+    votes: HostInfo
+    data: HostInfo
+    open: HostInfo
+
+
+class ValidatorsResponse(Struct, frozen=True):
+    """The validator set of an epoch."""
+
+    epoch: int
+    total_power: int
+    quorum_power: int
+    validators_hash: Hex32
+    validators: tuple[ValidatorInfo, ...]
+
+
+class RollupInfo(Struct, frozen=True):
+    """A rollup as defined in the genesis."""
+
+    id: int
+    name: str
+    vm: str
+    kind: RollupKind
+
+
+class GenesisResponse(Struct, frozen=True):
+    """The canonical bytes of the genesis, and their hash."""
+
+    chain_id: Hex32
+    genesis: Hex
+
+
+class EvidenceInfo(EncodedObject, frozen=True, omit_defaults=True):
+    """Proof that a validator misbehaved. Exactly one of `view`, `position` (in its lane) and `height` is set."""
+
+    index: int
+    id: Hex32
+    rule: str
+    offence: str
+    validator: str
+    signer: int
+    epoch: int
+    digests: tuple[Hex32, ...]
+    view: int | None = None
+    position: int | None = None
+    height: int | None = None
+
+
+class DevAccount(Struct, frozen=True):
+    """A funded devnet account. Its Ed25519 private key, `seed`, is deliberately public."""
+
+    name: str
+    address: Hex32
+    seed: Hex32

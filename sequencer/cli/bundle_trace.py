@@ -70,7 +70,7 @@ def _tell_verdicts(answer: Mapping[str, Any]) -> Iterator[str]:
         yield f"{rollup}, run by every validator, said {_tell_verdict(leg)}"
     for one in answer["certificates"]:
         signers = ", ".join(one["signers"])
-        counted = "" if one["is_taken"] else f"; not counted: {one['result']}"
+        counted = "" if one["accepted"] else f"; not counted: {one['rejection_reason']}"
         yield f"height {one['height']}: {one['rollup']} said {_tell_verdict(one)}, signed by {signers}{counted}"
     for failure in answer["failures"]:
         yield format_failure(failure)
@@ -79,7 +79,7 @@ def _tell_verdicts(answer: Mapping[str, Any]) -> Iterator[str]:
 def format_failure(failure: Mapping[str, Any]) -> str:
     """Return which condition or operation failed, with what it expected and found."""
     said = f"{failure['rollup']} {failure['path']}: {failure['code']}"
-    return f"{said}, expected {failure['expected']}, found {failure['found']}"
+    return f"{said}, expected {failure['expected']}, found {failure['actual']}"
 
 
 def _tell_verdict(said: Mapping[str, Any]) -> str:

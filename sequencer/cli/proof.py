@@ -15,7 +15,7 @@ QUESTIONS: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
     "list": (("rollup",), ("height",)),
     "state": (("rollup", "key"), ("height",)),
     "sequence": (("address", "channel"), ("height",)),
-    "deposit": (("address",), ("height",)),
+    "fee_balance": (("address",), ("height",)),
     "message": (("rollup", "id"), ()),
     "verdict": (("rollup", "id"), ()),
 }

@@ -42,7 +42,7 @@ async def _send(options: argparse.Namespace, draft: Mapping[str, Any], key_names
             desk = await _open_desk(node, key_names)
             transaction = {"item": to_hex((await sign_draft(desk, draft)).item_bytes)}
         wait = {} if options.no_wait else {"wait_ms": MAX_WAIT_MS}
-        check = {"check": True} if getattr(options, "check", False) else {}  # only `bundle send` has the option
+        check = {"preflight": True} if getattr(options, "check", False) else {}  # only `bundle send` has the option
         answer: Any = await node.call("seq_sendTransaction", {"transaction": transaction, **wait, **check})
     return {name: answer[name] for name in SHOWN if name in answer}
 
@@ -58,7 +58,7 @@ async def check_draft(
         transaction = draft
         if not is_signed(draft):
             transaction = await fill_in(await _open_desk(node, key_names), draft)
-        answer: dict[str, Any] = await node.call("seq_checkBundle", {"transaction": transaction})  # type: ignore[assignment] # the method's answer is an object
+        answer: dict[str, Any] = await node.call("seq_simulateBundle", {"transaction": transaction})  # type: ignore[assignment] # the method's answer is an object
     return answer
 
 

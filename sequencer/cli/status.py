@@ -32,7 +32,7 @@ def describe_rollup(row: Mapping[str, Any]) -> str:
     elif row["is_executed"]:
         place = f"settled at {row['resolved_height']}"
     else:
-        place = f"not executed here, settled at {row['certified_settled_height']} as certified"
+        place = f"not executed here, settled at {row['certified_resolved_height']} as certified"
     return ", ".join([row["kind"], place, *(["suspended"] if row["is_suspended"] else [])])
 
 

@@ -25,5 +25,5 @@ def run(options: argparse.Namespace) -> int:
         for role in ("votes", "data", "open"):
             host = validator[role]
             print(f"         {role:<6} {host['address']}/p2p/{host['peer_id']}")
-    print(f"total power {committee['total_power']}; a certificate needs {committee['strong_power']}")
+    print(f"total power {committee['total_power']}; a certificate needs {committee['quorum_power']}")
     return ExitCode.OK

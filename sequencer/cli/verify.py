@@ -101,19 +101,20 @@ def read_json_evidence(data: bytes) -> list[tuple[str, bytes]]:
 
     Raises `DecodeError` naming the field if it is neither. Only the member `bytes` counts.
     """
-    from sequencer.api.encoding import Members, parse_json, read_array, read_hex
-    from sequencer.types.evidence import MAX_EVIDENCE_BYTES
+    from sequencer.api.encoding import from_json, parse_json
+    from sequencer.api.results import EncodedObject
 
     def read_one(value: object, path: str) -> bytes:
-        return Members(value, path).read("bytes", lambda text, at: read_hex(text, at, MAX_EVIDENCE_BYTES))
+        return from_json(value, EncodedObject, path).bytes
 
     value = parse_json(data, "file")
     if isinstance(value, dict) and "result" in value:
         value = value["result"]
     if isinstance(value, dict):
         return [("", read_one(value, "file"))]
-    entries = read_array(value, "file", MAX_EVIDENCE_PER_FILE, 1)
-    return [(f"[{index}]", read_one(entry, f"file[{index}]")) for index, entry in enumerate(entries)]
+    if not isinstance(value, list) or not 1 <= len(value) <= MAX_EVIDENCE_PER_FILE:
+        raise DecodeError("file", f"must be an object or an array of 1..{MAX_EVIDENCE_PER_FILE} objects")
+    return [(f"[{index}]", read_one(entry, f"file[{index}]")) for index, entry in enumerate(value)]
 
 
 def verify_bytes(name: str, data: bytes, genesis: Genesis, absent: Digest | None = None) -> dict[str, object]:

@@ -15,9 +15,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from sequencer.api.encoding import Members, to_hex
+from sequencer.api.encoding import from_json, to_hex
 from sequencer.api.results import AccountResponse, StatusResponse
-from sequencer.api.transactions import make_rollup_reader, read_bundle
+from sequencer.api.transactions import read_bundle
 from sequencer.cli.common import CommandError
 from sequencer.errors import LocalError
 from sequencer.keys import read_key
@@ -76,9 +76,7 @@ async def open_wallet(node: Endpoint) -> Wallet:
 async def sign_draft(desk: Wallet, draft: Mapping[str, Any]) -> SignedBundle:
     """Return the signed transaction; raises `DecodeError` naming a wrong field, `LocalError` for a missing key."""
     filled = await fill_in(desk, draft)
-    read = Members(filled, "$")
-    bundle = read_bundle(read, make_rollup_reader(desk.genesis))
-    read.finish()
+    bundle = read_bundle(filled, desk.genesis)
     return sign_bundle(bundle, tuple(desk.accounts.values()))
 
 
@@ -87,7 +85,7 @@ async def fill_in(desk: Wallet, draft: Mapping[str, Any]) -> dict[str, Any]:
     if not isinstance(draft, dict) or "payer" not in draft or not isinstance(draft.get("legs"), list):
         raise CommandError("a bundle is a JSON object with at least payer and legs", "usage")
     payer, channel = desk.get_address(draft["payer"]), draft.get("channel", 0)
-    height = StatusResponse.from_json(await desk.node.call("seq_status", {})).height
+    height = from_json(await desk.node.call("seq_status", {}), StatusResponse).height
     filled = {
         "chain_id": to_hex(desk.genesis.chain_id),
         "channel": channel,
@@ -100,7 +98,7 @@ async def fill_in(desk: Wallet, draft: Mapping[str, Any]) -> dict[str, Any]:
         "legs": [_fill_in_leg(desk, leg) for leg in draft["legs"]],
     }
     if "sequence" not in filled:
-        account = AccountResponse.from_json(await desk.node.call("seq_getAccount", {"address": payer}))
+        account = from_json(await desk.node.call("seq_getAccount", {"address": payer}), AccountResponse)
         filled["sequence"] = account.sequences[channel if channel in range(16) else 0]
     return filled
 

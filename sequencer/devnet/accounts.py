@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 
+from sequencer.api.results import DevAccount
 from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.execution.vm.builtin.amm import make_reserve_key
 from sequencer.execution.vm.builtin.interpreter import get_operations
 from sequencer.execution.vm.builtin.transfer import make_balance_key
-from sequencer.rpc.backend import DevAccount
 from sequencer.types.primitives import Address, StateValue
 
 USER_ACCOUNTS = ("alice", "bob", "carol", "dave")

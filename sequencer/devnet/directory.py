@@ -18,6 +18,7 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 from p2p.addresses import is_peer_id
+from sequencer.api.results import DevAccount
 from sequencer.cli.common import CommandError
 from sequencer.devnet.executors import get_executor_rollups, parse_behaviours
 from sequencer.devnet.network import DevnetConfig, NetworkSpec, generate_network, make_full_node_keys, write_homes
@@ -35,7 +36,6 @@ from sequencer.node.home import (
     write_home,
     write_settings,
 )
-from sequencer.rpc.backend import DevAccount
 from sequencer.types.genesis import Genesis
 
 CONFIG_FILE = "devnet.json"

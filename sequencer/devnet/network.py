@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from sequencer.api.results import DevAccount
 from sequencer.crypto.signatures import SCHEME, Ed25519Signer
 from sequencer.devnet.accounts import make_accounts, make_fee_balances, make_rollup_state
 from sequencer.devnet.executors import ExecutorConfig, ExecutorSpec, generate_executors, make_default_executors
@@ -21,7 +22,6 @@ from sequencer.devnet.ports import HOST, find_free_ports
 from sequencer.devnet.rollups import parse_rollups
 from sequencer.errors import LocalError
 from sequencer.node.home import NodeKeys, NodeSettings, compute_peer_ids, write_home
-from sequencer.rpc.backend import DevAccount
 from sequencer.types.genesis import Genesis, GenesisValidator, HostAddress, Rollup, RollupKind
 from sequencer.types.parameters import Parameters
 

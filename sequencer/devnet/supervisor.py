@@ -14,6 +14,7 @@ from typing import Any
 
 import trio
 
+from sequencer.api.encoding import from_json
 from sequencer.api.results import StatusResponse
 from sequencer.cli.common import CommandError
 from sequencer.cli.reporters import Reporter, Totals
@@ -95,7 +96,7 @@ class Supervisor:
         async with Endpoint(child.rpc) as node:
             while height < 1:
                 try:
-                    height = StatusResponse.from_json(await node.call("seq_status", {})).height
+                    height = from_json(await node.call("seq_status", {}), StatusResponse).height
                 except UnreachableError:
                     height = 0  # it has just ended, or is too busy to answer; the next line tells
                 if not child.is_running:

@@ -53,8 +53,8 @@ async def run(stage: ExampleSession) -> dict[str, object]:
     stage.log(describe(route, between, after))
     is_kept = swapped.receipt.status is Status.COMMIT and is_swapped(before, between)
     is_kept &= refused.receipt.status is Status.ABORT and after == between
-    stage.log(f"\nAll or nothing over {route.pool} and {route.payout}: {'kept' if is_kept else 'BROKEN'}.")
-    return {"kept": is_kept, "rollup": route.payout, "swapped": swapped.outcome, "refused": refused.outcome}
+    stage.log(f"\nAll or nothing over {route.pool} and {route.payout}: {'passed' if is_kept else 'BROKEN'}.")
+    return {"passed": is_kept, "rollup": route.payout, "swapped": swapped.outcome, "aborted": refused.outcome}
 
 
 async def swap(stage: ExampleSession, route: Route, minimum: int) -> BundleResult:

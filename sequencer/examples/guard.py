@@ -34,8 +34,8 @@ async def run(stage: ExampleSession) -> dict[str, object]:
     stage.report(refused)
     is_kept = paid.receipt.status is Status.COMMIT and left == total
     is_kept &= refused.receipt.status is Status.ABORT and await get_total(stage, pair) == left
-    stage.log(f"\nAlice has {left:,} gold: the condition over two rollups was {'kept' if is_kept else 'BROKEN'}.")
-    return {"kept": is_kept, "paid": paid.outcome, "refused": refused.outcome, "failures": refused.failures}
+    stage.log(f"\nAlice has {left:,} gold: the condition over two rollups was {'passed' if is_kept else 'BROKEN'}.")
+    return {"passed": is_kept, "paid": paid.outcome, "aborted": refused.outcome, "failures": refused.failures}
 
 
 def find_pair(stage: ExampleSession) -> tuple[str, str]:

@@ -41,8 +41,8 @@ async def run(stage: ExampleSession) -> dict[str, object]:
     is_once = await stage.get_balance(destination, "gold", stage.bob) == bob_before + GOLD
     is_gone = await stage.get_value(source, make_outbox_key(message_id)) is None
     is_kept = sent.receipt.status is Status.COMMIT and is_once and is_gone
-    stage.log(f"\n{HEIGHTS_AFTER} heights later Bob has it once: {'kept' if is_kept else 'BROKEN'}.")
-    return {"kept": is_kept, "message": "0x" + message_id.hex(), "sent": sent.receipt.height, "arrived": arrived}
+    stage.log(f"\n{HEIGHTS_AFTER} heights later Bob has it once: {'passed' if is_kept else 'BROKEN'}.")
+    return {"passed": is_kept, "message": "0x" + message_id.hex(), "sent": sent.receipt.height, "arrived": arrived}
 
 
 async def wait_for_arrival(stage: ExampleSession, rollup: str, balance: int) -> Height:

@@ -120,7 +120,7 @@ class ExampleSession:
         bundle = builder.build(self.alice, account.sequences[0], account.height)
         receipt = await self.client.send_and_wait(sign_bundle(bundle, [self.alice, *signers]))
         answer = await self.client.call("seq_getBundleReceipt", {"id": f"0x{receipt.bundle_id.hex()}"})
-        failures = [f"{f['rollup']}: expected {f['expected']}, found {f['found']}" for f in answer["failures"]]
+        failures = [f"{f['rollup']}: expected {f['expected']}, found {f['actual']}" for f in answer["failures"]]
         self.height = receipt.height
         return BundleResult(receipt, tuple(failures))
 
@@ -153,7 +153,7 @@ def run_example(story: Example, url: str, is_json: bool = False, executors: Mapp
     result = trio.run(_run, story, url, is_json, executors or {})
     if is_json:
         print(json.dumps(result))
-    return 0 if result["kept"] else 1
+    return 0 if result["passed"] else 1
 
 
 def run_as_script(story: Example) -> int:

@@ -143,8 +143,8 @@ async def run(stage: ExampleSession) -> dict[str, object]:
     stage.log(describe(refused))
     is_kept = is_swapped(swapped) and is_untouched(refused)
     stage.log(f"\nBalances and nonces did not move; the fee ({refused.fee}) and one sequence are spent.")
-    stage.log(f"All or nothing: {'kept' if is_kept else 'BROKEN'}.")
-    return {"kept": is_kept, "swapped": to_json(swapped), "refused": to_json(refused)}
+    stage.log(f"All or nothing: {'passed' if is_kept else 'BROKEN'}.")
+    return {"passed": is_kept, "swapped": to_json(swapped), "aborted": to_json(refused)}
 
 
 def describe(made: Attempt) -> str:

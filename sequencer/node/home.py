@@ -23,10 +23,10 @@ from pathlib import Path
 import msgspec
 
 from p2p.addresses import compute_peer_id, is_peer_id
+from sequencer.api.results import DevAccount
 from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.errors import DecodeError, LocalError
 from sequencer.keys import KeyFileError, read_key, write_key
-from sequencer.rpc.backend import DevAccount
 from sequencer.store.disk import Disk
 from sequencer.store.node_store import initialize_store
 from sequencer.types.genesis import Genesis

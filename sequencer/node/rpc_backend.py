@@ -14,6 +14,15 @@ from typing import TYPE_CHECKING, TypeVar
 
 import trio
 
+from sequencer.api.encoding import Amount
+from sequencer.api.results import (
+    MAX_BLOCKS_PER_QUERY,
+    AccountResponse,
+    DevAccount,
+    GossipCounts,
+    RollupStatus,
+    StatusResponse,
+)
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import LocalError
 from sequencer.execution.engine.dry_run import dry_run_item
@@ -22,49 +31,19 @@ from sequencer.node.bundle_trace import add_in_memory_details, read_bundle_trace
 from sequencer.node.driver import Driver, TooManyRequests
 from sequencer.node.publisher import Publisher
 from sequencer.rpc.backend import (
-    MAX_BLOCKS_PER_QUERY,
-    SEQUENCE_CHANNELS,
-    AccountState,
     BlockRecord,
-    DevAccount,
     HeightNotRetainedError,
-    NodeStatus,
     NotExecutedError,
-    RollupStatus,
     TransactionRecord,
     UnavailableError,
 )
 from sequencer.rpc.bundle_trace import BundleTrace
 from sequencer.types.batch import decode_payload
+from sequencer.types.bundle import MAX_CHANNEL
 from sequencer.types.genesis import RollupKind
 from sequencer.types.outcome import Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE
 from sequencer.types.receipt import MAX_CHAIN_LENGTH
-
-if TYPE_CHECKING:
-    from sequencer.execution.engine.engine import ExecutionEngine
-    from sequencer.types.genesis import Genesis
-    from sequencer.types.primitives import Height
-
-
-def describe_rollups(genesis: Genesis, executor: ExecutionEngine, height: Height) -> tuple[RollupStatus, ...]:
-    """Return how every rollup stands; nothing counts as settled above `height`, which is durable. # A11 A12 A13"""
-    return tuple(
-        RollupStatus(
-            rollup=rollup.id,
-            is_executed=rollup.id in executor.local_rollups,
-            resolved_height=(
-                min(height, executor.get_resolved_height(rollup.id)) if rollup.id in executor.local_rollups else None
-            ),
-            certified_resolved_height=(
-                executor.get_committed_entry(rollup.id).resolved_height if rollup.kind is RollupKind.EXTERNAL else None
-            ),
-            is_suspended=executor.is_suspended(rollup.id),
-            is_frozen=executor.is_frozen(rollup.id),
-        )
-        for rollup in genesis.rollups
-    )
-
 
 if TYPE_CHECKING:
     from sequencer.execution.engine.engine import ExecutionEngine
@@ -146,32 +125,34 @@ class NodeBackend:
         if not await self._wait_until(lambda: self._replica.engine.can_dry_run, DRY_RUN_TIMEOUT_SECONDS):
             raise UnavailableError("a block is being executed, and much waits already: ask again")
 
-    async def get_status(self) -> NodeStatus:
+    async def get_status(self) -> StatusResponse:
         """Return how the node stands."""
         await trio.lowlevel.checkpoint()
         statistics = self._replica.get_statistics()
         oldest, newest = self._reader.get_executed_heights()
         height = self._reports.height
-        return NodeStatus(
+        names = [validator.name for validator in self._genesis.validators]
+        return StatusResponse(
             name=self._name,
+            chain_id=self._genesis.chain_id,
+            network=self._genesis.name,
             role=statistics.role,
             observer_reason=statistics.observer_reason,
             alarm=statistics.alarm,
             view=statistics.view,
             height=height,
-            commitment=self._reports.commitment,
+            commitment=self._reports.commitment if height else None,
             oldest_height=oldest if newest else height + 1,
             certified_height=min(statistics.certified_height, height),
             halt_reason=HALT_REASON if statistics.is_halted else None,
-            connected=statistics.peers,
+            peers=len(statistics.peers),
+            connected=tuple(names[peer] for peer in statistics.peers),
             durability=self._durability,
-            gossip_published=statistics.gossip_published,
-            gossip_received=statistics.gossip_received,
-            gossip_included=statistics.gossip_included,
-            following=statistics.following,
+            gossip=GossipCounts(statistics.gossip_published, statistics.gossip_received, statistics.gossip_included),
+            following=None if statistics.following is None else names[statistics.following],
             sync_state=statistics.sync_state,
-            faulty_snapshot_peers=statistics.faulty_snapshot_peers,
-            executes=self._executes,
+            faulty_snapshot_peers={names[peer]: reason for peer, reason in statistics.faulty_snapshot_peers.items()},
+            executes=None if self._executes is None else self._genesis.get_rollup(self._executes).name,
             rollups=describe_rollups(self._genesis, self._replica.engine, height),
         )
 
@@ -244,12 +225,12 @@ class NodeBackend:
         at = min(self._reports.height, executor.height) if height is None else height
         return self._look_back(executor.list_entries, at, rollup, prefix)
 
-    async def get_account(self, address: Address) -> AccountState:
+    async def get_account(self, address: Address) -> AccountResponse:
         """Return a payer's deposit and sequences."""
         await trio.lowlevel.checkpoint()
         executor = self._replica.engine
-        sequences = tuple(executor.get_sequence(address, channel) for channel in range(SEQUENCE_CHANNELS))
-        return AccountState(executor.height, executor.get_fee_balance(address), sequences)
+        sequences = tuple(executor.get_sequence(address, channel) for channel in range(MAX_CHANNEL + 1))
+        return AccountResponse(address, executor.height, Amount(executor.get_fee_balance(address)), sequences)
 
     async def prove_state(self, height: Height, rollup: RollupId, key: str) -> bytes:
         """Return the claim of a key's value at `height`."""
@@ -295,6 +276,26 @@ class NodeBackend:
     async def wait_for_update(self, seen: int) -> int:
         """Return the number of news once it is above `seen`."""
         return await self._reports.wait_for_update(seen)
+
+
+def describe_rollups(genesis: Genesis, engine: ExecutionEngine, stored_height: Height) -> tuple[RollupStatus, ...]:
+    """Return the status of every rollup. Resolved heights are capped at the height that is on disk."""
+    return tuple(
+        RollupStatus(
+            name=rollup.name,
+            kind=rollup.kind,
+            is_executed=rollup.id in engine.local_rollups,
+            resolved_height=(
+                min(stored_height, engine.get_resolved_height(rollup.id)) if rollup.id in engine.local_rollups else None
+            ),
+            certified_resolved_height=(
+                engine.get_committed_entry(rollup.id).resolved_height if rollup.kind is RollupKind.EXTERNAL else None
+            ),
+            is_suspended=engine.is_suspended(rollup.id),
+            is_frozen=engine.is_frozen(rollup.id),
+        )
+        for rollup in genesis.rollups
+    )
 
 
 def build_stored_receipt(reader: BlockReader, bundle_id: Digest) -> bytes | None:

@@ -1,8 +1,11 @@
-"""Answer clients over HTTP: JSON-RPC, server-sent events, health and metrics.
+"""A node's HTTP server: JSON-RPC, server-sent events, health and metrics (`specs/rpc.md`).
 
-queries      what a node must be able to tell; the node fulfils it
-forms        JSON forms of the protocol's values, shared with the SDK
-errors       the answers to wrong requests, each with its code
-methods/     the table of methods, one file a subject
-server       bounds, routes, dispatch
+`server.serve_rpc` is the entry point. A call passes through these modules in order:
+
+connections   accepts TCP connections and enforces their deadlines
+guard         rejects cross-site requests
+application   routes HTTP requests and applies the `limits`
+dispatch      decodes JSON-RPC calls into the structs of `sequencer.api`
+methods/      the handlers
+backend       the interface through which handlers query the node
 """

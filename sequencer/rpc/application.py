@@ -15,7 +15,8 @@ from starlette.routing import Route
 
 from p2p.rate_limit import RateLimiter
 from sequencer.api.errors import ErrorCode, RpcError
-from sequencer.rpc.backend import NodeStatus, RpcBackend, UnavailableError
+from sequencer.api.results import StatusResponse
+from sequencer.rpc.backend import RpcBackend, UnavailableError
 from sequencer.rpc.connections import EVENTS_PATH
 from sequencer.rpc.dispatch import RpcDispatcher, encode_error
 from sequencer.rpc.events import EventStream, read_start_height
@@ -175,5 +176,5 @@ async def _receive(request: Request) -> tuple[bytes, bool]:
     return bytes(message.get("body", b"")), not message.get("more_body", False)
 
 
-def _find_illness(status: NodeStatus) -> str | None:
+def _find_illness(status: StatusResponse) -> str | None:
     return status.alarm or status.halt_reason or (None if status.height >= STALE_BLOCKS else "no block yet")

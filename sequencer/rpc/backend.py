@@ -8,10 +8,11 @@ Nothing here changes state but `submit_items`.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+from sequencer.api.results import AccountResponse, DevAccount, StatusResponse
 from sequencer.errors import LocalError
 from sequencer.execution.engine.explanations import DryRunResult
 from sequencer.execution.engine.history import StateListing, StateReading
@@ -24,12 +25,7 @@ from sequencer.types.evidence import Evidence
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.genesis import Genesis, Rollup
 from sequencer.types.outcome import ItemResult
-from sequencer.types.primitives import Address, Digest, Height, RollupId, ValidatorIndex, View
-
-MAX_BLOCKS_PER_QUERY = 100
-"""Blocks that one `get_blocks` is asked for."""
-SEQUENCE_CHANNELS = 16
-"""Channels per payer."""
+from sequencer.types.primitives import Address, Digest, Height, RollupId
 
 
 class UnavailableError(LocalError):
@@ -48,67 +44,6 @@ class NotExecutedError(LocalError):
         who = ", ".join(self.executors)
         super().__init__(f"this node has no state of the split rollup {rollup.name}: ask an executor of it ({who})")
         self.rollup = rollup.name
-
-
-@dataclass(frozen=True, slots=True)
-class RollupStatus:
-    """How one rollup stands, as this node sees it."""
-
-    rollup: RollupId
-    is_executed: bool
-    """Whether this node executes it: a native one always does."""
-    resolved_height: Height | None
-    """Highest height at or below which nothing of it is undecided; None where it is not executed. # A11"""
-    certified_resolved_height: Height | None
-    """The same, as its executors certified it last; None for a native one."""
-    is_suspended: bool
-    """Whether bundles that touch it abort where they stand, until its executors are back. # A13"""
-    is_frozen: bool
-    """Whether this node, its executor, found NO where the log says COMMIT, and shows nothing more of it. # A12"""
-
-
-@dataclass(frozen=True, slots=True)
-class NodeStatus:
-    """How the node stands, all read at one moment."""
-
-    name: str
-    """`val0`, `full0`, …; empty if it has none."""
-    role: str
-    """`validator`, `observer` (has a key, does not sign), `executor` (a full node that attests a rollup) or `full`."""
-    observer_reason: str | None
-    """Why an observer does not sign."""
-    alarm: str | None
-    """The broken rule after which the node stopped signing; None as long as all is well."""
-    view: View
-    height: Height
-    """Highest height that is finalized, executed and durable here."""
-    commitment: Digest
-    """Commitment digest of `height`, as computed by this node."""
-    oldest_height: Height
-    """Lowest height ≥ 1 whose block is still kept; `height` + 1 if none is."""
-    certified_height: Height
-    """Highest height with a commitment certificate known here; 0 if none."""
-    halt_reason: str | None
-    """Why leaders propose empty blocks now (safe halt); None normally."""
-    connected: tuple[ValidatorIndex, ...]
-    """Validators with both channels open, ascending; without this one."""
-    durability: str
-    """`fsync` or `os`."""
-    gossip_published: int
-    """Items published by gossip since start."""
-    gossip_received: int
-    gossip_included: int
-    """Items that came by gossip and that this node put into its lane."""
-    following: ValidatorIndex | None
-    """Validator from which a full node takes blocks now; None on any other node, and while nobody is there."""
-    sync_state: str | None
-    """What state sync does, or why it refused last; None if there is nothing to say."""
-    faulty_snapshot_peers: Mapping[ValidatorIndex, str]
-    """Validators that served a wrong snapshot since the start, and what was wrong."""
-    executes: RollupId | None
-    """The split rollup that an executor attests; None on any other node."""
-    rollups: tuple[RollupStatus, ...]
-    """All of the network, ascending by id."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,27 +69,6 @@ class BlockRecord:
     certificate: CommitmentCertificate | None
 
 
-@dataclass(frozen=True, slots=True)
-class AccountState:
-    """One payer in the system state after `height`."""
-
-    height: Height
-    fee_balance: int
-    """Fee balance."""
-    sequences: tuple[int, ...]
-    """Next expected sequence of channels 0..15."""
-
-
-@dataclass(frozen=True, slots=True)
-class DevAccount:
-    """A funded account of a devnet; its key is public by intention."""
-
-    name: str
-    address: Address
-    seed: bytes
-    """32-byte Ed25519 seed."""
-
-
 class RpcBackend(Protocol):
     """What a node answers. Digests, keys and addresses have 32 bytes; heights start at 1."""
 
@@ -176,7 +90,7 @@ class RpcBackend(Protocol):
         Signatures are checked only if it `is_signed`. Raises `UnavailableError` while that would take long.
         """
 
-    async def get_status(self) -> NodeStatus: ...
+    async def get_status(self) -> StatusResponse: ...
 
     async def get_transaction(self, item_id: Digest) -> TransactionRecord | None:
         """Return the record, or None if the id was never seen here or is pruned."""
@@ -215,7 +129,7 @@ class RpcBackend(Protocol):
         Visits the whole state: for devnets.
         """
 
-    async def get_account(self, address: Address) -> AccountState:
+    async def get_account(self, address: Address) -> AccountResponse:
         """Return deposit and sequences after the newest executed height; zeros for a stranger."""
 
     async def prove_state(self, height: Height, rollup: RollupId, key: str) -> bytes:

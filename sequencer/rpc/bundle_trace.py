@@ -6,9 +6,9 @@ place) may be missing; the rest follows from the log and survives every restart.
 
 from __future__ import annotations
 
-import enum
 from dataclasses import dataclass
 
+from sequencer.api.results import BundleStatus
 from sequencer.execution.engine.explanations import Wait
 from sequencer.execution.vm.evaluation import LegFailure
 from sequencer.mempool.tables import DroppedTx, DropReason
@@ -17,23 +17,6 @@ from sequencer.types.bundle import Bundle
 from sequencer.types.executed import Decision, ExecutionEntry
 from sequencer.types.outcome import ItemResult, Reason, Status
 from sequencer.types.primitives import Digest, Height
-
-
-class BundleStatus(str, enum.Enum):
-    """What became of a bundle. There is no "partial": a bundle takes effect on all its rollups or on none. # A8"""
-
-    UNKNOWN = "unknown"
-    """Never seen here, or pruned."""
-    PENDING = "pending"
-    """Held here, or ordered and undecided."""
-    COMMITTED = "committed"
-    ABORTED = "aborted"
-    EXPIRED = "expired"
-    """Its window passed before it was taken in."""
-    REPLACED = "replaced"
-    """Another bundle of the same payer, channel and sequence was taken in. # A18"""
-    INADMISSIBLE = "inadmissible"
-    """Ordered without effect for another reason; it may be sent again."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,16 +1,23 @@
-"""Turn the text of a request into the text of its answer: JSON-RPC 2.0, single and batch."""
+"""JSON-RPC 2.0 dispatch for single calls, batches and notifications.
+
+The HTTP application passes each request body to `RpcDispatcher.handle`. The dispatcher decodes the parameters, runs
+the method's handler under a deadline, and maps exceptions to JSON-RPC error codes.
+"""
 
 from __future__ import annotations
 
-import json
 import logging
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
+from typing import Any, Generic, Literal
 
+import msgspec
 import trio
 
-from sequencer.api.encoding import Members, parse_json
-from sequencer.api.errors import ConditionLimitError, ErrorCode, RpcError
+from sequencer.api.encoding import StrictStruct, encode_json, from_json, parse_json
+from sequencer.api.erc7796 import ConditionLimitError
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.methods import Method, ParamsT, ResultT
 from sequencer.errors import DecodeError, InvariantViolation, LocalError
 from sequencer.rpc.backend import HeightNotRetainedError, NotExecutedError, RpcBackend, UnavailableError
 from sequencer.rpc.limits import RpcLimits
@@ -21,138 +28,134 @@ _LOG = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class CallContext:
-    """What a method gets: the node, its parameters, and how to be charged for items."""
+    """The first argument of every handler."""
 
     backend: RpcBackend
-    read: Members
-    """Parameters by name; the method reads all and finishes."""
     limits: RpcLimits
     charge: Callable[[int], None]
-    """Charge the source address for so many items; raises `RpcError` -32005 if they are not granted."""
+    """Deducts units from the client's rate limit, or raises `RpcError` with `LIMIT_EXCEEDED`."""
 
 
-@dataclass(frozen=True, slots=True)
-class Method:
-    """One method of the table."""
+@dataclass(frozen=True)
+class Handler(Generic[ParamsT, ResultT]):
+    """A method and the function that implements it."""
 
-    name: str
-    parameters: tuple[str, ...]
-    """Names in the order in which a parameter array gives them."""
-    answer: Callable[[CallContext], Awaitable[object]]
+    method: Method[ParamsT, ResultT]
+    run: Callable[[CallContext, ParamsT], Awaitable[ResultT]]
+
+
+class _Request(StrictStruct, frozen=True):
+    jsonrpc: Literal["2.0"]
+    method: str
+    params: Any = msgspec.field(default_factory=dict)
+    id: Any = None
 
 
 class RpcDispatcher:
-    """Answers request bodies from a table of methods; counts calls and faults."""
+    """Runs handlers by method name, and records their latency and errors."""
 
     def __init__(
-        self, queries: RpcBackend, methods: Mapping[str, Method], limits: RpcLimits, metrics: RpcMetrics
+        self, backend: RpcBackend, handlers: Mapping[str, Handler[Any, Any]], limits: RpcLimits, metrics: RpcMetrics
     ) -> None:
-        self._queries = queries
-        self._methods = methods
+        self._backend = backend
+        self._handlers = handlers
         self._limits = limits
         self._metrics = metrics
         self._is_violated = trio.Event()
         self._violation = InvariantViolation("none")
 
     async def watch_invariants(self) -> None:
-        """Wait until an answer met a broken invariant, and raise it: the node must stop."""
+        """Wait for a handler to raise `InvariantViolation`, then raise it in this task so that the node stops."""
         await self._is_violated.wait()
         raise self._violation
 
     async def handle(self, body: bytes, charge: Callable[[int], None]) -> str | None:
-        """Return the text of the answer, or None if the body held notifications only.
-
-        All calls of a body share one deadline.
-        """
+        """Return the response body, or None if there were only notifications. A batch shares one deadline."""
         try:
             request = parse_json(body)
         except DecodeError as error:
-            return _encode(self._refuse(None, RpcError(ErrorCode.PARSE_ERROR, str(error))))
+            return self._reject(RpcError(ErrorCode.PARSE_ERROR, str(error)))
+        call = CallContext(self._backend, self._limits, charge)
         deadline = trio.current_time() + self._limits.max_request_seconds
-        if not isinstance(request, list):
-            answer = await self._answer_one(request, charge, deadline)
-            return None if answer is None else _encode(answer)
-        if not 1 <= len(request) <= self._limits.max_batch_calls:
-            message = f"a batch has 1..{self._limits.max_batch_calls} calls, not {len(request)}"
-            return _encode(self._refuse(None, RpcError(ErrorCode.INVALID_REQUEST, message)))
-        return await self._answer_batch(request, charge, deadline)
+        if isinstance(request, list):
+            return await self._handle_batch(request, call, deadline)
+        return await self._handle_one(request, call, deadline)
 
-    async def _answer_batch(self, requests: list[object], charge: Callable[[int], None], deadline: float) -> str | None:
-        texts: list[str] = []
+    async def _handle_batch(self, requests: list[object], call: CallContext, deadline: float) -> str | None:
+        if not 1 <= len(requests) <= self._limits.max_batch_calls:
+            message = f"a batch must have 1..{self._limits.max_batch_calls} calls, not {len(requests)}"
+            return self._reject(RpcError(ErrorCode.INVALID_REQUEST, message))
+        responses: list[str] = []
         size = 0
         for request in requests:
-            answer = await self._answer_one(request, charge, deadline, size > self._limits.max_response_bytes)
-            if answer is not None:
-                texts.append(_encode(answer))
-                size += len(texts[-1])
-        return f"[{','.join(texts)}]" if texts else None
+            response = await self._handle_one(request, call, deadline, size)
+            if response is not None:
+                responses.append(response)
+                size += len(response)
+        return f"[{','.join(responses)}]" if responses else None
 
-    async def _answer_one(
-        self, request: object, charge: Callable[[int], None], deadline: float, is_full: bool = False
-    ) -> dict[str, object] | None:
+    async def _handle_one(self, request: object, call: CallContext, deadline: float, used_bytes: int = 0) -> str | None:
         request_id: object = None
         is_notification = False
         try:
             request_id, is_notification = _read_id(request)
-            if is_full:
-                raise RpcError(ErrorCode.LIMIT_EXCEEDED, "the batch's answer is full", {"limit": "max_response_bytes"})
-            charge(1)
-            result = await self._call(request, charge, deadline)
+            if used_bytes > self._limits.max_response_bytes:
+                message = "the batch response is too large; send this call separately"
+                raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "max_response_bytes"})
+            call.charge(1)
+            result = await self._run(_read_request(request), call, deadline)
         except RpcError as error:
-            return None if is_notification else self._refuse(request_id, error)
-        return None if is_notification else {"jsonrpc": "2.0", "id": request_id, "result": result}
+            return None if is_notification else self._reject(error, request_id)
+        return None if is_notification else encode_json({"jsonrpc": "2.0", "id": request_id, "result": result})
 
-    async def _call(self, request: object, charge: Callable[[int], None], deadline: float) -> object:
-        name, parameters = _read_request(request)
-        method = self._methods.get(name)
-        if method is None:
-            raise RpcError(ErrorCode.METHOD_NOT_FOUND, f"there is no method {name[:64]!r}")
+    async def _run(self, request: _Request, call: CallContext, deadline: float) -> object:
+        handler = self._handlers.get(request.method)
+        if handler is None:
+            raise RpcError(ErrorCode.METHOD_NOT_FOUND, f"unknown method {request.method[:64]!r}")
         try:
-            read = _read_parameters(parameters, method.parameters)
-            with self._metrics.call_seconds.labels(name).time(), trio.fail_at(deadline):
-                return await method.answer(CallContext(self._queries, read, self._limits, charge))
+            with self._metrics.call_seconds.labels(request.method).time(), trio.fail_at(deadline):
+                return await handler.run(call, handler.method.read_params(request.params))
         except ConditionLimitError as error:
             raise RpcError(ErrorCode.LIMIT_EXCEEDED, str(error), {"limit": "conditions", "path": error.path}) from None
         except DecodeError as error:
             raise RpcError(ErrorCode.INVALID_PARAMS, str(error), {"path": error.path, "detail": error.reason}) from None
         except NotExecutedError as error:
-            data = {"reason": "not_executed", "rollup": error.rollup, "executors": list(error.executors)}
+            data = {"reason": "not_executed", "rollup": error.rollup, "executors": error.executors}
             raise RpcError(ErrorCode.NOT_EXECUTED, str(error), data) from None
         except HeightNotRetainedError as error:
             raise RpcError(ErrorCode.NOT_FOUND, str(error), {"reason": "pruned"}) from None
         except UnavailableError as error:
             raise RpcError(ErrorCode.UNAVAILABLE, str(error)) from None
         except trio.TooSlowError:
-            message = f"not answered within {self._limits.max_request_seconds:g} s; what was sent may still be taken in"
+            message = f"timed out after {self._limits.max_request_seconds:g} s; a submission may still be accepted"
             raise RpcError(ErrorCode.UNAVAILABLE, message) from None
         except RpcError:
             raise
         except InvariantViolation as error:
             self._violation = error
             self._is_violated.set()
-            raise RpcError(ErrorCode.INTERNAL_ERROR, "the node found itself in contradiction and stops") from error
+            raise RpcError(ErrorCode.INTERNAL_ERROR, "the node is stopping after an invariant violation") from error
         except LocalError as error:
             raise RpcError(ErrorCode.INVALID_PARAMS, str(error)) from None
         except Exception as error:
-            _LOG.exception("%s failed", name)  # edge of one call: counted, logged, told; the others go on
+            _LOG.exception("%s failed", request.method)  # A bug in one handler must not stop the server.
             raise RpcError(ErrorCode.INTERNAL_ERROR, f"internal error ({type(error).__name__})") from error
 
-    def _refuse(self, request_id: object, error: RpcError) -> dict[str, object]:
+    def _reject(self, error: RpcError, request_id: object = None) -> str:
         self._metrics.errors.labels(int(error.code)).inc()
-        return {"jsonrpc": "2.0", "id": request_id, "error": error.to_json()}
+        return encode_error(error, request_id)
 
 
-def encode_error(error: RpcError) -> str:
-    """Return an answer without id, for requests that are refused before they are read."""
-    return _encode({"jsonrpc": "2.0", "id": None, "error": error.to_json()})
-
-
-def _encode(value: object) -> str:
-    return json.dumps(value, separators=(",", ":"), allow_nan=False)
+def encode_error(error: RpcError, request_id: object = None) -> str:
+    """Return the text of a JSON-RPC error response."""
+    fields: dict[str, object] = {"code": error.code, "message": str(error)}
+    if error.data is not None:
+        fields["data"] = dict(error.data)
+    return encode_json({"jsonrpc": "2.0", "id": request_id, "error": fields})
 
 
 def _read_id(request: object) -> tuple[object, bool]:
-    """Return (id, is it a notification); raises `RpcError` for what cannot be an id."""
+    """Return the id and whether the request is a notification. The id is read first so that errors can carry it."""
     if not isinstance(request, dict):
         raise RpcError(ErrorCode.INVALID_REQUEST, "a request must be an object")
     if "id" not in request:
@@ -161,33 +164,13 @@ def _read_id(request: object) -> tuple[object, bool]:
     is_text = type(request_id) is str and len(request_id) <= 128
     is_number = type(request_id) is int and abs(request_id) < 2**64
     if not (is_text or is_number or request_id is None):
-        raise RpcError(
-            ErrorCode.INVALID_REQUEST, "id must be text of at most 128 characters, an integer below 2^64, or null"
-        )
+        message = "request.id: must be a string of at most 128 characters, an integer below 2^64, or null"
+        raise RpcError(ErrorCode.INVALID_REQUEST, message)
     return request_id, False
 
 
-def _read_request(request: object) -> tuple[str, object]:
-    """Return (method, parameters) of one request; raises `RpcError` if it is none."""
+def _read_request(request: object) -> _Request:
     try:
-        read = Members(request, "request")
-        version, name = read.take("jsonrpc"), read.take("method")
-        parameters = read.take("params") if read.has("params") else {}
-        read.optional("id", lambda value, _: value)
-        read.finish()
+        return from_json(request, _Request, "request")
     except DecodeError as error:
         raise RpcError(ErrorCode.INVALID_REQUEST, str(error), {"path": error.path}) from None
-    if version != "2.0":
-        raise RpcError(ErrorCode.INVALID_REQUEST, 'request.jsonrpc: must be "2.0"', {"path": "request.jsonrpc"})
-    if type(name) is not str:
-        raise RpcError(ErrorCode.INVALID_REQUEST, "request.method: must be text", {"path": "request.method"})
-    return name, parameters
-
-
-def _read_parameters(parameters: object, names: tuple[str, ...]) -> Members:
-    """Return the parameters by name, whether they came as object or as array."""
-    if isinstance(parameters, list):
-        if len(parameters) > len(names):
-            raise DecodeError("$", f"has {len(parameters)} parameters, at most {len(names)} are known")
-        return Members(dict(zip(names, parameters, strict=False)), "$")
-    return Members(parameters, "$")

@@ -6,7 +6,6 @@ does not read at all is closed by the bound on a single write.
 
 from __future__ import annotations
 
-import json
 from collections.abc import AsyncGenerator, Callable
 
 import trio
@@ -14,17 +13,17 @@ from starlette.requests import Request
 from starlette.responses import StreamingResponse
 from starlette.types import Receive, Scope, Send
 
+from sequencer.api.encoding import encode_json
 from sequencer.api.errors import ErrorCode
-from sequencer.api.transactions import make_rollup_namer
+from sequencer.api.results import PrunedEvent
 from sequencer.codec import U64_MAX
 from sequencer.rpc.backend import RpcBackend, UnavailableError
 from sequencer.rpc.guard import HttpError
-from sequencer.rpc.views import block_to_json, certificate_to_json
+from sequencer.rpc.methods.blocks import BLOCKS_PER_READ, make_block_response, make_certificate_info
 from sequencer.types.primitives import Height
 
 KEEP_ALIVE_SECONDS = 5.0
 """A comment is sent after this long without news, so that both sides notice a dead connection."""
-BLOCKS_PER_READ = 10
 
 
 class EventStream(StreamingResponse):
@@ -55,24 +54,23 @@ def read_start_height(request: Request) -> Height:
 
 async def generate_events(queries: RpcBackend, start: Height) -> AsyncGenerator[str, None]:
     """Yield `block` events from `start` on, `certificate` events, comments; `pruned` where a gap cannot be helped."""
-    name_rollup = make_rollup_namer(queries.genesis)
     height, certified, seen = max(start, 1), 0, 0
     yield ": follows blocks and certificates\n\n"
     while True:
         records = await queries.get_blocks(height, height + BLOCKS_PER_READ)
         for record in records:
-            yield _format("block", block_to_json(record, name_rollup), record.block.header.height)
+            yield _format("block", make_block_response(record, queries.genesis), record.block.header.height)
         height += len(records)
         status = await queries.get_status()
         if not records and status.oldest_height > height:
-            yield _format("pruned", {"from": height, "oldest_height": status.oldest_height})
+            yield _format("pruned", PrunedEvent(height, status.oldest_height))
             height = status.oldest_height
             continue
         if certified < status.certified_height < height:
             certificate = await queries.get_certificate(status.certified_height)
             if certificate is not None:  # else it is known and not on disk yet: there will be news
                 certified = certificate.height
-                yield _format("certificate", certificate_to_json(certificate))
+                yield _format("certificate", make_certificate_info(certificate))
         if not records:
             news = await _wait_for_news(queries, seen)
             if news is None:
@@ -92,6 +90,5 @@ async def _wait_for_news(queries: RpcBackend, seen: int) -> int | None:
 
 
 def _format(event: str, data: object, height: Height | None = None) -> str:
-    line = json.dumps(data, separators=(",", ":"))
     marker = "" if height is None else f"id: {height}\n"
-    return f"event: {event}\n{marker}data: {line}\n\n"
+    return f"event: {event}\n{marker}data: {encode_json(data)}\n\n"

@@ -16,7 +16,7 @@ from sequencer.rpc.connections import ConnectionManager
 from sequencer.rpc.dispatch import RpcDispatcher
 from sequencer.rpc.guard import RequestGuard
 from sequencer.rpc.limits import RpcLimits
-from sequencer.rpc.methods import METHODS
+from sequencer.rpc.methods import HANDLERS
 from sequencer.rpc.metrics import RpcMetrics
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ async def serve_rpc(
     """
     limits = limits or RpcLimits()
     metrics = RpcMetrics(registry or CollectorRegistry())
-    dispatcher = RpcDispatcher(queries, METHODS, limits, metrics)
+    dispatcher = RpcDispatcher(queries, HANDLERS, limits, metrics)
     guard = RequestGuard((*address.allowed_hosts, f"[{address.host}]" if ":" in address.host else address.host))
     application = RpcApplication(queries, dispatcher, guard, limits, metrics)
     try:

@@ -1,6 +1,16 @@
-"""The same methods from the client's side, with proofs checked.
+"""The Python client for the JSON-RPC API. It runs on trio and verifies outcomes against the genesis.
 
-building    bundles and signatures, without a node
-client      one node or several, with failover and resending
-finality    which transactions are final, proven block by block
+Example:
+    async with Client("http://127.0.0.1:8600") as client:
+        genesis = await client.fetch_genesis(trusted_chain_id)
+        alice = Account(seed)
+        account = await client.get_account(alice.address)
+        builder = BundleBuilder(genesis).add_leg("gamma", alice, [operation("set", "kv/color", b"blue")])
+        bundle = builder.build(alice, account.sequences[0], valid_from=account.height)
+        receipt = await client.send_and_wait(sign_bundle(bundle, [alice]))
 """
+
+from sequencer.sdk.builder import Account, BundleBuilder, conditional, operation, sign_bundle
+from sequencer.sdk.client import Client
+
+__all__ = ["Account", "BundleBuilder", "Client", "conditional", "operation", "sign_bundle"]

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from sequencer.api.erc7796 import read_conditional
+from sequencer.api.encoding import from_json
+from sequencer.api.erc7796 import ConditionalOptions
 from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.errors import LocalError
 from sequencer.types.bundle import AccessSet, Argument, Bundle, Condition, Leg, Operation
@@ -45,7 +46,7 @@ def operation(name: str, *arguments: Argument) -> Operation:
 
 def conditional(fields: Mapping[str, object]) -> tuple[Condition, ...]:
     """Return the conditions of a leg that ERC-7796's fields ask for; raises `DecodeError` for what cannot be kept."""
-    return read_conditional(dict(fields), "conditional")
+    return from_json(dict(fields), ConditionalOptions, "conditional").to_conditions("conditional")
 
 
 class BundleBuilder:

@@ -3,25 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Mapping, Sequence
-from types import TracebackType
 from typing import Any
 
 import trio
 
-from sequencer.api.encoding import Members, read_hex, to_hex
+from sequencer.api import methods
+from sequencer.api.encoding import from_json
 from sequencer.api.errors import ErrorCode
 from sequencer.api.results import (
-    MAX_EVIDENCE_PER_ANSWER,
     AccountResponse,
     BlocksResponse,
-    DevelopmentAccountAnswer,
+    DevAccount,
+    ProofResponse,
     ReceiptResponse,
     SimulationResponse,
     StatusResponse,
     SubmissionResponse,
-    read_evidence_bytes,
+    TransactionStatus,
 )
-from sequencer.api.transactions import bundle_to_json, make_rollup_namer
+from sequencer.api.transactions import RawTransaction, make_transaction_object
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import DecodeError, LocalError, VerificationError
 from sequencer.light import (
@@ -36,12 +36,11 @@ from sequencer.light import (
 )
 from sequencer.sdk.errors import NotFinalError, RejectedError, ResponseError, UnreachableError
 from sequencer.sdk.finality import FinalBlock, FinalityTracker
-from sequencer.sdk.transport import Endpoint
+from sequencer.sdk.transport import Endpoint, Params, RpcCaller
 from sequencer.types.bundle import Bundle
-from sequencer.types.genesis import MAX_GENESIS_BYTES, Genesis
+from sequencer.types.genesis import Genesis
 from sequencer.types.item import SignedBundle
 from sequencer.types.primitives import Address, Digest, Height
-from sequencer.types.receipt import MAX_PROOF_FILE_BYTES
 
 RESEND_SECONDS = 3.0
 """A transaction that is not final this long after it was sent goes to the next node, the same bytes."""
@@ -53,7 +52,7 @@ _BUSY = (ErrorCode.UNAVAILABLE, ErrorCode.LIMIT_EXCEEDED)
 """Refusals that another moment or another node may not repeat."""
 
 
-class Client:
+class Client(RpcCaller):
     """Calls one node at a time and moves on to the next when it does not answer."""
 
     def __init__(self, urls: str | Sequence[str], genesis: Genesis | None = None) -> None:
@@ -63,14 +62,6 @@ class Client:
             raise LocalError("a client needs at least one URL")
         self._current = 0
         self._genesis = genesis
-
-    async def __aenter__(self) -> Client:
-        return self
-
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        await self.aclose()
 
     async def aclose(self) -> None:
         """Close all connections."""
@@ -94,14 +85,13 @@ class Client:
 
         Raises `VerificationError` if it is not the network of `chain_id`.
         """
-        read = Members(await self.call("seq_genesis", {}), "$")
-        genesis = Genesis.from_bytes(read.read("genesis", lambda text, at: read_hex(text, at, MAX_GENESIS_BYTES)))
+        genesis = Genesis.from_bytes((await self.request(methods.GENESIS, methods.NoParams())).genesis)
         if chain_id is not None and genesis.chain_id != chain_id:
             raise VerificationError(f"genesis: is of chain {genesis.chain_id.hex()}, not {chain_id.hex()}")
         self._genesis = genesis
         return genesis
 
-    async def call(self, method: str, parameters: Mapping[str, object]) -> Any:
+    async def call(self, method: str, parameters: Params) -> Any:
         """Return the result of one method from the first node that answers.
 
         Raises `AnswerError` if a node refuses, `UnreachableError` if none answers. A call may
@@ -121,72 +111,72 @@ class Client:
         self._current = (self._current + 1) % len(self._endpoints)
 
     async def get_status(self) -> StatusResponse:
-        """Return how the node stands."""
-        return StatusResponse.from_json(await self.call("seq_status", {}))
+        """Return the status of the current node."""
+        return await self.request(methods.STATUS, methods.NoParams())
 
     async def get_account(self, address: Address) -> AccountResponse:
-        """Return deposit and next sequences, as the node says."""
-        return AccountResponse.from_json(await self.call("seq_getAccount", {"address": to_hex(address)}))
+        """Return a payer's fee balance and next sequence numbers, unverified."""
+        return await self.request(methods.GET_ACCOUNT, methods.AccountParams(address))
 
-    async def get_dev_accounts(self) -> tuple[DevelopmentAccountAnswer, ...]:
-        """Return the accounts of a devnet; raises `AnswerError` on any other network."""
-        answer = {"accounts": await self.call("dev_accounts", {})}
-        return Members(answer, "$").array("accounts", 1_024, DevelopmentAccountAnswer.from_json)
+    async def get_dev_accounts(self) -> list[DevAccount]:
+        """Return a devnet's funded accounts. On other networks, raise `ResponseError`."""
+        return await self.request(methods.DEV_ACCOUNTS, methods.NoParams())
 
     async def simulate(self, bundle: Bundle) -> SimulationResponse:
-        """Return what the node foretells of a bundle, signed or not; nothing is sent."""
-        draft = bundle_to_json(bundle, make_rollup_namer(self.genesis))
-        return SimulationResponse.from_json(await self.call("seq_checkBundle", {"transaction": draft}))
+        """Dry-run an unsigned bundle on the node's latest state without submitting it."""
+        draft = make_transaction_object(bundle, self.genesis)
+        return await self.request(methods.SIMULATE_BUNDLE, methods.SimulateParams(draft))
 
-    async def send(self, signed: SignedBundle) -> SubmissionResponse:
-        """Hand a transaction in; raises `RejectedError` if it is not taken."""
-        item = {"item": to_hex(signed.item_bytes)}
-        return SubmissionResponse.from_json(await self.call("seq_sendTransaction", {"transaction": item}))
+    async def send(self, signed: SignedBundle) -> TransactionStatus:
+        """Submit a transaction without waiting for finality. Raise `RejectedError` if the node rejects it."""
+        return await self.request(methods.SEND_TRANSACTION, methods.SendParams(RawTransaction(signed.item_bytes)))
 
     async def send_many(self, transactions: Sequence[SignedBundle]) -> tuple[SubmissionResponse, ...]:
-        """Hand up to 1,000 transactions in; one answer each, in order."""
-        items = [{"item": to_hex(signed.item_bytes)} for signed in transactions]
-        read = Members(await self.call("seq_sendTransactions", {"transactions": items}), "$")
-        return read.array("results", len(items), SubmissionResponse.from_json, len(items))
+        """Submit up to 1,000 transactions and return one result for each, in order."""
+        items = [RawTransaction(signed.item_bytes) for signed in transactions]
+        results = (await self.request(methods.SEND_TRANSACTIONS, methods.SendManyParams(items))).results
+        if len(results) != len(items):
+            raise DecodeError("$.results", f"must have {len(items)} elements, not {len(results)}")
+        return results
 
     async def get_receipt(self, bundle_id: Digest) -> ReceiptResponse:
-        """Return what the node says about a transaction; its `proof` is not checked here."""
-        answer = await self.call("seq_getTransactionReceipt", {"id": to_hex(bundle_id)})
-        return ReceiptResponse.from_json(answer)
+        """Return a transaction's receipt, unverified. Pass its `proof` to `verify_receipt`."""
+        return await self.request(methods.GET_TRANSACTION_RECEIPT, methods.IdParams(bundle_id))
 
     def verify_receipt(self, proof: bytes, bundle_id: Digest) -> VerifiedReceipt:
-        """Return what a receipt proves about this bundle; raises `VerificationError`."""
-        view = verify_receipt(proof, self.genesis, verify_ed25519)
-        if view.bundle_id != bundle_id:
-            raise VerificationError(f"receipt: is about {view.bundle_id.hex()}, not {bundle_id.hex()}")
-        return view
+        """Verify that `proof` is a valid receipt for this bundle, or raise `VerificationError`."""
+        receipt = verify_receipt(proof, self.genesis, verify_ed25519)
+        if receipt.bundle_id != bundle_id:
+            raise VerificationError(f"receipt: is for bundle {receipt.bundle_id.hex()}, not {bundle_id.hex()}")
+        return receipt
 
     async def get_state_proof(self, kind: str, **parameters: object) -> VerifiedState:
-        """Return what a proof of `state`, `sequence` or `deposit` says, verified; raises `VerificationError`.
+        """Fetch and verify a `state`, `sequence` or `fee_balance` proof, or raise `VerificationError`.
 
-        The caller compares namespace and key with what it asked for.
+        The caller must check the namespace, key and height, because a node could return a valid proof of another value.
         """
-        read = Members(await self.call("seq_getProof", {"kind": kind, **parameters}), "$")
-        proof = read.read("proof", lambda text, at: read_hex(text, at, MAX_PROOF_FILE_BYTES))
-        return verify_state_proof(proof, self.genesis, verify_ed25519)
+        return verify_state_proof(await self._fetch_proof(kind, parameters), self.genesis, verify_ed25519)
 
     async def get_proof_file(self, kind: str, **parameters: object) -> VerifiedFile:
-        """Return what a proof of any kind proves (`inclusion`, `list`, …), verified; raises `VerificationError`.
+        """Fetch and verify a proof of any kind that `seq_getProof` offers, or raise `VerificationError`.
 
-        The caller compares what it is about with what it asked for.
+        The caller must check that the result is about the requested subject.
         """
-        read = Members(await self.call("seq_getProof", {"kind": kind, **parameters}), "$")
-        proof = read.read("proof", lambda text, at: read_hex(text, at, MAX_PROOF_FILE_BYTES))
-        return verify_file(proof, self.genesis, verify_ed25519)
+        return verify_file(await self._fetch_proof(kind, parameters), self.genesis, verify_ed25519)
+
+    async def _fetch_proof(self, kind: str, parameters: Mapping[str, object]) -> bytes:
+        return from_json(await self.call(methods.GET_PROOF.name, {"kind": kind, **parameters}), ProofResponse).proof
 
     async def get_evidence(self, start: int = 0) -> tuple[EvidenceSummary, ...]:
-        """Return what a node holds against validators from a place on, verified; at most 100 pieces, empty at the end.
+        """Fetch and verify a page of evidence against validators, from index `start`. An empty page marks the end.
 
-        Raises `VerificationError` if a piece proves nothing.
+        Raises:
+            VerificationError: The node returned invalid evidence.
         """
-        answer = {"evidence": await self.call("seq_getEvidence", {"from": start})}
-        pieces = Members(answer, "$").array("evidence", MAX_EVIDENCE_PER_ANSWER, read_evidence_bytes)
-        return tuple(verify_evidence(piece, self.genesis, verify_ed25519) for piece in pieces)
+        page = (await self.request(methods.GET_EVIDENCE, methods.EvidenceParams(start)))[
+            : methods.MAX_EVIDENCE_PER_QUERY
+        ]
+        return tuple(verify_evidence(evidence.bytes, self.genesis, verify_ed25519) for evidence in page)
 
     async def send_and_wait(self, signed: SignedBundle, seconds: float = DEFAULT_WAIT_SECONDS) -> VerifiedReceipt:
         """Send until it is final and return the verified outcome, COMMIT or ABORT.
@@ -244,7 +234,7 @@ class Client:
 
     async def get_blocks(self, start: Height) -> BlocksResponse:
         """Return blocks from `start` on, at most 100, with the newest certificate; nothing is checked here."""
-        return BlocksResponse.from_json(await self.call("seq_getBlocks", {"from": start}))
+        return await self.request(methods.GET_BLOCKS, methods.BlocksParams(start))
 
     async def follow_final(self, start: Height, poll_seconds: float = POLL_SECONDS) -> AsyncGenerator[FinalBlock, None]:
         """Yield every block from `start` on once it is proven final, without end; close it after use.
@@ -304,5 +294,5 @@ class BlockFollower:
         for block in answer.blocks:
             self._tracker.add_block(block)
         own = next((block.certificate for block in reversed(answer.blocks) if block.certificate is not None), None)
-        certificates = [certificate for certificate in (own, answer.certificate) if certificate is not None]
+        certificates = [certificate.bytes for certificate in (own, answer.certificate) if certificate is not None]
         return tuple(block for certificate in certificates for block in self._tracker.add_certificate(certificate))

@@ -82,7 +82,7 @@ class FinalityTracker:
 
     def add_block(self, block: BlockResponse) -> None:
         """Take the block of `next_height`; raises `VerificationError` if it contradicts itself or its parent."""
-        commitment = _read_commitment(block.commitment)
+        commitment = _read_commitment(block.commitment.bytes)
         self._verify_place(commitment)
         _verify_roots(block, commitment)
         if len(self._unproven) >= MAX_UNCERTIFIED_BLOCKS:
@@ -136,32 +136,34 @@ def _read_certificate(data: bytes) -> CommitmentCertificate:
 
 def _verify_roots(block: BlockResponse, commitment: Commitment) -> None:
     """Recompute batch root and outcome root from what is listed."""
-    rows = [encode_namespace_entry(namespace, len(leaves), compute_root(leaves)) for namespace, leaves in block.leaves]
+    rows = [
+        encode_namespace_entry(entry.id, len(entry.leaves), compute_root(entry.leaves))
+        for entry in block.rollups
+        if entry.leaves
+    ]
     if compute_root(rows) != commitment.batch_root:
         raise VerificationError(f"batch: the leaves of height {commitment.height} do not give its batch root")
-    try:
-        outcomes = [OutcomeLeaf(item, Status[name], reason).to_bytes() for item, name, reason in block.outcomes]
-    except KeyError as error:
-        raise VerificationError(f"outcome: {error} is no outcome") from None
+    outcomes = [OutcomeLeaf(leaf.id, Status[leaf.outcome], leaf.reason).to_bytes() for leaf in block.outcomes]
     if compute_root(outcomes) != commitment.outcome_root:
         raise VerificationError(f"outcome: the outcomes of height {commitment.height} do not give its outcome root")
 
 
 def _list_transactions(block: BlockResponse, height: Height) -> tuple[FinalTransaction, ...]:
     """Join the envelopes, which fix the order, with the outcomes; the results only say which copy was taken in."""
-    envelopes = dict(block.leaves).get(SYSTEM_NAMESPACE, ())
+    # Entries without leaves are not covered by the batch root, so they must not hide the real one.
+    envelopes = next((entry.leaves for entry in block.rollups if entry.id == SYSTEM_NAMESPACE and entry.leaves), ())
     if len(envelopes) != len(block.results):
         raise VerificationError(f"batch: height {height} lists {len(block.results)} results of {len(envelopes)} items")
-    outcomes = {item_id: (Status[name], reason) for item_id, name, reason in block.outcomes}
+    outcomes = {leaf.id: (Status[leaf.outcome], leaf.reason) for leaf in block.outcomes}
     transactions = []
-    for index, (leaf, (item_id, status, reason)) in enumerate(zip(envelopes, block.results, strict=True)):
-        kind, listed_id = _read_envelope(leaf)
-        if listed_id != item_id:
+    for index, (leaf, result) in enumerate(zip(envelopes, block.results, strict=True)):
+        kind, item_id = _read_envelope(leaf)
+        if result.id != item_id:
             raise VerificationError(f"batch: result {index} of height {height} is of another item")
-        if status in _UNDECIDED:
-            told = (_UNDECIDED[status], reason)
+        if result.status in _UNDECIDED:
+            told = (_UNDECIDED[result.status], result.reason)
         elif kind in _WITHOUT_OUTCOME:
-            told = (Status.COMMIT, reason)
+            told = (Status.COMMIT, result.reason)
         elif item_id in outcomes:
             told = outcomes.pop(item_id)
         else:

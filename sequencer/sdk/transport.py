@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import json
+from abc import abstractmethod
 from collections.abc import Mapping
-from types import TracebackType
+from typing import Any, TypeAlias
 
 import httpx
 import trio
+from msgspec import Struct
 
+from sequencer.api.encoding import encode_json, from_json
 from sequencer.api.errors import ErrorCode
+from sequencer.api.methods import Method, ParamsT, ResultT
 from sequencer.sdk.errors import RejectedError, ResponseError, UnreachableError
 
 CONNECT_TIMEOUT_SECONDS = 2.0
@@ -17,6 +21,8 @@ RESPONSE_TIMEOUT_SECONDS = 12.0
 """A little more than a node's own deadline of 10 s."""
 MAX_CONNECTIONS = 16
 """Connections to one endpoint."""
+
+Params: TypeAlias = Mapping[str, object] | Struct
 
 
 class _Body(httpx.AsyncByteStream):
@@ -35,7 +41,24 @@ class _Body(httpx.AsyncByteStream):
             raise StopAsyncIteration from None
 
 
-class Endpoint:
+class RpcCaller(trio.abc.AsyncResource):
+    """Base class of `Endpoint` and `Client`. Use either with `async with`, which closes its connections."""
+
+    @abstractmethod
+    async def call(self, method: str, parameters: Params) -> Any:
+        """Call a method by name and return its result as plain JSON values.
+
+        Raises:
+            ResponseError: The node returned a JSON-RPC error.
+            UnreachableError: No valid JSON-RPC response arrived.
+        """
+
+    async def request(self, method: Method[ParamsT, ResultT], parameters: ParamsT) -> ResultT:
+        """Like `call`, but typed by a method from `sequencer.api.methods`. A malformed result raises `DecodeError`."""
+        return from_json(await self.call(method.name, parameters), method.result)
+
+
+class Endpoint(RpcCaller):
     """One node's RPC; calls may run at the same time."""
 
     def __init__(self, url: str) -> None:
@@ -49,25 +72,16 @@ class Endpoint:
             trust_env=False,
         )
 
-    async def __aenter__(self) -> Endpoint:
-        return self
-
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        await self.aclose()
-
     async def aclose(self) -> None:
         """Close the connections, also when cancelled: closing waits for nobody."""
         with trio.CancelScope(shield=True):
             await self._http.aclose()
 
-    async def call(self, method: str, parameters: Mapping[str, object]) -> object:
-        """Return the result; raises `AnswerError` (`RejectedError`), or `UnreachableError` if there is no answer."""
+    async def call(self, method: str, parameters: Params) -> Any:
         self._next_id += 1
         request = {"jsonrpc": "2.0", "id": self._next_id, "method": method, "params": parameters}
         try:
-            body = json.dumps(request, separators=(",", ":")).encode()
+            body = encode_json(request).encode()
             http_request = self._http.build_request("POST", self.url, content=body)
             http_request.stream = _Body(body)
             answer = await self._http.send(http_request)

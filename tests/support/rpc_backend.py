@@ -8,6 +8,8 @@ from hashlib import sha256
 
 import trio
 
+from sequencer.api.encoding import Amount
+from sequencer.api.results import AccountResponse, DevAccount, GossipCounts, StatusResponse
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.errors import LocalError
 from sequencer.execution.engine.dry_run import dry_run_item
@@ -18,11 +20,8 @@ from sequencer.execution.proofs import build_receipt
 from sequencer.execution.vm.evaluation import LegFailure
 from sequencer.node.rpc_backend import describe_rollups
 from sequencer.rpc.backend import (
-    AccountState,
     BlockRecord,
-    DevAccount,
     HeightNotRetainedError,
-    NodeStatus,
     NotExecutedError,
     TransactionRecord,
 )
@@ -218,24 +217,25 @@ class InMemoryBackend:
         verifier = verify_ed25519 if is_signed else None
         return self.engine.height, dry_run_item(self.engine, item, self._genesis.item_rules, verifier)
 
-    async def get_status(self) -> NodeStatus:
+    async def get_status(self) -> StatusResponse:
         certified = max((r.block.header.height for r in self.records if r.certificate), default=0)
-        return NodeStatus(
+        return StatusResponse(
             name="val0",
+            chain_id=self._genesis.chain_id,
+            network=self._genesis.name,
             role="validator",
             observer_reason=None,
             alarm=None,
             view=self.engine.header.view,
             height=self.engine.height,
-            commitment=self.engine.commitment.digest,
+            commitment=self.engine.commitment.digest if self.engine.height else None,
             oldest_height=self.oldest_height,
             certified_height=certified,
             halt_reason=None,
-            connected=(1, 2, 3),
+            peers=3,
+            connected=("val1", "val2", "val3"),
             durability="fsync",
-            gossip_published=0,
-            gossip_received=0,
-            gossip_included=0,
+            gossip=GossipCounts(0, 0, 0),
             following=None,
             sync_state=None,
             faulty_snapshot_peers={},
@@ -315,9 +315,9 @@ class InMemoryBackend:
         except LocalError as error:
             raise HeightNotRetainedError(str(error)) from None
 
-    async def get_account(self, address: bytes) -> AccountState:
+    async def get_account(self, address: bytes) -> AccountResponse:
         sequences = tuple(self.engine.get_sequence(address, channel) for channel in range(16))
-        return AccountState(self.engine.height, self.engine.get_fee_balance(address), sequences)
+        return AccountResponse(address, self.engine.height, Amount(self.engine.get_fee_balance(address)), sequences)
 
     async def prove_state(self, height: int, rollup: int, key: str) -> bytes:
         return self.engine.prove_state(height, rollup, key)

@@ -1,15 +1,33 @@
-"""Hold the table of methods; each file answers for one subject."""
+"""The handlers of the JSON-RPC methods. `HANDLERS` binds each to its signature in `sequencer.api.methods`."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Any
 
-from sequencer.rpc.dispatch import Method
-from sequencer.rpc.methods import blocks, bundles, checking, development, network, proofs, state, transactions
+from sequencer.api import methods
+from sequencer.rpc.dispatch import Handler
+from sequencer.rpc.methods import blocks, bundles, network, proofs, state, transactions
 
-METHODS: Mapping[str, Method] = {
-    method.name: method
-    for subject in (transactions, checking, bundles, blocks, state, proofs, network, development)
-    for method in subject.METHODS
-}
-"""Every method by name."""
+_BINDINGS = (
+    Handler(methods.SEND_TRANSACTION, transactions.send_transaction),
+    Handler(methods.SEND_BUNDLE, transactions.send_transaction),
+    Handler(methods.SEND_TRANSACTIONS, transactions.send_transactions),
+    Handler(methods.SIMULATE_BUNDLE, transactions.simulate_bundle),
+    Handler(methods.GET_TRANSACTION_RECEIPT, transactions.get_receipt),
+    Handler(methods.GET_BUNDLE_RECEIPT, bundles.get_bundle_receipt),
+    Handler(methods.GET_BLOCK, blocks.get_block),
+    Handler(methods.GET_BLOCKS, blocks.get_blocks),
+    Handler(methods.GET_STATE, state.get_state),
+    Handler(methods.GET_ACCOUNT, state.get_account),
+    Handler(methods.GET_PROOF, proofs.get_proof),
+    Handler(methods.STATUS, network.get_status),
+    Handler(methods.VALIDATORS, network.get_validators),
+    Handler(methods.ROLLUPS, network.get_rollups),
+    Handler(methods.GENESIS, network.get_genesis),
+    Handler(methods.GET_EVIDENCE, network.get_evidence),
+    Handler(methods.SUBSCRIBE, network.subscribe),
+    Handler(methods.DEV_ACCOUNTS, state.get_dev_accounts),
+    Handler(methods.DEV_GET_ENTRIES, state.get_entries),
+)
+HANDLERS: Mapping[str, Handler[Any, Any]] = {handler.method.name: handler for handler in _BINDINGS}

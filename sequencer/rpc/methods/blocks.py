@@ -1,92 +1,151 @@
-"""Show blocks, with all that a client needs to check that they are final."""
+"""Handlers of `seq_getBlock` and `seq_getBlocks`, and the conversion of stored blocks to API structs.
+
+A response includes every Merkle leaf and the encoded commitment (the block's roots), so that a client can recompute
+the roots and check them against a certificate signed by a quorum of validators.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping
 from typing import NoReturn
 
-from sequencer.api.encoding import read_flag, read_number, to_hex
+from msgspec.structs import replace
+
+from sequencer.api import results
+from sequencer.api.encoding import Amount
 from sequencer.api.errors import ErrorCode, RpcError
-from sequencer.api.transactions import make_rollup_namer
-from sequencer.codec import U64_MAX
-from sequencer.rpc.backend import MAX_BLOCKS_PER_QUERY, BlockRecord
-from sequencer.rpc.dispatch import CallContext, Method
-from sequencer.rpc.views import NameRollup, block_to_json, certificate_to_json
-from sequencer.types.commitment import CommitmentCertificate
+from sequencer.api.methods import BlockParams, BlocksParams
+from sequencer.api.transactions import get_rollup_name
+from sequencer.codec import encode
+from sequencer.rpc.backend import BlockRecord
+from sequencer.rpc.dispatch import CallContext
+from sequencer.types.commitment import Commitment, CommitmentCertificate
+from sequencer.types.executed import ExecutedBlock
+from sequencer.types.genesis import Genesis
+from sequencer.types.outcome import Status
 from sequencer.types.primitives import Height
 
+BLOCKS_PER_READ = 10
+"""Blocks per store read. Other tasks run between reads."""
 
-async def get_block(call: CallContext) -> object:
-    """Return one block; with `items`, the bytes of each item too. Without a height, the newest."""
-    height = call.read.optional("height", _read_block_height)
-    with_items = call.read.optional("items", read_flag) or False
-    call.read.finish()
-    if height is None:
-        height = (await call.backend.get_status()).height
+STATUS_NAMES: Mapping[Status, results.ItemStatus] = {
+    Status.COMMIT: "committed",
+    Status.ABORT: "aborted",
+    Status.INADMISSIBLE: "inadmissible",
+    Status.PENDING: "pending",
+}
+
+
+async def get_block(call: CallContext, params: BlockParams) -> results.BlockResponse:
+    """Return one block, by default the latest."""
+    height = params.height or (await call.backend.get_status()).height
     records = await call.backend.get_blocks(height, height + 1)
     if not records:
         await raise_not_found(call, height)
-    block = block_to_json(records[0], make_rollup_namer(call.backend.genesis))
-    if with_items:
-        items = await call.backend.get_items(height)
-        block["items"] = None if items is None else [to_hex(item) for item in items]
-    return block
+    block = make_block_response(records[0], call.backend.genesis)
+    return replace(block, items=await call.backend.get_items(height)) if params.items else block
 
 
-def _read_block_height(value: object, path: str) -> Height:
-    return read_number(value, path, U64_MAX - 1, 1)
+async def get_blocks(call: CallContext, params: BlocksParams) -> results.BlocksResponse:
+    """Return a page of consecutive blocks and the latest certificate."""
+    page_end = params.start + results.MAX_BLOCKS_PER_QUERY
+    blocks = await _read_page(call, params.start, page_end if params.until is None else min(params.until, page_end))
+    status = await call.backend.get_status()
+    if not blocks and status.oldest_height > params.start:
+        await raise_not_found(call, params.start)
+    certificate = await call.backend.get_certificate(status.certified_height) if status.certified_height else None
+    return results.BlocksResponse(tuple(blocks), params.start + len(blocks), make_certificate_info(certificate))
 
 
-async def get_blocks(call: CallContext) -> object:
-    """Return blocks of from ≤ height < until, where to go on, and the newest certificate."""
-    start = call.read.number("from", U64_MAX - MAX_BLOCKS_PER_QUERY, 1)
-    until = call.read.optional("until", read_number)
-    call.read.finish()
-    until = start + MAX_BLOCKS_PER_QUERY if until is None else min(until, start + MAX_BLOCKS_PER_QUERY)
-    blocks = await _collect(call, start, until)
-    if not blocks and (await call.backend.get_status()).oldest_height > start:
-        await raise_not_found(call, start)
-    certificate = await get_newest_certificate(call)
-    return {"blocks": blocks, "next": start + len(blocks), "certificate": certificate_to_json(certificate)}
-
-
-async def _collect(call: CallContext, start: Height, until: Height) -> list[dict[str, object]]:
-    """Return consecutive blocks until `until`, the end of what is there, or a full answer."""
-    name_rollup: NameRollup = make_rollup_namer(call.backend.genesis)
-    blocks: list[dict[str, object]] = []
+async def _read_page(call: CallContext, start: Height, until: Height) -> list[results.BlockResponse]:
+    """Read blocks up to `until`, the first missing height or the response size limit."""
+    blocks = []
     size = 0
-    for height in range(start, until, 10):
-        records = await call.backend.get_blocks(height, min(height + 10, until))
+    for height in range(start, until, BLOCKS_PER_READ):
+        count = min(BLOCKS_PER_READ, until - height)
+        records = await call.backend.get_blocks(height, height + count)
         for record in records:
-            blocks.append(block_to_json(record, name_rollup))
-            size += _estimate_size(record)
+            blocks.append(make_block_response(record, call.backend.genesis))
+            size += _estimate_json_bytes(record.block)
             if size > call.limits.max_response_bytes:
                 return blocks
-        if len(records) < min(height + 10, until) - height:
+        if len(records) < count:
             break
     return blocks
 
 
-def _estimate_size(record: BlockRecord) -> int:
-    """Bound the bytes of a block's JSON without building it."""
-    leaves = sum(64 + 2 * len(leaf) for entry in record.block.namespaces for leaf in entry.leaves)
-    return 4_096 + leaves + 320 * len(record.block.results) + 320 * len(record.block.outcomes)
-
-
-async def get_newest_certificate(call: CallContext) -> CommitmentCertificate | None:
-    """Return the certificate of the highest certified height."""
-    status = await call.backend.get_status()
-    return await call.backend.get_certificate(status.certified_height) if status.certified_height else None
+def _estimate_json_bytes(block: ExecutedBlock) -> int:
+    leaves = sum(64 + 2 * len(leaf) for entry in block.namespaces for leaf in entry.leaves)
+    return 4_096 + leaves + 320 * len(block.results) + 320 * len(block.outcomes)
 
 
 async def raise_not_found(call: CallContext, height: Height) -> NoReturn:
-    """Raise -32001 with the reason `pruned` or `future`."""
+    """Raise `NOT_FOUND` for a height that the node does not have, with the reason `pruned` or `future`."""
     status = await call.backend.get_status()
-    reason = "future" if height > status.height else "pruned"
+    reason, problem = ("future", "does not exist yet") if height > status.height else ("pruned", "has been pruned")
     data = {"reason": reason, "oldest_height": status.oldest_height, "height": status.height}
-    raise RpcError(ErrorCode.NOT_FOUND, f"height {height} is {reason}", data)
+    raise RpcError(ErrorCode.NOT_FOUND, f"height {height} {problem}", data)
 
 
-METHODS = (
-    Method("seq_getBlock", ("height", "items"), get_block),
-    Method("seq_getBlocks", ("from", "until"), get_blocks),
-)
+def make_block_response(record: BlockRecord, genesis: Genesis) -> results.BlockResponse:
+    """Convert a stored block to its API form, without the bytes of its items."""
+    block, header = record.block, record.block.header
+    return results.BlockResponse(
+        height=header.height,
+        view=header.view,
+        epoch=header.epoch,
+        digest=header.digest,
+        parent_digest=header.parent_digest,
+        time_ms=header.time_ms,
+        header=encode(header.to_value()),
+        commitment=_make_commitment_info(block.commitment),
+        is_checkpoint=block.is_checkpoint,
+        certificate=make_certificate_info(record.certificate),
+        rollups=tuple(_make_namespace_infos(block, genesis)),
+        results=tuple(
+            results.ItemResultInfo(item.index, item.item_id, STATUS_NAMES[item.status], item.reason, Amount(item.fee))
+            for item in block.results
+        ),
+        outcomes=tuple(
+            results.OutcomeInfo(leaf.bundle_id, "COMMIT" if leaf.status is Status.COMMIT else "ABORT", leaf.reason)
+            for leaf in block.outcomes
+        ),
+    )
+
+
+def make_certificate_info(certificate: CommitmentCertificate | None) -> results.CertificateInfo | None:
+    """Convert a certificate, if there is one, to its API form."""
+    if certificate is None:
+        return None
+    return results.CertificateInfo(
+        encode(certificate.to_value()), certificate.height, certificate.digest, certificate.signers
+    )
+
+
+def _make_commitment_info(commitment: Commitment) -> results.CommitmentInfo:
+    return results.CommitmentInfo(
+        bytes=encode(commitment.to_value()),
+        digest=commitment.digest,
+        parent=commitment.parent,
+        validators_hash=commitment.validators_hash,
+        batch_root=commitment.batch_root,
+        pending_root=commitment.pending_root,
+        outcome_root=commitment.outcome_root,
+        exec_root=commitment.exec_root,
+    )
+
+
+def _make_namespace_infos(block: ExecutedBlock, genesis: Genesis) -> Iterator[results.NamespaceInfo]:
+    leaves = {entry.namespace: entry.leaves for entry in block.namespaces}
+    entries = {entry.namespace: entry for entry in block.exec_entries}
+    for namespace in sorted(leaves.keys() | entries.keys()):
+        entry = entries.get(namespace)
+        yield results.NamespaceInfo(
+            id=namespace,
+            rollup=get_rollup_name(genesis, namespace),
+            leaves=leaves.get(namespace, ()),
+            resolved_height=entry.resolved_height if entry else None,
+            state_root=entry.state_root if entry else None,
+            receipt_root=entry.receipt_root if entry else None,
+            outbox_root=entry.outbox_root if entry else None,
+        )

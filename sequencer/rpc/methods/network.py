@@ -1,88 +1,87 @@
-"""Tell how the node and its network stand."""
+"""Handlers that describe the node and its network: status, validators, rollups, genesis and evidence."""
 
 from __future__ import annotations
 
-from sequencer.api.encoding import read_number, to_hex
+from sequencer.api import results
 from sequencer.api.errors import ErrorCode, RpcError
-from sequencer.light import describe_evidence
-from sequencer.rpc.dispatch import CallContext, Method
-from sequencer.rpc.views import evidence_to_json, status_to_json, validator_to_json
+from sequencer.api.methods import MAX_EVIDENCE_PER_QUERY, EvidenceParams, NoParams, SubscribeParams
+from sequencer.light import EvidenceSummary, describe_evidence
+from sequencer.rpc.dispatch import CallContext
 from sequencer.types.evidence import encode_evidence
+from sequencer.types.genesis import GenesisValidator
 
-MAX_EVIDENCE_PER_QUERY = 100
-"""Pieces of evidence in one answer; fewer where their bytes would make it too large."""
 _EVIDENCE_OVERHEAD_BYTES = 1_024
-"""At most what the JSON of one piece holds beside its bytes."""
+"""An upper bound on the JSON size of an `EvidenceInfo`, excluding its `bytes`."""
 
 
-async def get_status(call: CallContext) -> object:
-    """Return how the node stands."""
-    call.read.finish()
-    return status_to_json(await call.backend.get_status(), call.backend.genesis)
+async def get_status(call: CallContext, params: NoParams) -> results.StatusResponse:
+    """Return the status of the node."""
+    return await call.backend.get_status()
 
 
-async def get_validators(call: CallContext) -> object:
-    """Return the committee as the genesis lists it."""
-    call.read.finish()
+async def get_validators(call: CallContext, params: NoParams) -> results.ValidatorsResponse:
+    """Return the validator set from the genesis."""
     genesis = call.backend.genesis
     committee = genesis.committee
-    return {
-        "epoch": committee.epoch,
-        "total_power": committee.total_power,
-        "strong_power": committee.total_power - committee.fault_power,
-        "validators_hash": to_hex(committee.digest),
-        "validators": [validator_to_json(index, validator) for index, validator in enumerate(genesis.validators)],
-    }
+    return results.ValidatorsResponse(
+        epoch=committee.epoch,
+        total_power=committee.total_power,
+        quorum_power=committee.total_power - committee.fault_power,
+        validators_hash=committee.digest,
+        validators=tuple(_make_validator_info(index, validator) for index, validator in enumerate(genesis.validators)),
+    )
 
 
-async def get_rollups(call: CallContext) -> object:
-    """Return the rollups."""
-    call.read.finish()
+def _make_validator_info(index: int, validator: GenesisValidator) -> results.ValidatorInfo:
+    hosts = (results.HostInfo(host.peer_id, host.address) for host in (validator.votes, validator.data, validator.open))
+    return results.ValidatorInfo(index, validator.name, validator.public_key, validator.power, *hosts)
+
+
+async def get_rollups(call: CallContext, params: NoParams) -> list[results.RollupInfo]:
+    """Return the rollups from the genesis."""
     rollups = call.backend.genesis.rollups
-    return [{"id": r.id, "name": r.name, "machine": r.vm, "kind": r.kind.value} for r in rollups]
+    return [results.RollupInfo(rollup.id, rollup.name, rollup.vm, rollup.kind) for rollup in rollups]
 
 
-async def get_genesis(call: CallContext) -> object:
-    """Return the canonical bytes of the genesis; a client that trusts nobody has them from elsewhere."""
-    call.read.finish()
+async def get_genesis(call: CallContext, params: NoParams) -> results.GenesisResponse:
+    """Return the canonical bytes of the genesis, if they fit in a response."""
     data = call.backend.genesis.to_bytes()
     if 2 * len(data) > call.limits.max_response_bytes:
-        raise RpcError(
-            ErrorCode.LIMIT_EXCEEDED,
-            f"the genesis has {len(data)} bytes: copy the file",
-            {"limit": "max_response_bytes"},
-        )
-    return {"chain_id": to_hex(call.backend.genesis.chain_id), "genesis": to_hex(data)}
+        message = f"the genesis is too large to send ({len(data)} bytes); copy the file instead"
+        raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "max_response_bytes"})
+    return results.GenesisResponse(call.backend.genesis.chain_id, data)
 
 
-async def get_evidence(call: CallContext) -> object:
-    """Return evidence from a place on, oldest first; each piece with the bytes that prove it."""
-    start = call.read.optional("from", read_number) or 0
-    limit = call.read.optional("limit", lambda value, path: read_number(value, path, MAX_EVIDENCE_PER_QUERY, 1))
-    call.read.finish()
-    limit = MAX_EVIDENCE_PER_QUERY if limit is None else limit
-    page: list[object] = []
+async def get_evidence(call: CallContext, params: EvidenceParams) -> list[results.EvidenceInfo]:
+    """Return a page of evidence against validators, oldest first, truncated at the response size limit."""
+    start, limit = params.start or 0, params.limit or MAX_EVIDENCE_PER_QUERY
+    page: list[results.EvidenceInfo] = []
     size = 0
     for index, evidence in enumerate(call.backend.get_evidence()[start : start + limit], start):
         data = encode_evidence(evidence)
         size += 2 * len(data) + _EVIDENCE_OVERHEAD_BYTES
         if page and size > call.limits.max_response_bytes:
             break
-        page.append(evidence_to_json(index, describe_evidence(evidence, call.backend.genesis), data))
+        page.append(_make_evidence_info(index, describe_evidence(evidence, call.backend.genesis), data))
     return page
 
 
-async def subscribe(call: CallContext) -> object:
-    """Say where the stream is; JSON-RPC over plain HTTP has no subscriptions."""
-    message = "subscribe by GET /events?from=HEIGHT (server-sent events)"
+def _make_evidence_info(index: int, summary: EvidenceSummary, data: bytes) -> results.EvidenceInfo:
+    return results.EvidenceInfo(
+        bytes=data,
+        index=index,
+        id=summary.evidence_id,
+        rule=summary.rule,
+        offence=summary.offence,
+        validator=summary.name,
+        signer=summary.signer,
+        epoch=summary.epoch,
+        digests=summary.digests,
+        **{summary.number_kind: summary.number},  # One of view, position and height.
+    )
+
+
+async def subscribe(call: CallContext, params: SubscribeParams) -> None:
+    """Point the client to the event stream, because JSON-RPC over HTTP cannot push notifications."""
+    message = "subscriptions are not supported; use server-sent events at GET /events?from=HEIGHT"
     raise RpcError(ErrorCode.UNSUPPORTED, message, {"path": "/events", "query": "from"})
-
-
-METHODS = (
-    Method("seq_status", (), get_status),
-    Method("seq_validators", (), get_validators),
-    Method("seq_rollups", (), get_rollups),
-    Method("seq_genesis", (), get_genesis),
-    Method("seq_getEvidence", ("from", "limit"), get_evidence),
-    Method("seq_subscribe", ("topic",), subscribe),
-)

@@ -1,45 +1,57 @@
-"""Tell what a state key, a sequence or a deposit is."""
+"""Handlers that read state and accounts without proofs, including the `dev_*` methods that only devnets serve."""
 
 from __future__ import annotations
 
-from sequencer.api.encoding import read_number, to_hex
-from sequencer.api.transactions import make_rollup_reader, state_value_to_json
-from sequencer.rpc.dispatch import CallContext, Method
+from sequencer.api.encoding import state_value_to_json
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.methods import AccountParams, EntriesParams, NoParams, StateParams
+from sequencer.api.results import AccountResponse, DevAccount, EntriesResponse, StateResponse
+from sequencer.api.transactions import read_rollup
+from sequencer.rpc.dispatch import CallContext
 from sequencer.rpc.methods.blocks import raise_not_found
-from sequencer.types.bundle import read_key
+from sequencer.types.primitives import Height
+
+MAX_ENTRIES_PER_QUERY = 5_000
 
 
-async def get_state(call: CallContext) -> object:
-    """Return what a key holds after a height, by default the newest; null is absent."""
-    rollup = call.read.read("rollup", make_rollup_reader(call.backend.genesis))
-    key = call.read.read("key", read_key)
-    height = call.read.optional("height", read_number)
-    call.read.finish()
+async def get_state(call: CallContext, params: StateParams) -> StateResponse:
+    """Return the value of a key at the end of a height, by default the latest."""
+    rollup = read_rollup(params.rollup, call.backend.genesis)
+    await _reject_future_height(call, params.height)
+    reading = await call.backend.get_state(rollup, params.key, params.height)
+    is_resolved = reading.resolved_height == reading.height
+    return StateResponse(reading.height, reading.resolved_height, is_resolved, state_value_to_json(reading.value))
+
+
+async def get_account(call: CallContext, params: AccountParams) -> AccountResponse:
+    """Return a payer's fee balance and next sequence numbers."""
+    return await call.backend.get_account(params.address)
+
+
+async def get_dev_accounts(call: CallContext, params: NoParams) -> list[DevAccount]:
+    """Return a devnet's funded accounts with their private keys."""
+    return list(_require_devnet(call))
+
+
+async def get_entries(call: CallContext, params: EntriesParams) -> EntriesResponse:
+    """Return a page of a namespace's state in key order. Only devnets serve this, because it scans the whole state."""
+    namespace = read_rollup(params.rollup, call.backend.genesis, allow_system=True)
+    _require_devnet(call)
+    await _reject_future_height(call, params.height)
+    listing = await call.backend.list_state(namespace, params.height, params.prefix or "")
+    entries = [(key, value) for key, value in listing.entries if key > (params.after or "")]
+    page = tuple((key, state_value_to_json(value)) for key, value in entries[:MAX_ENTRIES_PER_QUERY])
+    last_key = page[-1][0] if len(page) < len(entries) else None
+    return EntriesResponse(listing.height, listing.resolved_height, page, last_key)
+
+
+async def _reject_future_height(call: CallContext, height: Height | None) -> None:
     if height is not None and height > (await call.backend.get_status()).height:
         await raise_not_found(call, height)
-    read = await call.backend.get_state(rollup, key, height)
-    return {
-        "height": read.height,
-        "resolved_height": read.resolved_height,
-        "is_settled": read.resolved_height == read.height,
-        "value": state_value_to_json(read.value),
-    }
 
 
-async def get_account(call: CallContext) -> object:
-    """Return deposit and next sequences of a payer; zeros for a stranger."""
-    address = call.read.digest("address")
-    call.read.finish()
-    account = await call.backend.get_account(address)
-    return {
-        "address": to_hex(address),
-        "height": account.height,
-        "deposit": str(account.fee_balance),
-        "sequences": list(account.sequences),
-    }
-
-
-METHODS = (
-    Method("seq_getState", ("rollup", "key", "height"), get_state),
-    Method("seq_getAccount", ("address",), get_account),
-)
+def _require_devnet(call: CallContext) -> tuple[DevAccount, ...]:
+    accounts = call.backend.get_dev_accounts()
+    if accounts is None:
+        raise RpcError(ErrorCode.METHOD_NOT_FOUND, "dev_* methods are available only on a devnet")
+    return accounts

@@ -1,144 +1,192 @@
-"""Take transactions in, and tell what became of them."""
+"""Handlers that submit and simulate transactions and return their receipts.
+
+An item is the canonical encoding of a transaction. The handlers validate only the JSON and leave the item's signatures
+and contents to the node. A transaction is final once a quorum of validators has certified the block that decided it.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping
+from typing import NoReturn
 
 import trio
+from msgspec.structs import asdict
 
-from sequencer.api.encoding import read_array, read_flag, read_number, to_hex
+from sequencer.api import results
+from sequencer.api.encoding import Amount
 from sequencer.api.errors import ErrorCode, RpcError
-from sequencer.api.transactions import make_rollup_namer, make_rollup_reader, read_item
+from sequencer.api.methods import IdParams, SendManyParams, SendParams, SimulateParams
+from sequencer.api.transactions import get_rollup_name, read_draft, read_item
 from sequencer.errors import DecodeError
-from sequencer.rpc.dispatch import CallContext, Method
-from sequencer.rpc.methods.checking import refuse_foretold_abort
-from sequencer.rpc.views import NameRollup, failure_to_json, record_to_json, rejection_to_json
-from sequencer.types.effects import SubmissionResult, SubmissionStatus
-from sequencer.types.outcome import Reason, Rejection
+from sequencer.execution.vm.evaluation import LegFailure
+from sequencer.rpc.backend import TransactionRecord
+from sequencer.rpc.dispatch import CallContext
+from sequencer.rpc.methods.blocks import STATUS_NAMES
+from sequencer.types.effects import SubmissionResult
+from sequencer.types.genesis import Genesis
+from sequencer.types.outcome import Reason, Rejection, Status
 from sequencer.types.primitives import Digest
 from sequencer.types.receipt import Receipt
 
-MAX_ITEMS_PER_CALL = 1_000
-READ_SLICE = 32
-"""Transactions that are read before other tasks get their turn."""
-MAX_WAIT_MS = 9_000
-"""Longest wait for finality; below the request deadline of 10 s."""
+DECODES_PER_CHECKPOINT = 32
+"""Transactions decoded before yielding to other tasks. Consensus runs on the same thread."""
+SIMULATED_BYTES_PER_UNIT = 128
+"""Transaction bytes per rate-limit unit in a simulation. A thousand operations take about 15 ms."""
 
-_BUSY = (Reason.QUEUE_FULL,)
-"""Refusals that another moment or another validator may not repeat."""
+_PREDICTIONS: Mapping[Status, results.PredictedStatus] = {
+    Status.COMMIT: "commit",
+    Status.ABORT: "abort",
+    Status.INADMISSIBLE: "inadmissible",
+    Status.PENDING: "unknown",
+}
 
 
-async def send_transaction(call: CallContext) -> object:
-    """Take one transaction in; with `wait_ms`, answer when it is final."""
-    item = read_item(call.read.take("transaction"), "$", make_rollup_reader(call.backend.genesis))
-    wait_ms = call.read.optional("wait_ms", lambda value, path: read_number(value, path, MAX_WAIT_MS))
-    is_checked = call.read.optional("check", read_flag) or False
-    call.read.finish()
+async def send_transaction(call: CallContext, params: SendParams) -> results.TransactionStatus:
+    """Submit one transaction. With `wait_ms`, wait until it is final and return its receipt."""
+    item = read_item(params.transaction, call.backend.genesis)
     call.charge(1)
-    if is_checked:
-        await refuse_foretold_abort(call, item)
+    if params.preflight:
+        await _run_preflight(call, item)
     (submission,) = await call.backend.submit_items((item,))
-    if submission.status is SubmissionStatus.REJECTED:
-        await _raise_rejected(call, submission)
-    if wait_ms is None:
-        return {"id": to_hex(submission.item_id), "status": submission.status.value}
-    return await _wait_for_final(call, submission.item_id, wait_ms)
+    if submission.rejection is not None:
+        await _raise_rejected(call, submission.item_id, submission.rejection)
+    if params.wait_ms is None:
+        return results.TransactionStatus(submission.item_id, submission.status.value)
+    return await _wait_for_final(call, submission.item_id, params.wait_ms)
 
 
-async def send_transactions(call: CallContext) -> object:
-    """Take up to 1,000 transactions in; each gets its own answer, in order."""
-    values = read_array(call.read.take("transactions"), "$.transactions", MAX_ITEMS_PER_CALL, 1)
-    call.read.finish()
-    call.charge(len(values))
-    items, refused = await _read_items(call, values)
-    submissions = iter(await call.backend.submit_items(items) if items else ())
-    answers = [
-        {"id": None, "status": "rejected", **rejection_to_json(refused[index])}
-        if index in refused
-        else _submission_to_json(next(submissions))
-        for index in range(len(values))
-    ]
-    return {"results": answers}
+async def _run_preflight(call: CallContext, item: bytes) -> None:
+    """Raise `REJECTED` if a dry run aborts. Inadmissible items are left to the mempool, which may hold them."""
+    call.charge(len(item) // SIMULATED_BYTES_PER_UNIT)
+    _, dry_run = await call.backend.simulate_bundle(item, is_signed=True)
+    if dry_run.status is not Status.ABORT:
+        return
+    detail = "the transaction would abort on the current state"
+    data: dict[str, object] = {"reason": dry_run.reason, "path": "$", "detail": detail}
+    if dry_run.failures:
+        first, *others = make_failure_infos(dry_run.failures, call.backend.genesis)
+        data |= {**asdict(first), "other_failures": others}
+    raise RpcError(ErrorCode.REJECTED, f"{detail}: {dry_run.reason}", data)
 
 
-async def _read_items(call: CallContext, values: Sequence[object]) -> tuple[list[bytes], dict[int, Rejection]]:
-    """Return the items that can be read, and why the others cannot, by place."""
-    read_rollup = make_rollup_reader(call.backend.genesis)
-    items: list[bytes] = []
-    refused: dict[int, Rejection] = {}
-    for index, value in enumerate(values):
-        try:
-            items.append(read_item(value, "item", read_rollup))
-        except DecodeError as error:
-            refused[index] = Rejection(Reason.MALFORMED, error.path, error.reason)
-        if index % READ_SLICE == 0:
-            await trio.lowlevel.checkpoint()  # the node's consensus shares this thread
-    return items, refused
-
-
-def _submission_to_json(submission: SubmissionResult) -> dict[str, object]:
-    answer: dict[str, object] = {"id": to_hex(submission.item_id), "status": submission.status.value}
-    return answer if submission.rejection is None else {**answer, **rejection_to_json(submission.rejection)}
-
-
-async def _raise_rejected(call: CallContext, submission: SubmissionResult) -> None:
-    """Raise -32003; a transaction that is known already is told with its record, so that resending is safe."""
-    rejection = submission.rejection
-    if rejection is None:
-        raise RpcError(ErrorCode.REJECTED, "rejected", {"id": to_hex(submission.item_id)})
-    data = {"id": to_hex(submission.item_id), **rejection_to_json(rejection)}
-    record = await call.backend.get_transaction(submission.item_id)
+async def _raise_rejected(call: CallContext, item_id: Digest, rejection: Rejection) -> NoReturn:
+    """Report a rejection. The record of an already known transaction lets a client recognize its own resend."""
+    info = _make_rejection_info(rejection)
+    data: dict[str, object] = {"id": item_id, **asdict(info)}
+    record = await call.backend.get_transaction(item_id)
     if record is not None:
-        data["record"] = record_to_json(record)
-    message = f"{rejection.reason.value} at {data['path']}: {rejection.detail or 'rejected'}"
-    raise RpcError(ErrorCode.LIMIT_EXCEEDED if rejection.reason in _BUSY else ErrorCode.REJECTED, message, data)
+        data["record"] = _make_transaction_info(record)
+    code = ErrorCode.LIMIT_EXCEEDED if rejection.reason is Reason.QUEUE_FULL else ErrorCode.REJECTED
+    raise RpcError(code, f"{info.reason} at {info.path}: {info.detail or 'rejected'}", data)
 
 
-async def _wait_for_final(call: CallContext, bundle_id: Digest, wait_ms: int) -> object:
+async def _wait_for_final(call: CallContext, bundle_id: Digest, wait_ms: int) -> results.ReceiptResponse:
     with trio.move_on_after(wait_ms / 1_000):
-        seen = 0
-        while (receipt := await call.backend.get_receipt(bundle_id)) is None:
-            seen = await call.backend.wait_for_update(seen)
-        return await _make_receipt(call, bundle_id, receipt)
-    data = {"id": to_hex(bundle_id)}
-    raise RpcError(ErrorCode.NOT_FINAL, f"taken in, but not final within {wait_ms} ms", data)
+        update_count = 0
+        while (proof := await call.backend.get_receipt(bundle_id)) is None:
+            update_count = await call.backend.wait_for_update(update_count)
+        return await _make_receipt(call, bundle_id, proof)
+    message = f"the transaction was submitted but is not final after {wait_ms} ms"
+    raise RpcError(ErrorCode.NOT_FINAL, message, {"id": bundle_id})
 
 
-async def get_receipt(call: CallContext) -> object:
-    """Tell what became of a transaction; `proof` is there once a certificate covers it."""
-    bundle_id = call.read.digest("id")
-    call.read.finish()
-    return await _make_receipt(call, bundle_id, await call.backend.get_receipt(bundle_id))
+async def send_transactions(call: CallContext, params: SendManyParams) -> results.SubmissionsResponse:
+    """Submit transactions in bulk and return one result for each, in order."""
+    call.charge(len(params.transactions))
+    items: dict[int, bytes] = {}
+    responses: dict[int, results.SubmissionResponse] = {}
+    for index, transaction in enumerate(params.transactions):
+        try:
+            items[index] = read_item(transaction, call.backend.genesis)
+        except DecodeError as error:
+            responses[index] = results.SubmissionResponse(
+                None, "rejected", Reason.MALFORMED.value, error.path, error.reason
+            )
+        if index % DECODES_PER_CHECKPOINT == 0:
+            await trio.lowlevel.checkpoint()
+    submissions = await call.backend.submit_items(list(items.values())) if items else ()
+    responses.update(zip(items, map(_make_submission_response, submissions), strict=True))
+    return results.SubmissionsResponse(tuple(responses[index] for index in sorted(responses)))
 
 
-async def _make_receipt(call: CallContext, bundle_id: Digest, receipt: bytes | None) -> dict[str, object]:
+def _make_submission_response(submission: SubmissionResult) -> results.SubmissionResponse:
+    rejection = asdict(_make_rejection_info(submission.rejection)) if submission.rejection else {}
+    return results.SubmissionResponse(submission.item_id, submission.status.value, **rejection)
+
+
+async def simulate_bundle(call: CallContext, params: SimulateParams) -> results.SimulationResponse:
+    """Dry-run a transaction as the only item of the next block, without submitting it."""
+    genesis = call.backend.genesis
+    item, is_signed = read_draft(params.transaction, genesis)
+    call.charge(1 + len(item) // SIMULATED_BYTES_PER_UNIT)
+    height, dry_run = await call.backend.simulate_bundle(item, is_signed)
+    return results.SimulationResponse(
+        predicted_status=_PREDICTIONS[dry_run.status],
+        height=height,
+        reason=dry_run.reason,
+        fee=Amount(dry_run.fee),
+        rejection=_make_rejection_info(dry_run.rejection) if dry_run.rejection else None,
+        failures=make_failure_infos(dry_run.failures, genesis),
+        unevaluated_rollups=tuple(get_rollup_name(genesis, rollup) for rollup in dry_run.unevaluated_rollups),
+    )
+
+
+async def get_receipt(call: CallContext, params: IdParams) -> results.ReceiptResponse:
+    """Return a transaction's status and, once it is final, the proof of its outcome."""
+    return await _make_receipt(call, params.id, await call.backend.get_receipt(params.id))
+
+
+async def _make_receipt(call: CallContext, bundle_id: Digest, proof: bytes | None) -> results.ReceiptResponse:
     record = await call.backend.get_transaction(bundle_id)
-    unknown = {"id": to_hex(bundle_id), "status": "unknown", "height": None, "index": None, "reason": None, "fee": None}
-    name_rollup = make_rollup_namer(call.backend.genesis)
-    return {
-        **(unknown if record is None else record_to_json(record)),
-        "failures": [failure_to_json(failure, name_rollup) for failure in call.backend.get_failures(bundle_id)],
-        "is_final": receipt is not None,
-        "legs": None if receipt is None else _legs_to_json(Receipt.from_bytes(receipt), name_rollup),
-        "proof": None if receipt is None else to_hex(receipt),
-    }
+    info = _make_transaction_info(record) if record else results.TransactionInfo(bundle_id, "unknown")
+    return results.ReceiptResponse(
+        **asdict(info),
+        failures=make_failure_infos(call.backend.get_failures(bundle_id), call.backend.genesis),
+        is_final=proof is not None,
+        legs=None if proof is None else _get_leg_positions(Receipt.from_bytes(proof), call.backend.genesis),
+        proof=proof,
+    )
 
 
-def _legs_to_json(receipt: Receipt, name_rollup: NameRollup) -> list[dict[str, object]]:
-    """Return where each leg stands in its rollup's list of that height."""
-    return [
-        {
-            "rollup": name_rollup(leg.inclusion.namespace),
-            "leg_hash": to_hex(leg.leg_digest),
-            "position": leg.inclusion.leaf_path.index,
-        }
+def _get_leg_positions(receipt: Receipt, genesis: Genesis) -> tuple[results.LegPosition, ...]:
+    return tuple(
+        results.LegPosition(
+            get_rollup_name(genesis, leg.inclusion.namespace), leg.leg_digest, leg.inclusion.leaf_path.index
+        )
         for leg in receipt.legs
-    ]
+    )
 
 
-METHODS = (
-    Method("seq_sendTransaction", ("transaction", "wait_ms", "check"), send_transaction),
-    Method("seq_sendBundle", ("transaction", "wait_ms", "check"), send_transaction),
-    Method("seq_sendTransactions", ("transactions",), send_transactions),
-    Method("seq_getTransactionReceipt", ("id",), get_receipt),
-)
+def _make_transaction_info(record: TransactionRecord) -> results.TransactionInfo:
+    result = record.result
+    if result is None:
+        return results.TransactionInfo(record.item_id, "pending")
+    return results.TransactionInfo(
+        record.item_id, STATUS_NAMES[result.status], record.height, result.index, result.reason, Amount(result.fee)
+    )
+
+
+def make_failure_infos(failures: Iterable[LegFailure], genesis: Genesis) -> tuple[results.FailureInfo, ...]:
+    """Convert failed conditions and operations to their API form."""
+    return tuple(
+        results.FailureInfo(
+            get_rollup_name(genesis, failure.rollup),
+            failure.code,
+            f"$.{failure.path}",
+            failure.expected,
+            failure.actual,
+        )
+        for failure in failures
+    )
+
+
+def _make_rejection_info(rejection: Rejection) -> results.RejectionInfo:
+    return results.RejectionInfo(rejection.reason.value, _to_json_path(rejection.path), rejection.detail)
+
+
+def _to_json_path(path: str) -> str:
+    """Convert a path in the binary item to a path in the JSON form: `item.body.legs[0]` becomes `$.legs[0]`."""
+    for prefix in ("item.body", "item"):
+        if path == prefix or path.startswith((f"{prefix}.", f"{prefix}[")):
+            return "$" + path[len(prefix) :]
+    return f"$.{path}" if path else "$"

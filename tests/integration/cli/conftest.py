@@ -13,11 +13,12 @@ from typing import Any
 import pytest
 import trio
 
+from sequencer.api.results import DevAccount
 from sequencer.cli.main import main
 from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.devnet.network import DevnetConfig, NetworkSpec, generate_network
 from sequencer.devnet.rollups import DEFAULT_ROLLUPS
-from sequencer.rpc.backend import BlockRecord, DevAccount
+from sequencer.rpc.backend import BlockRecord
 from sequencer.rpc.server import RpcAddress, serve_rpc
 from sequencer.types.commitment import CommitmentCertificate
 from sequencer.types.effects import SubmissionResult

@@ -173,7 +173,7 @@ async def test_bundle_check_foretells_and_sends_nothing(shell: Shell) -> None:
         draft["legs"][1]["conditions"][0]["low"] = low
         path.write_text(json.dumps(draft))
         answers.append((await shell.run_json("bundle", "check", str(path))).result)
-    assert [answer["would"] for answer in answers] == ["commit", "abort"]
+    assert [answer["predicted_status"] for answer in answers] == ["commit", "abort"]
     assert answers[1]["failures"][0]["expected"] == f"at least {2**63}"
     assert shell.node.submissions == 0
 
@@ -314,23 +314,23 @@ async def test_verify_with_something_else_than_a_genesis_exits_2(shell: Shell) -
 async def test_example_swap_keeps_all_or_nothing(shell: Shell) -> None:
     """The exchange commits; with a false condition nothing of it takes effect."""
     done = await shell.run_json("example", "swap")
-    assert (done.status, done.result["kept"]) == (0, True), done.err
-    assert done.result["refused"]["before"] == done.result["refused"]["after"]
+    assert (done.status, done.result["passed"]) == (0, True), done.err
+    assert done.result["aborted"]["before"] == done.result["aborted"]["after"]
 
 
 async def test_example_swap_tells_its_story(shell: Shell) -> None:
     """A person reads balances, the receipt, and why the second one aborted."""
     done = await shell.run("example", "swap", "--rpc", shell.url)
     assert done.status == 0
-    for text in ("COMMIT at height", "ABORT NO:beta:TOO_LOW", "found", "All or nothing: kept."):
+    for text in ("COMMIT at height", "ABORT NO:beta:TOO_LOW", "actual", "All or nothing: kept."):
         assert text in done.out, done.out
 
 
 async def test_example_guard_pays_only_while_both_rollups_hold_enough(shell: Shell) -> None:
     """The sum that was found is one payment short of what was demanded."""
     done = await shell.run_json("example", "guard")
-    assert (done.status, done.result["kept"]) == (0, True), done.err
-    assert done.result["refused"].startswith("ABORT NO:gamma:BELOW_MINIMUM")
+    assert (done.status, done.result["passed"]) == (0, True), done.err
+    assert done.result["aborted"].startswith("ABORT NO:gamma:BELOW_MINIMUM")
     assert done.result["failures"] == ["gamma: expected a sum of at least 1999990, found 1999980"]
 
 

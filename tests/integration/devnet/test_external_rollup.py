@@ -53,8 +53,8 @@ def test_examples_over_a_split_rollup_keep_their_promises(tmp_path: Path) -> Non
     with start_devnet(tmp_path, "--validators", "1", "--rollups", "alpha,beta,delta:split=1") as devnet:
         executor = devnet.ready["executors"][0]["rpc"]
         swapped = devnet.run_json("example", "external_swap", "--rpc", executor)
-        assert (swapped["kept"], swapped["rollup"], swapped["swapped"]) == (True, "delta", "COMMIT")
+        assert (swapped["passed"], swapped["rollup"], swapped["swapped"]) == (True, "delta", "COMMIT")
         guarded = devnet.run_json("example", "guard")
-        assert guarded["kept"]
-        assert guarded["refused"].startswith("ABORT NO:delta:BELOW_MINIMUM")
+        assert guarded["passed"]
+        assert guarded["aborted"].startswith("ABORT NO:delta:BELOW_MINIMUM")
         devnet.stop(signal.SIGINT)

@@ -60,12 +60,12 @@ def test_every_node_is_a_process_that_owns_its_sockets(devnet: DevnetProcess) ->
 
 def test_example_swap_keeps_all_or_nothing(devnet: DevnetProcess) -> None:
     """One exchange commits, the other aborts, both proven."""
-    assert devnet.run_json("example", "swap")["kept"]
+    assert devnet.run_json("example", "swap")["passed"]
 
 
 def test_example_message_arrives_once(devnet: DevnetProcess) -> None:
     """The validators deliver it without the client's doing."""
-    assert devnet.run_json("example", "message")["kept"]
+    assert devnet.run_json("example", "message")["passed"]
 
 
 def test_load_over_all_ends_is_clean(devnet: DevnetProcess) -> None:

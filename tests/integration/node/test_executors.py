@@ -174,7 +174,7 @@ async def test_executor_that_was_away_too_long_says_that_nothing_leads_further(
     await cluster.start("gamma-0")
 
     with trio.fail_after(20):
-        while (status := await get_status(cluster, "gamma-0"))["sync"] != EXECUTOR_TOO_FAR_BEHIND:
+        while (status := await get_status(cluster, "gamma-0"))["sync_state"] != EXECUTOR_TOO_FAR_BEHIND:
             await trio.lowlevel.checkpoint()
     assert status["height"] <= height + 1
     nursery.cancel_scope.cancel()

@@ -67,7 +67,7 @@ async def test_empty_full_node_joins_by_snapshot(nursery: trio.Nursery, tmp_path
     assert await cluster.get_gold(FULL, "bob") == 1_000_005
     assert await get_commitment(cluster, FULL, height + 2) == await get_commitment(cluster, "val1", height + 2)
     status = await get_status(cluster, FULL)
-    assert (status["role"], status["alarm"], status["liars"]) == ("full", None, {})
+    assert (status["role"], status["alarm"], status["faulty_snapshot_peers"]) == ("full", None, {})
     asked = [await cluster.get_metrics(name, "sequencer_follower_lowest_requested_height") for name in NAMES]
     assert min(lowest for samples in asked for lowest in samples) == read_snapshot_height(cluster, FULL) + 1 > RETAIN
     nursery.cancel_scope.cancel()
@@ -105,7 +105,7 @@ async def test_byte_that_rots_on_one_disk_names_its_owner(nursery: trio.Nursery,
 
         await cluster.wait_for_height(await cluster.get_height("val1") + 3, FULL)
 
-        assert list((await get_status(cluster, FULL))["liars"]) == ["val0"]
+        assert list((await get_status(cluster, FULL))["faulty_snapshot_peers"]) == ["val0"]
     nursery.cancel_scope.cancel()
 
 
@@ -116,7 +116,7 @@ async def test_byte_that_rots_on_all_disks_is_refused(nursery: trio.Nursery, tmp
         await cluster.start_full_node(FULL)
 
         with trio.fail_after(30):
-            while len((status := await get_status(cluster, FULL))["liars"]) < len(NAMES):
+            while len((status := await get_status(cluster, FULL))["faulty_snapshot_peers"]) < len(NAMES):
                 await trio.lowlevel.checkpoint()
     assert (status["height"], status["commitment"]) == (0, None)
     nursery.cancel_scope.cancel()

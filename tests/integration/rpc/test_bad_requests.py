@@ -11,7 +11,7 @@ import pytest
 import trio
 
 from sequencer.api.encoding import to_hex
-from sequencer.api.transactions import make_rollup_namer, transaction_to_json
+from sequencer.api.transactions import transaction_to_json
 from sequencer.types.bundle import AtLeast
 from sequencer.types.item import SignedBundle
 from tests.integration.rpc.conftest import RunningServer, serve
@@ -154,7 +154,7 @@ async def test_misshapen_transaction_is_named_by_path_and_not_submitted(served: 
     change, path = MISSHAPEN[kind]
     genesis = served.node.genesis
     signed = make_transfer(genesis, 0, conditions=(AtLeast("balance/gold/x", 1),))
-    form = transaction_to_json(signed, make_rollup_namer(genesis))
+    form = transaction_to_json(signed, genesis)
     change(form)
     error = await served.error("seq_sendTransaction", {"transaction": form})
     data = error["data"]
@@ -239,7 +239,7 @@ async def test_notification_alone_gets_no_content(served: RunningServer) -> None
 async def test_mixed_submission_is_answered_item_by_item(served: RunningServer) -> None:
     """Good, unreadable, misshapen and wrongly signed side by side; only the good one is taken."""
     genesis = served.node.genesis
-    bad_form = transaction_to_json(GOOD, make_rollup_namer(genesis))
+    bad_form = transaction_to_json(GOOD, genesis)
     bad_form["channel"] = 99
     transactions: list[object] = [
         {"item": to_hex(GOOD.item_bytes)},

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from sequencer.api.encoding import to_hex
+from sequencer.api.encoding import to_hex, to_json
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.light import verify_receipt
 from sequencer.rpc.bundle_trace import BundleTrace, OrderedCertificate
-from sequencer.rpc.methods.bundles import story_to_json
+from sequencer.rpc.methods.bundles import make_bundle_receipt
 from sequencer.types.attestation import Verdict, VerdictAttestation
 from sequencer.types.bundle import AtLeast, Bundle, Leg
 from sequencer.types.executed import Decision, RollupVerdict, VerdictSource
@@ -60,7 +60,7 @@ async def test_aborted_bundle_has_expected_and_found_at_the_leg(served: RunningS
     answer = await ask(served, signed)
     (leg,) = answer["legs"]
     assert (answer["status"], answer["reason"]) == ("aborted", "NO:alpha:TOO_LOW@legs[0].conditions[0]")
-    assert (leg["expected"], leg["found"]) == ("at least 5000", "1000")
+    assert (leg["expected"], leg["actual"]) == ("at least 5000", "1000")
 
 
 def make_split_story() -> BundleTrace:
@@ -91,7 +91,7 @@ def make_split_story() -> BundleTrace:
 
 def test_verdict_of_a_split_rollup_names_the_signers_of_the_certificate_that_counted() -> None:
     """Both certificates are listed, the counted one stands at the leg."""
-    answer: Any = story_to_json(make_split_story(), None, EXTERNAL_GENESIS)
+    answer: Any = to_json(make_bundle_receipt(make_split_story(), None, EXTERNAL_GENESIS))
     alpha, delta = answer["legs"]
     assert (alpha["verdict"], alpha["source"], alpha["signers"]) == ("yes", "embedded", None)
     assert (delta["verdict"], delta["source"], delta["signers"]) == ("no", "certificate", ["executor-0", "executor-2"])

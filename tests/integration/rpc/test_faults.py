@@ -9,8 +9,9 @@ import httpx
 import pytest
 import trio
 
+from sequencer.api.results import StatusResponse
 from sequencer.errors import InvariantViolation
-from sequencer.rpc.backend import NodeStatus, UnavailableError
+from sequencer.rpc.backend import UnavailableError
 from sequencer.rpc.server import RpcAddress, serve_rpc
 from tests.integration.rpc.conftest import serve
 from tests.support.rpc_backend import InMemoryBackend
@@ -23,7 +24,7 @@ class FaultyNode(InMemoryBackend):
         super().__init__()
         self.fault = fault
 
-    async def get_status(self) -> NodeStatus:
+    async def get_status(self) -> StatusResponse:
         raise self.fault
 
 

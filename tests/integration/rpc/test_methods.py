@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from sequencer.api.encoding import to_hex
-from sequencer.api.transactions import make_rollup_namer, transaction_to_json
+from sequencer.api.transactions import transaction_to_json
 from sequencer.codec import decode_untyped
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.crypto.merkle import compute_root
@@ -28,7 +28,7 @@ from sequencer.light import (
     verify_receipt,
     verify_state_proof,
 )
-from sequencer.rpc.methods import development
+from sequencer.rpc.methods import state as state_methods
 from sequencer.state.state_proof import StateProof
 from sequencer.types.attestation import (
     ExecutorCertificate,
@@ -69,7 +69,7 @@ async def send(served: RunningServer, *amounts: int, **options: Any) -> list[str
 async def test_object_and_item_form_are_the_same_transaction(served: RunningServer) -> None:
     """The server encodes the object canonically, so both have one id."""
     signed = make_transfer(served.node.genesis, 0)
-    form = transaction_to_json(signed, make_rollup_namer(served.node.genesis))
+    form = transaction_to_json(signed, served.node.genesis)
     answer = await get(served, "seq_sendBundle", transaction=form)
     assert answer == {"id": to_hex(signed.id), "status": "accepted"}
     assert served.node.pending[0][0] == signed.item_bytes
@@ -224,15 +224,15 @@ async def test_state_and_account_are_those_after_the_newest_height(served: Runni
     state = await get(served, "seq_getState", rollup="alpha", key=GOLD)
     absent = await get(served, "seq_getState", rollup="alpha", key="nothing")
     account = await get(served, "seq_getAccount", address=to_hex(ALICE.public_key))
-    assert state == {"height": 1, "resolved_height": 1, "is_settled": True, "value": "960"}
-    assert absent == {"height": 1, "resolved_height": 1, "is_settled": True, "value": None}
-    assert (account["deposit"], account["sequences"]) == ("9998999", [1] + [0] * 15)
+    assert state == {"height": 1, "resolved_height": 1, "is_resolved": True, "value": "960"}
+    assert absent == {"height": 1, "resolved_height": 1, "is_resolved": True, "value": None}
+    assert (account["fee_balance"], account["sequences"]) == ("9998999", [1] + [0] * 15)
 
 
 PROOFS: dict[str, dict[str, object]] = {
     "state": {"rollup": "alpha", "key": GOLD},
     "sequence": {"address": to_hex(ALICE.public_key), "channel": 0},
-    "deposit": {"address": to_hex(ALICE.public_key)},
+    "fee_balance": {"address": to_hex(ALICE.public_key)},
     "absence": {"rollup": "beta", "key": "nothing"},
 }
 
@@ -242,7 +242,7 @@ PROOFS: dict[str, dict[str, object]] = {
     [
         ("state", GOLD, 960),
         ("sequence", f"sequence/{ALICE.public_key.hex()}/0", 1),
-        ("deposit", f"deposit/{ALICE.public_key.hex()}", 9_998_999),
+        ("fee_balance", f"deposit/{ALICE.public_key.hex()}", 9_998_999),
         ("absence", "nothing", None),
     ],
 )
@@ -267,7 +267,7 @@ async def test_proof_of_an_older_height_chains_up_to_the_next_certificate(served
     served.node.records[0] = type(served.node.records[0])(served.node.records[0].block, None)
     served.node.advance(is_certified=False)
     served.node.advance()
-    answer = await get(served, "seq_getProof", kind="deposit", address=to_hex(BOB.public_key), height=1)
+    answer = await get(served, "seq_getProof", kind="fee_balance", address=to_hex(BOB.public_key), height=1)
     view = verify_state_proof(bytes.fromhex(answer["proof"][2:]), served.node.genesis, verify_ed25519)
     assert (view.height, view.certified_height) == (1, 3)
 
@@ -275,7 +275,7 @@ async def test_proof_of_an_older_height_chains_up_to_the_next_certificate(served
 async def test_proof_without_a_certificate_is_told(served: RunningServer) -> None:
     """-32001 until validators have signed."""
     served.node.advance(is_certified=False)
-    error: Any = await served.error("seq_getProof", {"kind": "deposit", "address": to_hex(BOB.public_key)})
+    error: Any = await served.error("seq_getProof", {"kind": "fee_balance", "address": to_hex(BOB.public_key)})
     assert (error["code"], error["data"]["reason"]) == (-32001, "future")
 
 
@@ -372,7 +372,7 @@ async def test_verdict_of_a_native_rollup_is_not_in_the_log(served: RunningServe
     """Every validator executed it, so nobody certified anything."""
     (bundle_id,) = await send(served, 40)
     error: Any = await served.error("seq_getProof", {"kind": "verdict", "id": bundle_id, "rollup": "alpha"})
-    assert "no verdict of this rollup" in error["message"]
+    assert (error["code"], error["data"]["reason"]) == (-32001, "unknown")
 
 
 async def test_network_methods_tell_the_genesis(served: RunningServer) -> None:
@@ -383,7 +383,7 @@ async def test_network_methods_tell_the_genesis(served: RunningServer) -> None:
     fetched = await get(served, "seq_genesis")
     accounts = await get(served, "dev_accounts")
     assert [entry["name"] for entry in validators["validators"]] == ["val0", "val1", "val2", "val3"]
-    assert (validators["total_power"], validators["strong_power"]) == (4, 3)
+    assert (validators["total_power"], validators["quorum_power"]) == (4, 3)
     assert [entry["name"] for entry in rollups] == ["alpha", "beta", "gamma"]
     assert to_hex(hash_tagged(Tag.GENESIS, bytes.fromhex(fetched["genesis"][2:]))) == to_hex(genesis.chain_id)
     assert accounts[0]["address"] == to_hex(ALICE.public_key)
@@ -392,7 +392,7 @@ async def test_network_methods_tell_the_genesis(served: RunningServer) -> None:
 
 async def test_all_entries_of_a_state_are_told_in_pages(served: RunningServer, monkeypatch: pytest.MonkeyPatch) -> None:
     """A prefix narrows them; one page says behind which key the next one begins. The system has a name too."""
-    monkeypatch.setattr(development, "MAX_ENTRIES_PER_QUERY", 1)
+    monkeypatch.setattr(state_methods, "MAX_ENTRIES_PER_QUERY", 1)
     first = await get(served, "dev_getEntries", rollup="alpha", prefix="balance/gold/")
     assert len(first["entries"]) == 1
     second = await get(served, "dev_getEntries", rollup="alpha", prefix="balance/gold/", after=first["next"])
@@ -420,7 +420,7 @@ async def test_status_says_how_every_rollup_stands(served: RunningServer) -> Non
             "kind": "embedded",
             "is_executed": True,
             "resolved_height": status["height"],
-            "certified_settled_height": None,
+            "certified_resolved_height": None,
             "is_suspended": False,
             "is_frozen": False,
         }

@@ -1,4 +1,4 @@
-"""`seq_checkBundle` foretells what the next block makes of a transaction, and changes nothing."""
+"""`seq_simulateBundle` foretells what the next block makes of a transaction, and changes nothing."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from sequencer.api.encoding import to_hex
-from sequencer.api.transactions import make_rollup_namer, transaction_to_json
+from sequencer.api.transactions import transaction_to_json
 from sequencer.rpc.limits import RpcLimits
 from sequencer.types.bundle import AtLeast, Condition, Equals, HeightWindow, InRange, NonceIs, TimeWindow
 from sequencer.types.item import SignedBundle
@@ -41,7 +41,7 @@ FALSE_CONDITIONS = (
 
 
 async def check(served: RunningServer, signed: SignedBundle) -> Any:
-    return await served.result("seq_checkBundle", {"transaction": {"item": to_hex(signed.item_bytes)}})
+    return await served.result("seq_simulateBundle", {"transaction": {"item": to_hex(signed.item_bytes)}})
 
 
 async def execute(served: RunningServer, signed: SignedBundle) -> Any:
@@ -56,11 +56,11 @@ async def test_check_of_true_condition_foretells_the_commit(served: RunningServe
     """Each kind of condition, then the real thing."""
     signed = make_transfer(served.node.genesis, 0, conditions=(condition,))
     foretold, receipt = await check(served, signed), await execute(served, signed)
-    assert (foretold["would"], foretold["failures"], receipt["status"]) == ("commit", [], "committed")
+    assert (foretold["predicted_status"], foretold["failures"], receipt["status"]) == ("commit", [], "committed")
     assert foretold["fee"] == receipt["fee"]
 
 
-@pytest.mark.parametrize(("condition", "code", "expected", "found"), FALSE_CONDITIONS, ids=str)
+@pytest.mark.parametrize(("condition", "code", "expected", "actual"), FALSE_CONDITIONS, ids=str)
 async def test_check_of_false_condition_names_it_with_expected_and_found(
     served: RunningServer, condition: Condition, code: str, expected: str, found: str
 ) -> None:
@@ -69,27 +69,27 @@ async def test_check_of_false_condition_names_it_with_expected_and_found(
     foretold, receipt = await check(served, signed), await execute(served, signed)
     path = "$.legs[0].conditions[1]"
     assert foretold["failures"] == [
-        {"rollup": "alpha", "code": code, "path": path, "expected": expected, "found": found}
+        {"rollup": "alpha", "code": code, "path": path, "expected": expected, "actual": found}
     ]
-    assert (foretold["would"], receipt["status"]) == ("abort", "aborted")
+    assert (foretold["predicted_status"], receipt["status"]) == ("abort", "aborted")
     assert (foretold["reason"], foretold["fee"]) == (receipt["reason"], receipt["fee"])
 
 
 async def test_check_of_draft_without_signatures_is_about_the_rest(served: RunningServer) -> None:
     """The same object with a wrong signature is refused for it, without signatures it would commit."""
     signed = make_transfer(served.node.genesis, 0)
-    draft = transaction_to_json(signed, make_rollup_namer(served.node.genesis))
-    wrong: Any = await served.result("seq_checkBundle", {"transaction": {**draft, "signatures": ["0x" + "11" * 64]}})
+    draft = transaction_to_json(signed, served.node.genesis)
+    wrong: Any = await served.result("seq_simulateBundle", {"transaction": {**draft, "signatures": ["0x" + "11" * 64]}})
     del draft["signatures"]
-    right: Any = await served.result("seq_checkBundle", {"transaction": draft})
-    assert (wrong["would"], wrong["rejection"]["reason"]) == ("inadmissible", "BAD_SIGNATURE")
-    assert (right["would"], right["rejection"], right["height"]) == ("commit", None, 0)
+    right: Any = await served.result("seq_simulateBundle", {"transaction": draft})
+    assert (wrong["predicted_status"], wrong["rejection"]["reason"]) == ("inadmissible", "BAD_SIGNATURE")
+    assert (right["predicted_status"], right["rejection"], right["height"]) == ("commit", None, 0)
 
 
 async def test_check_of_inadmissible_transaction_names_the_field(served: RunningServer) -> None:
     """A sequence that is not the next."""
     foretold = await check(served, make_transfer(served.node.genesis, 4))
-    assert (foretold["would"], foretold["reason"], foretold["fee"]) == ("inadmissible", "SEQUENCE_GAP", "0")
+    assert (foretold["predicted_status"], foretold["reason"], foretold["fee"]) == ("inadmissible", "SEQUENCE_GAP", "0")
     assert foretold["rejection"]["path"] == "$.sequence"
 
 
@@ -104,13 +104,13 @@ async def test_checked_sending_refuses_what_would_abort_with_the_condition(serve
     """-32003 with path, expected and found, and nothing is taken in; unchecked the same is taken in."""
     signed = make_transfer(served.node.genesis, 0, conditions=(AtLeast(GOLD, 1_001),))
     transaction = {"item": to_hex(signed.item_bytes)}
-    error: Any = await served.error("seq_sendBundle", {"transaction": transaction, "check": True})
-    shown = {name: error["data"][name] for name in ("path", "expected", "found", "rollup", "code")}
+    error: Any = await served.error("seq_sendBundle", {"transaction": transaction, "preflight": True})
+    shown = {name: error["data"][name] for name in ("path", "expected", "actual", "rollup", "code")}
     assert error["code"] == -32003
     assert shown == {
         "path": "$.legs[0].conditions[0]",
         "expected": "at least 1001",
-        "found": "1000",
+        "actual": "1000",
         "rollup": "alpha",
         "code": "TOO_LOW",
     }
@@ -122,21 +122,21 @@ async def test_checked_sending_refuses_what_would_abort_with_the_condition(serve
 async def test_checked_sending_takes_what_would_commit(served: RunningServer) -> None:
     """Control of the refusal."""
     transaction = {"item": to_hex(make_transfer(served.node.genesis, 0).item_bytes)}
-    answer: Any = await served.result("seq_sendBundle", {"transaction": transaction, "check": True})
+    answer: Any = await served.result("seq_sendBundle", {"transaction": transaction, "preflight": True})
     assert answer["status"] == "accepted"
 
 
 async def test_draft_in_the_words_of_erc_7796_is_checked(served: RunningServer) -> None:
     """A false slot is found at the place behind the leg's own conditions; too many slots are a limit."""
-    draft = transaction_to_json(make_transfer(served.node.genesis, 0), make_rollup_namer(served.node.genesis))
+    draft = transaction_to_json(make_transfer(served.node.genesis, 0), served.node.genesis)
     del draft["signatures"]
     legs: Any = draft["legs"]
     account = to_hex(BOB.public_key)
     legs[0]["conditional"] = {"knownAccounts": {account: {"balance": {"gold": "0x1"}}}, "blockNumberMax": 9}
-    foretold: Any = await served.result("seq_checkBundle", {"transaction": draft})
-    assert [(one["path"], one["found"]) for one in foretold["failures"]] == [("$.legs[0].conditions[0]", "1000")]
+    foretold: Any = await served.result("seq_simulateBundle", {"transaction": draft})
+    assert [(one["path"], one["actual"]) for one in foretold["failures"]] == [("$.legs[0].conditions[0]", "1000")]
     legs[0]["conditional"] = {"knownAccounts": {account: {f"kv/{number}": "1" for number in range(65)}}}
-    error: Any = await served.error("seq_checkBundle", {"transaction": draft})
+    error: Any = await served.error("seq_simulateBundle", {"transaction": draft})
     assert (error["code"], error["data"]["limit"]) == (-32005, "conditions")
 
 
@@ -148,5 +148,5 @@ async def test_check_of_many_operations_costs_more_of_the_rate(nursery: trio.Nur
     large = replace(small.bundle, legs=(replace(leg, operations=leg.operations * 64),) * 16)
     await check(served, small)
     item = SignedBundle(large, small.signatures).item_bytes
-    error: Any = await served.error("seq_checkBundle", {"transaction": {"item": to_hex(item)}})
+    error: Any = await served.error("seq_simulateBundle", {"transaction": {"item": to_hex(item)}})
     assert (error["code"], error["data"]["limit"]) == (-32005, "rate")

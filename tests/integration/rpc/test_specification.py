@@ -15,7 +15,7 @@ import trio
 
 from sequencer.api.errors import ErrorCode
 from sequencer.rpc.limits import RpcLimits
-from sequencer.rpc.methods import METHODS
+from sequencer.rpc.methods import HANDLERS
 from tests.integration.rpc.conftest import RunningServer
 from tests.support.rpc_backend import make_transfer
 from tests.unit.specs.markdown import get_section, read_document, read_fenced, read_tables, split_sections, strip_code
@@ -33,7 +33,7 @@ def get_examples() -> dict[str, Any]:
     """Return method → the request of its curl example."""
     examples = {}
     for section in split_sections(DOCUMENT):
-        if section.level == 3 and section.title in METHODS:
+        if section.level == 3 and section.title in HANDLERS:
             (body,) = re.findall(r"-d '(.*)'$", "\n".join(section.lines), re.MULTILINE)
             examples[section.title] = json.loads(body)
     return examples
@@ -42,7 +42,7 @@ def get_examples() -> dict[str, Any]:
 def test_every_method_has_a_section_with_an_example_and_no_other() -> None:
     """The document knows the table of methods."""
     examples = get_examples()
-    assert examples.keys() == METHODS.keys()
+    assert examples.keys() == HANDLERS.keys()
     assert all(request["method"] == name for name, request in examples.items())
 
 
@@ -61,7 +61,7 @@ def test_limits_are_the_defaults() -> None:
     assert listed == {name: known[name] for name in listed}
 
 
-@pytest.mark.parametrize("method", sorted(METHODS))
+@pytest.mark.parametrize("method", sorted(HANDLERS))
 async def test_example_gets_the_answer_that_is_written(served: RunningServer, method: str) -> None:
     """As it stands in the document, against a chain with a block."""
     await served.node.submit_items((make_transfer(served.node.genesis, 0).item_bytes,))

@@ -6,7 +6,17 @@ from contextlib import suppress
 
 import pytest
 
-from sequencer.api.encoding import MAX_JSON_DEPTH, Members, parse_json, read_amount
+from sequencer.api.encoding import (
+    MAX_JSON_DEPTH,
+    U64,
+    Amount,
+    Hex32,
+    StrictStruct,
+    from_json,
+    parse_json,
+    read_amount,
+    to_json,
+)
 from sequencer.errors import DecodeError
 
 
@@ -51,9 +61,41 @@ def test_amount_has_one_spelling(value: object) -> None:
         read_amount(value, "$")
 
 
-def test_unread_member_is_named() -> None:
-    """`finish` tells which member nobody asked for."""
-    read = Members({"a": 1, "b": 2}, "$")
-    read.take("a")
-    with pytest.raises(DecodeError, match=r"\$\.b"):
-        read.finish()
+class Sample(StrictStruct, frozen=True):
+    digest: Hex32
+    height: U64
+    fee: Amount
+
+
+SAMPLE = {"digest": "0x" + "ab" * 32, "height": 2**64 - 1, "fee": "7"}
+
+
+def test_scalars_round_trip_and_decode_to_plain_builtins() -> None:
+    sample = from_json(SAMPLE, Sample)
+    assert sample == Sample(b"\xab" * 32, 2**64 - 1, Amount(7))
+    assert (type(sample.digest), type(sample.height)) == (bytes, int)
+    assert to_json(sample) == SAMPLE
+
+
+@pytest.mark.parametrize(
+    ("value", "path"),
+    [
+        ({}, "samples[0].digest"),
+        ({**SAMPLE, "extra": 1}, "samples[0].extra"),
+        ({**SAMPLE, "digest": "0xab"}, "samples[0].digest"),
+        ({**SAMPLE, "digest": None}, "samples[0].digest"),
+        ({**SAMPLE, "height": 2**64}, "samples[0].height"),
+        ({**SAMPLE, "fee": 7}, "samples[0].fee"),
+        ({**SAMPLE, "\ud800": 1}, "samples"),
+    ],
+)
+def test_invalid_field_is_reported_with_its_path(value: object, path: str) -> None:
+    with pytest.raises(DecodeError) as caught:
+        from_json([value], list[Sample], "samples")
+    assert caught.value.path == path
+
+
+def test_error_truncates_a_long_unknown_field_name() -> None:
+    with pytest.raises(DecodeError) as caught:
+        from_json({"x" * 100_000: 1}, Sample)
+    assert len(str(caught.value)) < 500

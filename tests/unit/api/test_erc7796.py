@@ -6,13 +6,12 @@ from typing import Any
 
 import pytest
 
-from sequencer.api.erc7796 import read_conditional
-from sequencer.api.errors import ConditionLimitError
-from sequencer.api.transactions import make_rollup_reader, read_leg
+from sequencer.api.erc7796 import ConditionLimitError
 from sequencer.codec import U64_MAX
 from sequencer.errors import DecodeError
+from sequencer.sdk import conditional
 from sequencer.types.bundle import Condition, Equals, HeightWindow, TimeWindow
-from tests.support.rpc_backend import make_genesis
+from tests.unit.api.test_transactions import read_leg
 
 BOB = bytes(31) + b"\x0b"
 NAME = "0x" + BOB.hex()
@@ -38,49 +37,41 @@ NAME = "0x" + BOB.hex()
 )
 def test_field_becomes_condition(fields: dict[str, Any], conditions: tuple[Condition, ...]) -> None:
     """One row of the table in `specs/rpc.md` each."""
-    assert read_conditional(fields, "conditional") == conditions
+    assert conditional(fields) == conditions
 
 
 @pytest.mark.parametrize(
     ("fields", "path"),
     [
-        ({"paysCoinbase": True}, "c.paysCoinbase"),
-        ({"knownAccounts": {NAME: "0x" + "11" * 32}}, f"c.knownAccounts.{NAME}"),
-        ({"knownAccounts": {NAME: {"code": "0x60"}}}, f"c.knownAccounts.{NAME}.code"),
-        ({"knownAccounts": {NAME: {"storageRoot": "0x60"}}}, f"c.knownAccounts.{NAME}.storageRoot"),
-        ({"knownAccounts": {NAME: {"balance": "0x64"}}}, f"c.knownAccounts.{NAME}.balance"),
-        ({"knownAccounts": {NAME: {"a b": "1"}}}, f"c.knownAccounts.{NAME}.a b"),
-        ({"knownAccounts": {"0x12": {}}}, "c.knownAccounts.0x12"),
-        ({"knownAccounts": []}, "c.knownAccounts"),
-        ({"blockNumberMin": "0x"}, "c.blockNumberMin"),
-        ({"timestampMin": 2**63}, "c.timestampMin"),
-        ({"gasMax": 1}, "c.gasMax"),
+        ({"paysCoinbase": True}, "conditional.paysCoinbase"),
+        ({"knownAccounts": {NAME: "0x" + "11" * 32}}, f"conditional.knownAccounts.{NAME}"),
+        ({"knownAccounts": {NAME: {"code": "0x60"}}}, f"conditional.knownAccounts.{NAME}.code"),
+        ({"knownAccounts": {NAME: {"storageRoot": "0x60"}}}, f"conditional.knownAccounts.{NAME}.storageRoot"),
+        ({"knownAccounts": {NAME: {"balance": "0x64"}}}, f"conditional.knownAccounts.{NAME}.balance"),
+        ({"knownAccounts": {NAME: {"a b": "1"}}}, f"conditional.knownAccounts.{NAME}.a b"),
+        ({"knownAccounts": {"0x12": {}}}, "conditional.knownAccounts.0x12"),
+        ({"knownAccounts": []}, "conditional.knownAccounts"),
+        ({"blockNumberMin": "0x"}, "conditional.blockNumberMin"),
+        ({"timestampMin": 2**63}, "conditional.timestampMin"),
+        ({"gasMax": 1}, "conditional.gasMax"),
     ],
 )
 def test_field_that_cannot_be_kept_is_refused_by_its_name(fields: dict[str, Any], path: str) -> None:
     """Nobody is left to believe that it holds."""
     with pytest.raises(DecodeError) as caught:
-        read_conditional(fields, "c")
+        conditional(fields)
     assert caught.value.path == path
 
 
 def test_more_conditions_than_a_leg_has_are_a_limit() -> None:
     """64 slots pass, one more is told as a limit."""
     slots = {f"kv/{number}": "1" for number in range(65)}
-    assert len(read_conditional({"knownAccounts": {NAME: dict(list(slots.items())[:64])}}, "c")) == 64
+    assert len(conditional({"knownAccounts": {NAME: dict(list(slots.items())[:64])}})) == 64
     with pytest.raises(ConditionLimitError):
-        read_conditional({"knownAccounts": {NAME: slots}}, "c")
+        conditional({"knownAccounts": {NAME: slots}})
 
 
 def test_conditional_follows_the_conditions_of_its_leg() -> None:
     """Own conditions keep their index, so that paths in reasons stay right."""
-    leg = {
-        "rollup": "alpha",
-        "signer": NAME,
-        "conditions": [{"kind": "height_window", "low": 1, "high": 2}],
-        "conditional": {"blockNumberMax": 9},
-        "operations": [],
-        "access": None,
-    }
-    read = read_leg(leg, "$", make_rollup_reader(make_genesis()))
-    assert read.conditions == (HeightWindow(1, 2), HeightWindow(0, 9))
+    leg = read_leg(conditions=[{"kind": "height_window", "low": 1, "high": 2}], conditional={"blockNumberMax": 9})
+    assert leg.conditions == (HeightWindow(1, 2), HeightWindow(0, 9))

@@ -10,13 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from sequencer.api.encoding import parse_json
-from sequencer.api.transactions import (
-    make_rollup_namer,
-    make_rollup_reader,
-    read_argument,
-    read_item,
-    transaction_to_json,
-)
+from sequencer.api.transactions import read_bundle, read_item, transaction_to_json
 from sequencer.errors import DecodeError
 from sequencer.types import bundle as bundles
 from sequencer.types.bundle import (
@@ -33,10 +27,9 @@ from sequencer.types.bundle import (
     TimeWindow,
 )
 from sequencer.types.item import SignedBundle
-from tests.support.rpc_backend import make_genesis
+from tests.support.rpc_backend import make_genesis, make_transfer
 
 GENESIS = make_genesis()
-READ_ROLLUP, NAME_ROLLUP = make_rollup_reader(GENESIS), make_rollup_namer(GENESIS)
 
 U64 = st.integers(0, 2**64 - 1)
 KEYS = st.from_regex(r"\A[A-Za-z0-9._:/-]{1,128}\Z")
@@ -82,15 +75,15 @@ SIGNATURES = st.lists(st.binary(min_size=64, max_size=64), min_size=1, max_size=
 @given(st.builds(SignedBundle, BUNDLES, SIGNATURES))
 def test_form_of_any_transaction_reads_back_to_its_bytes(signed: SignedBundle) -> None:
     """Through JSON text and back, every byte of the item is the same."""
-    text = json.dumps(transaction_to_json(signed, NAME_ROLLUP)).encode()
-    assert read_item(parse_json(text), "$", READ_ROLLUP) == signed.item_bytes
+    text = json.dumps(transaction_to_json(signed, GENESIS)).encode()
+    assert read_item(parse_json(text), GENESIS) == signed.item_bytes
 
 
 @settings(max_examples=40, deadline=None)
 @given(st.builds(SignedBundle, BUNDLES, SIGNATURES))
 def test_item_form_is_passed_on_as_it_is(signed: SignedBundle) -> None:
     """The server does not look into canonical bytes; the core does."""
-    assert read_item({"item": "0x" + signed.item_bytes.hex()}, "$", READ_ROLLUP) == signed.item_bytes
+    assert read_item({"item": "0x" + signed.item_bytes.hex()}, GENESIS) == signed.item_bytes
 
 
 LEAVES = st.none() | st.booleans() | st.integers() | st.text(max_size=5)
@@ -112,7 +105,7 @@ def test_any_value_in_any_place_is_read_or_refused_with_its_path(
     signed: SignedBundle, place: int, value: object
 ) -> None:
     """Whatever stands in a field, the reader raises nothing but `DecodeError`, which starts at `$`."""
-    form = transaction_to_json(signed, NAME_ROLLUP)
+    form = transaction_to_json(signed, GENESIS)
     places = list_places(form)
     container, key = places[place % len(places)]
     container[key] = value
@@ -122,10 +115,21 @@ def test_any_value_in_any_place_is_read_or_refused_with_its_path(
 
 def _read_path(form: object) -> str | None:
     try:
-        read_item(form, "$", READ_ROLLUP)
+        read_item(form, GENESIS)
     except DecodeError as error:
         return error.path
     return None
+
+
+def read_leg(**changes: object) -> Leg:
+    """Decode the leg of a valid transaction after replacing some of its JSON fields."""
+    form: Any = transaction_to_json(make_transfer(GENESIS, 0), GENESIS)
+    form["legs"][0] |= changes
+    return read_bundle(form, GENESIS).legs[0]
+
+
+def read_arguments(*arguments: object) -> tuple[object, ...]:
+    return read_leg(operations=[{"name": "set", "arguments": list(arguments)}]).operations[0].arguments
 
 
 @pytest.mark.parametrize(
@@ -144,31 +148,21 @@ def _read_path(form: object) -> str | None:
 )
 def test_argument_has_the_type_that_its_spelling_says(value: object, argument: object) -> None:
     """Decimal strings are amounts, 0x is bytes, the rest is text unless an object says otherwise."""
-    assert read_argument(value, "$") == argument
+    assert read_arguments(value) == (argument,)
 
 
 @pytest.mark.parametrize("value", ["00", "1.5", "1x", "18446744073709551616", "0xF", "0xFF", 5, None, True, ["a"], {}])
 def test_argument_that_could_mean_two_things_is_refused(value: object) -> None:
     """A string that starts with a digit is an amount or bytes, or wrong; it never turns into text."""
-    with pytest.raises(DecodeError):
-        read_argument(value, "$")
+    with pytest.raises(DecodeError) as caught:
+        read_arguments(value)
+    assert caught.value.path == "$.legs[0].operations[0].arguments[0]"
 
 
 def test_limits_of_the_form_are_those_of_the_bytes() -> None:
     """Both readers share the constants; this fails if one of them gets its own."""
-    operation = {"name": "set", "arguments": ["a"] * (bundles.MAX_ARGUMENTS_PER_OPERATION + 1)}
-    leg = {"rollup": "gamma", "signer": "0x" + "00" * 32, "conditions": [], "operations": [operation], "access": None}
-    form = {
-        "chain_id": "0x" + "00" * 32,
-        "payer": "0x" + "00" * 32,
-        "channel": 0,
-        "sequence": 0,
-        "valid_from": 0,
-        "valid_until": 1,
-        "decide_within": 0,
-        "deps": [],
-        "legs": [leg],
-        "signatures": ["0x" + "00" * 64],
-    }
-    with pytest.raises(DecodeError, match=r"legs\[0\].operations\[0\].arguments"):
-        read_item(form, "$", READ_ROLLUP)
+    arguments = ["a"] * bundles.MAX_ARGUMENTS_PER_OPERATION
+    read_arguments(*arguments)
+    with pytest.raises(DecodeError) as caught:
+        read_arguments(*arguments, "a")
+    assert caught.value.path == "$.legs[0].operations[0].arguments"

@@ -6,15 +6,16 @@ from typing import Any
 
 import pytest
 
+from sequencer.api.encoding import to_json
 from sequencer.cli.bundle_trace import explain, format_steps
-from sequencer.rpc.methods.bundles import story_to_json
+from sequencer.rpc.methods.bundles import make_bundle_receipt
 from tests.integration.rpc.test_bundle_receipt import make_split_story
 from tests.support.external_rollups import EXTERNAL_GENESIS
 
 
 def test_path_of_a_split_bundle_names_order_waiting_certificates_and_end() -> None:
     """One sentence per step, certificates with their signers and heights."""
-    answer: Any = story_to_json(make_split_story(), None, EXTERNAL_GENESIS)
+    answer: Any = to_json(make_bundle_receipt(make_split_story(), None, EXTERNAL_GENESIS))
     answer["waited_for"] = [{"rollup": "delta", "id": "0x12"}]
     assert format_steps(answer) == [
         "height 7: ordered as item 2",

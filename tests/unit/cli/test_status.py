@@ -13,7 +13,7 @@ ROW: dict[str, Any] = {
     "kind": "external",
     "is_executed": False,
     "resolved_height": None,
-    "certified_settled_height": 84,
+    "certified_resolved_height": 84,
     "is_suspended": False,
     "is_frozen": False,
 }

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from sequencer.api.results import BundleStatus
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.light import verify_receipt
 from sequencer.node.bundle_trace import read_bundle_trace
 from sequencer.node.rpc_backend import build_stored_receipt
-from sequencer.rpc.bundle_trace import BundleStatus
 from sequencer.store.node_store import NodeStore
 from sequencer.types.attestation import Verdict
 from sequencer.types.batch import Batch, BatchHeader, compute_payload_hash, encode_payload

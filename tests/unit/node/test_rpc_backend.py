@@ -12,10 +12,12 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
+from sequencer.api.results import RollupStatus
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.node.publisher import Publisher
 from sequencer.node.rpc_backend import DRY_RUN_TIMEOUT_SECONDS, NodeBackend, describe_rollups
-from sequencer.rpc.backend import RollupStatus, UnavailableError
+from sequencer.rpc.backend import UnavailableError
+from sequencer.types.genesis import RollupKind
 from tests.support.execution import make_child
 from tests.support.external_rollups import DELTA, EXTERNAL_GENESIS, ExternalHarness, write_leg
 
@@ -31,7 +33,7 @@ class Node:
         self.executor.begin(make_child(self.executor.header), [])
         other: Any = SimpleNamespace(write=lambda *_: None)
         self.reports = Publisher(other, other, other, other, self.executor.commitment)
-        replica: Any = SimpleNamespace(executor=self.executor)
+        replica: Any = SimpleNamespace(engine=self.executor)
         settings: dict[str, Any] = {"durability": "os", "executes": None, "accounts": None}
         self.queries = NodeBackend("val0", EXTERNAL_GENESIS, replica, other, self.reports, other, **settings)
         self.item, _ = self.chain.make_item(self.chain.bundle(write_leg(DELTA, "asked")))
@@ -66,7 +68,7 @@ def test_split_rollup_is_executed_by_its_executors_only() -> None:
     """Others tell what was certified last."""
     validator = describe_rollups(EXTERNAL_GENESIS, ExecutionEngine(EXTERNAL_GENESIS), 0)
     executor = describe_rollups(EXTERNAL_GENESIS, ExecutionEngine(EXTERNAL_GENESIS, frozenset({DELTA})), 0)
-    assert RollupStatus(DELTA, False, None, 0, False, False) in validator
-    assert RollupStatus(DELTA, True, 0, 0, False, False) in executor
+    assert RollupStatus("delta", RollupKind.EXTERNAL, False, None, 0, False, False) in validator
+    assert RollupStatus("delta", RollupKind.EXTERNAL, True, 0, 0, False, False) in executor
     natives = [status for status in validator if status.certified_resolved_height is None]
     assert all(status.is_executed and status.resolved_height == 0 for status in natives)

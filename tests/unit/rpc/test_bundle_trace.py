@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from sequencer.api.results import BundleStatus
 from sequencer.mempool.tables import DroppedTx, DropReason
-from sequencer.rpc.bundle_trace import BundleStatus, BundleTrace
+from sequencer.rpc.bundle_trace import BundleTrace
 from sequencer.types.outcome import ItemResult, Reason, Status
 from tests.support.rpc_backend import make_genesis, make_transfer
 

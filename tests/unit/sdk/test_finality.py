@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
+from sequencer.api.encoding import from_json, to_json
 from sequencer.api.results import BlockResponse
-from sequencer.api.transactions import make_rollup_namer
 from sequencer.codec import encode
 from sequencer.crypto.signatures import verify_ed25519
-from sequencer.errors import VerificationError
-from sequencer.rpc.views import block_to_json
+from sequencer.errors import DecodeError, VerificationError
+from sequencer.rpc.methods.blocks import make_block_response
 from sequencer.sdk.finality import FinalityTracker
 from sequencer.types.bundle import AtLeast
 from sequencer.types.genesis import Genesis
@@ -37,8 +37,7 @@ async def make_chain() -> InMemoryBackend:
 
 def list_blocks(node: InMemoryBackend) -> list[BlockResponse]:
     """Return the blocks as the RPC lists them."""
-    namer = make_rollup_namer(GENESIS)
-    return [BlockResponse.from_json(block_to_json(record, namer), "$") for record in node.records]
+    return [from_json(to_json(make_block_response(record, node.genesis)), BlockResponse) for record in node.records]
 
 
 def certify(
@@ -74,22 +73,36 @@ async def test_nothing_is_final_before_a_certificate_or_above_it() -> None:
     assert [block.height for block in tracker.add_certificate(certify(node, 3))] == [3]
 
 
-def _flip(data: bytes) -> bytes:
-    return data[:-1] + bytes((data[-1] ^ 1,))
+def replace_first(block: BlockResponse, field: str, **changes: object) -> BlockResponse:
+    """Return the block with changes to the first element of one of its lists."""
+    first, *rest = getattr(block, field)
+    return replace(block, **{field: (replace(first, **changes), *rest)})
+
+
+def flip_first_leaf(block: BlockResponse) -> BlockResponse:
+    first, *rest = block.rollups[0].leaves
+    return replace_first(block, "rollups", leaves=(first[:-1] + bytes([first[-1] ^ 1]), *rest))
 
 
 TAMPERINGS: dict[str, Any] = {
-    "outcome turned": lambda b: replace(b, outcomes=((b.outcomes[0][0], "ABORT", "x"), *b.outcomes[1:])),
+    "outcome changed": lambda b: replace_first(b, "outcomes", outcome="ABORT", reason="x"),
     "outcome dropped": lambda b: replace(b, outcomes=b.outcomes[1:]),
-    "outcome unknown": lambda b: replace(b, outcomes=((b.outcomes[0][0], "MAYBE", ""), *b.outcomes[1:])),
-    "leaf changed": lambda b: replace(b, leaves=((0, (_flip(b.leaves[0][1][0]), *b.leaves[0][1][1:])), *b.leaves[1:])),
-    "leaf dropped": lambda b: replace(b, leaves=((0, b.leaves[0][1][1:]), *b.leaves[1:])),
-    "items swapped": lambda b: replace(b, leaves=((0, b.leaves[0][1][::-1]), *b.leaves[1:])),
-    "namespace dropped": lambda b: replace(b, leaves=b.leaves[:1]),
+    "leaf changed": flip_first_leaf,
+    "leaf dropped": lambda b: replace_first(b, "rollups", leaves=b.rollups[0].leaves[1:]),
+    "items swapped": lambda b: replace_first(b, "rollups", leaves=b.rollups[0].leaves[::-1]),
+    "items hidden": lambda b: replace(b, rollups=(replace(b.rollups[0], leaves=()), *b.rollups), results=()),
+    "namespace dropped": lambda b: replace(b, rollups=b.rollups[:1]),
     "results swapped": lambda b: replace(b, results=b.results[::-1]),
     "result dropped": lambda b: replace(b, results=b.results[1:]),
-    "commitment garbled": lambda b: replace(b, commitment=b.commitment + b"\x00"),
+    "commitment corrupted": lambda b: replace(b, commitment=replace(b.commitment, bytes=b.commitment.bytes + b"\x00")),
 }
+
+
+async def test_block_with_an_unknown_outcome_does_not_decode() -> None:
+    block = replace_first(list_blocks(await make_chain())[0], "outcomes", outcome="MAYBE")
+    with pytest.raises(DecodeError) as caught:
+        from_json(to_json(block), BlockResponse)
+    assert caught.value.path == "$.outcomes[0].outcome"
 
 
 @pytest.mark.parametrize("kind", TAMPERINGS)
@@ -104,8 +117,8 @@ async def test_commit_that_a_node_calls_inadmissible_is_shown_all_the_same() -> 
     """The word is proven by nothing, the outcome by the certificate."""
     node, tracker = await make_chain(), make_tracker()
     first = list_blocks(node)[0]
-    committed = first.results[0][0]
-    tracker.add_block(replace(first, results=((committed, "inadmissible", ""), *first.results[1:])))
+    committed = first.results[0].id
+    tracker.add_block(replace_first(first, "results", status="inadmissible"))
     (final,) = tracker.add_certificate(certify(node, 1))
     told = [(one.index, one.status) for one in final.transactions if one.item_id == committed]
     assert told == [(0, Status.INADMISSIBLE), (None, Status.COMMIT)]
@@ -117,7 +130,7 @@ async def test_inadmissible_copy_cannot_be_passed_off_as_decided() -> None:
     tracker = make_tracker()
     tracker.add_block(first)
     with pytest.raises(VerificationError, match="outcome"):
-        tracker.add_block(replace(second, results=((second.results[0][0], "committed", ""),)))
+        tracker.add_block(replace_first(second, "results", status="committed", reason=""))
 
 
 async def test_changed_commitment_fits_no_certificate() -> None:

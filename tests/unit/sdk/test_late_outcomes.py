@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from sequencer.api.results import BlockResponse
-from sequencer.api.transactions import make_rollup_namer
 from sequencer.codec import encode
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.rpc.backend import BlockRecord
-from sequencer.rpc.views import block_to_json
+from sequencer.rpc.methods.blocks import make_block_response
 from sequencer.sdk.finality import FinalityTracker
 from sequencer.types.attestation import (
     ExecutorVote,
@@ -24,7 +22,7 @@ from sequencer.types.outcome import Status
 from tests.support.execution import ALPHA, sign_certificate
 from tests.support.external_rollups import EXTERNAL_GENESIS, ExternalHarness, write_leg, yes_verdict
 from tests.support.rpc_backend import ALICE, InMemoryBackend, make_genesis, make_transfer
-from tests.unit.sdk.test_finality import certify
+from tests.unit.sdk.test_finality import certify, list_blocks, replace_first
 
 DELTA = 4
 WITHIN = 6
@@ -58,12 +56,6 @@ async def make_chain() -> tuple[InMemoryBackend, bytes]:
     return node, waiting.id
 
 
-def list_blocks(node: InMemoryBackend) -> list[BlockResponse]:
-    """Return the blocks as the RPC lists them."""
-    namer = make_rollup_namer(GENESIS)
-    return [BlockResponse.from_json(block_to_json(record, namer), "$") for record in node.records]
-
-
 async def test_bundle_is_pending_where_it_is_ordered_and_final_where_it_is_decided() -> None:
     """A certificate of executors takes effect without an outcome of its own."""
     node, waiting_id = await make_chain()
@@ -82,9 +74,8 @@ async def test_outcome_of_what_a_node_called_inadmissible_is_taken() -> None:
     """What became of an undecided item is proven by nothing: one lie must not make liars of all honest nodes."""
     node, waiting_id = await make_chain()
     blocks = list_blocks(node)
-    told = tuple((one, "inadmissible" if one == waiting_id else status, "") for one, status, _ in blocks[0].results)
     tracker = FinalityTracker(GENESIS, verify_ed25519)
-    for block in (replace(blocks[0], results=told), *blocks[1:]):
+    for block in (replace_first(blocks[0], "results", status="inadmissible"), *blocks[1:]):
         tracker.add_block(block)
     final = tracker.add_certificate(certify_of(node))
     assert [one.item_id for one in final[WITHIN].transactions] == [waiting_id]
@@ -98,9 +89,8 @@ def test_bundle_that_a_later_item_of_its_own_block_decides_is_final() -> None:
     chain.run(first)
     chain.run(second, yes_verdict(first))
     tracker = FinalityTracker(EXTERNAL_GENESIS, verify_ed25519)
-    namer = make_rollup_namer(EXTERNAL_GENESIS)
     for block in chain.blocks:
-        tracker.add_block(BlockResponse.from_json(block_to_json(BlockRecord(block, None), namer), "$"))
+        tracker.add_block(make_block_response(BlockRecord(block, None), EXTERNAL_GENESIS))
     certificate = sign_certificate(chain.blocks[-1].commitment, genesis=EXTERNAL_GENESIS)
     final = tracker.add_certificate(encode(certificate.to_value()))
     late = [one for one in final[1].transactions if one.index is None]
