@@ -2,7 +2,7 @@
 
     uv run python scripts/atomicity_properties.py [--cases N] [--start SEED] [--workers N] [--json]
 
-Each case is a log over three rollups with three executors each: `tests/properties/split`. All promises are checked
+Each case is a log over three rollups with three executors each: `sequencer.simulation.external`. All promises are checked
 after every block. Exit status 1 if one is broken, or if with 5,000 cases or more something happened 100 times or less.
 """
 
@@ -35,7 +35,7 @@ KINDS = (
     "messages",
     "restarts",
     "re-votes",
-    "beats",
+    "heartbeats",
 )
 """What must have happened often enough to have been tested, and for which reasons items must have been inadmissible."""
 REASONS = (
@@ -131,7 +131,10 @@ def report(
         "commits": counts["commits"],
         "aborts": select(counts, "aborts "),
         "inadmissible": select(counts, "inadmissible "),
-        **{kind.replace("-", "_"): counts[kind] for kind in ("freezes", "messages", "restarts", "re-votes", "beats")},
+        **{
+            kind.replace("-", "_"): counts[kind]
+            for kind in ("freezes", "messages", "restarts", "re-votes", "heartbeats")
+        },
         "seeds_broken": [played.seed for played in broken],
     }
     print(json.dumps(found))

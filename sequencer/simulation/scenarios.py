@@ -25,6 +25,7 @@ from sequencer.types.effects import PersistVote
 from sequencer.types.evidence import SignedDigest
 from sequencer.types.item import SignedBundle
 from sequencer.types.outcome import Status
+from sequencer.types.parameters import Parameters
 from sequencer.types.peer_messages import (
     MAX_SYNC_BLOCKS,
     Batches,
@@ -49,7 +50,12 @@ class ScenarioHarness:
     """Four freshly started validators without random faults. The caller advances time."""
 
     def __init__(self, seed: int = 1) -> None:
-        self.simulation = Simulation(seed, SimulationOptions(faults=(), parameters=SIMULATION_PARAMETERS))
+        self._seed = seed
+        self.reset(SIMULATION_PARAMETERS)
+
+    def reset(self, parameters: Parameters) -> None:
+        """Start a new network from genesis with the given protocol parameters."""
+        self.simulation = Simulation(self._seed, SimulationOptions(faults=(), parameters=parameters))
         self.simulation.start()
 
     @property
@@ -300,6 +306,29 @@ def long_absence(harness: ScenarioHarness) -> bool:
     harness.restart(3)
     harness.advance(10)
     return gap > MAX_SYNC_BLOCKS and harness.get_height(3) >= harness.get_height(0) - 1
+
+
+def state_sync_without_finality(harness: ScenarioHarness) -> bool:
+    """A validator that installs a snapshot must retain its certificates above the finalized view (R2, D1, F5)."""
+
+    def intercept(source: int, target: int, message: PeerMessage) -> int | None:
+        # Without proposals, nullifications accumulate above the finalized view.
+        return LOST if isinstance(message, Proposal) else None
+
+    harness.reset(replace(SIMULATION_PARAMETERS, retain_heights=4, snapshot_interval_heights=4))
+    harness.advance(3)
+    harness.crash(3)
+    harness.advance(40)  # The other validators prune the blocks that validator 3 lacks.
+    harness.intercept(intercept)
+    harness.advance(6)
+    harness.restart(3)
+    has_installed = harness.advance_until(lambda: harness.nodes[3].store.durable.snapshot is not None, 10)
+    harness.intercept(lambda source, target, message: LOST)  # Peers must not supply the certificates again.
+    harness.simulation.network.break_connection(0, 3)  # The next hello reveals the certificates that it holds.
+    harness.advance(5)
+    harness.intercept(None)
+    harness.advance(20)
+    return has_installed and harness.get_height(3) >= harness.get_height(0) - 1
 
 
 def relayed_vote(harness: ScenarioHarness) -> bool:

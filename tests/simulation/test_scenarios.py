@@ -32,6 +32,7 @@ from sequencer.simulation.scenarios import (
         pytest.param(scenarios.log_of_another_epoch, id="R1-log_of_another_epoch"),
         pytest.param(scenarios.store_behind_the_log, id="D1-store_behind_the_log"),
         pytest.param(scenarios.long_absence, id="R2-long_absence"),
+        pytest.param(scenarios.state_sync_without_finality, id="R2-state_sync_without_finality"),
         pytest.param(scenarios.restart_with_own_batch, id="L1-restart_with_own_batch"),
     ],
 )

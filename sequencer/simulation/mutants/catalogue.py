@@ -221,7 +221,14 @@ _LIVENESS = (
     Mutant("entry_not_forwarded", "F1", NEVER),
     Mutant("entry_not_attached", "F3", Edit("entry", "None")),
     Mutant("stale_vote_ignored", "F4", ALWAYS),
-    Mutant("state_sync_drops_certificates", "D1", Edit("$_", "$MATCH[:1]"), killed_by=("D1", "F5")),
+    Mutant(
+        "state_sync_drops_certificates",
+        "D1",
+        Edit("$_", "$MATCH[:1]"),
+        killed_by=("D1", "F5"),
+        scenario=scenarios.state_sync_without_finality,
+        scenario_only=True,
+    ),
     Mutant("votes_not_resent", "F5", (ALWAYS, Edit("$_", "()")), scenario=scenarios.restart_with_finalize),
     Mutant("nullification_not_broadcast", "F6", NEVER),
     Mutant(

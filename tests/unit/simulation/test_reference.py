@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 from random import Random
 
@@ -10,7 +11,7 @@ import pytest
 from sequencer.simulation import reference
 from sequencer.simulation.workload import Workload
 from tests.support.execution import ACCOUNTS, GENESIS, sign_token
-from tests.support.repository import ROOT, find_imports
+from tests.support.repository import ROOT
 
 ALLOWED = ("sequencer.types", "sequencer.codec", "sequencer.errors", reference.__name__)
 SOURCES = [*sorted((ROOT / "sequencer/simulation/reference").glob("*.py")), ROOT / "sequencer/simulation/workload.py"]
@@ -19,8 +20,7 @@ SOURCES = [*sorted((ROOT / "sequencer/simulation/reference").glob("*.py")), ROOT
 @pytest.mark.parametrize("path", SOURCES, ids=lambda path: path.stem)
 def test_reference_shares_no_code_with_execution_or_state(path: Path) -> None:
     """A bug in shared code would appear in both implementations and go unnoticed."""
-    found = find_imports(path.read_text(), "sequencer.simulation")
-    modules = [entry.module for entry in found if entry.module.startswith("sequencer")]
+    modules = re.findall(r"^\s*(?:from|import) (sequencer\S*|\.\S*)", path.read_text(), re.MULTILINE)
     assert modules
     assert [module for module in modules if not module.startswith(ALLOWED)] == []
 
