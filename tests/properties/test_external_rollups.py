@@ -29,7 +29,7 @@ class CaseMachine(RuleBasedStateMachine):
         lags=LAGS,
         undeclared=st.sampled_from((0, 10, 40)),
         dropped=st.sampled_from((0, 0, 20, 60, 90)),
-        target=st.sampled_from((None, None, None, None, 0, 1)),
+        victim=st.sampled_from((None, None, None, None, 0, 1)),
         uses_oracle=st.booleans(),
     )
     def start(
@@ -38,11 +38,11 @@ class CaseMachine(RuleBasedStateMachine):
         lags: tuple[int, ...],
         undeclared: int,
         dropped: int,
-        target: int | None,
+        victim: int | None,
         uses_oracle: bool,
     ) -> None:
-        """Create the case. If `target` is set, it selects a rollup with a Byzantine majority of executors."""
-        compromised = frozenset[int]() if target is None else frozenset({self.external[target % len(self.external)]})
+        """Create the case. If `victim` is set, it selects a rollup with a Byzantine majority of executors."""
+        compromised = frozenset[int]() if victim is None else frozenset({self.external[victim % len(self.external)]})
         self.case = Case(
             seed, CaseConfig(frozenset(self.external), lags, undeclared, dropped, compromised, uses_oracle)
         )
