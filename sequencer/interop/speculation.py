@@ -15,10 +15,8 @@ from typing import NamedTuple, Protocol, TypeAlias
 from sequencer.execution.atomicity.pending_record import Ancestor, ParticipantRecord, PendingRecord
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.messaging.deliveries import apply_delivery
-from sequencer.execution.vm.builtin.conditions import BlockContext
-from sequencer.execution.vm.builtin.interpreter import get_operations
-from sequencer.execution.vm.evaluation import Outputs, RollupResult, evaluate, make_rollup_result, select_outputs
-from sequencer.state.journal import Journal
+from sequencer.execution.vm.evaluation import RollupResult, evaluate, make_rollup_result, select_outputs
+from sequencer.execution.vm.interface import VM, BlockContext, Outputs
 from sequencer.types.attestation import AncestorOutcome, LegOutput, Verdict, VerdictAttestation, compute_assumption
 from sequencer.types.bundle import Bundle
 from sequencer.types.genesis import Genesis
@@ -54,11 +52,11 @@ class SpeculationPass:
 
     def __init__(
         self,
-        journals: Mapping[RollupId, Journal],
+        vms: Mapping[RollupId, VM],
         before: Mapping[BundleRollup, SpeculativeRun],
         heard: CertifiedVerdicts,
     ) -> None:
-        self.journals = journals
+        self.vms = vms
         """Overlays, by rollup that runs here."""
         self.previous_runs = before
         """Trials of the pass before."""
@@ -122,7 +120,6 @@ class Speculation:
         """`executor` runs the rollup."""
         self._executor = executor
         self._rollup = rollup
-        self._machines = {described.id: get_operations(described.vm) for described in genesis.rollups}
         self._native = genesis.item_rules.embedded_rollups
         self._trials: dict[BundleRollup, SpeculativeRun] = {}
         self.runs_executed = 0
@@ -138,15 +135,10 @@ class Speculation:
         if not self._executor.pending:
             self._trials = {}
             return []
-        journals = {rollup: Journal(self._executor.get_state(rollup)) for rollup in self._list_local()}
-        walk = SpeculationPass(journals, self._trials, heard)
+        walk = SpeculationPass(self._executor.create_vms(), self._trials, heard)
         self._trials = {}
         forecasts = [self._visit(entry, walk) for entry in self._executor.pending]
         return [forecast for forecast in forecasts if forecast is not None]
-
-    def _list_local(self) -> list[RollupId]:
-        local = sorted(self._native | self._executor.local_rollups)
-        return [rollup for rollup in local if not self._executor.is_frozen(rollup)]
 
     def _visit(self, entry: PendingRecord, walk: SpeculationPass) -> VerdictAttestation | None:
         """Foretell one entry, let it act on the overlays if it is expected to commit, and word the own verdict."""
@@ -165,8 +157,7 @@ class Speculation:
                 walk.links[entry.id, place.rollup] = (entry.id, status, compute_assumption(links, inputs))
         if status is Status.COMMIT:
             for rollup, trial in prospect.runs.items():
-                for key, value in trial.writes.items():
-                    walk.journals[rollup].set(key, value)
+                walk.vms[rollup].apply_writes(trial.writes)
         return self._word(prospect) if entry.status is Status.PENDING else None
 
     def _resolve(self, prospect: Prediction, walk: SpeculationPass) -> None:
@@ -182,7 +173,7 @@ class Speculation:
         links = walk.get_links(place)
         if links is None:
             return False
-        if place.rollup in walk.journals:
+        if place.rollup in walk.vms:
             return self._try(place.rollup, links, prospect, walk)
         return _hear(place, links, prospect, walk.certified)
 
@@ -191,7 +182,7 @@ class Speculation:
         key, inputs = (prospect.entry.id, rollup), prospect.get_inputs(rollup)
         trial = walk.previous_runs.get(key)
         if trial is None or inputs is None or (trial.links, trial.inputs) != (links, inputs):
-            trial = self._run(rollup, links, inputs, prospect, walk.journals[rollup])
+            trial = self._run(rollup, links, inputs, prospect, walk.vms[rollup])
         prospect.outputs.update(trial.exports)
         is_external = rollup not in self._native
         if trial.result.verdict is None or (inputs is None and is_external):
@@ -206,10 +197,10 @@ class Speculation:
         links: Links,
         inputs: tuple[LegOutput, ...] | None,
         prospect: Prediction,
-        journal: Journal,
+        vm: VM,
     ) -> SpeculativeRun:
-        bundle, mark = prospect.bundle, journal.checkpoint()
-        evaluation = evaluate(bundle, {rollup: journal}, self._machines, prospect.context, prospect.outputs)
+        bundle, mark = prospect.bundle, vm.checkpoint()
+        evaluation = evaluate(bundle, {rollup: vm}, prospect.context, prospect.outputs)
         self.runs_executed += 1
         exports = {
             index: outputs
@@ -217,8 +208,8 @@ class Speculation:
             if leg.rollup == rollup and outputs is not None
         }
         result = make_rollup_result(bundle, rollup, evaluation)
-        trial = SpeculativeRun(links, inputs, result, exports, journal.get_writes_since(mark))
-        journal.revert(mark)
+        trial = SpeculativeRun(links, inputs, result, exports, vm.get_writes_since(mark))
+        vm.revert(mark)
         return trial
 
     def _expect(self, prospect: Prediction, walk: SpeculationPass) -> Status:
@@ -250,7 +241,7 @@ def _visit_delivery(entry: PendingRecord, walk: SpeculationPass) -> None:
         links = walk.get_links(place)
         if links is not None and entry.message is not None:
             walk.links[entry.id, place.rollup] = (entry.id, Status.COMMIT, compute_assumption(links, ()))
-            apply_delivery(walk.journals, entry.message)
+            apply_delivery(walk.vms, entry.message)
 
 
 def _hear(place: ParticipantRecord, links: Links, prospect: Prediction, heard: CertifiedVerdicts) -> bool:

@@ -25,7 +25,7 @@ from sequencer.api.results import (
 )
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import LocalError
-from sequencer.execution.engine.dry_run import dry_run_item
+from sequencer.execution.atomicity.dry_run import dry_run_item
 from sequencer.execution.proofs import build_receipt
 from sequencer.node.bundle_trace import add_in_memory_details, read_bundle_trace
 from sequencer.node.driver import Driver, TooManyRequests
@@ -46,10 +46,10 @@ from sequencer.types.primitives import SYSTEM_NAMESPACE
 from sequencer.types.receipt import MAX_CHAIN_LENGTH
 
 if TYPE_CHECKING:
+    from sequencer.execution.atomicity.dry_run import DryRunResult
     from sequencer.execution.engine.engine import ExecutionEngine
-    from sequencer.execution.engine.explanations import DryRunResult
     from sequencer.execution.engine.history import StateListing, StateReading
-    from sequencer.execution.vm.evaluation import LegFailure
+    from sequencer.execution.vm.interface import LegFailure
     from sequencer.replica.replica import Replica
     from sequencer.store.block_reader import BlockReader
     from sequencer.types.commitment import CommitmentCertificate

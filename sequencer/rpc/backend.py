@@ -14,9 +14,9 @@ from typing import Protocol
 
 from sequencer.api.results import AccountResponse, DevAccount, StatusResponse
 from sequencer.errors import LocalError
-from sequencer.execution.engine.explanations import DryRunResult
+from sequencer.execution.atomicity.dry_run import DryRunResult
 from sequencer.execution.engine.history import StateListing, StateReading
-from sequencer.execution.vm.evaluation import LegFailure
+from sequencer.execution.vm.interface import LegFailure
 from sequencer.rpc.bundle_trace import BundleTrace
 from sequencer.types.commitment import CommitmentCertificate
 from sequencer.types.cross_rollup import MessageDelivery

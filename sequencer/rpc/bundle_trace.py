@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from sequencer.api.results import BundleStatus
 from sequencer.execution.engine.explanations import Wait
-from sequencer.execution.vm.evaluation import LegFailure
+from sequencer.execution.vm.interface import LegFailure
 from sequencer.mempool.tables import DroppedTx, DropReason
 from sequencer.types.attestation import ExecutorCertificate
 from sequencer.types.bundle import Bundle

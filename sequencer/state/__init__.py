@@ -1,7 +1,7 @@
-"""Hold rollup state: versions that cost nothing to keep, writes that can be undone, roots that can be proven.
+"""Authenticated key-value state for rollups and for the system namespace.
 
-journal           a write set over a state, with mark and revert
-state_tree        a state as an authenticated 16-ary tree; every version can be kept
-proof             membership and absence under a tree's root
-claim             what a key holds at a height, tied to its commitment
+state_tree    An immutable Merkle tree whose versions share unchanged nodes.
+journal       A revertible write buffer on top of a tree.
+tree_proof    Membership and absence proofs against a tree's root.
+state_proof   Proofs that link a key's value to a certified commitment.
 """

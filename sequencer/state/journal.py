@@ -1,78 +1,70 @@
-"""Write over a state so that everything since a mark can be taken back. # A8
+"""A revertible write buffer on top of an immutable state tree.
 
-`mark` and `revert` are the bundle primitive: revert the journals of all touched rollups, or
-none. Both cost O(writes since the mark).
+Journals make bundles atomic (A8). Execution takes a checkpoint on every rollup that a bundle touches and reverts all of
+them unless the bundle commits. Reverting takes time proportional to the number of undone writes.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Protocol
-
 from sequencer.errors import LocalError
+from sequencer.state.state_tree import StateTree, Writes
 from sequencer.types.primitives import StateValue
 
 
 class _Unwritten:
-    """Type of the sentinel: the key had no write before."""
+    """Marks an undo record for a key that had no buffered write."""
 
 
 _UNWRITTEN = _Unwritten()
 
 
-class State(Protocol):
-    """What a journal is written over."""
-
-    def get(self, key: str) -> StateValue | None:
-        """Return the value of a key, or None if absent."""
-
-
 class Journal:
-    """A write set over `base`; zero and empty values are stored as absent."""
+    """Buffered writes with an undo log. Reads fall through to `base`."""
 
-    __slots__ = ("_base", "_undo", "_writes")
+    __slots__ = ("_undo", "_writes", "base")
 
-    def __init__(self, base: State) -> None:
-        self._base = base
+    def __init__(self, base: StateTree) -> None:
+        self.base = base
         self._writes: dict[str, StateValue | None] = {}
         self._undo: list[tuple[str, StateValue | _Unwritten | None]] = []
 
     def get(self, key: str) -> StateValue | None:
-        """Return the newest value, or None if absent."""
-        return self._writes[key] if key in self._writes else self._base.get(key)
+        """Return the key's current value, or None if it is absent."""
+        return self._writes[key] if key in self._writes else self.base.get(key)
 
     def set(self, key: str, value: StateValue | None) -> None:
-        """Write; 0, empty bytes and None make the key absent."""
+        """Write a key. Zero, empty bytes and None all delete it."""
         self._undo.append((key, self._writes.get(key, _UNWRITTEN)))
         self._writes[key] = value or None
 
     def checkpoint(self) -> int:
-        """Return a point to which `revert` can go back."""
+        """Return a marker for `revert`. It is valid until the next flush."""
         return len(self._undo)
 
-    def revert(self, mark: int) -> None:
-        """Take back every write since `mark`; raises `LocalError` for a point that does not exist."""
-        if not 0 <= mark <= len(self._undo):
-            raise LocalError(f"journal has no mark {mark}, only 0..{len(self._undo)}")
+    def revert(self, checkpoint: int) -> None:
+        """Undo all writes since the checkpoint, or raise `LocalError` if it is out of range."""
+        if not 0 <= checkpoint <= len(self._undo):
+            raise LocalError(f"checkpoint {checkpoint} is outside the journal's range 0..{len(self._undo)}")
         # mutant: partial_revert
-        while len(self._undo) > mark:
+        while len(self._undo) > checkpoint:
             key, previous = self._undo.pop()
             if isinstance(previous, _Unwritten):
                 del self._writes[key]
             else:
                 self._writes[key] = previous
 
-    def get_writes_since(self, mark: int) -> dict[str, StateValue | None]:
-        """Return the newest value of every key that was written since `mark`."""
-        return {key: self._writes[key] for key, _ in self._undo[mark:]}
+    def get_writes_since(self, checkpoint: int) -> dict[str, StateValue | None]:
+        """Return the current value of every key written since the checkpoint."""
+        return {key: self._writes[key] for key, _ in self._undo[checkpoint:]}
 
-    def rebase(self, base: State) -> None:
-        """Start an empty write set over `base`; earlier marks are gone."""
-        self._base = base
-        self._writes.clear()
+    def flush(self) -> Writes:
+        """Replace `base` with a tree that includes the buffered writes, and return those writes."""
+        writes, self._writes = self._writes, {}
         self._undo.clear()
+        self.base = self.base.update(writes)
+        return writes
 
     @property
-    def writes(self) -> Mapping[str, StateValue | None]:
-        """The write set, in the order of first writes; None means removed."""
+    def writes(self) -> Writes:
+        """The buffered writes, ordered by each key's first write."""
         return self._writes

@@ -1,17 +1,15 @@
-"""Hold a state as a 16-ary tree whose shape depends on its content alone: persistent map and root in one.
+"""A persistent 16-ary Merkle trie that stores the key-value state of one rollup.
 
-A key's place is the hex path of H(STATE_KEY ‖ key). A subtree with at most `MAX_BUCKET_ENTRIES`
-entries is one bucket; any larger one is a branch of 16 children. So the root is the same for
-every order of writes, small states have short proofs, and nobody can grind many keys
-into one bucket. A write copies the path to its bucket, so every version can be kept.
+A key's path is the hex digits of H(STATE_KEY ‖ key). A subtree with at most `MAX_BUCKET_ENTRIES` entries is a leaf,
+called a bucket. A larger subtree is a branch with 16 children. The shape, and hence the root, depends only on the
+contents. An update copies the affected paths and shares all other nodes with the previous version.
 
-bucket digest = H(STATE_BUCKET ‖ [[key, value], …] ascending by key)
-branch digest = H(STATE_NODE ‖ 16 child digests)
-An empty subtree has the zero digest, and so has an empty state.
+    bucket digest = H(STATE_BUCKET ‖ [[key, value], ...] sorted by key)
+    branch digest = H(STATE_NODE ‖ 16 child digests)
+    empty subtree = the zero digest
 
-Nodes are plain tuples of one form, not named ones: the garbage collector stops tracking plain tuples that
-hold nothing tracked, so after some passes a large state costs it nothing. A map whose nodes
-it must visit (pyrsistent's PMap) slows execution 20-fold at 50,000 accounts.
+Nodes are plain tuples because CPython's garbage collector stops tracking tuples of untracked objects. With
+pyrsistent's `PMap`, whose nodes it must keep visiting, execution was 20 times slower at 50,000 accounts.
 """
 
 from __future__ import annotations
@@ -28,24 +26,26 @@ from sequencer.crypto.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer.types.primitives import Digest, StateValue
 
 MAX_BUCKET_ENTRIES = 8
-"""Entries of a bucket above the lowest level."""
+"""A bucket with more entries splits into a branch, so grinding keys cannot produce a large bucket."""
 BRANCH_WIDTH = 16
 MAX_DEPTH = 64
-"""Hex digits of a path; a bucket at this depth may hold any number of entries."""
+"""The number of hex digits in a path. Buckets at this depth cannot split."""
 KEY_PATH_CACHE_SIZE = 16_384
-"""Paths of the keys used last: one transaction reads and writes the same few keys many times."""
+"""Paths are cached because a transaction accesses the same few keys repeatedly."""
 
 StateEntry: TypeAlias = tuple[str, StateValue]
+Writes: TypeAlias = Mapping[str, StateValue | None]
+"""New values by key. None deletes the key."""
 TreeNode: TypeAlias = tuple[Digest, int, tuple["TreeNode", ...], tuple[StateEntry, ...]]
-"""digest, number of entries in the subtree, children, own entries.
+"""(digest, number of entries in the subtree, children, entries).
 
-A branch has 16 children and no entries of its own; a bucket has entries, ascending by key, and no children.
+A branch has 16 children and no entries. A bucket has sorted entries and no children.
 """
 EMPTY: TreeNode = (ZERO_DIGEST, 0, (), ())
 
-_Placed: TypeAlias = tuple[str, StateEntry]
+_PathEntry: TypeAlias = tuple[str, StateEntry]
 _Write: TypeAlias = tuple[str, str, StateValue | None]
-"""path, key, new value (None removes)."""
+"""(path, key, new value)."""
 
 _BUCKET, _NODE = bytes(Tag.STATE_BUCKET), bytes(Tag.STATE_NODE)
 
@@ -59,7 +59,7 @@ def compute_key_path(key: str) -> str:
 
 
 def compute_bucket_digest(entries: tuple[StateEntry, ...]) -> Digest:
-    """Return the digest of a bucket with these entries, ascending by key; zero if there are none."""
+    """Return the digest of a bucket whose entries are sorted by key."""
     return sha256(_BUCKET + encode(entries)).digest() if entries else ZERO_DIGEST
 
 
@@ -69,7 +69,7 @@ def compute_branch_digest(child_digests: Iterable[Digest]) -> Digest:
 
 
 class StateTree:
-    """One immutable version of a state; versions share what did not change."""
+    """One immutable version of a state."""
 
     __slots__ = ("node",)
 
@@ -78,7 +78,7 @@ class StateTree:
 
     @property
     def root(self) -> Digest:
-        """What a commitment's row carries."""
+        """The Merkle root, which commitments carry as the state root."""
         return self.node[0]
 
     def get(self, key: str) -> StateValue | None:
@@ -94,50 +94,53 @@ class StateTree:
         return None
 
     def get_entries(self) -> list[StateEntry]:
-        """Return every entry in the order of the key paths, which is the same on every node."""
+        """Return all entries in tree order: buckets by path, and each bucket's entries by key."""
         return _gather(self.node, [])
 
-    def update(self, writes: Mapping[str, StateValue | None]) -> StateTree:
-        """Return a version with `writes` applied; cost grows with their number, not with the state."""
+    def update(self, writes: Writes) -> StateTree:
+        """Return a new version with `writes` applied. Only the affected paths are hashed again."""
         if not writes:
             return self
         return StateTree(_update(self.node, [(compute_key_path(key), key, value) for key, value in writes.items()], 0))
 
 
 def build_tree(entries: Iterable[StateEntry]) -> StateTree:
-    """Return the tree of a whole state; each key once."""
+    """Build a tree from entries with distinct keys."""
     return StateTree(_make_subtree([(compute_key_path(entry[0]), entry) for entry in entries], 0))
 
 
 def compute_ordered_root(entries: Iterable[StateEntry]) -> Digest | None:
-    """Return the root of entries in the order of `get_entries`, holding nine at a time; None if they come otherwise."""
+    """Compute the root of a stream of entries in constant memory.
+
+    The entries must be in the order of `get_entries`. Any other order gives None or a different root.
+    """
     ordered = _OrderedEntries(entries)
     root = ordered.compute_digest("")
     return None if ordered.has_more else root
 
 
 class _OrderedEntries:
-    """The next few of many entries: as many as tell a bucket from a branch."""
+    """A stream of entries with just enough lookahead to distinguish a bucket from a branch."""
 
     def __init__(self, entries: Iterable[StateEntry]) -> None:
         self._rest = iter(entries)
-        self._next: deque[_Placed] = deque()
+        self._lookahead: deque[_PathEntry] = deque()
 
     @property
     def has_more(self) -> bool:
-        """Tell whether entries are left that no subtree took."""
-        return bool(self._next) or next(self._rest, None) is not None
+        """Whether any entries have not been consumed."""
+        return bool(self._lookahead) or next(self._rest, None) is not None
 
     def compute_digest(self, prefix: str) -> Digest:
-        """Return the digest of the subtree whose paths begin so; its entries come next."""
-        for entry in islice(self._rest, MAX_BUCKET_ENTRIES + 1 - len(self._next)):
-            self._next.append((compute_key_path(entry[0]), entry))
-        own = [entry for _, entry in takewhile(lambda placed: placed[0].startswith(prefix), self._next)]
-        if len(own) > MAX_BUCKET_ENTRIES and len(prefix) < MAX_DEPTH:
+        """Consume the entries whose paths start with `prefix` and return the digest of their subtree."""
+        for entry in islice(self._rest, MAX_BUCKET_ENTRIES + 1 - len(self._lookahead)):
+            self._lookahead.append((compute_key_path(entry[0]), entry))
+        matching = [entry for _, entry in takewhile(lambda with_path: with_path[0].startswith(prefix), self._lookahead)]
+        if len(matching) > MAX_BUCKET_ENTRIES and len(prefix) < MAX_DEPTH:
             return compute_branch_digest([self.compute_digest(prefix + digit) for digit in DIGIT])
-        for _ in own:
-            self._next.popleft()
-        return compute_bucket_digest(tuple(own))
+        for _ in matching:
+            self._lookahead.popleft()
+        return compute_bucket_digest(tuple(matching))
 
 
 def _update(node: TreeNode, writes: list[_Write], depth: int) -> TreeNode:
@@ -165,11 +168,11 @@ def _update_children(children: tuple[TreeNode, ...], writes: list[_Write], depth
     return tuple(updated)
 
 
-def _make_subtree(placed: list[_Placed], depth: int) -> TreeNode:
-    if len(placed) <= MAX_BUCKET_ENTRIES or depth == MAX_DEPTH:
-        return _make_bucket([entry for _, entry in placed])
-    groups: list[list[_Placed]] = [[] for _ in range(BRANCH_WIDTH)]
-    for path, entry in placed:
+def _make_subtree(with_path: list[_PathEntry], depth: int) -> TreeNode:
+    if len(with_path) <= MAX_BUCKET_ENTRIES or depth == MAX_DEPTH:
+        return _make_bucket([entry for _, entry in with_path])
+    groups: list[list[_PathEntry]] = [[] for _ in range(BRANCH_WIDTH)]
+    for path, entry in with_path:
         groups[DIGIT[path[depth]]].append((path, entry))
     return _make_branch(tuple([_make_subtree(group, depth + 1) for group in groups]))
 
@@ -182,7 +185,7 @@ def _make_bucket(entries: Collection[StateEntry]) -> TreeNode:
 
 
 def _make_branch(children: tuple[TreeNode, ...]) -> TreeNode:
-    """Join 16 children; what has shrunk to a bucket's size becomes a bucket again."""
+    """Join 16 children, or collapse them into one bucket if deletions have left few enough entries."""
     count = sum([child[1] for child in children])
     if count <= MAX_BUCKET_ENTRIES:
         return _make_bucket([entry for child in children for entry in _gather(child, [])])

@@ -7,7 +7,7 @@ from itertools import pairwise
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sequencer.execution.vm.evaluation import LegFailure
+from sequencer.execution.vm.interface import LegFailure
 from sequencer.types.item import CheckedItem, SignedBundle
 from sequencer.types.outcome import Status
 from tests.support.execution import EngineHarness

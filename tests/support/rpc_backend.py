@@ -12,12 +12,11 @@ from sequencer.api.encoding import Amount
 from sequencer.api.results import AccountResponse, DevAccount, GossipCounts, StatusResponse
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.errors import LocalError
-from sequencer.execution.engine.dry_run import dry_run_item
+from sequencer.execution.atomicity.dry_run import DryRunResult, dry_run_item
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.execution.engine.explanations import DryRunResult
 from sequencer.execution.engine.history import StateListing, StateReading
 from sequencer.execution.proofs import build_receipt
-from sequencer.execution.vm.evaluation import LegFailure
+from sequencer.execution.vm.interface import LegFailure
 from sequencer.node.rpc_backend import describe_rollups
 from sequencer.rpc.backend import (
     BlockRecord,

@@ -1,8 +1,9 @@
-"""Find which unsettled items of one rollup a new item rests on, without running any of them. # A7 A9
+"""Conflict detection among the unresolved items of one rollup (A7, A9).
 
-Per key the last unsettled writer and the unsettled readers after it are known; an item without
-an access set writes every key. So what is found is the same on every node, and finding
-it costs as much as the new item has keys, however many items wait.
+Two items conflict if both declare a key and at least one writes it. An item without an access set counts as writing
+every key. For each key, the index stores the last writer and the readers after it. These are the direct ancestors of a
+new item, which must wait for them. The pending table has one index per rollup and lists each item by its `Participant`
+on that rollup.
 """
 
 from __future__ import annotations
@@ -15,102 +16,101 @@ from sequencer.execution.atomicity.pending_item import Participant
 from sequencer.types.bundle import AccessMode
 
 _OrderedSet: TypeAlias = dict[Participant, None]
-"""A set that keeps the order of the log."""
 
 
 class AccessIndex:
-    """The unsettled items of one rollup by the keys that they declare."""
+    """The unresolved items of one rollup, indexed by their declared keys."""
 
     def __init__(self) -> None:
         self._writers: dict[str, Participant] = {}
-        """Last writer of a key, if no `_whole` came after it."""
+        """The last writer of each key."""
         self._readers: dict[str, _OrderedSet] = {}
-        """Readers of a key after its last writer."""
-        self._whole: Participant | None = None
-        """Last item without an access set; the tables hold only what came after it."""
+        """The readers of each key since its last writer."""
+        self._barrier: Participant | None = None
+        """The last item without an access set. The other tables contain only later items."""
         self._key_counts: dict[Participant, int] = {}
-        """Items in the tables, in log order, each with the number of keys under which it is listed."""
+        """The number of keys under which each item is still indexed, in log order."""
 
     @property
     def key_count(self) -> int:
-        """Keys under which an item is listed."""
+        """The combined size of the writer and reader tables."""
         return len(self._writers) + len(self._readers)
 
     def find_ancestors(self, access: Mapping[str, AccessMode] | None) -> list[Participant]:
-        """Return the direct ancestors of an item with this access set (None: every key), in log order."""
-        found: _OrderedSet = {}
+        """Return the direct ancestors of a new item in log order. An `access` of None means every key."""
+        ancestors: _OrderedSet = {}
         if access is None:
-            self._find_all(found)
+            self._find_all(ancestors)
         else:
             for key, mode in access.items():
-                self._find_key(key, mode, found)
-        return sorted(found, key=attrgetter("position")) if len(found) > 1 else list(found)
+                self._find_key(key, mode, ancestors)
+        return sorted(ancestors, key=attrgetter("position")) if len(ancestors) > 1 else list(ancestors)
 
     def has_conflict(self, access: Mapping[str, AccessMode] | None) -> bool:
-        """Tell whether `find` would return anything; looks at each key once, however many items it has."""
+        """Return whether a new item would have any ancestor, in time proportional to its number of keys."""
         if access is None:
-            return self._whole is not None or bool(self._key_counts)
-        is_whole = self._whole is not None
+            return self._barrier is not None or bool(self._key_counts)
+        has_barrier = self._barrier is not None
         return any(
-            is_whole or key in self._writers or (mode is AccessMode.WRITE and key in self._readers)
+            has_barrier or key in self._writers or (mode is AccessMode.WRITE and key in self._readers)
             for key, mode in access.items()
         )
 
-    def _find_all(self, found: _OrderedSet) -> None:
-        if self._whole is not None:
-            found[self._whole] = None
-        found.update(dict.fromkeys(self._key_counts))
+    def _find_all(self, ancestors: _OrderedSet) -> None:
+        if self._barrier is not None:
+            ancestors[self._barrier] = None
+        ancestors.update(dict.fromkeys(self._key_counts))
 
-    def _find_key(self, key: str, mode: AccessMode, found: _OrderedSet) -> None:
-        writer = self._writers.get(key, self._whole)
+    def _find_key(self, key: str, mode: AccessMode, ancestors: _OrderedSet) -> None:
+        writer = self._writers.get(key, self._barrier)
         if writer is not None:
-            found[writer] = None
+            ancestors[writer] = None
         # mutant: write_overtakes_read
         if mode is AccessMode.WRITE and key in self._readers:
-            found.update(self._readers[key])
+            ancestors.update(self._readers[key])
 
-    def add(self, place: Participant) -> None:
-        """List an item that stands after all that are listed."""
-        if place.access is None:
-            self._whole = place
+    def add(self, participant: Participant) -> None:
+        """Index an item that is later in the log than all indexed ones."""
+        if participant.access is None:
+            self._barrier = participant
             self._writers.clear()
             self._readers.clear()
             self._key_counts.clear()
             return
-        for key, mode in place.access.items():
+        for key, mode in participant.access.items():
             if mode is AccessMode.WRITE:
-                self._unlist(key)
-                self._writers[key] = place
+                self._clear_key(key)
+                self._writers[key] = participant
             else:
-                self._readers.setdefault(key, {})[place] = None
-        if place.access:
-            self._key_counts[place] = len(place.access)
+                self._readers.setdefault(key, {})[participant] = None
+        if participant.access:
+            self._key_counts[participant] = len(participant.access)
 
-    def _unlist(self, key: str) -> None:
-        """Forget who is listed under a key, for the next writer stands for them."""
-        overtaken, counts = self._readers.pop(key, {}), self._key_counts
+    def _clear_key(self, key: str) -> None:
+        """Remove a key's writer and readers. Later items depend on them transitively through the new writer."""
+        readers, counts = self._readers.pop(key, {}), self._key_counts
         writer = self._writers.pop(key, None)
-        for place in overtaken if writer is None else (writer, *overtaken):
-            left = counts[place] - 1
-            if left:
-                counts[place] = left
+        for participant in readers if writer is None else (writer, *readers):
+            remaining = counts[participant] - 1
+            if remaining:
+                counts[participant] = remaining
             else:
-                del counts[place]
+                del counts[participant]
 
-    def remove(self, place: Participant) -> None:
-        """Forget an item that is settled; then all that it rested on is settled too."""
-        if self._whole is place:
-            self._whole = None
-        for key, mode in (place.access or {}).items():
+    def remove(self, participant: Participant) -> None:
+        """Remove a resolved item. Its ancestors have already been removed."""
+        if self._barrier is participant:
+            self._barrier = None
+        for key, mode in (participant.access or {}).items():
             if mode is AccessMode.READ:
-                self._remove_reader(key, place)
-            elif self._writers.get(key) is place:
+                self._remove_reader(key, participant)
+            elif self._writers.get(key) is participant:
                 del self._writers[key]
-        self._key_counts.pop(place, None)
+        self._key_counts.pop(participant, None)
 
-    def _remove_reader(self, key: str, place: Participant) -> None:
+    def _remove_reader(self, key: str, participant: Participant) -> None:
         readers = self._readers.get(key)
         if readers is not None:
-            readers.pop(place, None)
+            readers.pop(participant, None)
             if not readers:
                 del self._readers[key]

@@ -1,6 +1,7 @@
-"""Apply the stateful checks at an item's position, in their order. # A3 A13 A19
+"""The stateful checks that a bundle or message delivery must pass at its position in the log (A3, A19).
 
-Nothing here changes anything: an item that is refused leaves no trace.
+The coordinator and dry runs share these checks. They are read-only, so a rejected item has no effect (A4). A dep is an
+earlier item that a bundle requires to commit.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from sequencer.execution.atomicity.outcome import BundleOutcome, ExecutionConfig
 from sequencer.execution.atomicity.pending_item import PendingItem
 from sequencer.execution.atomicity.pending_table import PendingTable
 from sequencer.execution.messaging import deliveries
-from sequencer.execution.vm.builtin.conditions import BlockContext
+from sequencer.execution.vm.interface import BlockContext
 from sequencer.state.journal import Journal
 from sequencer.types.bundle import Bundle
 from sequencer.types.cross_rollup import MessageDelivery
@@ -20,61 +21,62 @@ from sequencer.types.primitives import Digest
 
 
 class AdmissionChecks:
-    """Who is taken in at one position of one block."""
+    """The admission checks for the block that is being executed."""
 
     def __init__(
         self,
-        rules: ExecutionConfig,
+        config: ExecutionConfig,
         block: BlockContext,
         system: Journal,
         table: PendingTable,
         window: OutcomeWindow,
         decisions: BlockDecisions,
     ) -> None:
-        self._rules = rules
+        self._config = config
         self._block = block
         self._system = system
         self._table = table
         self._window = window
         self._decisions = decisions
 
-    def check_bundle(self, index: int, bundle: Bundle, hold: int) -> PendingItem | Rejection:
-        """Return what the bundle is at this position, or why it is not taken in."""
-        rejection = system_state.check_payer(self._system, bundle, self._block.height, hold)
+    def check_bundle(self, index: int, bundle: Bundle, max_fee: int) -> PendingItem | Rejection:
+        """Return a new `PendingItem` for the bundle at `index`, or the first failed check."""
+        rejection = system_state.check_payer(self._system, bundle, self._block.height, max_fee)
         if rejection is not None:
             return rejection
-        entry = self._table.make_bundle_item(bundle, self._block, index)
+        item = self._table.make_bundle_item(bundle, self._block, index)
         for dep in bundle.deps:
-            entry.deps[dep] = self._get_status(dep)
-        rejection = self._table.check_capacity(entry, self._rules.parameters)
+            item.deps[dep] = self._get_status(dep)
+        rejection = self._table.check_capacity(item, self._config.parameters)
         if rejection is None:
-            rejection = deliveries.check_sends(self._system.get, entry.sends, self._table.would_wait(entry))
+            rejection = deliveries.check_sends(self._system.get, item.sends, self._table.would_wait(item))
+        # A bundle on a suspended rollup aborts immediately, so it needs no capacity.
         if rejection is not None and self.find_suspension(bundle) is None:
             return rejection
-        return entry
+        return item
 
     def check_delivery(self, index: int, delivery: MessageDelivery) -> PendingItem | Rejection:
-        """Return what the delivery is at this position, or why it has no effect."""
+        """Return a new `PendingItem` for the delivery at `index`, or the first failed check."""
         rejection = deliveries.check_delivery(self._system.get, delivery)
         if rejection is not None:
             return rejection
-        entry = self._table.make_delivery_item(delivery.message, self._block, index)
-        return self._table.check_capacity(entry, self._rules.parameters) or entry
+        item = self._table.make_delivery_item(delivery.message, self._block, index)
+        return self._table.check_capacity(item, self._config.parameters) or item
 
     def find_suspension(self, bundle: Bundle) -> BundleOutcome | None:
-        """A suspended rollup makes nobody wait: its bundles abort where they stand. # A13"""
+        """Return an abort if the bundle touches a rollup that is suspended for missing a deadline (A13)."""
         if bundle.decide_within:
             for rollup in bundle.rollups:
                 if system_state.get_suspension(self._system, rollup):
-                    return BundleOutcome(Status.ABORT, f"SUSPENDED:{self._rules.names[rollup]}", pays_full_fee=False)
+                    return BundleOutcome(Status.ABORT, f"SUSPENDED:{self._config.names[rollup]}", pays_full_fee=False)
         return None
 
     def find_failed_dep(self, bundle: Bundle) -> Digest | None:
-        """Return the first dep that has not committed and is not waited for, or None. # A16"""
+        """Return the first dep that is aborted or unknown, if any (A16)."""
         return next((dep for dep in bundle.deps if self._get_status(dep) in (None, Status.ABORT)), None)
 
     def _get_status(self, item_id: Digest) -> Status | None:
-        """Return how a dep stands; None if it is unknown or was decided too long ago. # A16"""
+        """Return a dep's status, or None if it is unknown or older than the outcome window."""
         if self._table.get_undecided(item_id) is not None:
             return Status.PENDING
         # mutant: unknown_dependency_accepted

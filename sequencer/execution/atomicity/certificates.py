@@ -1,7 +1,12 @@
-"""Take in what executors certify: verdicts, beats and rows. # A9 A11 A13
+"""Stateful checks and effects of executor certificates, called by the coordinator.
 
-Signatures were checked before the block was ordered; what is asked here depends on the position:
-whether anybody waits for the certificate, and whether it is new.
+Validators do not execute external rollups. Instead, a majority of a rollup's executors certify attestations:
+
+- A verdict is YES or NO on a pending bundle. Its assumption is a hash of the earlier outcomes that it relies on (A9).
+- A heartbeat lifts the rollup's suspension (A13).
+- A root attestation updates the rollup's state, receipt and outbox roots (A11).
+
+The stateless checks have already verified the signatures.
 """
 
 from __future__ import annotations
@@ -19,66 +24,69 @@ from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.primitives import Height
 
 
-def check_attestation(statement: Attestation, table: PendingTable, system: Journal, height: Height) -> Rejection | None:
-    """Return why a certificate of the statement has no effect at this position, or None."""
-    match statement:
+def check_attestation(
+    attestation: Attestation, table: PendingTable, system: Journal, height: Height
+) -> Rejection | None:
+    """Return a rejection if the attestation would have no effect in the block at `height`."""
+    match attestation:
         case VerdictAttestation():
-            return _check_verdict(statement, table)
+            return _check_verdict(attestation, table)
         case HeartbeatAttestation(rollup, at):
             suspension = system_state.get_suspension(system, rollup)
             if not (suspension and suspension < at < height):
-                return _make_stale("height", "lifts no suspension")
+                return _make_stale("height", "must be between the rollup's suspension and the current block")
         case RootAttestation(rollup, at):
             if not system_state.get_certified_height(system, rollup) < at < height:
-                return _make_stale("height", "is not newer than the certified row, or not executed yet")
+                return _make_stale("height", "must be between the last certified height and the current block")
     return None
 
 
-def _check_verdict(statement: VerdictAttestation, table: PendingTable) -> Rejection | None:
-    entry = table.get_undecided(statement.bundle_id)
-    place = None if entry is None else entry.participants.get(statement.rollup)
-    if entry is None or entry.bundle is None or place is None:
-        return _make_stale("bundle_id", "is no undecided bundle of this rollup")
-    known = place.certificates.get(statement.assumption)  # its outputs were compared when it came
+def _check_verdict(attestation: VerdictAttestation, table: PendingTable) -> Rejection | None:
+    item = table.get_undecided(attestation.bundle_id)
+    participant = None if item is None else item.participants.get(attestation.rollup)
+    if item is None or item.bundle is None or participant is None:
+        return _make_stale("bundle_id", "is not an undecided bundle on this rollup")
+    # An identical stored attestation has already passed the output check, so duplicates skip it.
+    stored = participant.certificates.get(attestation.assumption)
     # mutant: unreferenced_outputs_accepted
-    if known != statement and statement.outputs and not _are_outputs_referenced(statement, entry.bundle):
-        return _make_stale("outputs", "are not what legs of other rollups refer to")
-    if known is not None:
-        return Rejection(Reason.DUPLICATE, "item.body.statement", "is certified already under this assumption")
-    if place.final_assumption is not None:
-        if statement.assumption != place.final_assumption:
-            return _make_stale("assumption", "is not what came true")
-    elif len(place.certificates) >= MAX_CERTIFICATES_PER_PARTICIPANT:
-        detail = f"{MAX_CERTIFICATES_PER_PARTICIPANT} assumptions are certified already"
-        return Rejection(Reason.PENDING_FULL, "item.body.statement.assumption", detail)
+    if stored != attestation and attestation.outputs and not _are_outputs_referenced(attestation, item.bundle):
+        return _make_stale("outputs", "include a value that no other rollup references")
+    if stored is not None:
+        return Rejection(Reason.DUPLICATE, "item.body.attestation", "is already certified under this assumption")
+    if participant.final_assumption is not None:
+        if attestation.assumption != participant.final_assumption:
+            return _make_stale("assumption", "differs from the final assumption")
+    elif len(participant.certificates) >= MAX_CERTIFICATES_PER_PARTICIPANT:
+        detail = f"{MAX_CERTIFICATES_PER_PARTICIPANT} assumptions are already certified"
+        return Rejection(Reason.PENDING_FULL, "item.body.attestation.assumption", detail)
     return None
 
 
-def _are_outputs_referenced(statement: VerdictAttestation, bundle: Bundle) -> bool:
-    """Tell whether somebody reads each output: lying executors could else have everybody keep what nobody paid for."""
-    return {(leg, name) for leg, name, _ in statement.outputs} <= set(bundle.exports.get(statement.rollup, ()))
+def _are_outputs_referenced(attestation: VerdictAttestation, bundle: Bundle) -> bool:
+    """Return whether other rollups reference every output. Extra outputs would be storage that no fee covers."""
+    return {(leg, name) for leg, name, _ in attestation.outputs} <= set(bundle.exports.get(attestation.rollup, ()))
 
 
 def _make_stale(field: str, detail: str) -> Rejection:
-    return Rejection(Reason.STALE, f"item.body.statement.{field}", detail)
+    return Rejection(Reason.STALE, f"item.body.attestation.{field}", detail)
 
 
-def store_verdict(statement: VerdictAttestation, table: PendingTable) -> PendingItem:
-    """Keep a verdict that `check` let pass; return the bundle that it is about. # A9"""
-    entry = table.items[statement.bundle_id]
-    entry.participants[statement.rollup].certificates[statement.assumption] = statement
-    entry.invalidate_record()
-    return entry
+def store_verdict(attestation: VerdictAttestation, table: PendingTable) -> PendingItem:
+    """Store a verdict that passed `check_attestation` and return the pending bundle that it applies to."""
+    item = table.items[attestation.bundle_id]
+    item.participants[attestation.rollup].certificates[attestation.assumption] = attestation
+    item.invalidate_record()
+    return item
 
 
-def record_roots(statement: RootAttestation, system: Journal) -> ExecutionEntry:
-    """Note that the log has certified a row, and the outbox root in it; return the row. # A11 A19"""
-    record_outbox_root(system, statement.rollup, statement.height, statement.outbox_root)
-    system_state.set_certified_height(system, statement.rollup, statement.height)
+def record_roots(attestation: RootAttestation, system: Journal) -> ExecutionEntry:
+    """Record the certified height and outbox root, and return the rollup's new entry for `exec_root`."""
+    record_outbox_root(system, attestation.rollup, attestation.height, attestation.outbox_root)
+    system_state.set_certified_height(system, attestation.rollup, attestation.height)
     return ExecutionEntry(
-        statement.rollup,
-        statement.resolved_height,
-        statement.state_root,
-        statement.receipt_root,
-        statement.outbox_root,
+        attestation.rollup,
+        attestation.resolved_height,
+        attestation.state_root,
+        attestation.receipt_root,
+        attestation.outbox_root,
     )

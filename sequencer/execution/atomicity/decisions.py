@@ -1,6 +1,7 @@
-"""Remember how bundles of the newest 1,024 heights ended: as far back as a dep may look. # A16
+"""Records of committed and aborted items.
 
-Collect what is decided in the block that is being executed, in the order of decision.
+`BlockDecisions` collects the decisions of the current block, from which the engine computes outcome and receipt roots.
+`OutcomeWindow` retains the outcomes of recent blocks, so that a bundle can depend on an earlier one (A16).
 """
 
 from __future__ import annotations
@@ -12,7 +13,8 @@ from typing import NamedTuple
 
 from sequencer.execution.atomicity.outcome import BundleOutcome, make_embedded_verdicts, make_verdicts
 from sequencer.execution.atomicity.pending_item import PendingItem
-from sequencer.execution.vm.evaluation import Evaluation, LegFailure, Outputs
+from sequencer.execution.vm.evaluation import Evaluation
+from sequencer.execution.vm.interface import LegFailure, Outputs
 from sequencer.types.bundle import Bundle
 from sequencer.types.commitment import Commitment
 from sequencer.types.executed import Decision
@@ -20,52 +22,57 @@ from sequencer.types.outcome import OutcomeLeaf, Status
 from sequencer.types.primitives import Digest, Height, RollupId
 
 MAX_REPORTED_WAITS = 64
-"""Earlier items that people are told of one that waited; it may have rested on tens of thousands."""
+"""The maximum number of conflicting items reported to users for one bundle, which can have thousands."""
+DEPENDENCY_HEIGHTS = 1_024
+"""The number of heights for which an outcome can satisfy a dependency (A16)."""
 
 
 class DecidedItem(NamedTuple):
-    """An item that has its outcome, with what its legs export if they act."""
+    """A decision together with the data needed for receipts and explanations."""
 
     bundle: Bundle | None
     """None for a delivery."""
     decision: Decision
     outputs: Sequence[Outputs | None]
-    """Per leg; empty unless COMMIT, None for a leg that is not executed here."""
+    """Indexed by leg, with None for legs that this node does not execute. Empty unless the bundle committed."""
     failures: tuple[LegFailure, ...]
-    """The verdicts NO that were found here, ascending by rollup; for people."""
+    """The locally observed failures, sorted by rollup."""
     waits: tuple[tuple[RollupId, Digest], ...]
-    """The first 64 earlier items that were not settled at its position, with the rollup of the conflict; for people."""
+    """The (rollup, item id) of the first conflicting items that this one waited for."""
 
     def get_outputs(self, leg: int) -> Outputs:
-        """Return what a leg exported; nothing unless the bundle committed. # A15"""
+        """Return a leg's outputs, which are empty unless the bundle committed."""
         return (self.outputs[leg] or {}) if self.outputs else {}
 
 
 class BlockDecisions:
-    """The decisions of one block."""
+    """The decisions of one block, in the order in which they were made."""
 
     def __init__(self) -> None:
         self.decided: list[DecidedItem] = []
         self._statuses: dict[Digest, Status] = {}
 
     def get_status(self, item_id: Digest) -> Status | None:
-        """Return COMMIT or ABORT of an item that is decided in this block by now, else None."""
+        """Return COMMIT or ABORT if the item was decided in this block."""
         return self._statuses.get(item_id)
 
-    def add(self, entry: PendingItem, outcome: BundleOutcome, fee: int, outputs: Sequence[Outputs | None]) -> None:
-        """Add an item that had an entry; nobody gives a verdict on a delivery."""
-        verdicts = () if entry.bundle is None else make_verdicts(entry)
-        decision = Decision(entry.id, *entry.position, outcome.status, outcome.reason, fee, verdicts)
-        failures = tuple([place.failure for place in entry.participants.values() if place.failure is not None])
-        self._statuses[entry.id] = outcome.status
-        rested_on = ((place.rollup, one) for place in entry.participants.values() for one in place.ancestors)
-        waits = tuple(islice(rested_on, MAX_REPORTED_WAITS))
-        self.decided.append(DecidedItem(entry.bundle, decision, outputs, failures, waits))
+    def add(self, item: PendingItem, outcome: BundleOutcome, fee: int, outputs: Sequence[Outputs | None]) -> None:
+        """Record the decision on a bundle or delivery. Deliveries have no verdicts."""
+        verdicts = () if item.bundle is None else make_verdicts(item)
+        decision = Decision(item.id, *item.position, outcome.status, outcome.reason, fee, verdicts)
+        self._statuses[item.id] = outcome.status
+        ancestors = (
+            (participant.rollup, ancestor)
+            for participant in item.participants.values()
+            for ancestor in participant.ancestors
+        )
+        waits = tuple(islice(ancestors, MAX_REPORTED_WAITS))
+        self.decided.append(DecidedItem(item.bundle, decision, outputs, item.get_failures(), waits))
 
     def add_independent(
         self, bundle: Bundle, position: tuple[Height, int], outcome: BundleOutcome, fee: int, evaluation: Evaluation
     ) -> None:
-        """Add a bundle of native rollups that was decided at its position by running it."""
+        """Record a bundle that the coordinator decided on its fast path, without a `PendingItem`."""
         verdicts = make_embedded_verdicts(bundle, evaluation)
         decision = Decision(bundle.id, *position, outcome.status, outcome.reason, fee, verdicts)
         self._statuses[bundle.id] = outcome.status
@@ -73,10 +80,6 @@ class BlockDecisions:
             self.decided.append(DecidedItem(bundle, decision, evaluation.outputs, (), ()))
         else:
             self.decided.append(DecidedItem(bundle, decision, (), evaluation.get_failures(), ()))
-
-
-DEPENDENCY_HEIGHTS = 1_024
-"""How many heights back a dep may have committed; older is unknown. # A16"""
 
 
 class DecidedHeight(NamedTuple):
@@ -87,7 +90,7 @@ class DecidedHeight(NamedTuple):
 
 
 class OutcomeWindow:
-    """The newest 1,024 heights."""
+    """The outcomes of the latest `DEPENDENCY_HEIGHTS` heights."""
 
     def __init__(self) -> None:
         self._heights: deque[DecidedHeight] = deque()
@@ -95,20 +98,16 @@ class OutcomeWindow:
 
     @property
     def heights(self) -> Sequence[DecidedHeight]:
-        """Consecutive heights, ascending."""
+        """The retained heights, oldest first."""
         return self._heights
 
     def get_status(self, bundle_id: Digest) -> Status | None:
-        """Return COMMIT or ABORT, or None for what was not decided within the window."""
+        """Return COMMIT or ABORT if the item was decided within the window."""
         # mutant: deps_ignored
         return self._statuses.get(bundle_id)
 
-    def is_committed(self, bundle_id: Digest) -> bool:
-        """Tell whether the bundle committed within the window."""
-        return self.get_status(bundle_id) is Status.COMMIT
-
     def append(self, decided: DecidedHeight) -> None:
-        """Add an executed height; the oldest is forgotten when the next height may no longer look back to it."""
+        """Add the next height and evict the oldest if the window is full."""
         self._heights.append(decided)
         self._statuses.update({leaf.bundle_id: leaf.status for leaf in decided.outcomes})
         if len(self._heights) > DEPENDENCY_HEIGHTS:

@@ -1,43 +1,81 @@
-"""Tell what would become of a bundle as the next item, as far as this node can know."""
+"""Predict a bundle's outcome without applying it. This backs the RPC method `seq_simulateBundle`.
+
+A dry run treats the bundle as the only item of the next block and ignores the effects of pending items. The real
+outcome can differ, because other items may be ordered first (A5, A8).
+"""
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from dataclasses import dataclass
+from typing import Protocol
 
+from sequencer.crypto.signatures import Verifier
 from sequencer.execution.atomicity import system_state
 from sequencer.execution.atomicity.admission import AdmissionChecks
 from sequencer.execution.atomicity.outcome import ExecutionConfig, find_outcome
-from sequencer.execution.atomicity.pending_item import PendingItem
 from sequencer.execution.atomicity.runner import BundleRunner
+from sequencer.execution.vm.interface import LegFailure
 from sequencer.types.bundle import Bundle
-from sequencer.types.outcome import Rejection, Status
+from sequencer.types.genesis import ItemRules
+from sequencer.types.item import SignedBundle, check_item
+from sequencer.types.outcome import Reason, Rejection, Status
+from sequencer.types.primitives import RollupId
 
 
-class Foreseen(NamedTuple):
-    """What would become of a bundle."""
+@dataclass(frozen=True, slots=True)
+class DryRunResult:
+    """The predicted result of a bundle."""
 
     rejection: Rejection | None
+    """The failed admission check if the status is INADMISSIBLE."""
     status: Status
-    """PENDING if that depends on a rollup that is not executed here, or on a dep that is undecided."""
+    """PENDING means that the outcome depends on an unevaluated rollup or an undecided dependency."""
     reason: str
     fee: int
-    entry: PendingItem | None
-    """With the verdicts that are known here; None for what is not taken in."""
+    failures: tuple[LegFailure, ...]
+    """The first failing leg of each rollup, sorted by rollup."""
+    unevaluated_rollups: tuple[RollupId, ...] = ()
+    """The bundle's rollups that this node does not execute, sorted."""
+
+
+class DryRunner(Protocol):
+    """The part of the execution engine that `dry_run_item` needs."""
+
+    def dry_run(self, bundle: Bundle) -> DryRunResult: ...
+
+
+def dry_run_item(engine: DryRunner, item: bytes, rules: ItemRules, verifier: Verifier | None) -> DryRunResult:
+    """Apply the stateless checks to an encoded item, then dry-run it.
+
+    Without a `verifier`, signatures are not checked, so that clients can try a bundle before they sign it.
+    """
+    checked = check_item(item, rules, verifier or _accept_any_signature)
+    if isinstance(checked, SignedBundle):
+        return engine.dry_run(checked.bundle)
+    if not isinstance(checked, Rejection):
+        checked = Rejection(Reason.UNKNOWN_KIND, "item.kind", "must be a bundle")
+    return DryRunResult(checked, Status.INADMISSIBLE, checked.reason.value, 0, ())
+
+
+def _accept_any_signature(public_key: bytes, message: bytes, signature: bytes) -> bool:
+    return True
 
 
 def dry_run_bundle(
-    bundle: Bundle, rules: ExecutionConfig, admission: AdmissionChecks, settlement: BundleRunner
-) -> Foreseen:
-    """Judge the bundle on the settled states, whatever it would have to wait for; changes nothing."""
-    hold = system_state.compute_hold(bundle, rules.parameters)
-    entry = admission.check_bundle(0, bundle, hold)
-    if isinstance(entry, Rejection):
-        return Foreseen(entry, Status.INADMISSIBLE, entry.reason.value, 0, None)
+    bundle: Bundle, config: ExecutionConfig, admission: AdmissionChecks, runner: BundleRunner
+) -> DryRunResult:
+    """Apply the stateful checks, run the legs of all locally executed rollups and revert them."""
+    parameters = config.parameters
+    unevaluated = tuple(rollup for rollup in bundle.rollups if not runner.is_local(rollup))
+    max_fee = system_state.compute_max_fee(bundle, parameters)
+    item = admission.check_bundle(0, bundle, max_fee)
+    if isinstance(item, Rejection):
+        return DryRunResult(item, Status.INADMISSIBLE, item.reason.value, 0, (), unevaluated)
     outcome = admission.find_suspension(bundle)
     if outcome is None:
-        settlement.run_local(entry, bundle).revert()
-        outcome = find_outcome(entry, rules.names)
+        runner.run_local(item, bundle).revert()
+        outcome = find_outcome(item, config.names)
     if outcome is None:
-        return Foreseen(None, Status.PENDING, "", hold, entry)
-    fee = system_state.compute_fee(bundle, rules.parameters) if outcome.pays_full_fee else rules.parameters.fee_base
-    return Foreseen(None, outcome.status, outcome.reason, fee, entry)
+        return DryRunResult(None, Status.PENDING, "", max_fee, (), unevaluated)
+    fee = system_state.compute_fee(bundle, parameters) if outcome.pays_full_fee else parameters.fee_base
+    return DryRunResult(None, outcome.status, outcome.reason, fee, item.get_failures(), unevaluated)

@@ -1,4 +1,9 @@
-"""Derive a bundle's outcome from the verdicts that count: by the one rule, or by its deadline. # A8 A13 A16"""
+"""The commit rule, as pure functions from verdicts to outcomes (A8).
+
+Each rollup that a bundle touches gives a verdict, YES or NO. A bundle can also list deps, which are earlier items that
+must commit. One NO or one failed dep aborts the bundle. It commits once all verdicts are YES and all deps have
+committed. The coordinator applies the outcomes computed here.
+"""
 
 from __future__ import annotations
 
@@ -8,8 +13,8 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from sequencer.execution.atomicity.pending_item import Participant, PendingItem
-from sequencer.execution.vm.builtin.interpreter import OperationTable
 from sequencer.execution.vm.evaluation import Evaluation
+from sequencer.execution.vm.interface import VMFactory
 from sequencer.types.attestation import Verdict
 from sequencer.types.bundle import Bundle
 from sequencer.types.executed import RollupVerdict, VerdictSource
@@ -20,94 +25,93 @@ from sequencer.types.primitives import Digest, Height, RollupId
 
 @dataclass(frozen=True, slots=True)
 class ExecutionConfig:
-    """What deciding needs to know of the network, and of this node."""
+    """The network-wide settings that execution needs."""
 
     is_external: Mapping[RollupId, bool]
-    """Every rollup, ascending by id."""
+    """For every rollup in order of id, whether dedicated executors run it instead of the validators."""
     names: Mapping[RollupId, str]
-    machines: Mapping[RollupId, OperationTable]
-    """No outcome depends on which split rollups are executed here."""
+    vm_factories: Mapping[RollupId, VMFactory]
     parameters: Parameters
     grace_heights: int
-    """What executors must have had for a verdict whose lack suspends their rollup: time enough. # A13 A21"""
+    """The number of heights that executors must have had to respond before a timeout suspends their rollup (A13)."""
 
 
 class BundleOutcome(NamedTuple):
-    """How a bundle ends."""
+    """A commit, or an abort with its reason."""
 
     status: Status
     reason: str
     pays_full_fee: bool
-    """Whether the payer pays all; where a rollup's silence is the reason, only the base. # A17"""
+    """False if an unresponsive rollup caused the abort, in which case only the base fee is due (A17)."""
 
 
 COMMIT = BundleOutcome(Status.COMMIT, "", pays_full_fee=True)
 
 
-def apply_commit_rule(refusal: str | None, failed_dep: Digest | None, is_open: bool) -> BundleOutcome | None:
-    """Apply the rule; None while it gives nothing. # A8
+def apply_commit_rule(no_reason: str | None, failed_dep: Digest | None, is_waiting: bool) -> BundleOutcome | None:
+    """Return the outcome, or None if the bundle is still undecided.
 
-    `refusal` is `<rollup>:<code>@<path>` of the lowest rollup that says NO by now; `is_open` tells whether a verdict or
-    a dep is waited for.
+    `no_reason` is `<rollup>:<code>@<path>` for the lowest rollup whose verdict is NO. `is_waiting` is true if a verdict
+    or dep is outstanding.
     """
-    if refusal is not None:
-        return BundleOutcome(Status.ABORT, f"NO:{refusal}", pays_full_fee=True)
+    if no_reason is not None:
+        return BundleOutcome(Status.ABORT, f"NO:{no_reason}", pays_full_fee=True)
     if failed_dep is not None:
         return BundleOutcome(Status.ABORT, f"DEP:{failed_dep.hex()}", pays_full_fee=True)
-    return None if is_open else COMMIT
+    return None if is_waiting else COMMIT
 
 
-def find_outcome(entry: PendingItem, names: Mapping[RollupId, str]) -> BundleOutcome | None:
-    """Apply the rule to what is attested by now."""
-    refusing = find_rejecting(entry)
-    refusal = None if refusing is None else f"{names[refusing.rollup]}:{refusing.reason}"
-    is_open = entry.get_pending_dep() is not None or bool(_list_missing_verdicts(entry))
-    return apply_commit_rule(refusal, entry.get_failed_dep(), is_open)
+def find_outcome(item: PendingItem, names: Mapping[RollupId, str]) -> BundleOutcome | None:
+    """Apply the commit rule to the verdicts that the bundle has so far."""
+    rejecting = find_rejecting(item)
+    no_reason = None if rejecting is None else f"{names[rejecting.rollup]}:{rejecting.reason}"
+    is_waiting = item.get_pending_dep() is not None or bool(_list_missing_verdicts(item))
+    return apply_commit_rule(no_reason, item.get_failed_dep(), is_waiting)
 
 
-def find_rejecting(entry: PendingItem) -> Participant | None:
-    """Return the place of the lowest rollup that says NO, or None."""
-    return next((place for place in entry.participants.values() if place.verdict is Verdict.NO), None)
+def find_rejecting(item: PendingItem) -> Participant | None:
+    """Return the participant with the lowest rollup id whose verdict is NO, if any."""
+    return next((participant for participant in item.participants.values() if participant.verdict is Verdict.NO), None)
 
 
-def find_deadline_outcome(entry: PendingItem, names: Mapping[RollupId, str]) -> BundleOutcome:
-    """Say how an undecided bundle ends at its deadline. # A8"""
-    silent = _list_missing_verdicts(entry)
-    if silent:
-        late = ",".join([names[place.rollup] for place in silent])
+def find_deadline_outcome(item: PendingItem, names: Mapping[RollupId, str]) -> BundleOutcome:
+    """Return the abort of a bundle that is still undecided at its deadline."""
+    missing = _list_missing_verdicts(item)
+    if missing:
+        late = ",".join([names[participant.rollup] for participant in missing])
         return BundleOutcome(Status.ABORT, f"TIMEOUT:{late}", pays_full_fee=False)
-    open_dep = entry.get_pending_dep() or b""  # all say YES, so a dep is what is missing
-    return BundleOutcome(Status.ABORT, f"DEP:{open_dep.hex()}", pays_full_fee=True)
+    pending_dep = item.get_pending_dep() or b""  # All verdicts are YES, so a dep must be outstanding.
+    return BundleOutcome(Status.ABORT, f"DEP:{pending_dep.hex()}", pays_full_fee=True)
 
 
-def list_rollups_to_suspend(entry: PendingItem, height: Height, grace_heights: int) -> list[RollupId]:
-    """Return the rollups that a TIMEOUT at `height` suspends: all was known, and they said nothing. # A13"""
+def list_rollups_to_suspend(item: PendingItem, height: Height, grace_heights: int) -> list[RollupId]:
+    """Return the rollups that gave no verdict although its inputs were final for the whole grace period (A13)."""
     # mutant: suspension_without_grace
     return [
-        place.rollup
-        for place in _list_missing_verdicts(entry)
-        if place.known_height is not None and height - place.known_height >= grace_heights
+        participant.rollup
+        for participant in _list_missing_verdicts(item)
+        if participant.known_height is not None and height - participant.known_height >= grace_heights
     ]
 
 
-def _list_missing_verdicts(entry: PendingItem) -> list[Participant]:
-    return [place for place in entry.participants.values() if place.verdict is None]
+def _list_missing_verdicts(item: PendingItem) -> list[Participant]:
+    return [participant for participant in item.participants.values() if participant.verdict is None]
 
 
-def make_verdicts(entry: PendingItem) -> tuple[RollupVerdict, ...]:
-    """Return what is told and stored of the verdicts on a decided bundle."""
-    return tuple([_make_verdict(place) for place in entry.participants.values()])
+def make_verdicts(item: PendingItem) -> tuple[RollupVerdict, ...]:
+    """Return a decided bundle's verdicts in the form that is stored and reported."""
+    return tuple([_make_verdict(participant) for participant in item.participants.values()])
 
 
-def _make_verdict(place: Participant) -> RollupVerdict:
-    if place.verdict is None:
-        return RollupVerdict(place.rollup, None, "", None)
-    source = VerdictSource.CERTIFICATE if place.is_external else VerdictSource.EMBEDDED
-    return RollupVerdict(place.rollup, place.verdict, place.reason, source)
+def _make_verdict(participant: Participant) -> RollupVerdict:
+    if participant.verdict is None:
+        return RollupVerdict(participant.rollup, None, "", None)
+    source = VerdictSource.CERTIFICATE if participant.is_external else VerdictSource.EMBEDDED
+    return RollupVerdict(participant.rollup, participant.verdict, participant.reason, source)
 
 
 def make_embedded_verdicts(bundle: Bundle, evaluation: Evaluation) -> tuple[RollupVerdict, ...]:
-    """Return the verdicts on a bundle whose rollups all ran."""
+    """Return the verdicts of a bundle that touches only embedded rollups."""
     if not evaluation.failures:
         return make_unanimous_verdicts(bundle.rollups)
     return tuple([_make_embedded_verdict(rollup, evaluation) for rollup in bundle.rollups])
@@ -115,7 +119,7 @@ def make_embedded_verdicts(bundle: Bundle, evaluation: Evaluation) -> tuple[Roll
 
 @lru_cache(maxsize=1_024)
 def make_unanimous_verdicts(rollups: tuple[RollupId, ...]) -> tuple[RollupVerdict, ...]:
-    """Return YES of every one of these native rollups."""
+    """Return a YES for each rollup. The result is cached because most bundles share it."""
     return tuple([RollupVerdict(rollup, Verdict.YES, "", VerdictSource.EMBEDDED) for rollup in rollups])
 
 

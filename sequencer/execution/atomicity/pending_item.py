@@ -1,4 +1,12 @@
-"""Hold what the automaton knows of one item that is not settled, rollup by rollup. # A8 A9"""
+"""The coordinator's mutable state for one admitted bundle or message delivery (A8, A9).
+
+A `PendingItem` has one `Participant` for each rollup that it touches, as in two-phase commit. The participants on a
+rollup form a dependency graph. A participant's ancestors are the earlier unresolved items whose declared keys conflict
+with its own. It is resolved once its item is decided and all its ancestors are resolved.
+
+The executors of an external rollup vote before the ancestors are decided. Each verdict therefore carries an assumption,
+which is a hash of the ancestors' outcomes and the values received from other rollups.
+"""
 
 from __future__ import annotations
 
@@ -8,8 +16,8 @@ from typing import TypeAlias
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.execution.atomicity.pending_record import Ancestor, ParticipantRecord, PendingRecord
 from sequencer.execution.messaging.deliveries import NO_SENDS, count_sends, make_credit_key
-from sequencer.execution.vm.builtin.conditions import BlockContext
-from sequencer.execution.vm.evaluation import Evaluation, LegFailure, Outputs
+from sequencer.execution.vm.evaluation import Evaluation
+from sequencer.execution.vm.interface import BlockContext, LegFailure, Outputs
 from sequencer.types.attestation import AncestorOutcome, Verdict, VerdictAttestation, compute_assumption
 from sequencer.types.bundle import AccessMode, Bundle
 from sequencer.types.cross_rollup import CrossRollupMessage
@@ -17,15 +25,14 @@ from sequencer.types.outcome import Status
 from sequencer.types.primitives import Digest, Height, RollupId
 
 Access: TypeAlias = Mapping[str, AccessMode] | None
-"""Declared keys; None means all. # A7"""
+"""The keys that an item declares on a rollup. None means that it may write every key (A7)."""
 
 MULTIPLE_PARTNERS: RollupId = 0
-"""Stands for more than one split rollup; none has this id."""
-_NOTHING: Mapping[int, Outputs] = {}
+"""The partner of a bundle that touches several other external rollups. No real rollup has this id."""
 
 
 class Participant:
-    """An item on one of its rollups: what it waits for there, and what the rollup says to it."""
+    """An item's dependencies and verdict on one rollup."""
 
     __slots__ = (
         "access",
@@ -35,7 +42,6 @@ class Participant:
         "failure",
         "final_assumption",
         "horizon",
-        "inputs",
         "is_external",
         "is_resolved",
         "item",
@@ -48,71 +54,78 @@ class Participant:
         "verdict",
     )
 
-    def __init__(self, entry: PendingItem, rollup: RollupId, is_external: bool, access: Access) -> None:
-        self.item = entry
+    def __init__(self, item: PendingItem, rollup: RollupId, is_external: bool, access: Access) -> None:
+        self.item = item
         self.rollup = rollup
         self.is_external = is_external
         self.access = access
-        self.position = entry.position
+        self.position = item.position
         self.horizon: Height = 0
+        """The latest deadline among this item and its ancestors."""
         self.ancestors: dict[Digest, AncestorOutcome | None] = {}
-        """Direct ones in log order; None while not settled."""
+        """The outcomes of the direct ancestors by id, in log order. None means unresolved."""
         self.unresolved_ancestors = 0
-        """How many of them are not settled, or 1 for any number until they are looked for; at 0 the place is ripe."""
+        """The number of unresolved direct ancestors. Before `PendingTable.find_ancestors`, it is capped at 1."""
         self.unlinked_ancestors: list[Participant] = []
-        """Their places, until the item is listed."""
+        """The ancestors found for a new item, until `PendingTable.add` registers it as their dependent."""
         self.dependents: list[Participant] = []
-        """Places of later items that have this one among their ancestors."""
+        """The later participants that have this one as a direct ancestor."""
         self.is_resolved = False
-        """Whether it is listed no more, or never had to be."""
         self.certificates: dict[Digest, VerdictAttestation] = {}
-        """By assumption, in log order."""
+        """The certified verdicts by assumption, in log order."""
         self.final_assumption: Digest | None = None
-        """Of a split rollup: the assumption that counts, once all that it rests on is known. # A9"""
+        """The assumption that a certificate must carry to count, once all ancestors and inputs are known."""
         self.known_height: Height | None = None
+        """The height at which the final assumption became known, which starts the grace period (A13)."""
         self.verdict: Verdict | None = None
-        """What counts; None while nothing does."""
         self.reason = ""
         self.failure: LegFailure | None = None
-        """What a rollup that is executed here expected and found, for people."""
+        """The details of a NO verdict, if this node executes the rollup."""
 
     def record_verdict(self, evaluation: Evaluation) -> None:
-        """Take the verdict from a run."""
+        """Set the verdict from a local run."""
         self.verdict = evaluation.get_verdict(self.rollup)
         self.failure = evaluation.failures.get(self.rollup)
         self.reason = "" if self.failure is None else self.failure.reason
 
-    def make_link(self) -> AncestorOutcome:
-        """Return what stands for this item in whatever rests on it here; only once it is settled.
+    def make_outcome(self) -> AncestorOutcome:
+        """Return the (id, status, assumption) that dependents hash into their assumptions, once this is resolved.
 
-        An aborted item did nothing, so the values that it would have read are no part of it.
+        An aborted item had no effect, so its inputs from other rollups are left out.
         """
-        entry = self.item
+        item = self.item
         if not self.is_external:
-            return (entry.id, entry.status, ZERO_DIGEST)
-        if entry.status is Status.COMMIT and self.final_assumption is not None:
-            return (entry.id, entry.status, self.final_assumption)
-        return (entry.id, entry.status, compute_assumption(self.get_links(), ()))
+            return (item.id, item.status, ZERO_DIGEST)
+        if item.status is Status.COMMIT and self.final_assumption is not None:
+            return (item.id, item.status, self.final_assumption)
+        return (item.id, item.status, compute_assumption(self.get_ancestor_outcomes(), ()))
 
-    def on_ancestor_resolved(self, link: AncestorOutcome) -> None:
-        """Note that an ancestor is settled."""
-        self.ancestors[link[0]] = link
+    def on_ancestor_resolved(self, outcome: AncestorOutcome) -> None:
+        """Record the outcome of a direct ancestor."""
+        self.ancestors[outcome[0]] = outcome
         self.unresolved_ancestors -= 1
         self.item.invalidate_record()
 
-    def get_links(self) -> list[AncestorOutcome]:
-        """Return the settled ancestors: all of them once the place is ripe."""
-        return [link for link in self.ancestors.values() if link is not None]
+    def get_ancestor_outcomes(self) -> list[AncestorOutcome]:
+        """Return the outcomes of the direct ancestors that are resolved."""
+        return [outcome for outcome in self.ancestors.values() if outcome is not None]
 
     def find_partner(self) -> RollupId | None:
-        """Return the other split rollup that the item touches, `SEVERAL` if there are more, None without one. # A3"""
-        others = [place.rollup for place in self.item.participants.values() if place.is_external and place is not self]
+        """Return the item's other external rollup, `MULTIPLE_PARTNERS` or None, for the partner-share limit (A3)."""
+        others = [
+            participant.rollup
+            for participant in self.item.participants.values()
+            if participant.is_external and participant is not self
+        ]
         return MULTIPLE_PARTNERS if len(others) > 1 else next(iter(others), None)
 
     def make_record(self) -> ParticipantRecord:
-        """Describe the place."""
+        """Return an immutable record of the current state."""
         ancestors = tuple(
-            [Ancestor(found, None, None) if link is None else Ancestor(*link) for found, link in self.ancestors.items()]
+            [
+                Ancestor(item_id, None, None) if outcome is None else Ancestor(*outcome)
+                for item_id, outcome in self.ancestors.items()
+            ]
         )
         return ParticipantRecord(
             self.rollup, self.horizon, ancestors, self.known_height, tuple(self.certificates.values())
@@ -120,7 +133,7 @@ class Participant:
 
 
 class PendingItem:
-    """An admitted item with one place per rollup."""
+    """An admitted item. Exactly one of `bundle` and `message` is set."""
 
     __slots__ = (
         "_record",
@@ -154,58 +167,58 @@ class PendingItem:
         self.position = (context.height, index)
         decide_within = 0 if bundle is None else bundle.decide_within
         self.can_time_out = decide_within > 0
-        """Whether it touches a split rollup, so that it must be decided in time. # A21"""
+        """Only bundles that touch an external rollup can time out (A21)."""
         self.is_joint = self.can_time_out and bundle is not None and len(bundle.rollups) > 1
-        """Whether a split rollup and another one wait for each other. # A3"""
+        """Whether the bundle touches an external rollup and at least one other rollup (A3)."""
         self.deadline: Height = context.height + decide_within
         self.status = Status.PENDING
         self.participants: dict[RollupId, Participant] = {}
-        """Ascending by rollup."""
+        """Sorted by rollup."""
         self.deps: dict[Digest, Status | None] = {}
-        """How each dep ended; PENDING: it is waited for, None: it is unknown. # A16"""
+        """The status of each item that the bundle requires to commit. None means unknown (A16)."""
         self.held_fee = 0
-        """Kept of the payer's deposit until the decision. # A17"""
+        """The amount withheld from the payer's fee balance until the decision (A17)."""
         self.outputs: dict[int, Outputs] = {}
-        """What legs export, as far as other legs may read it. # A15"""
+        """The outputs known so far, by leg index. Collected only if the bundle has references (A15)."""
         self.sends = NO_SENDS if bundle is None else count_sends(bundle)
-        """Messages that it sends if it commits, by source. # A19"""
+        """The number of messages that the bundle sends if it commits, by source rollup (A19)."""
         self.has_references = bundle is not None and bundle.has_references
         self.progress_at_last_run: tuple[int, int] | None = None
-        """Ripe native places and known outputs when its native rollups were run last."""
+        """The numbers of ready embedded rollups and known outputs at the last run. Used to skip redundant runs."""
         self.work = 1 if bundle is None else bundle.work
-        """What running it takes."""
+        """The estimated execution cost (A3)."""
         self.is_queued = False
-        """Whether it waits in the work list."""
+        """Whether the item is in the coordinator's re-evaluation queue."""
         self._record: PendingRecord | None = None
 
     @property
     def is_ready(self) -> bool:
-        """Whether all that it rests on is settled, on every rollup."""
-        return all(place.unresolved_ancestors == 0 for place in self.participants.values())
+        """Whether the item's ancestors on all rollups are resolved."""
+        return all(participant.unresolved_ancestors == 0 for participant in self.participants.values())
 
     def get_failed_dep(self) -> Digest | None:
-        """Return the first dep that can not commit any more, or None. # A16"""
+        """Return the first dep that is aborted or unknown, if any."""
         for dep, status in self.deps.items():
             if status is not Status.COMMIT and status is not Status.PENDING:
                 return dep
         return None
 
     def get_pending_dep(self) -> Digest | None:
-        """Return the first dep that is waited for, or None."""
+        """Return the first undecided dep, if any."""
         return next((dep for dep, status in self.deps.items() if status is Status.PENDING), None)
 
-    def get_known_outputs(self) -> Mapping[int, Outputs]:
-        """Return the outputs that legs may refer to; none if no leg refers to any."""
-        return self.outputs if self.has_references else _NOTHING
+    def get_failures(self) -> tuple[LegFailure, ...]:
+        """Return the locally observed failures, sorted by rollup."""
+        return tuple([each.failure for each in self.participants.values() if each.failure is not None])
 
     def invalidate_record(self) -> None:
-        """Note that its description has changed."""
+        """Discard the cached record. Call this after changing any field that the record contains."""
         self._record = None
 
     def get_record(self) -> PendingRecord:
-        """Describe the entry as it is now."""
+        """Return the item's immutable record, which is cached so that unchanged items are not hashed again."""
         if self._record is None:
-            places = tuple([place.make_record() for place in self.participants.values()])
+            participants = tuple([participant.make_record() for participant in self.participants.values()])
             self._record = PendingRecord(
                 self.bundle,
                 self.message,
@@ -213,16 +226,16 @@ class PendingItem:
                 self.context.time_ms,
                 self.deadline,
                 self.status,
-                places,
+                participants,
             )
         return self._record
 
 
-def compute_access(entry: PendingItem, rollup: RollupId) -> Access:
-    """Return the keys that an item declares on a rollup: a bundle over all its legs there, a delivery one. # A7 A19"""
-    if entry.bundle is not None:
-        return _merge_access(entry.bundle, rollup)
-    return {} if entry.message is None else {make_credit_key(entry.message): AccessMode.WRITE}
+def compute_access(item: PendingItem, rollup: RollupId) -> Access:
+    """Return the merged access sets of a bundle's legs on the rollup, or the balance key of a delivery."""
+    if item.bundle is not None:
+        return _merge_access(item.bundle, rollup)
+    return {} if item.message is None else {make_credit_key(item.message): AccessMode.WRITE}
 
 
 def _merge_access(bundle: Bundle, rollup: RollupId) -> Access:

@@ -1,18 +1,23 @@
-"""Keep what is not settled: in log order, by rollup, by deadline and by what waits for it. # A8 A9 A16
+"""The coordinator's table of unresolved items, and the limits on its size (A3, A8, A9).
 
-Entries rest on earlier ones only, so nothing here can wait in a circle.
+An item can wait for an external rollup's verdict, for a dep (an item that it explicitly requires) or for its ancestors
+(earlier items with conflicting keys). It stays in the table until it is resolved, which means that it and all its
+ancestors are decided. Items only wait for earlier items, so they cannot deadlock.
+
+A new item passes through `make_*_item` and `check_capacity`, and then, if it has to wait, `find_ancestors` and `add`.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
+from enum import StrEnum
 
 from sequencer.execution.atomicity.access_index import AccessIndex
 from sequencer.execution.atomicity.pending_item import Participant, PendingItem, compute_access
 from sequencer.execution.atomicity.pending_record import ParticipantRecord, PendingRecord
-from sequencer.execution.atomicity.system_state import compute_hold
-from sequencer.execution.vm.builtin.conditions import BlockContext
+from sequencer.execution.atomicity.system_state import compute_max_fee
+from sequencer.execution.vm.interface import BlockContext
 from sequencer.types.bundle import Bundle
 from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.outcome import Reason, Rejection, Status
@@ -20,20 +25,29 @@ from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Digest, Height, RollupId
 
 EDGES_PER_SLOT = 16
-"""Direct ancestors that the unsettled items of a rollup may have on average before the last one comes.
-
-Describing them costs as much. Those of the last one are not asked for: that would be work for who may be refused.
-"""
-
+"""A rollup's budget of dependency edges, as a multiple of `max_pending_items_per_rollup`."""
 WORK_PER_SLOT = 16
-"""What running the unsettled items of a rollup may take on average before the last heavier one comes: a single
-certificate can set all of them free. # A3"""
+"""A rollup's budget of work, as a multiple of `max_pending_items_per_rollup`. Items up to this weight are exempt."""
 PARTNER_SHARE = 3
-"""Joint bundles of a rollup with the same partner that there may be per place that is left free. # A3"""
+"""The number of joint bundles that one partner may have per free slot, which gives it three quarters of the slots."""
+
+
+class PendingLimit(StrEnum):
+    """The five limits on a rollup's unresolved items, in the order in which they are checked (A3)."""
+
+    ITEMS = "items"
+    JOINT_BUNDLES = "joint_bundles"
+    """Bounds the bundles that touch an external rollup and at least one other rollup."""
+    PARTNER_SHARE = "partner_share"
+    """Prevents the joint bundles shared with one unresponsive external rollup, the partner, from taking all slots."""
+    WORK = "work"
+    """Bounds the execution that a single certificate can release."""
+    DEPENDENCY_EDGES = "dependency_edges"
+    """Bounds the size of the pending records, which list each item's direct ancestors."""
 
 
 class RollupBacklog:
-    """What is not settled on one rollup."""
+    """The unresolved items of one rollup, with one counter per `PendingLimit`."""
 
     def __init__(self, is_external: bool) -> None:
         self.is_external = is_external
@@ -41,231 +55,231 @@ class RollupBacklog:
         self.undecided: dict[Digest, PendingItem] = {}
         """In log order."""
         self.item_count = 0
-        """Undecided items, and aborted ones that rest on something here which is not settled."""
+        """Includes aborted items that still have an unresolved ancestor."""
         self.joint_count = 0
-        """Of these, bundles that touch a split rollup and more than one rollup."""
         self.joint_count_by_partner: Counter[RollupId | None] = Counter()
-        """The same ones by the other split rollup that they touch."""
         self.edge_count = 0
-        """Direct ancestors of all these, as at their admission."""
         self.work = 0
-        """What running all these takes."""
 
-    def add(self, place: Participant) -> None:
-        """List a place that is not settled."""
-        self.index.add(place)
+    def add(self, participant: Participant) -> None:
+        self.index.add(participant)
         self.item_count += 1
-        self.joint_count += place.item.is_joint
-        self.joint_count_by_partner[place.find_partner()] += place.item.is_joint
-        self.edge_count += len(place.ancestors)
-        self.work += place.item.work
-        if place.item.status is Status.PENDING:
-            self.undecided[place.item.id] = place.item
+        self.joint_count += participant.item.is_joint
+        self.joint_count_by_partner[participant.find_partner()] += participant.item.is_joint
+        self.edge_count += len(participant.ancestors)
+        self.work += participant.item.work
+        if participant.item.status is Status.PENDING:
+            self.undecided[participant.item.id] = participant.item
 
-    def remove(self, place: Participant) -> None:
-        """Forget a place that is settled."""
-        self.index.remove(place)
+    def remove(self, participant: Participant) -> None:
+        self.index.remove(participant)
         self.item_count -= 1
-        self.joint_count -= place.item.is_joint
-        self.joint_count_by_partner[place.find_partner()] -= place.item.is_joint
-        self.edge_count -= len(place.ancestors)
-        self.work -= place.item.work
+        self.joint_count -= participant.item.is_joint
+        self.joint_count_by_partner[participant.find_partner()] -= participant.item.is_joint
+        self.edge_count -= len(participant.ancestors)
+        self.work -= participant.item.work
+
+    def find_exceeded_limit(self, participant: Participant, parameters: Parameters) -> PendingLimit | None:
+        """Return the first limit that excludes a new item. This uses only counters, so a rejection is cheap."""
+        max_items = parameters.max_pending_items_per_rollup
+        if self.item_count >= max_items:
+            return PendingLimit.ITEMS
+        if participant.item.is_joint:
+            free_slots = parameters.max_joint_bundles_per_rollup - self.joint_count
+            if free_slots <= 0:
+                return PendingLimit.JOINT_BUNDLES
+            partner = participant.find_partner()
+            # mutant: partner_share_ignored
+            if partner is not None and self.joint_count_by_partner[partner] >= PARTNER_SHARE * free_slots:
+                return PendingLimit.PARTNER_SHARE
+        if participant.item.work > WORK_PER_SLOT and self.work >= WORK_PER_SLOT * max_items:
+            return PendingLimit.WORK
+        if participant.unresolved_ancestors and self.edge_count >= EDGES_PER_SLOT * max_items:
+            return PendingLimit.DEPENDENCY_EDGES
+        return None
 
 
 class PendingTable:
-    """Every item that is not settled on all its rollups."""
+    """All items that are unresolved on at least one rollup, indexed by id, rollup, deadline and dep."""
 
     def __init__(self, is_external: Mapping[RollupId, bool]) -> None:
         self.items: dict[Digest, PendingItem] = {}
-        """In log order; those decided already are links between others."""
-        self.rollups = {rollup: RollupBacklog(split) for rollup, split in is_external.items()}
+        """In log order. An aborted item stays while it has unresolved ancestors, to keep the graph connected."""
+        self.rollups = {rollup: RollupBacklog(external) for rollup, external in is_external.items()}
         self._due: defaultdict[Height, dict[Digest, PendingItem]] = defaultdict(dict)
-        """What is undecided, by deadline and then in log order."""
+        """Undecided bundles by deadline, in log order."""
         self._dependents: defaultdict[Digest, dict[Digest, PendingItem]] = defaultdict(dict)
-        """What is undecided, by the deps that it waits for and then in log order."""
+        """Undecided bundles by the id of each dep that they wait for, in log order."""
 
     def get_undecided(self, item_id: Digest) -> PendingItem | None:
-        """Return the entry, or None if there is none or it is decided."""
-        entry = self.items.get(item_id)
-        return entry if entry is not None and entry.status is Status.PENDING else None
+        """Return the item if it is in the table and undecided."""
+        item = self.items.get(item_id)
+        return item if item is not None and item.status is Status.PENDING else None
 
     def get_resolved_height(self, rollup: RollupId, height: Height) -> Height:
-        """Return the highest height up to `height` at or below which no item of the rollup is undecided. # A11"""
+        """Return the greatest height, at most `height`, up to which all items of the rollup are decided (A11)."""
         oldest = next(iter(self.rollups[rollup].undecided.values()), None)
         return height if oldest is None else min(height, oldest.context.height - 1)
 
     def is_independent(self, bundle: Bundle) -> bool:
-        """Tell whether the bundle surely waits for nothing: on no rollup, and for no dep."""
+        """Return whether the bundle certainly has nothing to wait for. This check ignores keys to be fast."""
         if bundle.decide_within:
             return False
         if not self.items:
             return True
-        is_alone = all(self.rollups[rollup].item_count == 0 for rollup in bundle.rollups)
-        return is_alone and not any(dep in self.items for dep in bundle.deps)
+        has_no_backlog = all(self.rollups[rollup].item_count == 0 for rollup in bundle.rollups)
+        return has_no_backlog and not any(dep in self.items for dep in bundle.deps)
 
     def make_bundle_item(self, bundle: Bundle, context: BlockContext, index: int) -> PendingItem:
-        """Return what a bundle would be at this position; of ancestors it knows only whether there are any."""
-        entry = PendingItem(bundle, None, context, index)
+        """Build the item for a bundle without adding it to the table."""
+        item = PendingItem(bundle, None, context, index)
         for rollup in bundle.rollups:
-            self._add_participant(entry, rollup)
-        return entry
+            self._add_participant(item, rollup)
+        return item
 
     def make_delivery_item(self, message: CrossRollupMessage, context: BlockContext, index: int) -> PendingItem:
-        """Return what a delivery would be at this position: an item of the destination alone. # A19"""
-        entry = PendingItem(None, message, context, index)
-        self._add_participant(entry, message.destination)
-        return entry
+        """Build the item for a delivery, whose only participant is the destination, without adding it (A19)."""
+        item = PendingItem(None, message, context, index)
+        self._add_participant(item, message.destination)
+        return item
 
-    def _add_participant(self, entry: PendingItem, rollup: RollupId) -> None:
-        listed = self.rollups[rollup]
-        place = entry.participants[rollup] = Participant(
-            entry, rollup, listed.is_external, compute_access(entry, rollup)
+    def _add_participant(self, item: PendingItem, rollup: RollupId) -> None:
+        backlog = self.rollups[rollup]
+        participant = item.participants[rollup] = Participant(
+            item, rollup, backlog.is_external, compute_access(item, rollup)
         )
         # mutant: ancestors_untracked.2
-        place.unresolved_ancestors = int(listed.index.has_conflict(place.access))
+        participant.unresolved_ancestors = int(backlog.index.has_conflict(participant.access))
 
-    def find_ancestors(self, entry: PendingItem) -> None:
-        """Let an entry of `make_entry` rest on its ancestors, of which there may be thousands.
+    def find_ancestors(self, item: PendingItem) -> None:
+        """Look up a new item's direct ancestors and derive its deadline.
 
-        So this is for what will be listed: whatever ends at its position is listed nowhere, and may come again at once.
+        There can be thousands, so call this only for an item that will be added. Otherwise an attacker could trigger
+        the search repeatedly with items that never count against the limits.
         """
-        for rollup, place in entry.participants.items():
+        for rollup, participant in item.participants.items():
             # mutant: ancestors_untracked.1
-            place.unlinked_ancestors = self.rollups[rollup].index.find_ancestors(place.access)
-            if place.unlinked_ancestors:
-                place.ancestors = dict.fromkeys([ancestor.item.id for ancestor in place.unlinked_ancestors])
-                place.unresolved_ancestors = len(place.unlinked_ancestors)
-        self._set_horizons(entry)
+            participant.unlinked_ancestors = self.rollups[rollup].index.find_ancestors(participant.access)
+            if participant.unlinked_ancestors:
+                participant.ancestors = dict.fromkeys([ancestor.item.id for ancestor in participant.unlinked_ancestors])
+                participant.unresolved_ancestors = len(participant.unlinked_ancestors)
+        self._set_horizons(item)
 
-    def _set_horizons(self, entry: PendingItem) -> None:
-        """A bundle of native rollups alone has no deadline but that of what it waits for. # A8"""
+    def _set_horizons(self, item: PendingItem) -> None:
+        """Propagate deadlines. An item that cannot time out inherits the latest deadline that it waits for (A8)."""
         horizons = {
-            place: max([ancestor.horizon for ancestor in place.unlinked_ancestors], default=0)
-            for place in entry.participants.values()
+            participant: max([ancestor.horizon for ancestor in participant.unlinked_ancestors], default=0)
+            for participant in item.participants.values()
         }
         # mutant: embedded_bundle_times_out.2
-        if not entry.can_time_out:
-            waited = [found.deadline for dep in entry.deps if (found := self.get_undecided(dep)) is not None]
-            entry.deadline = max([entry.deadline, *horizons.values(), *waited])
-        for place, horizon in horizons.items():
-            place.horizon = max(entry.deadline, horizon)
+        if not item.can_time_out:
+            dep_deadlines = [found.deadline for dep in item.deps if (found := self.get_undecided(dep)) is not None]
+            item.deadline = max([item.deadline, *horizons.values(), *dep_deadlines])
+        for participant, horizon in horizons.items():
+            participant.horizon = max(item.deadline, horizon)
 
-    def check_capacity(self, entry: PendingItem, parameters: Parameters) -> Rejection | None:
-        """Return why an entry of `make_entry` that would wait finds no room, or None. # A3"""
-        full = next((rollup for rollup, place in entry.participants.items() if self._is_full(place, parameters)), None)
+    def check_capacity(self, item: PendingItem, parameters: Parameters) -> Rejection | None:
+        """Return a rejection that names the limit if a new item would wait and one of its rollups is full."""
         # mutant: pending_limits_ignored
-        if full is None or not self.would_wait(entry):
+        if not self.would_wait(item):
             return None
-        return Rejection(Reason.PENDING_FULL, "item.body", f"rollup {full} has as many open items as are allowed")
+        for rollup, participant in item.participants.items():
+            limit = self.rollups[rollup].find_exceeded_limit(participant, parameters)
+            if limit is not None:
+                detail = f"rollup {rollup} has reached the pending limit '{limit}'; retry later"
+                return Rejection(Reason.PENDING_FULL, "item.body", detail)
+        return None
 
-    def _is_full(self, place: Participant, parameters: Parameters) -> bool:
-        """Tell whether the place would be one too many, by counts alone: its own ancestors are found later."""
-        listed = self.rollups[place.rollup]
-        if listed.item_count >= parameters.max_pending_items_per_rollup:
-            return True
-        if place.item.is_joint:
-            free = parameters.max_joint_bundles_per_rollup - listed.joint_count
-            partner = place.find_partner()
-            # mutant: partner_share_ignored
-            if free <= 0 or (partner is not None and listed.joint_count_by_partner[partner] >= PARTNER_SHARE * free):
-                return True
-        if place.item.work > WORK_PER_SLOT and listed.work >= WORK_PER_SLOT * parameters.max_pending_items_per_rollup:
-            return True
-        has_links_left = listed.edge_count < EDGES_PER_SLOT * parameters.max_pending_items_per_rollup
-        return not has_links_left and place.unresolved_ancestors > 0
+    def would_wait(self, item: PendingItem) -> bool:
+        """Return whether a new item touches an external rollup or has an undecided dep or an ancestor."""
+        return item.can_time_out or item.get_pending_dep() is not None or not item.is_ready
 
-    def would_wait(self, entry: PendingItem) -> bool:
-        """Tell whether an entry of `make_entry` can be decided only later than at its position. # A3"""
-        return entry.can_time_out or entry.get_pending_dep() is not None or not entry.is_ready
-
-    def add(self, entry: PendingItem) -> None:
-        """List an entry of `make_entry`, the newest of all, as far as it is not settled."""
-        self.items[entry.id] = entry
-        is_pending = entry.status is Status.PENDING
-        for place in entry.participants.values():
-            if is_pending or place.unresolved_ancestors:
-                self.rollups[place.rollup].add(place)
-                for ancestor in place.unlinked_ancestors:
-                    ancestor.dependents.append(place)
+    def add(self, item: PendingItem) -> None:
+        """Add an item that is later in the log than all others. Only a restored item can already be decided."""
+        self.items[item.id] = item
+        is_pending = item.status is Status.PENDING
+        for participant in item.participants.values():
+            if is_pending or participant.unresolved_ancestors:
+                self.rollups[participant.rollup].add(participant)
+                for ancestor in participant.unlinked_ancestors:
+                    ancestor.dependents.append(participant)
             else:
-                place.is_resolved = True
-            place.unlinked_ancestors = []
+                participant.is_resolved = True
+            participant.unlinked_ancestors = []
         if is_pending:
             # mutant: embedded_bundle_times_out.1
-            if entry.can_time_out:
-                self._due[entry.deadline][entry.id] = entry
-            for dep, status in entry.deps.items():
+            if item.can_time_out:
+                self._due[item.deadline][item.id] = item
+            for dep, status in item.deps.items():
                 if status is Status.PENDING:
-                    self._dependents[dep][entry.id] = entry
+                    self._dependents[dep][item.id] = item
 
     def find_due(self, height: Height) -> PendingItem | None:
-        """Return the first undecided entry in log order whose deadline is `height`, or None."""
+        """Return the earliest undecided bundle whose deadline is `height`, if any."""
         return next(iter(self._due[height].values()), None) if height in self._due else None
 
-    def on_decided(self, entry: PendingItem) -> list[PendingItem]:
-        """Note that a listed entry has its outcome; return those that have it as a dep."""
-        for rollup in entry.participants:
-            del self.rollups[rollup].undecided[entry.id]
-        self._unindex_deadline(entry)
-        self._unindex_deps(entry)
-        entry.invalidate_record()
-        return list(self._dependents.pop(entry.id, {}).values())
+    def on_decided(self, item: PendingItem) -> list[PendingItem]:
+        """Remove an item from the indexes of undecided items, and return the bundles that list it as a dep."""
+        for rollup in item.participants:
+            del self.rollups[rollup].undecided[item.id]
+        self._unindex_deadline(item)
+        self._unindex_deps(item)
+        item.invalidate_record()
+        return list(self._dependents.pop(item.id, {}).values())
 
-    def _unindex_deadline(self, entry: PendingItem) -> None:
-        """Drop what is decided at once: deadlines lie up to 256 heights ahead."""
-        due = self._due.get(entry.deadline, {})
-        due.pop(entry.id, None)
+    def _unindex_deadline(self, item: PendingItem) -> None:
+        due = self._due.get(item.deadline, {})
+        due.pop(item.id, None)
         if not due:
-            self._due.pop(entry.deadline, None)
+            self._due.pop(item.deadline, None)
 
-    def _unindex_deps(self, entry: PendingItem) -> None:
-        """Drop what is decided at once here, too: its other deps may be open as long."""
-        for dep, status in entry.deps.items():
+    def _unindex_deps(self, item: PendingItem) -> None:
+        for dep, status in item.deps.items():
             if status is Status.PENDING and dep in self._dependents:
-                self._dependents[dep].pop(entry.id, None)
+                self._dependents[dep].pop(item.id, None)
                 if not self._dependents[dep]:
                     del self._dependents[dep]
 
-    def resolve(self, place: Participant) -> list[Participant]:
-        """Forget a place that is settled; return those that rest on it."""
-        self.rollups[place.rollup].remove(place)
-        place.is_resolved = True
-        entry = place.item
-        if all(each.is_resolved for each in entry.participants.values()):
-            del self.items[entry.id]
-        followers, place.dependents = place.dependents, []
-        return followers
+    def resolve(self, participant: Participant) -> list[Participant]:
+        """Remove a resolved participant and return its dependents. The item leaves with its last participant."""
+        self.rollups[participant.rollup].remove(participant)
+        participant.is_resolved = True
+        item = participant.item
+        if all(each.is_resolved for each in item.participants.values()):
+            del self.items[item.id]
+        dependents, participant.dependents = participant.dependents, []
+        return dependents
 
 
 def restore_table(
     is_external: Mapping[RollupId, bool], records: Iterable[PendingRecord], parameters: Parameters
 ) -> PendingTable:
-    """Return the table that described itself in `records`, which are in log order."""
+    """Rebuild a table from its records, which must be in log order."""
     table = PendingTable(is_external)
     for record in records:
-        entry = PendingItem(record.bundle, record.message, BlockContext(record.height, record.time_ms), record.index)
-        entry.deadline, entry.status = record.deadline, record.status
+        item = PendingItem(record.bundle, record.message, BlockContext(record.height, record.time_ms), record.index)
+        item.deadline, item.status = record.deadline, record.status
         if record.bundle is not None and record.status is Status.PENDING:
-            entry.held_fee = compute_hold(record.bundle, parameters)
-            open_deps = [dep for dep in record.bundle.deps if table.get_undecided(dep) is not None]
-            entry.deps = dict.fromkeys(open_deps, Status.PENDING)  # the others have committed, or it were decided
-        for described in record.participants:
-            _restore_participant(table, entry, described)
-        table.add(entry)
+            item.held_fee = compute_max_fee(record.bundle, parameters)
+            pending_deps = [dep for dep in record.bundle.deps if table.get_undecided(dep) is not None]
+            # The remaining deps have committed, because a failed dep would have aborted the bundle.
+            item.deps = dict.fromkeys(pending_deps, Status.PENDING)
+        for stored in record.participants:
+            _restore_participant(table, item, stored)
+        table.add(item)
     return table
 
 
-def _restore_participant(table: PendingTable, entry: PendingItem, described: ParticipantRecord) -> None:
-    """A place with nothing unsettled before it, of an entry that is decided, is settled itself."""
-    rollup = described.rollup
-    access, is_external = compute_access(entry, rollup), table.rollups[rollup].is_external
-    place = entry.participants[rollup] = Participant(entry, rollup, is_external, access)
-    place.horizon, place.known_height = described.horizon, described.known_height
-    place.certificates = {statement.assumption: statement for statement in described.certificates}
-    for ancestor_id, status, assumption in described.ancestors:
+def _restore_participant(table: PendingTable, item: PendingItem, stored: ParticipantRecord) -> None:
+    rollup = stored.rollup
+    access, is_external = compute_access(item, rollup), table.rollups[rollup].is_external
+    participant = item.participants[rollup] = Participant(item, rollup, is_external, access)
+    participant.horizon, participant.known_height = stored.horizon, stored.known_height
+    participant.certificates = {attestation.assumption: attestation for attestation in stored.certificates}
+    for ancestor_id, status, assumption in stored.ancestors:
         if status is not None and assumption is not None:
-            place.ancestors[ancestor_id] = (ancestor_id, status, assumption)
+            participant.ancestors[ancestor_id] = (ancestor_id, status, assumption)
         else:
-            place.ancestors[ancestor_id] = None
-            place.unlinked_ancestors.append(table.items[ancestor_id].participants[rollup])
-    place.unresolved_ancestors = len(place.unlinked_ancestors)
+            participant.ancestors[ancestor_id] = None
+            participant.unlinked_ancestors.append(table.items[ancestor_id].participants[rollup])
+    participant.unresolved_ancestors = len(participant.unlinked_ancestors)

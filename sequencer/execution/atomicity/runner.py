@@ -1,8 +1,8 @@
-"""Run bundles on the settled states of the rollups that this node executes. # A10 A11 A12
+"""Runs, reverts and commits bundles on the VMs of the locally executed rollups, on behalf of the coordinator.
 
-A native rollup's verdict comes from running it here. The writes stay only if the bundle commits; a
-bundle that commits later than it was tried is run again then, on the same values: whatever
-could change them rests on it and waits. # A7
+Every node executes the embedded rollups, and an executor also executes its external rollup. A bundle's writes are
+reverted unless it commits immediately. If it commits later, it runs again with the same result, because every item that
+could change its keys has waited for it (A7, A11).
 """
 
 from __future__ import annotations
@@ -14,10 +14,8 @@ from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.errors import InvariantViolation
 from sequencer.execution.atomicity.pending_item import Participant, PendingItem
 from sequencer.execution.messaging.deliveries import apply_delivery
-from sequencer.execution.vm.builtin.conditions import BlockContext
-from sequencer.execution.vm.builtin.interpreter import OperationTable
-from sequencer.execution.vm.evaluation import Evaluation, Outputs, evaluate, make_rollup_result
-from sequencer.state.journal import Journal
+from sequencer.execution.vm.evaluation import NO_OUTPUTS, Evaluation, evaluate, make_rollup_result
+from sequencer.execution.vm.interface import VM, BlockContext, Outputs
 from sequencer.types.attestation import Verdict
 from sequencer.types.bundle import Bundle
 from sequencer.types.cross_rollup import CrossRollupMessage
@@ -25,114 +23,119 @@ from sequencer.types.primitives import RollupId
 
 
 class TentativeRun(NamedTuple):
-    """A bundle run on some rollups, whose journals can go back to what they were."""
+    """A run of a bundle whose writes are in the VMs and can still be reverted."""
 
     evaluation: Evaluation
-    journals: Mapping[RollupId, Journal]
-    marks: tuple[int, ...]
+    vms: Mapping[RollupId, VM]
+    checkpoints: tuple[int, ...]
 
     def revert(self) -> None:
-        """Take all writes back."""
+        """Undo the run on every rollup."""
         # mutant: abort_skips_a_rollup
-        for journal, mark in zip(self.journals.values(), self.marks, strict=True):
-            journal.revert(mark)
+        for vm, checkpoint in zip(self.vms.values(), self.checkpoints, strict=True):
+            vm.revert(checkpoint)
 
 
 class BundleRunner:
-    """The journals of one block over all rollups that are executed here."""
+    """Holds the current block's VMs and runs bundles on subsets of them."""
 
-    def __init__(self, machines: Mapping[RollupId, OperationTable], frozen: Iterable[RollupId] = ()) -> None:
-        """`machines` are those of the rollups that are executed here."""
-        self._machines = machines
-        self._journals: Mapping[RollupId, Journal] = {}
-        self.frozen: set[RollupId] = set(frozen)
-        """Split rollups whose executors certified what is wrong: nothing acts on their state any more. # A12"""
+    def __init__(self) -> None:
+        self._vms: Mapping[RollupId, VM] = {}
+        self.frozen: set[RollupId] = set()
+        """External rollups that this node stopped executing because a certificate contradicted its result (A12)."""
 
-    def begin(self, journals: Mapping[RollupId, Journal]) -> None:
-        """Use these journals from now on; namespaces without one are not executed here."""
-        self._journals = journals
+    def begin(self, vms: Mapping[RollupId, VM]) -> None:
+        """Switch to the VMs of a new block."""
+        self._vms = vms
 
-    def is_local(self, place: Participant) -> bool:
-        """Tell whether the place's rollup is executed here."""
-        return place.rollup in self._journals and place.rollup not in self.frozen
+    def is_local(self, rollup: RollupId) -> bool:
+        """Return whether this node executes the rollup."""
+        return rollup in self._vms and rollup not in self.frozen
 
-    def run_embedded(self, entry: PendingItem, bundle: Bundle) -> TentativeRun:
-        """Run the legs of every native rollup that owes its verdict and on which nothing is waited for.
+    def run_embedded(self, item: PendingItem, bundle: Bundle) -> TentativeRun:
+        """Run the embedded rollups that have no verdict yet and no unresolved ancestors.
 
-        With the last ones run all, so that the writes stand if the bundle commits.
+        Once all embedded rollups are ready, all of them run, so that a commit can reuse the writes.
         """
-        natives = [place for place in entry.participants.values() if not place.is_external]
-        places = [place for place in natives if place.unresolved_ancestors == 0]
-        if len(places) < len(natives):
-            places = [place for place in places if place.verdict is None]
-        return self._run(entry, bundle, places)
+        embedded = [participant for participant in item.participants.values() if not participant.is_external]
+        participants = [participant for participant in embedded if participant.unresolved_ancestors == 0]
+        if len(participants) < len(embedded):
+            participants = [participant for participant in participants if participant.verdict is None]
+        return self._run(item, bundle, participants)
 
-    def run_local(self, entry: PendingItem, bundle: Bundle) -> TentativeRun:
-        """Run the legs of every rollup that is executed here and note what each says, whatever is waited for."""
-        places = [place for place in entry.participants.values() if self.is_local(place)]
-        trial = self._run(entry, bundle, places)
-        for place in places:
-            place.record_verdict(trial.evaluation)
-        return trial
+    def run_local(self, item: PendingItem, bundle: Bundle) -> TentativeRun:
+        """Run every locally executed rollup, ignoring ancestors, and record the verdicts. Used by dry runs."""
+        participants = [participant for participant in item.participants.values() if self.is_local(participant.rollup)]
+        run = self._run(item, bundle, participants)
+        for participant in participants:
+            participant.record_verdict(run.evaluation)
+        return run
 
-    def explain(self, entry: PendingItem, bundle: Bundle) -> None:
-        """Find for people what split rollups that are executed here refused for; changes nothing."""
-        for place in entry.participants.values():
-            if place.is_external and place.verdict is Verdict.NO and place.failure is None and self.is_local(place):
-                trial = self._run(entry, bundle, (place,))
-                place.failure = trial.evaluation.failures.get(place.rollup)
-                trial.revert()
+    def explain(self, item: PendingItem, bundle: Bundle) -> None:
+        """Reproduce a certified NO locally, if possible, to obtain the failure's details. The state is unchanged."""
+        for participant in item.participants.values():
+            if (
+                participant.is_external
+                and participant.verdict is Verdict.NO
+                and participant.failure is None
+                and self.is_local(participant.rollup)
+            ):
+                run = self._run(item, bundle, (participant,))
+                participant.failure = run.evaluation.failures.get(participant.rollup)
+                run.revert()
 
     def run_independent(self, bundle: Bundle, block: BlockContext) -> TentativeRun:
-        """Run a bundle of native rollups alone that rests on nothing."""
-        journals = {rollup: self._journals[rollup] for rollup in bundle.rollups}
-        marks = tuple([journal.checkpoint() for journal in journals.values()])
-        return TentativeRun(evaluate(bundle, journals, self._machines, block), journals, marks)
+        """Run all legs of a bundle that touches only embedded rollups and has nothing to wait for."""
+        return self._run_rollups(bundle, bundle.rollups, block, NO_OUTPUTS)
 
-    def _run(self, entry: PendingItem, bundle: Bundle, places: Iterable[Participant]) -> TentativeRun:
-        journals = {place.rollup: self._journals[place.rollup] for place in places}
-        marks = tuple([journal.checkpoint() for journal in journals.values()])
-        return TentativeRun(
-            evaluate(bundle, journals, self._machines, entry.context, entry.get_known_outputs()), journals, marks
+    def _run(self, item: PendingItem, bundle: Bundle, participants: Iterable[Participant]) -> TentativeRun:
+        return self._run_rollups(
+            bundle, [participant.rollup for participant in participants], item.context, item.outputs
         )
 
-    def commit(self, entry: PendingItem, bundle: Bundle, trial: TentativeRun | None) -> list[Outputs | None]:
-        """Make all writes of a bundle act, on every rollup that is executed here; return what each leg exports.
+    def _run_rollups(
+        self, bundle: Bundle, rollups: Iterable[RollupId], block: BlockContext, known_outputs: Mapping[int, Outputs]
+    ) -> TentativeRun:
+        vms = {rollup: self._vms[rollup] for rollup in rollups}
+        checkpoints = tuple([vm.checkpoint() for vm in vms.values()])
+        return TentativeRun(evaluate(bundle, vms, block, known_outputs), vms, checkpoints)
 
-        `trial` has run on some of its native rollups just now.
+    def commit(self, item: PendingItem, bundle: Bundle, run: TentativeRun | None) -> list[Outputs | None]:
+        """Apply a bundle to every locally executed rollup and return the outputs by leg.
+
+        `run` is the bundle's latest run if it has not been reverted. It is reused if it covers all embedded rollups.
         """
-        natives = [place for place in entry.participants.values() if not place.is_external]
-        if natives and (trial is None or len(trial.journals) < len(natives)):
-            if trial is not None:
-                trial.revert()
-            trial = self._run(entry, bundle, natives)
-            if trial.evaluation.failures:
-                raise InvariantViolation(f"bundle {entry.id.hex()} says NO after it has said YES")
-        exported: list[Outputs | None] = [None] * len(bundle.legs) if trial is None else trial.evaluation.outputs
-        for place in entry.participants.values():
-            if place.is_external and self.is_local(place):
-                self._commit_external(entry, bundle, place, exported)
+        embedded = [participant for participant in item.participants.values() if not participant.is_external]
+        if embedded and (run is None or len(run.vms) < len(embedded)):
+            if run is not None:
+                run.revert()
+            run = self._run(item, bundle, embedded)
+            if run.evaluation.failures:
+                raise InvariantViolation(f"bundle {item.id.hex()} failed on commit although all its verdicts were YES")
+        exported: list[Outputs | None] = [None] * len(bundle.legs) if run is None else run.evaluation.outputs
+        for participant in item.participants.values():
+            if participant.is_external and self.is_local(participant.rollup):
+                self._commit_external(item, bundle, participant, exported)
         return exported
 
     def deliver(self, message: CrossRollupMessage) -> None:
-        """Let a message arrive, as far as its rollups are executed here. # A19"""
+        """Apply a message delivery to whichever of its two rollups this node executes (A19)."""
         ends = (message.source, message.destination)
-        here = {rollup: self._journals[rollup] for rollup in ends if rollup in self._journals.keys() - self.frozen}
-        apply_delivery(here, message)
+        apply_delivery({rollup: self._vms[rollup] for rollup in ends if self.is_local(rollup)}, message)
 
     def _commit_external(
-        self, entry: PendingItem, bundle: Bundle, place: Participant, exported: list[Outputs | None]
+        self, item: PendingItem, bundle: Bundle, participant: Participant, exported: list[Outputs | None]
     ) -> None:
-        """Apply what the executors certified, or freeze: a part of a bundle is never shown. # A12"""
-        rollup = place.rollup
-        trial = self._run(entry, bundle, (place,))
-        result = make_rollup_result(bundle, rollup, trial.evaluation)
-        certified = place.certificates.get(place.final_assumption or ZERO_DIGEST)
+        """Apply the legs of an external rollup, or freeze it if the result differs from the certificate (A12)."""
+        rollup = participant.rollup
+        run = self._run(item, bundle, (participant,))
+        result = make_rollup_result(bundle, rollup, run.evaluation)
+        certified = participant.certificates.get(participant.final_assumption or ZERO_DIGEST)
         if certified is None or (result.verdict, result.outputs) != (certified.verdict, certified.outputs):
-            trial.revert()
+            run.revert()
             # mutant: diverged_rollup_not_frozen
             self.frozen.add(rollup)
             return
         for index, leg in enumerate(bundle.legs):
             if leg.rollup == rollup:
-                exported[index] = trial.evaluation.outputs[index]
+                exported[index] = run.evaluation.outputs[index]

@@ -1,8 +1,13 @@
-"""Own sequences and fees: the system state decides who is taken in, and what it costs. # A3 A4 A6 A17
+"""Sequence numbers, fees and the status of external rollups (A3, A6, A17).
 
-It lives under namespace 0 of the exec root, in the same tree as any rollup's state:
-sequence/<hex payer>/<channel>, deposit/<hex payer>, held, burned, and of split rollups
-suspended/<id> and certified/<id>.
+These values are in the system state, namespace 0, which is committed and provable like a rollup's state:
+
+    sequence/<hex payer>/<channel>   the next sequence number; a payer's channels are independent
+    deposit/<hex payer>              the payer's fee balance
+    held                             the total withheld for pending bundles
+    burned                           the total of all fees paid
+    suspended/<rollup>               the height at which a timeout suspended an external rollup
+    certified/<rollup>               the height of an external rollup's latest certified roots
 """
 
 from __future__ import annotations
@@ -21,84 +26,84 @@ HELD_KEY = "held"
 
 
 def make_sequence_key(payer: Address, channel: int) -> str:
-    """Return the key of the next expected sequence of a payer's channel."""
     return f"sequence/{payer.hex()}/{channel}"
 
 
 def make_fee_balance_key(payer: Address) -> str:
-    """Return the key of a payer's deposit."""
     return f"deposit/{payer.hex()}"
 
 
 def make_genesis_entries(genesis: Genesis) -> list[tuple[str, StateValue]]:
-    """Return the system state at height 0; raises `LocalError` if all deposits together exceed u64."""
+    """Return the initial system state, or raise `LocalError` if the sum of all fee balances exceeds a u64."""
     total = sum(amount for _, amount in genesis.fee_balances)
     if total > U64_MAX:
-        raise LocalError(f"genesis.deposits: add up to {total}, at most {U64_MAX} can ever be burned")
+        raise LocalError(f"genesis.fee_balances: the total is {total}, above the limit of {U64_MAX}")
     return [(make_fee_balance_key(address), amount) for address, amount in genesis.fee_balances if amount > 0]
 
 
 def compute_fee(bundle: Bundle, parameters: Parameters, heights_pending: int = 0) -> int:
-    """Return base + operations + rollups × heights pending, of which native bundles pay none. # A17"""
+    """Return the full fee. Only bundles that touch an external rollup pay for the heights spent pending."""
     fee = parameters.fee_base + parameters.fee_per_operation * bundle.operation_count
     if heights_pending and bundle.decide_within:
         fee += parameters.fee_per_rollup_height * len(bundle.rollups) * min(heights_pending, bundle.decide_within)
     return fee
 
 
-def compute_hold(bundle: Bundle, parameters: Parameters) -> int:
-    """Return what is kept of the deposit until the decision: the most that it can cost. # A17"""
+def compute_max_fee(bundle: Bundle, parameters: Parameters) -> int:
+    """Return the bundle's maximum fee, which is withheld while it is pending."""
     return compute_fee(bundle, parameters, bundle.decide_within)
 
 
-def check_admission(bundle: Bundle, height: Height, expected_sequence: int, deposit: int, fee: int) -> Rejection | None:
-    """Return why the bundle is not taken in at `height`, or None. # A3"""
+def check_admission(bundle: Bundle, height: Height, expected_sequence: int, balance: int, fee: int) -> Rejection | None:
+    """Check the sequence number, the validity window and the fee balance, and return the first failure."""
     # mutant: replay_accepted, sequence_reused
     if bundle.sequence < expected_sequence:
-        return Rejection(Reason.SEQUENCE_USED, "item.body.sequence", f"is used, the next is {expected_sequence}")
+        return Rejection(
+            Reason.SEQUENCE_USED, "item.body.sequence", f"was already used; the next is {expected_sequence}"
+        )
     if bundle.sequence > expected_sequence:
-        return Rejection(Reason.SEQUENCE_GAP, "item.body.sequence", f"the next is {expected_sequence}")
+        return Rejection(Reason.SEQUENCE_GAP, "item.body.sequence", f"is too high; the next is {expected_sequence}")
     if height < bundle.valid_from:
         return Rejection(Reason.NOT_YET_VALID, "item.body.valid_from", f"is above height {height}")
     if height > bundle.valid_until:
         return Rejection(Reason.EXPIRED, "item.body.valid_until", f"is below height {height}")
-    if deposit < fee:
-        return Rejection(Reason.UNFUNDED, "item.body.payer", f"has a deposit of {deposit}, the fee is {fee}")
+    if balance < fee:
+        return Rejection(Reason.UNFUNDED, "item.body.payer", f"has a fee balance of {balance} but needs {fee}")
     return None
 
 
 def admit_and_charge(system: Journal, bundle: Bundle, height: Height, fee: int) -> Rejection | None:
-    """Consume the sequence and burn the fee of a bundle that is decided at once; or change nothing and say why. # A6"""
-    sequence_key, deposit_key = make_sequence_key(bundle.payer, bundle.channel), make_fee_balance_key(bundle.payer)
-    deposit = get_amount(system, deposit_key)
-    rejection = check_admission(bundle, height, get_amount(system, sequence_key), deposit, fee)
+    """Run `check_payer`, `consume_sequence` and `burn_fee` in one step. A rejected bundle changes nothing."""
+    sequence_key, balance_key = make_sequence_key(bundle.payer, bundle.channel), make_fee_balance_key(bundle.payer)
+    balance = get_amount(system, balance_key)
+    rejection = check_admission(bundle, height, get_amount(system, sequence_key), balance, fee)
     if rejection is None:
         system.set(sequence_key, bundle.sequence + 1)
         # mutant: fee_not_burned
-        system.set(deposit_key, deposit - fee)
+        system.set(balance_key, balance - fee)
         system.set(BURNED_KEY, get_amount(system, BURNED_KEY) + fee)
     return rejection
 
 
-def check_payer(system: Journal, bundle: Bundle, height: Height, hold: int) -> Rejection | None:
-    """Return why the bundle is not taken in at this position, or None; changes nothing. # A3"""
+def check_payer(system: Journal, bundle: Bundle, height: Height, max_fee: int) -> Rejection | None:
+    """Run `check_admission` with the payer's current sequence number and fee balance."""
     sequence = get_amount(system, make_sequence_key(bundle.payer, bundle.channel))
-    return check_admission(bundle, height, sequence, get_amount(system, make_fee_balance_key(bundle.payer)), hold)
+    return check_admission(bundle, height, sequence, get_amount(system, make_fee_balance_key(bundle.payer)), max_fee)
 
 
 def consume_sequence(system: Journal, bundle: Bundle) -> None:
-    """Take the bundle in: its sequence is used, whatever the outcome. # A6"""
+    """Advance the payer's sequence number. This happens at admission, so an aborted bundle cannot be replayed."""
     system.set(make_sequence_key(bundle.payer, bundle.channel), bundle.sequence + 1)
 
 
 def hold_fee(system: Journal, payer: Address, amount: int) -> None:
-    """Keep an amount of the deposit until the decision. # A17"""
+    """Withhold an amount from the payer's fee balance until the bundle is decided."""
     _add(system, make_fee_balance_key(payer), -amount)
     _add(system, HELD_KEY, amount)
 
 
 def burn_fee(system: Journal, payer: Address, fee: int, held: int) -> None:
-    """Burn the fee of a decided bundle and give back the rest of what was held. # A17"""
+    """Burn a decided bundle's fee and release the amount that was `held` for it."""
     if held:
         _add(system, HELD_KEY, -held)
     # mutant: no_refund
@@ -111,36 +116,33 @@ def _add(system: Journal, key: str, amount: int) -> None:
 
 
 def get_suspension(system: Journal, rollup: RollupId) -> Height:
-    """Return the height at which a split rollup was suspended; 0 if it is not. # A13"""
+    """Return the height at which the rollup was suspended, or 0 if it is not suspended (A13)."""
     return get_amount(system, make_suspended_key(rollup))
 
 
 def set_suspension(system: Journal, rollup: RollupId, height: Height) -> None:
-    """Suspend a rollup at a height; 0 lifts it. # A13"""
+    """Suspend the rollup at `height`. A height of 0 lifts the suspension."""
     system.set(make_suspended_key(rollup), height)
 
 
 def make_suspended_key(rollup: RollupId) -> str:
-    """Return the key of the height at which a split rollup was suspended."""
     return f"suspended/{rollup}"
 
 
 def get_certified_height(system: Journal, rollup: RollupId) -> Height:
-    """Return the height of the newest certified row of a split rollup; 0 is the genesis. # A11"""
+    """Return the height of the rollup's latest certified roots, or 0 if there are none (A11)."""
     return get_amount(system, make_certified_key(rollup))
 
 
 def set_certified_height(system: Journal, rollup: RollupId, height: Height) -> None:
-    """Note the height of a row that the log has certified."""
     system.set(make_certified_key(rollup), height)
 
 
 def make_certified_key(rollup: RollupId) -> str:
-    """Return the key of the height of a split rollup's newest certified row."""
     return f"certified/{rollup}"
 
 
 def get_amount(system: Journal, key: str) -> int:
-    """Return the amount under a key of the system state, which holds nothing else."""
+    """Return the integer under a key, or 0 if it is absent."""
     value = system.get(key)
     return value if isinstance(value, int) else 0

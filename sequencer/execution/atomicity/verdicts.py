@@ -1,7 +1,8 @@
-"""Find the verdicts on a bundle that count by now. # A8 A9
+"""Collects the YES or NO of each rollup on a bundle, whenever the coordinator evaluates the bundle (A8, A9).
 
-A rollup is heard only when all that the bundle rests on there is settled: a native one by running
-it, a split one by the certificate whose assumption is what came true.
+A rollup's verdict is due once the earlier conflicting items on that rollup, the ancestors, are resolved. An embedded
+rollup is then run locally. For an external rollup, the ancestors' outcomes and the inputs from other rollups are hashed
+into the final assumption, and only the executor certificate with that assumption counts.
 """
 
 from __future__ import annotations
@@ -14,84 +15,86 @@ from sequencer.types.bundle import Bundle
 from sequencer.types.primitives import Height
 
 
-def collect_verdicts(
-    entry: PendingItem, bundle: Bundle, settlement: BundleRunner, height: Height
-) -> TentativeRun | None:
-    """Note in the entry's places every verdict that counts now.
+def collect_verdicts(item: PendingItem, bundle: Bundle, runner: BundleRunner, height: Height) -> TentativeRun | None:
+    """Record every available verdict in the item's participants.
 
-    Returns the run of its native rollups, if there was one: its writes are in the journals still.
+    One rollup's outputs can unblock another's legs, so this repeats until no new certificate applies. It returns the
+    last run of the embedded rollups, if any, which the caller must commit or revert.
     """
-    trial: TentativeRun | None = None
+    run: TentativeRun | None = None
     while True:
-        if _should_run_embedded(entry):
-            if trial is not None:
-                trial.revert()
-            trial = settlement.run_embedded(entry, bundle)
-            _record_embedded_verdicts(entry, bundle, trial)
-            entry.progress_at_last_run = _get_progress(entry)
-        has_moved = False
-        for place in entry.participants.values():
-            if place.is_external and _is_verdict_due(place):
-                has_moved |= _accept_certified_verdict(entry, bundle, place, height)
-        if not (has_moved and entry.has_references):
-            return trial
+        if _should_run_embedded(item):
+            if run is not None:
+                run.revert()
+            run = runner.run_embedded(item, bundle)
+            _record_embedded_verdicts(item, bundle, run)
+            item.progress_at_last_run = _get_progress(item)
+        has_new_verdict = False
+        for participant in item.participants.values():
+            if participant.is_external and _is_verdict_due(participant):
+                has_new_verdict |= _accept_certified_verdict(item, bundle, participant, height)
+        if not (has_new_verdict and item.has_references):
+            return run
 
 
-def _should_run_embedded(entry: PendingItem) -> bool:
-    """Tell whether a native rollup owes its verdict, and more is known than when it was run last."""
-    is_owed = any(_is_verdict_due(place) and not place.is_external for place in entry.participants.values())
-    return is_owed and entry.progress_at_last_run != _get_progress(entry)
-
-
-def _get_progress(entry: PendingItem) -> tuple[int, int]:
-    """Return how much a run of the native rollups has to go on: ripe places and outputs of legs; both only grow."""
-    return sum(place.unresolved_ancestors == 0 and not place.is_external for place in entry.participants.values()), len(
-        entry.outputs
+def _should_run_embedded(item: PendingItem) -> bool:
+    """Return whether an embedded verdict is due and the bundle has made progress since its last run."""
+    is_due = any(
+        _is_verdict_due(participant) and not participant.is_external for participant in item.participants.values()
     )
+    return is_due and item.progress_at_last_run != _get_progress(item)
 
 
-def _is_verdict_due(place: Participant) -> bool:
+def _get_progress(item: PendingItem) -> tuple[int, int]:
+    """Return the numbers of ready embedded rollups and of legs with known outputs. Both only increase."""
+    ready = sum(each.unresolved_ancestors == 0 and not each.is_external for each in item.participants.values())
+    return ready, len(item.outputs)
+
+
+def _is_verdict_due(participant: Participant) -> bool:
     # mutant: prediction_as_outcome
-    return place.unresolved_ancestors == 0 and place.verdict is None
+    return participant.unresolved_ancestors == 0 and participant.verdict is None
 
 
-def _record_embedded_verdicts(entry: PendingItem, bundle: Bundle, trial: TentativeRun) -> None:
-    for rollup in trial.journals:
-        entry.participants[rollup].record_verdict(trial.evaluation)
-    if entry.has_references:
+def _record_embedded_verdicts(item: PendingItem, bundle: Bundle, run: TentativeRun) -> None:
+    for rollup in run.vms:
+        item.participants[rollup].record_verdict(run.evaluation)
+    if item.has_references:
         for index, leg in enumerate(bundle.legs):
-            outputs = trial.evaluation.outputs[index]
-            if leg.rollup in trial.journals and outputs is not None:
-                entry.outputs[index] = outputs
+            outputs = run.evaluation.outputs[index]
+            if leg.rollup in run.vms and outputs is not None:
+                item.outputs[index] = outputs
 
 
-def _accept_certified_verdict(entry: PendingItem, bundle: Bundle, place: Participant, height: Height) -> bool:
-    """Take the certificate with the assumption that came true; tells whether there is one."""
-    if place.final_assumption is None:
-        inputs = _get_inputs(entry, bundle, place)
+def _accept_certified_verdict(item: PendingItem, bundle: Bundle, participant: Participant, height: Height) -> bool:
+    """Adopt the verdict and outputs certified under the final assumption, and return whether there were any."""
+    if participant.final_assumption is None:
+        inputs = _get_inputs(item, bundle, participant)
         if inputs is None:
             return False
-        place.final_assumption = compute_assumption(place.get_links(), inputs)
-        if place.known_height is None:
-            place.known_height = height
-            entry.invalidate_record()
+        participant.final_assumption = compute_assumption(participant.get_ancestor_outcomes(), inputs)
+        if participant.known_height is None:
+            participant.known_height = height
+            item.invalidate_record()
     # mutant: assumption_ignored
-    statement = place.certificates.get(place.final_assumption)
-    if statement is None:
+    attestation = participant.certificates.get(participant.final_assumption)
+    if attestation is None:
         return False
-    place.verdict, place.reason = statement.verdict, statement.reason
-    if statement.verdict is Verdict.YES and entry.has_references:
+    participant.verdict, participant.reason = attestation.verdict, attestation.reason
+    if attestation.verdict is Verdict.YES and item.has_references:
         for index, leg in enumerate(bundle.legs):
-            if leg.rollup == place.rollup:
-                entry.outputs[index] = {name: amount for at, name, amount in statement.outputs if at == index}
+            if leg.rollup == participant.rollup:
+                item.outputs[index] = {
+                    name: amount for leg_index, name, amount in attestation.outputs if leg_index == index
+                }
     return True
 
 
-def _get_inputs(entry: PendingItem, bundle: Bundle, place: Participant) -> tuple[LegOutput, ...] | None:
-    """Return the outputs of other rollups that the legs refer to; None while one is not known. # A15"""
-    if not entry.has_references:
+def _get_inputs(item: PendingItem, bundle: Bundle, participant: Participant) -> tuple[LegOutput, ...] | None:
+    """Return the outputs of other rollups that this rollup's legs reference, or None if one is unknown (A15)."""
+    if not item.has_references:
         return ()
-    inputs = bundle.inputs.get(place.rollup, ())
-    if any(leg not in entry.outputs for leg, _ in inputs):
+    inputs = bundle.inputs.get(participant.rollup, ())
+    if any(leg not in item.outputs for leg, _ in inputs):
         return None
-    return select_outputs(inputs, entry.outputs)
+    return select_outputs(inputs, item.outputs)

@@ -1,0 +1,1 @@
+"""Block-level execution: `engine.ExecutionEngine` with its commitments, queries and snapshots."""

@@ -1,15 +1,19 @@
-"""Apply one block's items in slices, on states that nobody sees before the block is finished."""
+"""Incremental execution of one block, driven by `ExecutionEngine`.
+
+A block runs in bounded steps so that the node can handle consensus messages in between. Steps are measured in work
+units, where a simple transaction is one unit. The intermediate states are not visible to queries.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from pyrsistent import PMap
 
 from sequencer.execution.atomicity.coordinator import Coordinator
 from sequencer.execution.engine.commitments import BlockLeaves
 from sequencer.execution.messaging.outbox import OutboxTracker
-from sequencer.execution.vm.builtin.conditions import BlockContext
+from sequencer.execution.vm.interface import VM, BlockContext
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import StateTree
 from sequencer.types.block import BlockHeader
@@ -18,57 +22,60 @@ from sequencer.types.outcome import ItemResult
 from sequencer.types.primitives import SYSTEM_NAMESPACE, RollupId
 
 WORK_PER_FLUSH = 256
-"""Work done (`get_work`), when nobody waits, between two times that its writes are folded into the states."""
+"""The step size that `BlockRun.end` uses for any remaining work."""
 
 
 class BlockRun:
-    """One block between `begin` and `finish`."""
+    """The VMs, results and Merkle leaves of the block that is being executed."""
 
     def __init__(
         self,
-        automaton: Coordinator,
-        mail: OutboxTracker,
+        coordinator: Coordinator,
+        outboxes: OutboxTracker,
         states: PMap[RollupId, StateTree],
+        vms: Mapping[RollupId, VM],
         header: BlockHeader,
         items: Sequence[tuple[bytes, CheckedItem]],
     ) -> None:
         self.header = header
         self.states = states
+        """The state of each namespace as of the last flush."""
         self.leaves = BlockLeaves()
         self.results: list[ItemResult] = []
-        self._coordinator = automaton
-        self._outboxes = mail
+        self._coordinator = coordinator
+        self._outboxes = outboxes
         self._items = items
-        self._journals = {namespace: Journal(state) for namespace, state in sorted(states.items())}
-        self._leaves_of_decided = 0
+        self.vms = vms
+        self._system = Journal(states[SYSTEM_NAMESPACE])
+        self._context = BlockContext(header.height, header.time_ms)
+        self._flushed_decisions = 0
         self.is_done = False
-        """Whether all items are applied, and all that follows from them and from deadlines."""
-        automaton.begin(BlockContext(header.height, header.time_ms), self._journals)
+        """Whether all items, re-evaluations and timeouts have been processed."""
+        coordinator.begin(self._context, self._system, vms)
 
     @property
     def has_all_items(self) -> bool:
-        """Whether all items are applied."""
+        """Whether every item of the block has been applied."""
         return len(self.results) == len(self._items)
 
     def step(self, max_work: int) -> None:
-        """Do the next part of the block and fold its writes into the states, so that `finish` is left with little.
+        """Do `max_work` units of work, exceeding that by at most one bundle, and flush the writes.
 
-        Work is that of `get_work`, up to one bundle more than `max_work`. What an item sets free counts as
-        items do: one certificate can decide thousands of bundles.
+        Re-evaluating pending bundles counts as work, because one certificate can release thousands of them.
         """
-        left = max_work
-        while left > 0 and not self.is_done:
+        remaining = max_work
+        while remaining > 0 and not self.is_done:
             if self._coordinator.has_queued_items:
-                left -= self._coordinator.process_queue(left)
+                remaining -= self._coordinator.process_queue(remaining)
             elif not self.has_all_items:
-                left -= self._apply_items(left)
+                remaining -= self._apply_items(remaining)
             else:
                 self.is_done = not self._coordinator.time_out_next()
-                left -= 1
+                remaining -= 1
         self._flush()
 
     def _apply_items(self, max_work: int) -> int:
-        """Apply the next items, up to one that sets others free; returns the work."""
+        """Apply items until the budget is spent or pending items need re-evaluation, and return the work done."""
         work = 0
         while work < max_work and not self.has_all_items and not self._coordinator.has_queued_items:
             index = len(self.results)
@@ -80,21 +87,27 @@ class BlockRun:
         return work
 
     def end(self) -> None:
-        """Do what is left, then record the outbox roots of what is settled. # A19"""
+        """Finish the remaining work, end the block in every VM and record the new outbox roots (A19)."""
         while not self.is_done:
             self.step(WORK_PER_FLUSH)
-        self._outboxes.close_height(self.header.height, self._journals[SYSTEM_NAMESPACE])
+        for vm in self.vms.values():
+            vm.end_block(self._context)
         self._flush()
+        self._outboxes.close_height(self.header.height, self._system)
+        self._flush_system()
 
     def _flush(self) -> None:
+        """Hash the new decisions and writes now, so that the end of the block does not become one long step."""
         decided = self._coordinator.decided
-        for each in decided[self._leaves_of_decided :]:
+        for each in decided[self._flushed_decisions :]:
             self.leaves.add_decided(each)
-        self._leaves_of_decided = len(decided)
-        for namespace, journal in self._journals.items():
-            writes = journal.writes
-            if writes:
-                advanced = self.states[namespace].update(writes)
-                self.states = self.states.set(namespace, advanced)
-                self._outboxes.apply_writes(namespace, writes)
-                journal.rebase(advanced)
+        self._flushed_decisions = len(decided)
+        for rollup, vm in self.vms.items():
+            if writes := vm.flush():
+                self.states = self.states.set(rollup, vm.snapshot())
+                self._outboxes.apply_writes(rollup, writes)
+        self._flush_system()
+
+    def _flush_system(self) -> None:
+        if self._system.flush():
+            self.states = self.states.set(SYSTEM_NAMESPACE, self._system.base)

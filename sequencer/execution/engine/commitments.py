@@ -1,10 +1,11 @@
-"""Compute the roots of a height and chain its commitment to the one before.
+"""Computes the commitment of an executed block, which validators sign and all proofs refer to.
 
-batch root      rollup table over one tree per namespace: every item, in order
-pending root    undecided items by id
-outcome root    items decided at this height, by id
-exec root       one row per namespace: state, receipts, outbox; row 0 is the system state, that of
-                a split rollup is the one which the log certified last
+A namespace is a rollup or the system (namespace 0). A commitment links to its parent and holds four Merkle roots:
+
+    batch_root     one list per namespace: all items for the system, and its own legs for each rollup
+    pending_root   the unresolved items, sorted by id
+    outcome_root   the items decided at this height, sorted by id
+    exec_root      each namespace's state, receipt and outbox roots; for an external rollup, the last certified ones
 """
 
 from __future__ import annotations
@@ -26,13 +27,13 @@ from sequencer.types.genesis import Genesis
 from sequencer.types.item import CheckedItem, SignedBundle, get_item_kind
 from sequencer.types.leaves import encode_envelope_leaf, encode_namespace_entry, encode_pending_leaf
 from sequencer.types.outcome import OutcomeLeaf
-from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
+from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, RollupId
 
 EMPTY_ROOT = compute_root(())
 
 
 class BlockLeaves:
-    """Collects the leaves of one block, item by item, hashing as it goes. # A2"""
+    """Accumulates a block's Merkle leaves and hashes them incrementally (A2)."""
 
     def __init__(self) -> None:
         self._namespaces: defaultdict[RollupId, list[bytes]] = defaultdict(list)
@@ -41,7 +42,7 @@ class BlockLeaves:
         self._outcomes: list[OutcomeLeaf] = []
 
     def add(self, checked: CheckedItem, item_id: Digest) -> None:
-        """Append the leaves of an ordered item; an inadmissible one is listed too."""
+        """Append the leaves of an ordered item, even if it is inadmissible."""
         self._append(SYSTEM_NAMESPACE, encode_envelope_leaf(get_item_kind(checked), item_id))
         if isinstance(checked, SignedBundle):
             for leg, leaf in zip(checked.bundle.legs, checked.bundle.leg_leaves, strict=True):
@@ -55,7 +56,7 @@ class BlockLeaves:
         self._roots[namespace].append(leaf)
 
     def add_decided(self, decided: DecidedItem) -> None:
-        """Append outcome and receipts of an item that is decided in this block, wherever it was ordered."""
+        """Append the outcome and receipt leaves of an item decided in this block. It may have been ordered earlier."""
         item_id, _, _, status, reason, _, _ = decided.decision
         self._outcomes.append(OutcomeLeaf(item_id, status, reason))
         for index, leg in enumerate(decided.bundle.legs if decided.bundle is not None else ()):
@@ -64,11 +65,11 @@ class BlockLeaves:
             self._receipts[leg.rollup].append(leaf)
 
     def get_namespaces(self) -> tuple[NamespaceList, ...]:
-        """Return the lists that have items, ascending by namespace."""
+        """Return the non-empty lists, sorted by namespace."""
         return tuple(NamespaceList(namespace, tuple(leaves)) for namespace, leaves in sorted(self._namespaces.items()))
 
     def get_outcomes(self) -> tuple[OutcomeLeaf, ...]:
-        """Return the outcomes, ascending by bundle id; a bundle is decided once, so ids are distinct."""
+        """Return the outcomes, sorted by id."""
         return tuple(sorted(self._outcomes))
 
     def compute_receipt_root(self, namespace: RollupId) -> Digest:
@@ -76,7 +77,7 @@ class BlockLeaves:
         return self._receipts[namespace].compute_root() if namespace in self._receipts else EMPTY_ROOT
 
     def compute_batch_root(self) -> Digest:
-        """Return the root of the rollup table."""
+        """Return the root over each non-empty namespace's id, leaf count and root."""
         return compute_root(
             [
                 encode_namespace_entry(namespace, len(leaves), self._roots[namespace].compute_root())
@@ -86,35 +87,24 @@ class BlockLeaves:
 
 
 def compute_namespace_entries(namespaces: Iterable[NamespaceList]) -> tuple[bytes, ...]:
-    """Return the rows of the rollup table, computed anew: the leaves of the batch root."""
+    """Recompute the leaves of `batch_root` from a block's namespace lists."""
     return tuple(encode_namespace_entry(n.namespace, len(n.leaves), compute_root(n.leaves)) for n in namespaces)
 
 
 def compute_pending_root(pending: Iterable[PendingRecord | PendingLeaf]) -> Digest:
-    """Return the root over what is undecided, or decided with others resting on it; ascending by id."""
-    leaves = sorted((entry.id, entry.leaf_deadline, entry.digest) for entry in pending)
+    """Return the root over the unresolved items, which may be given in any order."""
+    leaves = sorted((record.id, record.leaf_deadline, record.digest) for record in pending)
     return compute_root([encode_pending_leaf(*leaf) for leaf in leaves]) if leaves else EMPTY_ROOT
 
 
 def compute_outcome_root(outcomes: Sequence[OutcomeLeaf]) -> Digest:
-    """Return the root over outcomes, which are ascending by bundle id."""
+    """Return the root over outcomes that are already sorted by id."""
     return compute_root([leaf.to_bytes() for leaf in outcomes]) if outcomes else EMPTY_ROOT
 
 
-def compute_exec_root(rows: Sequence[ExecutionEntry]) -> Digest:
-    """Return the root over rows, which are ascending by namespace."""
-    return compute_root([row.to_bytes() for row in rows])
-
-
-def make_execution_entry(
-    namespace: RollupId,
-    resolved_height: Height,
-    state: StateTree,
-    leaves: BlockLeaves,
-    outbox_root: Digest = EMPTY_ROOT,
-) -> ExecutionEntry:
-    """Return the row of a namespace that is executed here."""
-    return ExecutionEntry(namespace, resolved_height, state.root, leaves.compute_receipt_root(namespace), outbox_root)
+def compute_exec_root(entries: Sequence[ExecutionEntry]) -> Digest:
+    """Return the root over entries that are already sorted by namespace."""
+    return compute_root([entry.to_bytes() for entry in entries])
 
 
 def make_commitment(
@@ -124,9 +114,9 @@ def make_commitment(
     batch_root: Digest,
     pending: Iterable[PendingRecord],
     outcomes: Sequence[OutcomeLeaf],
-    rows: Sequence[ExecutionEntry],
+    entries: Sequence[ExecutionEntry],
 ) -> Commitment:
-    """Return the commitment of `header`'s height."""
+    """Return a block's commitment. `parent` is the digest of the previous commitment."""
     # mutant: commitment_without_time
     return Commitment(
         chain_id=genesis.chain_id,
@@ -139,17 +129,17 @@ def make_commitment(
         batch_root=batch_root,
         pending_root=compute_pending_root(pending),
         outcome_root=compute_outcome_root(outcomes),
-        exec_root=compute_exec_root(rows),
+        exec_root=compute_exec_root(entries),
     )
 
 
 def make_genesis_execution_entries(states: Mapping[RollupId, StateTree]) -> tuple[ExecutionEntry, ...]:
-    """Return the rows of height 0 from the states of the system and of every rollup, split ones too."""
+    """Return the `exec_root` entries of height 0. `states` must cover every namespace, including external rollups."""
     return tuple(
-        make_execution_entry(namespace, 0, state, BlockLeaves()) for namespace, state in sorted(states.items())
+        ExecutionEntry(namespace, 0, state.root, EMPTY_ROOT, EMPTY_ROOT) for namespace, state in sorted(states.items())
     )
 
 
-def make_genesis_commitment(genesis: Genesis, rows: Sequence[ExecutionEntry]) -> Commitment:
-    """Return the commitment of height 0; its parent is the zero digest."""
-    return make_commitment(genesis, genesis.header, ZERO_DIGEST, EMPTY_ROOT, (), (), rows)
+def make_genesis_commitment(genesis: Genesis, entries: Sequence[ExecutionEntry]) -> Commitment:
+    """Return the commitment of height 0, whose parent is the zero digest."""
+    return make_commitment(genesis, genesis.header, ZERO_DIGEST, EMPTY_ROOT, (), (), entries)

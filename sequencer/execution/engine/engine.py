@@ -1,13 +1,19 @@
-"""Execute finalized blocks, in slices, and go on from snapshots.
+"""The execution engine, which turns finalized blocks into outcomes, states and commitments on every node.
 
-begin → step … step → finish. Queries see the state after the last `finish`, never half a block.
+The replica executes each block in bounded steps:
 
-Read from the genesis what execution starts from: rules, states and rows of height 0.
+    engine.begin(header, items)
+    while not engine.step(max_work):
+        ...  # Handle other events.
+    executed = engine.finish()
+
+Queries always see the state after the last `finish`. Every node executes the embedded rollups. Only its executors
+execute an external rollup, and this choice never affects outcomes or commitments.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from pyrsistent import PMap, pmap
 
@@ -15,25 +21,23 @@ from sequencer.errors import LocalError
 from sequencer.execution.atomicity import system_state
 from sequencer.execution.atomicity.coordinator import Coordinator
 from sequencer.execution.atomicity.decisions import DecidedHeight
+from sequencer.execution.atomicity.dry_run import DryRunResult
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_table import restore_table
-from sequencer.execution.atomicity.runner import BundleRunner
 from sequencer.execution.engine.block_run import BlockRun
 from sequencer.execution.engine.commitments import (
     EMPTY_ROOT,
     make_commitment,
-    make_execution_entry,
     make_genesis_commitment,
     make_genesis_execution_entries,
 )
 from sequencer.execution.engine.executed_state import ExecutedState
-from sequencer.execution.engine.explanations import DryRunResult, get_failures
 from sequencer.execution.engine.history import StateVersion
 from sequencer.execution.engine.snapshot import EngineSnapshot, NamespaceSnapshot, read_snapshot
 from sequencer.execution.messaging.outbox import OutboxTracker
 from sequencer.execution.vm.builtin.assets import verify_genesis_assets
-from sequencer.execution.vm.builtin.conditions import BlockContext
-from sequencer.execution.vm.builtin.interpreter import get_operations
+from sequencer.execution.vm.builtin.interpreter import make_builtin_factories
+from sequencer.execution.vm.interface import VM, BlockContext, VMFactory
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import StateTree, build_tree
 from sequencer.types.attestation import Attestation
@@ -41,29 +45,30 @@ from sequencer.types.block import BlockHeader
 from sequencer.types.bundle import Bundle
 from sequencer.types.commitment import is_checkpoint_block
 from sequencer.types.cross_rollup import MessageDelivery
-from sequencer.types.executed import ExecutedBlock
+from sequencer.types.executed import ExecutedBlock, ExecutionEntry
 from sequencer.types.genesis import Genesis, RollupKind
 from sequencer.types.item import CheckedItem
 from sequencer.types.outcome import OutcomeLeaf, Rejection
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
 
+MAX_DRY_RUN_BACKLOG = 2_048
+"""The most pending work for which a dry run during a block is cheap. Rebuilding such a table takes about 70 ms."""
+NO_ROLLUPS: frozenset[RollupId] = frozenset()
 
-def make_execution_config(genesis: Genesis) -> ExecutionConfig:
-    """Return kinds, names and machines of a network; raises `LocalError` for an unknown machine."""
+
+def make_execution_config(genesis: Genesis, vm_factories: Mapping[RollupId, VMFactory] | None) -> ExecutionConfig:
+    """Read the execution settings from the genesis. Without `vm_factories`, the built-in VMs are used."""
     return ExecutionConfig(
         {rollup.id: rollup.kind is RollupKind.EXTERNAL for rollup in genesis.rollups},
         {rollup.id: rollup.name for rollup in genesis.rollups},
-        {rollup.id: get_operations(rollup.vm) for rollup in genesis.rollups},
+        vm_factories or make_builtin_factories(genesis),
         genesis.parameters,
         genesis.item_rules.min_decide_within,
     )
 
 
 def make_genesis_states(genesis: Genesis) -> PMap[RollupId, StateTree]:
-    """Return every namespace's state at height 0, also of rollups that others execute.
-
-    Raises `LocalError` for assets that a network cannot have.
-    """
+    """Return the initial state of every namespace, or raise `LocalError` if the genesis balances are invalid."""
     verify_genesis_assets(genesis)
     states = {SYSTEM_NAMESPACE: build_tree(system_state.make_genesis_entries(genesis))}
     states.update((rollup.id, build_tree(rollup.state)) for rollup in genesis.rollups)
@@ -71,98 +76,131 @@ def make_genesis_states(genesis: Genesis) -> PMap[RollupId, StateTree]:
 
 
 def select_states(
-    rules: ExecutionConfig, states: PMap[RollupId, StateTree], runs: Collection[RollupId]
+    config: ExecutionConfig, states: PMap[RollupId, StateTree], external_rollups: Collection[RollupId]
 ) -> PMap[RollupId, StateTree]:
-    """Return the states of the system, of native rollups and of those in `runs`; raises `LocalError` for others."""
-    for rollup in sorted(runs):
-        if not rules.is_external.get(rollup, False):
-            raise LocalError(f"rollup {rollup} is no split rollup of this network")
-    return pmap({key: state for key, state in states.items() if not rules.is_external.get(key, False) or key in runs})
-
-
-MAX_DRY_RUN_BACKLOG = 2_048
-"""Work that may wait for `check_bundle` to answer while a block is under way: taking it in once more takes 70 ms."""
-NO_ROLLUPS: frozenset[RollupId] = frozenset()
+    """Drop the states of the external rollups that this node does not execute."""
+    for rollup in sorted(external_rollups):
+        if not config.is_external.get(rollup, False):
+            raise LocalError(f"rollup {rollup} is not an external rollup of this network")
+    return pmap(
+        {
+            key: state
+            for key, state in states.items()
+            if not config.is_external.get(key, False) or key in external_rollups
+        }
+    )
 
 
 class ExecutionEngine(ExecutedState):
-    """The state machine above the log: every outcome, and the states of native and some split rollups."""
+    """Executes blocks one at a time. It inherits its read-only queries from `ExecutedState`."""
 
-    def __init__(self, genesis: Genesis, runs: frozenset[RollupId] = NO_ROLLUPS) -> None:
-        """Start at height 0 and execute the split rollups in `runs` too.
-
-        Raises `LocalError` for a network that this version cannot execute.
-        """
-        states = make_genesis_states(genesis)
-        rows = make_genesis_execution_entries(states)
-        commitment = make_genesis_commitment(genesis, rows)
-        local = select_states(make_execution_config(genesis), states, runs)
-        own = {row.namespace: row for row in rows if row.namespace in runs}
-        version = StateVersion(genesis.header, commitment, rows, local, (), own)
-        self._set_up(genesis, version, (DecidedHeight(commitment, ()),), runs)
-
-    def _set_up(
-        self, genesis: Genesis, version: StateVersion, decided: Iterable[DecidedHeight], wanted: frozenset[RollupId]
+    def __init__(
+        self,
+        genesis: Genesis,
+        external_rollups: frozenset[RollupId] = NO_ROLLUPS,
+        vm_factories: Mapping[RollupId, VMFactory] | None = None,
     ) -> None:
-        super().__init__(make_execution_config(genesis), version, decided, wanted)
-        self._genesis = genesis
-        self._run: BlockRun | None = None
-        self._coordinator = self._make_automaton()
-        self._coordinator.resume()
-        self._shown_height = self.height
-        """Newest height above which the automaton was shown the next block."""
-        self._waiting_work = 0
-        """Of what was not settled when the block began; `check_bundle` has to take it in once more."""
-        self._spare: tuple[Height, Coordinator] | None = None
-        self.outboxes = OutboxTracker(version.states, self._rules.is_external, self.height, self.get_system_value)
-        """Messages between rollups, as of the newest executed block."""
+        """Start at height 0.
 
-    def _make_automaton(self) -> Coordinator:
-        """Return an automaton that stands after the newest executed block; to go on it must `resume`."""
-        newest, rules = self._newest, self._rules
-        table = restore_table(rules.is_external, newest.pending, rules.parameters)
-        certified = {row.namespace: row for row in newest.entries if rules.is_external.get(row.namespace, False)}
-        automaton = Coordinator(rules, self._window, BundleRunner(rules.machines), table, certified)
-        self._show_next_block(automaton)
-        return automaton
+        Args:
+            genesis: The network definition.
+            external_rollups: The external rollups that this node executes.
+            vm_factories: A VM for every rollup. The default is the built-in VMs that the genesis names.
 
-    def _look_ahead(self) -> None:
-        """Show the automaton what could come next, once per height: what is asked of it then changes nothing."""
-        if self._shown_height != self.height:
-            self._shown_height = self.height
-            self._show_next_block(self._coordinator)
-
-    def _show_next_block(self, automaton: Coordinator) -> None:
-        """Let the automaton look at what could come next, on journals that are thrown away."""
-        journals = {namespace: Journal(state) for namespace, state in self._newest.states.items()}
-        automaton.begin(BlockContext(self.height + 1, self.header.time_ms + 1), journals)
+        Raises:
+            LocalError: The genesis has invalid balances or an unknown VM, or a listed rollup is not external.
+        """
+        config = make_execution_config(genesis, vm_factories)
+        states = make_genesis_states(genesis)
+        entries = make_genesis_execution_entries(states)
+        commitment = make_genesis_commitment(genesis, entries)
+        local_states = select_states(config, states, external_rollups)
+        local_entries = {entry.namespace: entry for entry in entries if entry.namespace in external_rollups}
+        version = StateVersion(genesis.header, commitment, entries, local_states, (), local_entries)
+        self._set_up(genesis, config, version, (DecidedHeight(commitment, ()),), external_rollups)
 
     @classmethod
     def restore(
-        cls, genesis: Genesis, snapshot: bytes, header: BlockHeader, runs: frozenset[RollupId] = NO_ROLLUPS
+        cls,
+        genesis: Genesis,
+        snapshot: bytes,
+        header: BlockHeader,
+        external_rollups: frozenset[RollupId] = NO_ROLLUPS,
+        vm_factories: Mapping[RollupId, VMFactory] | None = None,
     ) -> ExecutionEngine:
-        """Continue after `header`; raises `StoreError` if the bytes do not hash to what they claim.
+        """Resume from the snapshot taken after `header`. An external rollup whose state it lacks is frozen.
 
-        Of `runs` only those go on whose states the snapshot holds.
+        Raises:
+            StoreError: The snapshot is corrupt or belongs to another block.
         """
-        read = read_snapshot(snapshot, header, genesis)
-        rows = tuple(namespace.entry for namespace in read.namespaces)
-        states = {n.entry.namespace: n.state for n in read.namespaces if n.state is not None}
-        states.update({rollup: state for rollup, state in read.external_states if rollup in runs})
-        executor = cls.__new__(cls)
-        version = StateVersion(header, read.decided[-1].commitment, rows, pmap(states), read.pending, {})
-        executor._set_up(genesis, version, read.decided, runs)
-        return executor
+        decoded = read_snapshot(snapshot, header, genesis)
+        entries = tuple(namespace.entry for namespace in decoded.namespaces)
+        states = {each.entry.namespace: each.state for each in decoded.namespaces if each.state is not None}
+        states.update({rollup: state for rollup, state in decoded.external_states if rollup in external_rollups})
+        version = StateVersion(header, decoded.decided[-1].commitment, entries, pmap(states), decoded.pending, {})
+        engine = cls.__new__(cls)
+        engine._set_up(
+            genesis, make_execution_config(genesis, vm_factories), version, decoded.decided, external_rollups
+        )
+        return engine
+
+    def _set_up(
+        self,
+        genesis: Genesis,
+        config: ExecutionConfig,
+        version: StateVersion,
+        decided: Iterable[DecidedHeight],
+        external_rollups: frozenset[RollupId],
+    ) -> None:
+        super().__init__(config, version, decided, external_rollups)
+        self._genesis = genesis
+        self._run: BlockRun | None = None
+        self._coordinator = self._make_coordinator()
+        self._coordinator.resume()
+        self._scratch_height = self.height
+        """The executed height on top of which the coordinator last began a scratch block."""
+        self._backlog_work = 0
+        """The work of the items that were unresolved when the current block began."""
+        self._dry_run_coordinator: tuple[Height, Coordinator] | None = None
+        """A second coordinator and its height, which serves dry runs while the first executes a block."""
+        self.outboxes = OutboxTracker(version.states, config.is_external, self.height, self.get_system_value)
+
+    def _make_coordinator(self) -> Coordinator:
+        """Rebuild a coordinator from the latest version. It must `resume` before it executes a block."""
+        latest, config = self._latest, self._config
+        table = restore_table(config.is_external, latest.pending, config.parameters)
+        certified = {entry.namespace: entry for entry in latest.entries if config.is_external.get(entry.namespace)}
+        coordinator = Coordinator(config, self._window, table, certified)
+        self._begin_scratch_block(coordinator)
+        return coordinator
+
+    def _begin_scratch_block(self, coordinator: Coordinator) -> None:
+        """Begin a hypothetical next block for read-only checks. Its VMs are discarded when the real block begins."""
+        block = BlockContext(self.height + 1, self.header.time_ms + 1)
+        coordinator.begin(block, Journal(self._latest.system), self.create_vms())
+
+    def _refresh_scratch_block(self) -> None:
+        if self._scratch_height != self.height:
+            self._scratch_height = self.height
+            self._begin_scratch_block(self._coordinator)
+
+    def create_vms(self) -> dict[RollupId, VM]:
+        """Return a new VM on the latest state of each locally executed rollup. Writes to them affect nothing else."""
+        return {
+            rollup: self._config.vm_factories[rollup](state)
+            for rollup, state in sorted(self._latest.states.items())
+            if rollup != SYSTEM_NAMESPACE
+        }
 
     def take_snapshot(self) -> bytes:
-        """Return the state after the newest executed block as canonical bytes."""
-        newest, is_external = self._newest, self._rules.is_external
-        rows = tuple(
-            NamespaceSnapshot(row, None if is_external.get(row.namespace, False) else newest.states[row.namespace])
-            for row in newest.entries
+        """Return the canonical encoding of the state after the latest executed block."""
+        latest, is_external = self._latest, self._config.is_external
+        namespaces = tuple(
+            NamespaceSnapshot(entry, None if is_external.get(entry.namespace) else latest.states[entry.namespace])
+            for entry in latest.entries
         )
-        own = tuple((key, state) for key, state in sorted(newest.states.items()) if is_external.get(key, False))
-        return EngineSnapshot(tuple(self._window.heights), rows, newest.pending, own).to_bytes()
+        external = tuple((rollup, state) for rollup, state in sorted(latest.states.items()) if is_external.get(rollup))
+        return EngineSnapshot(tuple(self._window.heights), namespaces, latest.pending, external).to_bytes()
 
     @property
     def is_busy(self) -> bool:
@@ -170,29 +208,33 @@ class ExecutionEngine(ExecutedState):
         return self._run is not None
 
     def begin(self, header: BlockHeader, items: Sequence[tuple[bytes, CheckedItem]]) -> None:
-        """Take the child of the newest executed block, its items in order; raises `LocalError` for any other."""
+        """Start the next block. `items` pairs each item's bytes with the result of its stateless checks.
+
+        Raises:
+            LocalError: Another block is in progress, or `header` is not a child of the latest executed block.
+        """
         if self._run is not None:
             raise LocalError(f"height {self._run.header.height} is not finished")
         if header.height != self.height + 1 or header.parent_digest != self.header.digest:
-            raise LocalError(f"block of height {header.height} is no child of the executed height {self.height}")
-        self._run = BlockRun(self._coordinator, self.outboxes, self._newest.states, header, items)
-        self._waiting_work = self._coordinator.get_unresolved_work()
+            raise LocalError(f"block of height {header.height} is not a child of the executed height {self.height}")
+        self._run = BlockRun(self._coordinator, self.outboxes, self._latest.states, self.create_vms(), header, items)
+        self._backlog_work = self._coordinator.get_unresolved_work()
 
     def step(self, max_work: int) -> bool:
-        """Do so much work (≥ 1, see `BlockRun.step`); returns whether the block is done."""
+        """Do about `max_work` units of work, one per simple transaction, and return whether the block is done."""
         run = self._get_run()
         run.step(max_work)
         return run.is_done
 
     def finish(self) -> ExecutedBlock:
-        """Commit to the block and make it the newest; raises `LocalError` before all items are applied."""
+        """Compute the block's commitment and publish its state to queries. Raise `LocalError` if items remain."""
         run = self._get_run()
         if not run.has_all_items:
-            raise LocalError(f"height {run.header.height} has items left")
+            raise LocalError(f"height {run.header.height} has items that were not applied")
         run.end()
         outcomes = run.leaves.get_outcomes()
         version = self._make_version(run, outcomes)
-        is_scheduled = is_checkpoint_block(
+        is_checkpoint = is_checkpoint_block(
             self.header.time_ms, run.header.time_ms, self._genesis.parameters.commitment_interval_ms
         )
         decided = self._coordinator.decided
@@ -201,74 +243,69 @@ class ExecutionEngine(ExecutedState):
         namespaces, results = run.leaves.get_namespaces(), tuple(run.results)
         decisions = tuple([each.decision for each in decided])
         return ExecutedBlock(
-            run.header, version.commitment, is_scheduled, results, outcomes, namespaces, version.entries, decisions
+            run.header, version.commitment, is_checkpoint, results, outcomes, namespaces, version.entries, decisions
         )
 
     def _make_version(self, run: BlockRun, outcomes: Sequence[OutcomeLeaf]) -> StateVersion:
-        """Compute all roots of the block; the state of a frozen rollup is given up. # A12"""
-        is_external, automaton = self._rules.is_external, self._coordinator
-        states = run.states
-        for rollup in automaton.runner.frozen:
+        """Compute the block's roots. A frozen rollup's state is dropped so that it is never served (A12)."""
+        coordinator, states = self._coordinator, run.states
+        for rollup in coordinator.runner.frozen:
             states = states.discard(rollup)
-        executed = {
-            namespace: make_execution_entry(
-                namespace,
-                automaton.get_resolved_height(namespace),
-                state,
-                run.leaves,
-                EMPTY_ROOT if namespace == SYSTEM_NAMESPACE else self.outboxes.get_root(namespace),
-            )
-            for namespace, state in sorted(states.items())
-        }
-        rows = tuple(
-            [automaton.certified_entries.get(key) or executed[key] for key in (SYSTEM_NAMESPACE, *is_external)]
-        )
-        pending, batch_root = automaton.get_pending_records(), run.leaves.compute_batch_root()
+        computed = {namespace: self._make_entry(run, namespace) for namespace in sorted(states)}
+        # All nodes must compute the same exec_root, so even an executor uses its rollup's certified entry.
+        committed = {**computed, **coordinator.certified_entries}
+        entries = tuple([committed[namespace] for namespace in sorted(committed)])
+        pending, batch_root = coordinator.get_pending_records(), run.leaves.compute_batch_root()
         commitment = make_commitment(
-            self._genesis, run.header, self.commitment.digest, batch_root, pending, outcomes, rows
+            self._genesis, run.header, self.commitment.digest, batch_root, pending, outcomes, entries
         )
-        own = {key: row for key, row in executed.items() if key in automaton.certified_entries}
-        return StateVersion(run.header, commitment, rows, states, pending, own)
+        local_entries = {rollup: entry for rollup, entry in computed.items() if rollup in self._external_rollups}
+        return StateVersion(run.header, commitment, entries, states, pending, local_entries)
+
+    def _make_entry(self, run: BlockRun, namespace: RollupId) -> ExecutionEntry:
+        if namespace == SYSTEM_NAMESPACE:
+            state_root, outbox_root = run.states[namespace].root, EMPTY_ROOT
+        else:
+            state_root, outbox_root = run.vms[namespace].state_root, self.outboxes.get_root(namespace)
+        height = self._coordinator.get_resolved_height(namespace)
+        return ExecutionEntry(namespace, height, state_root, run.leaves.compute_receipt_root(namespace), outbox_root)
 
     def _get_run(self) -> BlockRun:
         if self._run is None:
             raise LocalError("no block has begun")
         return self._run
 
-    def check_certificate(self, statement: Attestation) -> Rejection | None:
-        """Return why the certificate of a statement would have no effect as the next item, or None. # A9"""
+    def check_certificate(self, attestation: Attestation) -> Rejection | None:
+        """Return a rejection if a certificate of the attestation would have no effect as the next item (A9)."""
         if self._run is None:
-            self._look_ahead()
-        return self._coordinator.check_attestation(statement)
+            self._refresh_scratch_block()
+        return self._coordinator.check_attestation(attestation)
 
     @property
     def can_dry_run(self) -> bool:
-        """Whether `check_bundle` takes no longer than it takes to run the bundle, or not much."""
-        return self._run is None or self._waiting_work <= MAX_DRY_RUN_BACKLOG
+        """Whether `dry_run` is cheap now. During a block, it must first rebuild the pending table."""
+        return self._run is None or self._backlog_work <= MAX_DRY_RUN_BACKLOG
 
     def dry_run(self, bundle: Bundle) -> DryRunResult:
-        """Tell what would become of the bundle as the only item of the next block; changes nothing.
+        """Predict the bundle's result as the only item of the next block, without changing any state.
 
-        Where `can_check` is false it may take seconds.
+        This can take seconds if `can_dry_run` is false.
         """
-        seen = self._get_idle_automaton().dry_run(bundle)
-        failures = () if seen.entry is None else get_failures(seen.entry)
-        unjudged = tuple(rollup for rollup in bundle.rollups if rollup not in self.local_rollups)
-        return DryRunResult(seen.rejection, seen.status, seen.reason, seen.fee, failures, unjudged)
+        return self._get_idle_coordinator().dry_run(bundle)
 
-    def _get_idle_automaton(self) -> Coordinator:
-        """Return an automaton that stands after the newest executed block, also while the next one is under way."""
+    def _get_idle_coordinator(self) -> Coordinator:
+        """Return a coordinator positioned after the latest executed block, even while another block is in progress."""
         if self._run is None:
-            self._look_ahead()
+            self._refresh_scratch_block()
             return self._coordinator
-        if self._spare is None or self._spare[0] != self.height:
-            self._spare = (self.height, self._make_automaton())  # once per height, for it costs what is pending
-        return self._spare[1]
+        if self._dry_run_coordinator is None or self._dry_run_coordinator[0] != self.height:
+            self._dry_run_coordinator = (self.height, self._make_coordinator())
+        return self._dry_run_coordinator[1]
 
     def prove_sent(self, source: RollupId, message_id: Digest, max_height: Height) -> MessageDelivery | None:
-        """Return a message with its path to the outbox root under the exec root of `height`; delivered since or not.
+        """Prove a message against the latest committed outbox root, up to `max_height`, that contains it (A19).
 
-        That is the newest height up to `max_height` which proves it, None if none of the newest 256 does. # A19
+        The message may have been delivered since. The result is None if no retained height contains it.
         """
         for version in self._history.iterate_back(max_height):
             root = version.get_committed_entry(source).outbox_root

@@ -1,6 +1,8 @@
-"""Answer questions about the newest executed heights: states, sequences, what is undecided, how things ended.
+"""The read-only queries of the execution engine, used by the mempool, the RPC server and executors.
 
-Everything here is as of the last finished block, never half of one; asking changes nothing.
+Results reflect the last finished block, never a partly executed one. Queries that take a height work for the latest 256
+heights. Rollup id 0 selects the system state. A query raises `LocalError` if the height is not retained or it needs the
+state of an external rollup that this node does not execute.
 """
 
 from __future__ import annotations
@@ -14,7 +16,7 @@ from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.engine.explanations import ExplanationTable, Wait
 from sequencer.execution.engine.history import StateListing, StateReading, StateVersion, VersionHistory
-from sequencer.execution.vm.evaluation import LegFailure
+from sequencer.execution.vm.interface import LegFailure
 from sequencer.state.state_tree import StateTree
 from sequencer.types.block import BlockHeader
 from sequencer.types.bundle import Bundle
@@ -25,172 +27,175 @@ from sequencer.types.primitives import SYSTEM_NAMESPACE, Address, Digest, Height
 
 
 class ExecutedState:
-    """What executing the log up to the newest finished block has made of it."""
+    """The results of executing the log up to the latest finished block."""
 
     def __init__(
         self,
-        rules: ExecutionConfig,
+        config: ExecutionConfig,
         version: StateVersion,
         decided: Iterable[DecidedHeight],
-        wanted: frozenset[RollupId],
+        external_rollups: frozenset[RollupId],
     ) -> None:
-        """Start from one version and the outcomes up to it; `wanted` split rollups are to be executed here."""
-        self._rules = rules
-        self._wanted = wanted
+        """Start from one version and the outcomes up to it. `external_rollups` are those that this node executes."""
+        self._config = config
+        self._external_rollups = external_rollups
         self._history = VersionHistory(version)
-        self._newest = version
-        """Of the history; every query reads it."""
+        self._latest = version
         self._window = OutcomeWindow()
         for height in decided:
             self._window.append(height)
         self._explanations = ExplanationTable()
 
     def _advance(self, version: StateVersion, decided_height: DecidedHeight, decided: Sequence[DecidedItem]) -> None:
-        """Make the next height the newest."""
+        """Publish the next height."""
         for each in decided:
             self._explanations.add(each)
         self._history.append(version)
-        self._newest = version
+        self._latest = version
         self._window.append(decided_height)
 
     @property
     def header(self) -> BlockHeader:
-        """Header of the newest executed block."""
-        return self._newest.header
+        """The header of the latest executed block."""
+        return self._latest.header
 
     @property
     def height(self) -> Height:
-        """Newest executed height."""
-        return self._newest.header.height
+        """The latest executed height."""
+        return self._latest.header.height
 
     @property
     def commitment(self) -> Commitment:
-        """Commitment of the newest executed height."""
-        return self._newest.commitment
+        """The commitment of the latest executed height."""
+        return self._latest.commitment
 
     def get_state_value(self, rollup: RollupId, key: str) -> StateValue | None:
-        """Return what a key of a rollup (0: the system) holds; raises `LocalError` for an unknown rollup."""
-        return self._newest.get_state(rollup).get(key)
+        """Return a key's latest value, or None if it is absent."""
+        return self._latest.get_state(rollup).get(key)
 
     def read_state(self, height: Height, rollup: RollupId, key: str) -> StateReading:
-        """Return what a key held after `height`; raises `LocalError` outside the newest 256 heights."""
+        """Return a key's value after `height`."""
         return self._history.read(height, rollup, key)
 
     def list_entries(self, height: Height, rollup: RollupId, prefix: str) -> StateListing:
-        """Return every key of a rollup (0: the system) below a prefix after `height`; visits the whole state."""
+        """Return all keys with the prefix, and their values, after `height`. This scans the whole state."""
         return self._history.list_entries(height, rollup, prefix)
 
     @property
     def local_rollups(self) -> frozenset[RollupId]:
-        """The rollups whose state is here: the native ones, and split ones that this node executes."""
-        return frozenset(self._newest.states) - {SYSTEM_NAMESPACE}
+        """The rollups whose state this node has."""
+        return frozenset(self._latest.states) - {SYSTEM_NAMESPACE}
 
     def is_frozen(self, rollup: RollupId) -> bool:
-        """Tell whether this node should execute the rollup but has no state that it may show. # A12"""
-        return rollup in self._wanted and rollup not in self._newest.states
+        """Return whether this node should execute the rollup but lacks a valid state for it (A12)."""
+        return rollup in self._external_rollups and rollup not in self._latest.states
 
     def is_suspended(self, rollup: RollupId) -> bool:
-        """Tell whether bundles that touch the rollup abort where they stand. # A13"""
+        """Return whether the rollup missed a deadline, so that new bundles on it abort immediately (A13)."""
         return self._get_system_amount(system_state.make_suspended_key(rollup)) > 0
 
     def get_state(self, rollup: RollupId) -> StateTree:
-        """Return the settled state of a rollup, 0 for the system; raises `LocalError` if it is not here."""
-        return self._newest.get_state(rollup)
+        """Return a rollup's latest state, which excludes the effects of pending items."""
+        return self._latest.get_state(rollup)
 
     def get_resolved_height(self, rollup: RollupId) -> Height:
-        """Return the highest height at or below which no item of the rollup is undecided. # A11"""
-        return self._newest.get_resolved_height(rollup)
+        """Return the greatest height up to which all items of the rollup are decided (A11)."""
+        return self._latest.get_resolved_height(rollup)
 
     def get_certified_height(self, rollup: RollupId) -> Height:
-        """Return the height of a split rollup's newest certified row; 0 before the first. # A11"""
+        """Return the height of an external rollup's latest certified roots, or 0 if there are none."""
         return self._get_system_amount(system_state.make_certified_key(rollup))
 
     def get_committed_entry(self, rollup: RollupId) -> ExecutionEntry:
-        """Return the newest row under the exec root; of a split rollup it is the one that was certified last. # A11"""
-        return self._newest.get_committed_entry(rollup)
+        """Return the rollup's entry under `exec_root`. For an external rollup, it has the last certified roots."""
+        return self._latest.get_committed_entry(rollup)
 
     def get_local_entry(self, rollup: RollupId) -> ExecutionEntry | None:
-        """Return what the executors of a split rollup may certify of the newest height; None if nothing. # A11
+        """Return the roots that this node computed for an external rollup at the latest height, for signing (A11).
 
-        Nothing is known of the height on which a snapshot stood.
+        The result is None if the node does not execute the rollup or has executed no block since a restore.
         """
-        return self._newest.local_entries.get(rollup)
+        return self._latest.local_entries.get(rollup)
 
     @property
     def pending(self) -> tuple[PendingRecord, ...]:
-        """What is not settled, in log order; those that are decided are links between others."""
-        return self._newest.pending
+        """The undecided items, and the aborted items that still depend on them, in log order."""
+        return self._latest.pending
 
     def get_pending(self, item_id: Digest) -> PendingRecord | None:
-        """Return an undecided item, or None."""
-        entry = self._newest.pending_by_id.get(item_id)
-        return entry if entry is not None and entry.status is Status.PENDING else None
+        """Return the item's record if it is undecided."""
+        record = self._latest.pending_by_id.get(item_id)
+        return record if record is not None and record.status is Status.PENDING else None
 
     def get_deadline(self, item_id: Digest) -> Height | None:
-        """Return the height at whose end an undecided item is decided at the latest; None for any other."""
-        entry = self.get_pending(item_id)
-        return None if entry is None else entry.deadline
+        """Return the last height at which an undecided item can be decided, or None for any other item."""
+        record = self.get_pending(item_id)
+        return None if record is None else record.deadline
 
     def is_assumption_final(self, bundle_id: Digest, rollup: RollupId) -> bool:
-        """Tell whether everything is known that a split rollup's verdict on an undecided bundle rests on. # A9"""
-        entry = self.get_pending(bundle_id)
-        places = () if entry is None else entry.participants
-        return any(place.rollup == rollup and place.known_height is not None for place in places)
+        """Return whether all outcomes and inputs that the rollup's verdict on a pending bundle needs are known (A9)."""
+        record = self.get_pending(bundle_id)
+        participants = () if record is None else record.participants
+        return any(
+            participant.rollup == rollup and participant.known_height is not None for participant in participants
+        )
 
     def get_decided_status(self, item_id: Digest) -> Status | None:
-        """Return COMMIT or ABORT of an item that was decided at most 1,024 heights ago, else None."""
+        """Return COMMIT or ABORT if the item was decided within the last 1,024 heights."""
         return self._window.get_status(item_id)
 
     def get_sequence(self, payer: Address, channel: int) -> int:
-        """Return the next expected sequence. # A6"""
+        """Return the next sequence number of a payer's channel (A6)."""
         return self._get_system_amount(system_state.make_sequence_key(payer, channel))
 
     def get_fee_balance(self, payer: Address) -> int:
-        """Return the payer's deposit."""
+        """Return the amount that the payer has available for fees."""
         return self._get_system_amount(system_state.make_fee_balance_key(payer))
 
     def check_admission(
         self, bundle: Bundle, height: Height, expected_sequence: int, pending_fees: int
     ) -> Rejection | None:
-        """Apply the stateful checks as a courtesy, before the item is ordered. # A3
+        """Check a submitted bundle's sequence number, validity window and funding for the mempool (A3).
 
-        `expected_sequence` is the next one of the payer's channel after what is queued before this bundle;
-        all that the payer has queued will cost `pending_fees`.
+        `expected_sequence` and `pending_fees` account for the payer's bundles that are already queued.
         """
-        fee = pending_fees + system_state.compute_hold(bundle, self._rules.parameters)
+        fee = pending_fees + system_state.compute_max_fee(bundle, self._config.parameters)
         return system_state.check_admission(bundle, height, expected_sequence, self.get_fee_balance(bundle.payer), fee)
 
     def get_failures(self, bundle_id: Digest) -> tuple[LegFailure, ...]:
-        """Return what rollups expected and found when the bundle aborted; only the newest 4,096 are known."""
+        """Return the leg failures of a recently aborted bundle."""
         return self._explanations.get(bundle_id)
 
     def get_waits(self, bundle_id: Digest) -> tuple[Wait, ...]:
-        """Return the first 64 items that the bundle had to wait for; of decided ones the newest 4,096 are known."""
-        entry = self.get_pending(bundle_id)
-        if entry is None:
+        """Return the first conflicting items that a pending or recently decided bundle had to wait for."""
+        record = self.get_pending(bundle_id)
+        if record is None:
             return self._explanations.get_waits(bundle_id)
-        waits = (Wait(place.rollup, ancestor.id) for place in entry.participants for ancestor in place.ancestors)
+        waits = (
+            Wait(participant.rollup, ancestor.id)
+            for participant in record.participants
+            for ancestor in participant.ancestors
+        )
         return tuple(islice(waits, MAX_REPORTED_WAITS))
 
     def prove_state(self, height: Height, rollup: RollupId, key: str) -> bytes:
-        """Return the claim of what the key held at `height`, proven against that height's commitment.
+        """Return an encoded `KeyProof` against the commitment of `height`, or raise `LocalError` for an invalid key.
 
-        `receipts.join_state_proof` makes a proof for strangers of it. Raises `LocalError` outside
-        the newest 256 heights, for an unknown rollup, and for text that is no key.
+        `build_state_proof_file` adds the certificate that an offline verifier needs.
         """
         return self._history.prove(height, rollup, key)
 
     def prove_sequence(self, height: Height, payer: Address, channel: int) -> bytes:
-        """Return the claim of the next expected sequence at `height`; absent means 0."""
+        """Prove a channel's next sequence number. An absent key means 0."""
         return self.prove_state(height, SYSTEM_NAMESPACE, system_state.make_sequence_key(payer, channel))
 
     def prove_fee_balance(self, height: Height, payer: Address) -> bytes:
-        """Return the claim of the payer's deposit at `height`; absent means 0."""
+        """Prove a payer's fee balance. An absent key means 0."""
         return self.prove_state(height, SYSTEM_NAMESPACE, system_state.make_fee_balance_key(payer))
 
     def get_system_value(self, key: str) -> StateValue | None:
-        """Return what a key of the system state holds."""
-        return self._newest.system.get(key)
+        """Return a key's latest value in the system state."""
+        return self._latest.system.get(key)
 
     def _get_system_amount(self, key: str) -> int:
         value = self.get_system_value(key)

@@ -1,78 +1,55 @@
-"""Remember for people why bundles aborted: what was expected, what was found.
+"""A bounded cache of why recent bundles aborted or waited, for RPC receipts and traces.
 
-Kept in memory only, for the newest aborts; nothing here is committed to or survives a restart.
+Explanations are local to the node. They are not hashed and do not survive a restart.
 """
 
 from __future__ import annotations
 
 from collections import OrderedDict
-from dataclasses import dataclass
 from typing import NamedTuple, TypeVar
 
 from sequencer.execution.atomicity.decisions import DecidedItem
-from sequencer.execution.atomicity.pending_item import PendingItem
-from sequencer.execution.vm.evaluation import LegFailure
-from sequencer.types.outcome import Rejection, Status
+from sequencer.execution.vm.interface import LegFailure
 from sequencer.types.primitives import Digest, RollupId
 
 MAX_EXPLANATIONS = 4_096
-"""Aborted bundles remembered, and as many that waited; the oldest is forgotten first."""
+"""The capacity of each table. The oldest bundle is evicted first."""
 
 _T = TypeVar("_T")
 
 
-@dataclass(frozen=True, slots=True)
-class DryRunResult:
-    """What would become of a bundle if it were the next item."""
-
-    rejection: Rejection | None
-    """Why it would not be taken in."""
-    status: Status
-    reason: str
-    fee: int
-    failures: tuple[LegFailure, ...]
-    """Every rollup that would say NO, ascending."""
-    unevaluated_rollups: tuple[RollupId, ...] = ()
-    """Split rollups that the bundle touches and this node does not execute, ascending: what they say is not known."""
-
-
 class Wait(NamedTuple):
-    """An earlier item that was not settled where a bundle was ordered, and in conflict with it. # A8"""
+    """An earlier unresolved item that a bundle had to wait for because their keys on `rollup` conflict (A9)."""
 
     rollup: RollupId
     item_id: Digest
 
 
 class ExplanationTable:
-    """Failures of the newest aborted bundles, and what the newest that waited had waited for, by bundle id."""
+    """The failures and waits of recently decided bundles, by bundle id."""
 
     def __init__(self) -> None:
         self._failures: OrderedDict[Digest, tuple[LegFailure, ...]] = OrderedDict()
         self._waits: OrderedDict[Digest, tuple[Wait, ...]] = OrderedDict()
 
     def add(self, decided: DecidedItem) -> None:
-        """Remember an abort by verdict, and a bundle that had to wait; any other item is ignored."""
+        """Store an item's failures and waits, if it has any."""
         if decided.failures or decided.waits:
             item_id = decided.decision.item_id
-            _remember(self._failures, item_id, decided.failures)
-            _remember(self._waits, item_id, tuple([Wait(*one) for one in decided.waits]))
+            _store(self._failures, item_id, decided.failures)
+            _store(self._waits, item_id, tuple([Wait(*wait) for wait in decided.waits]))
 
     def get_waits(self, bundle_id: Digest) -> tuple[Wait, ...]:
-        """Return what the bundle had to wait for; empty if nothing, unknown or forgotten."""
+        """Return the items that the bundle waited for, or an empty tuple if none are stored."""
         return self._waits.get(bundle_id, ())
 
     def get(self, bundle_id: Digest) -> tuple[LegFailure, ...]:
-        """Return the verdicts NO, ascending by rollup; empty if unknown, forgotten or not aborted by a verdict."""
+        """Return the bundle's failures sorted by rollup, or an empty tuple if none are stored."""
         return self._failures.get(bundle_id, ())
 
 
-def _remember(table: OrderedDict[Digest, tuple[_T, ...]], item_id: Digest, found: tuple[_T, ...]) -> None:
-    if found:
-        table[item_id] = found
+def _store(table: OrderedDict[Digest, tuple[_T, ...]], item_id: Digest, values: tuple[_T, ...]) -> None:
+    if values:
+        table[item_id] = values
     if len(table) > MAX_EXPLANATIONS:
         table.popitem(last=False)
-
-
-def get_failures(entry: PendingItem) -> tuple[LegFailure, ...]:
-    """Return the verdicts NO that were found here, ascending by rollup."""
-    return tuple([place.failure for place in entry.participants.values() if place.failure is not None])

@@ -1,4 +1,8 @@
-"""Keep the newest executed heights and prove what their keys held; versions share their unchanged parts."""
+"""The states of recent heights, which the engine retains for historical queries and state proofs.
+
+States are persistent trees, so consecutive versions share all unchanged nodes. A namespace is a rollup or the system
+state (namespace 0).
+"""
 
 from __future__ import annotations
 
@@ -24,142 +28,144 @@ from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupI
 from sequencer.types.receipt import MerklePath
 
 PROOF_HEIGHTS = 256
-"""Newest heights for which proofs can be made; older versions are dropped."""
+"""The number of recent heights that can be queried and proven."""
 
 
 @dataclass(frozen=True)
 class StateVersion:
-    """One executed height: what proofs are made from."""
+    """The immutable result of executing one height."""
 
     header: BlockHeader
     commitment: Commitment
     entries: tuple[ExecutionEntry, ...]
+    """The leaves of `exec_root`, sorted by namespace."""
     states: PMap[RollupId, StateTree]
-    """Namespace → state; 0 is the system. Only of rollups that are executed here."""
+    """The states of the system and of the locally executed rollups."""
     pending: tuple[PendingRecord, ...]
-    """What is not settled, in log order; of past versions as much as tells what was settled."""
+    """The unresolved items in log order. Only the latest version has all of them (see `compact`)."""
     local_entries: Mapping[RollupId, ExecutionEntry]
-    """Of split rollups that are executed here: what their executors may certify. # A11"""
+    """The roots that this node computed for the external rollups that it executes (A11)."""
 
     @cached_property
     def system(self) -> StateTree:
-        """The system state, which every admission reads."""
+        """The system state."""
         return self.states[SYSTEM_NAMESPACE]
 
     @cached_property
     def pending_by_id(self) -> Mapping[Digest, PendingRecord]:
-        """What is not settled, by id."""
+        """The unresolved items by id."""
         return {entry.id: entry for entry in self.pending}
 
     def get_resolved_height(self, namespace: RollupId) -> Height:
-        """Return the highest height at or below which no item of the rollup is undecided. # A11"""
+        """Return the greatest height up to which all items of the rollup are decided (A11)."""
         heights = [entry.height - 1 for entry in self.pending if entry.is_undecided_on(namespace)]
         return min(heights, default=self.header.height)
 
     def compact(self) -> StateVersion:
-        """Return the version as it is kept below a newer one: with the oldest undecided item of each rollup only."""
+        """Return a copy with only each rollup's oldest undecided item, which suffices for `get_resolved_height`."""
         oldest: dict[RollupId, PendingRecord] = {}
         for entry in self.pending:
             if entry.status is Status.PENDING:
-                for place in entry.participants:
-                    oldest.setdefault(place.rollup, entry)
+                for participant in entry.participants:
+                    oldest.setdefault(participant.rollup, entry)
         return replace(self, pending=tuple({entry.id: entry for entry in oldest.values()}.values()))
 
     def get_state(self, namespace: RollupId) -> StateTree:
-        """Return a namespace's state; raises `LocalError` if there is none."""
+        """Return a namespace's state, or raise `LocalError` if this node does not have it."""
         state = self.states.get(namespace)
         if state is None:
-            raise LocalError(f"rollup {namespace} is not executed here")
+            raise LocalError(f"rollup {namespace} is not executed by this node")
         return state
 
     def get_committed_entry(self, namespace: RollupId) -> ExecutionEntry:
-        """Return the row under the exec root; of a split rollup it is the one that was certified last."""
-        return next(row for row in self.entries if row.namespace == namespace)
+        """Return the namespace's entry under `exec_root`. For an external rollup, it has the last certified roots."""
+        return next(entry for entry in self.entries if entry.namespace == namespace)
 
 
 class StateReading(NamedTuple):
-    """What a key held after a height."""
+    """A key's value after a height."""
 
     height: Height
     resolved_height: Height
-    """Highest height at or below which nothing of the rollup was undecided after `height`. # A11"""
+    """The greatest height up to which all items of the rollup were decided at that point (A11)."""
     value: StateValue | None
-    """None: absent."""
+    """None if the key is absent."""
 
 
 class StateListing(NamedTuple):
-    """Every key below a prefix and what it held after a height."""
+    """All keys with a given prefix, and their values, after a height."""
 
     height: Height
     resolved_height: Height
     entries: tuple[tuple[str, StateValue], ...]
-    """Ascending by key."""
+    """Sorted by key."""
 
 
 class VersionHistory:
-    """Consecutive executed heights, the newest 256."""
+    """The versions of the latest `PROOF_HEIGHTS` heights.
+
+    Lookups raise `LocalError` if the height is not retained or the namespace is not executed on this node.
+    """
 
     def __init__(self, oldest: StateVersion) -> None:
         self._versions = deque([oldest], PROOF_HEIGHTS)
 
     @property
     def latest(self) -> StateVersion:
-        """The version that queries read."""
         return self._versions[-1]
 
     def append(self, version: StateVersion) -> None:
-        """Add the next height; the oldest goes when there are more than 256."""
+        """Add the next height and evict the oldest if the history is full."""
         if self.latest.pending:
             self._versions[-1] = self.latest.compact()
         self._versions.append(version)
 
     def get(self, height: Height) -> StateVersion:
-        """Return the version of `height`; raises `LocalError` if it is not held."""
         oldest, newest = self._versions[0].header.height, self.latest.header.height
         if not oldest <= height <= newest:
-            raise LocalError(f"height {height} is not among those that can be proven, {oldest}..{newest}")
+            raise LocalError(f"height {height} is outside the retained range {oldest}..{newest}")
         return self._versions[height - oldest]
 
     def iterate_back(self, max_height: Height) -> Iterator[StateVersion]:
-        """Yield the versions that are held up to a height, the newest first."""
+        """Yield the retained versions up to `max_height`, latest first."""
         return (version for version in reversed(self._versions) if version.header.height <= max_height)
 
     def read(self, height: Height, namespace: RollupId, key: str) -> StateReading:
-        """Return what the key held after `height`; raises `LocalError` if height or namespace cannot be."""
+        """Return a key's value after `height`."""
         version = self.get(height)
         value = version.get_state(namespace).get(key)
         return StateReading(height, version.get_resolved_height(namespace), value)
 
     def list_entries(self, height: Height, namespace: RollupId, prefix: str) -> StateListing:
-        """Return all keys that begin with `prefix`, in time that grows with the whole state; raises as `read`."""
+        """Return the entries whose keys start with `prefix`. This scans the whole state."""
         version = self.get(height)
         entries = sorted(entry for entry in version.get_state(namespace).get_entries() if entry[0].startswith(prefix))
         return StateListing(height, version.get_resolved_height(namespace), tuple(entries))
 
     def prove(self, height: Height, namespace: RollupId, key: str) -> bytes:
-        """Return the claim of what the key held; raises `LocalError` if height, namespace or key cannot be.
+        """Return an encoded `KeyProof`, or raise `LocalError` for an invalid key.
 
-        Of a split rollup it is about the state that its executors certified last by `height`.
+        For an external rollup, the proof covers the last state that its executors had certified by `height`.
         """
         try:
             read_key(key, "key")
         except DecodeError as error:
             raise LocalError(str(error)) from None
         version = self.get(height)
-        row = version.get_committed_entry(namespace)
-        tree = prove(self._find_state(version, row), key)
-        path = MerklePath.build(tuple(other.to_bytes() for other in version.entries), version.entries.index(row))
-        roots = (row.resolved_height, row.receipt_root, row.outbox_root)
+        entry = version.get_committed_entry(namespace)
+        tree = prove(self._find_state(version, entry), key)
+        path = MerklePath.build(tuple(other.to_bytes() for other in version.entries), version.entries.index(entry))
+        roots = (entry.resolved_height, entry.receipt_root, entry.outbox_root)
         return KeyProof(namespace, key, tree.get_value(key), tree, *roots, path).to_bytes()
 
-    def _find_state(self, version: StateVersion, row: ExecutionEntry) -> StateTree:
-        """Return the state that the row commits to: of the height itself, or of an earlier one if it is split. # A11"""
-        if version.get_state(row.namespace).root == row.state_root:
-            return version.get_state(row.namespace)
-        for held in self.iterate_back(version.header.height):
-            state = held.states.get(row.namespace)
-            if state is not None and state.root == row.state_root:
+    def _find_state(self, version: StateVersion, entry: ExecutionEntry) -> StateTree:
+        """Find the state with the entry's root. Certification lags, so an external rollup's may be older (A11)."""
+        if version.get_state(entry.namespace).root == entry.state_root:
+            return version.get_state(entry.namespace)
+        for earlier in self.iterate_back(version.header.height):
+            state = earlier.states.get(entry.namespace)
+            if state is not None and state.root == entry.state_root:
                 return state
         raise LocalError(
-            f"what the executors of rollup {row.namespace} certified last is older than {PROOF_HEIGHTS} heights"
+            f"the last certified state of rollup {entry.namespace} is more than {PROOF_HEIGHTS} heights old"
         )

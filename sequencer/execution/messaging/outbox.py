@@ -1,11 +1,8 @@
-"""Know which messages are under way from the rollups executed here, and prove them. # A19
+"""An index of undelivered cross-rollup messages, used to compute outbox roots and build deliveries (A19).
 
-Follows the writes of the block that is being executed; answers as of the newest finished one.
-
-Follow the outboxes of the rollups that this node runs, and prove what stands in them. # A19
-
-A message stands in its source's state from the bundle that sent it to the delivery that takes effect, so every root in
-between proves it. An outbox root is over those messages, ascending by id.
+A message stays in its source rollup's state from its `send` until its delivery commits. The outbox root is the Merkle
+root of those messages, sorted by id. The engine passes all flushed writes to `OutboxTracker`, and the message relay
+queries it for deliveries to submit.
 """
 
 from __future__ import annotations
@@ -14,6 +11,8 @@ from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
+
+from pyrsistent import PMap, pmap
 
 from sequencer.codec import decode_untyped
 from sequencer.crypto.merkle import MerkleTree, compute_root
@@ -28,115 +27,81 @@ from sequencer.execution.messaging.deliveries import (
 )
 from sequencer.execution.vm.builtin.context import OUTBOX_PREFIX
 from sequencer.state.journal import Journal
-from sequencer.state.state_tree import StateTree
+from sequencer.state.state_tree import StateTree, Writes
 from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.types.outcome import Rejection
-from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId, StateValue
+from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
 from sequencer.types.receipt import MerklePath
 
 MAX_OUTBOX_VERSIONS = 256
-"""Newest contents of each outbox against which messages can be proven here."""
+"""The number of recent versions of each outbox against which this node can build proofs."""
 
 
 class _OutboxVersion(NamedTuple):
-    """What an outbox held while its root was `root`."""
-
     root: Digest
-    ids: tuple[Digest, ...]
-    """Ascending."""
-    messages: tuple[bytes, ...]
-    """In the order of their ids."""
-
-    def find(self, message_id: Digest) -> int | None:
-        """Return the index of a message, or None if it is not there."""
-        index = bisect_left(self.ids, message_id)
-        return index if index < len(self.ids) and self.ids[index] == message_id else None
+    messages: PMap[Digest, bytes]
 
 
 class Outbox:
-    """The messages of one rollup that are not delivered yet."""
+    """One rollup's undelivered messages and their recent versions."""
 
     def __init__(self, messages: Iterable[tuple[Digest, bytes]]) -> None:
-        """Begin with what the rollup's state holds."""
-        self._messages = dict(messages)
-        self._history: deque[_OutboxVersion] = deque(maxlen=MAX_OUTBOX_VERSIONS)
-        self._tree: tuple[Digest, MerkleTree] | None = None
+        """Start from (id, encoded message) pairs."""
+        initial = dict(messages)
+        self._messages = pmap(initial)
+        self._arrival_order = dict.fromkeys(initial)
+        self._versions: deque[_OutboxVersion] = deque(maxlen=MAX_OUTBOX_VERSIONS)
+        self._proof_cache: tuple[Digest, list[Digest], MerkleTree] | None = None
+        """The root, sorted ids and tree of the version that was last used for a proof."""
         self._is_changed = False
-        self._remember()
+        self._add_version()
 
     @property
     def root(self) -> Digest:
-        """The root as of the last closed height."""
-        return self._history[-1].root
+        """The root as of the last `close`."""
+        return self._versions[-1].root
 
     @property
     def message_ids(self) -> tuple[Digest, ...]:
-        """Ids of the messages, the oldest first as far as this process knows."""
-        return tuple(self._messages)
+        """The message ids in the order in which this process first saw them."""
+        return tuple(self._arrival_order)
 
     def put(self, message_id: Digest, message: bytes | None) -> None:
-        """Add a message, or take it out."""
+        """Add an encoded message, or remove it if `message` is None."""
         if message is None:
-            self._messages.pop(message_id, None)
+            self._messages = self._messages.discard(message_id)
+            self._arrival_order.pop(message_id, None)
         else:
-            self._messages[message_id] = message
+            self._messages = self._messages.set(message_id, message)
+            self._arrival_order[message_id] = None
         self._is_changed = True
 
     def close(self) -> bool:
-        """End a height; returns whether the root is a new one."""
+        """End a height and return whether the root changed."""
         if not self._is_changed:
             return False
-        before, self._is_changed = self.root, False
-        self._remember()
-        return self.root != before
+        previous_root, self._is_changed = self.root, False
+        self._add_version()
+        return self.root != previous_root
 
-    def _remember(self) -> None:
-        ids = tuple(sorted(self._messages))
-        messages = tuple([self._messages[message_id] for message_id in ids])
-        self._history.append(_OutboxVersion(compute_root(messages), ids, messages))
+    def _add_version(self) -> None:
+        self._versions.append(_OutboxVersion(compute_root(_get_leaves(self._messages)), self._messages))
 
     def prove(self, message_id: Digest, root: Digest) -> tuple[CrossRollupMessage, MerklePath] | None:
-        """Return the message with its path to `root`, delivered since or not; None if that root is not known here."""
-        contents = next((entry for entry in reversed(self._history) if entry.root == root), None)
-        index = None if contents is None else contents.find(message_id)
-        if contents is None or index is None:
+        """Return a message and its path to `root`, or None unless a retained version with that root contains it."""
+        messages = next((version.messages for version in reversed(self._versions) if version.root == root), None)
+        if messages is None or message_id not in messages:
             return None
-        if self._tree is None or self._tree[0] != root:
-            self._tree = (root, MerkleTree(contents.messages))
-        path = MerklePath(index, len(contents.messages), self._tree[1].get_path(index))
-        return CrossRollupMessage.from_value(decode_untyped(contents.messages[index], "message"), "message"), path
+        if self._proof_cache is None or self._proof_cache[0] != root:
+            self._proof_cache = (root, sorted(messages), MerkleTree(_get_leaves(messages)))
+        _, ids, tree = self._proof_cache
+        index = bisect_left(ids, message_id)
+        path = MerklePath(index, len(ids), tree.get_path(index))
+        return CrossRollupMessage.from_value(decode_untyped(messages[message_id], "message"), "message"), path
 
 
-class OutboxBook:
-    """One outbox per rollup that this node runs; says which roots are new at the end of a height."""
-
-    def __init__(self, states: Mapping[RollupId, StateTree]) -> None:
-        """Read the outboxes from whole states: once, when execution starts."""
-        self._outboxes = {rollup: Outbox(_find_messages(state)) for rollup, state in sorted(states.items())}
-
-    def apply_writes(self, rollup: RollupId, writes: Mapping[str, StateValue | None]) -> None:
-        """Follow writes that take effect on the rollup."""
-        for key, value in writes.items():
-            if key.startswith(OUTBOX_PREFIX):
-                self._outboxes[rollup].put(_read_id(key), value if isinstance(value, bytes) else None)
-
-    def close_height(self) -> tuple[RollupId, ...]:
-        """End a height; returns the rollups whose outbox root is a new one, ascending."""
-        return tuple(rollup for rollup, outbox in self._outboxes.items() if outbox.close())
-
-    def get_root(self, rollup: RollupId) -> Digest:
-        """Return the root as of the last closed height."""
-        return self._outboxes[rollup].root
-
-    @property
-    def message_ids(self) -> Mapping[RollupId, tuple[Digest, ...]]:
-        """The messages that are not delivered yet, by source; sources without any are left out."""
-        return {rollup: outbox.message_ids for rollup, outbox in self._outboxes.items() if outbox.message_ids}
-
-    def prove(self, rollup: RollupId, message_id: Digest, root: Digest) -> tuple[CrossRollupMessage, MerklePath] | None:
-        """Return a message with its path to the rollup's outbox root, or None if it cannot be proven here."""
-        outbox = self._outboxes.get(rollup)
-        return None if outbox is None else outbox.prove(message_id, root)
+def _get_leaves(messages: Mapping[Digest, bytes]) -> list[bytes]:
+    return [message for _, message in sorted(messages.items())]
 
 
 def _find_messages(state: StateTree) -> Iterable[tuple[Digest, bytes]]:
@@ -150,7 +115,7 @@ def _read_id(key: str) -> Digest:
 
 
 class OutboxTracker:
-    """Outboxes and remembered roots, seen from one node."""
+    """The outboxes of all rollups that this node executes."""
 
     def __init__(
         self,
@@ -159,54 +124,53 @@ class OutboxTracker:
         height: Height,
         read_system: SystemReader,
     ) -> None:
-        """`states` are those after `height`; `read_system` reads the newest finished system state."""
-        rollups = {rollup: state for rollup, state in states.items() if rollup != SYSTEM_NAMESPACE}
-        self._book = OutboxBook(rollups)
-        self._is_split = is_external
+        """Scan the `states` after `height` for messages. `read_system` must always read the latest finished block."""
+        self._outboxes = {
+            rollup: Outbox(_find_messages(states[rollup])) for rollup in sorted(states) if rollup != SYSTEM_NAMESPACE
+        }
+        self._is_external = is_external
         self._read = read_system
         self.height = height
-        """Newest finished height."""
+        """The latest finished height."""
 
-    # --- while a block is executed --------------------------------------------------------
-
-    def apply_writes(self, namespace: RollupId, writes: Mapping[str, StateValue | None]) -> None:
-        """Follow writes that take effect."""
-        if namespace != SYSTEM_NAMESPACE:
-            self._book.apply_writes(namespace, writes)
+    def apply_writes(self, rollup: RollupId, writes: Writes) -> None:
+        """Update a rollup's outbox from its committed writes."""
+        for key, value in writes.items():
+            if key.startswith(OUTBOX_PREFIX):
+                self._outboxes[rollup].put(_read_id(key), value if isinstance(value, bytes) else None)
 
     def close_height(self, height: Height, system: Journal) -> None:
-        """End a block: remember the outbox roots of native rollups that are new."""
+        """End a block and record the changed roots. Those of external rollups are recorded by certificates instead."""
         self.height = height
-        for rollup in self._book.close_height():
-            if not self._is_split[rollup]:
-                record_outbox_root(system, rollup, height, self._book.get_root(rollup))
+        for rollup, outbox in self._outboxes.items():
+            if outbox.close() and not self._is_external[rollup]:
+                record_outbox_root(system, rollup, height, outbox.root)
 
     def get_root(self, rollup: RollupId) -> Digest:
-        """Return the outbox root of a rollup that is executed here, as of the last closed height."""
-        return self._book.get_root(rollup)
-
-    # --- as of the newest finished block --------------------------------------------------
+        """Return a locally executed rollup's outbox root as of the last closed height."""
+        return self._outboxes[rollup].root
 
     def get_undelivered(self) -> Mapping[RollupId, Sequence[Digest]]:
-        """Return the ids of messages that no delivery brings yet, by source, the oldest first as far as is known here.
+        """Return the ids of the messages that need a delivery, by source and oldest first.
 
-        A delivery that waits for its balance is not brought again, though its message still stands in the outbox.
+        A message whose delivery is admitted but still pending is omitted, although it is still in the outbox.
         """
-        found = {
-            source: [one for one in ids if self._is_awaited(one)] for source, ids in self._book.message_ids.items()
+        return {
+            source: ids
+            for source, outbox in self._outboxes.items()
+            if (ids := list(filter(self._needs_delivery, outbox.message_ids)))
         }
-        return {source: ids for source, ids in found.items() if ids}
 
     def get_in_flight(self, source: RollupId) -> int:
-        """Return how many messages of the source may still take effect."""
+        """Return the number of messages from `source` that are reserved or sent but not yet delivered."""
         return get_in_flight(self._read, source)
 
-    def _is_awaited(self, message_id: Digest) -> bool:
+    def _needs_delivery(self, message_id: Digest) -> bool:
         return self._read(make_inbox_key(message_id)) is None
 
     def prove_message(self, source: RollupId, message_id: Digest) -> MessageDelivery | None:
-        """Return the delivery by the newest remembered root; None if that does not prove it, or it was taken in."""
-        if not self._is_awaited(message_id):
+        """Build a delivery against the latest recorded root, or return None if that is impossible or unnecessary."""
+        if not self._needs_delivery(message_id):
             return None
         height = get_latest_root_height(self._read, source)
         root = None if height is None else get_outbox_root(self._read, source, height)
@@ -217,10 +181,10 @@ class OutboxTracker:
     def prove_against_root(
         self, source: RollupId, message_id: Digest, height: Height, root: Digest
     ) -> MessageDelivery | None:
-        """Return the delivery by the outbox root of a height; None if the root or the message is not known here."""
-        proven = self._book.prove(source, message_id, root)
+        """Build a delivery against the outbox `root` of `height`, or return None if the root or message is unknown."""
+        proven = self._outboxes[source].prove(message_id, root) if source in self._outboxes else None
         return None if proven is None else MessageDelivery(proven[0], height, proven[1])
 
     def check_delivery(self, delivery: MessageDelivery) -> Rejection | None:
-        """Return why the delivery would have no effect as the next item, or None."""
+        """Return a rejection if the message was already delivered or its proof is invalid."""
         return check_delivery(self._read, delivery)

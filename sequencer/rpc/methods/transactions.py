@@ -18,7 +18,7 @@ from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import IdParams, SendManyParams, SendParams, SimulateParams
 from sequencer.api.transactions import get_rollup_name, read_draft, read_item
 from sequencer.errors import DecodeError
-from sequencer.execution.vm.evaluation import LegFailure
+from sequencer.execution.vm.interface import LegFailure
 from sequencer.rpc.backend import TransactionRecord
 from sequencer.rpc.dispatch import CallContext
 from sequencer.rpc.methods.blocks import STATUS_NAMES

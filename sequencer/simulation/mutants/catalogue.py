@@ -320,7 +320,7 @@ _ATOMICITY = (
     Mutant(
         "timeout_depends_on_node",
         "A8",
-        Edit("$FIND($HEIGHT)", "$FIND($HEIGHT - len(self._rules.machines) % 2)"),
+        Edit("$FIND($HEIGHT)", "$FIND($HEIGHT - len(self.runner._vms) % 2)"),
         killed_by=("A8", "E2"),
     ),
     Mutant("timeout_late", "A21", Edit("$FIND($HEIGHT)", "$FIND($HEIGHT - 1)"), killed_by=("A8",)),

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import re
 
-from sequencer.execution.vm import evaluation
-from sequencer.execution.vm.builtin import amm, conditions, context, guards, key_value, sending, transfer
+from sequencer.execution.vm.builtin import amm, conditions, context, interpreter, key_value, transfer
 from sequencer.execution.vm.builtin.interpreter import OPERATION_TABLES
 from sequencer.types.outcome import Reason
 from tests.support.repository import ROOT
@@ -33,7 +32,7 @@ def test_condition_codes_are_those_of_the_code() -> None:
 def test_operations_are_those_of_the_machines() -> None:
     """Every operation of every machine has its row; the machines share what they share."""
     stated = {(row[0], row[1]) for row in read_rows("Built-in VMs")}
-    own = {"key_value": (key_value, guards), "transfer": (transfer, sending), "amm": (amm,)}
+    own = {"key_value": (key_value,), "transfer": (transfer,), "amm": (amm,)}
     operations = {name: [name for module in modules for name in module.OPERATIONS] for name, modules in own.items()}
     assert stated == {(name, operation) for name, there in operations.items() for operation in there}
     assert set(own) == set(OPERATION_TABLES)
@@ -42,7 +41,7 @@ def test_operations_are_those_of_the_machines() -> None:
 def test_revert_codes_are_those_of_the_code() -> None:
     """What an operation reverts with is stated."""
     stated = {row[0] for row in read_rows("Built-in VMs", 1)}
-    assert stated == find_codes(context, context, amm, guards, key_value, sending, transfer, evaluation)
+    assert stated == find_codes(context, context, amm, key_value, transfer, interpreter)
 
 
 def test_admission_reasons_are_reasons_of_the_protocol() -> None:

@@ -1,6 +1,7 @@
-"""Count every asset: balances, reserves, and what is in flight. # A20
+"""Asset supply accounting for the built-in VMs.
 
-Bundles move amounts and messages carry them, so the sum over all rollups never changes.
+An asset's supply is the sum of all balances, pool reserves and undelivered messages. Execution conserves it (A20), so
+the engine only needs to check at startup that the genesis supply fits in a u64.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ POOL_PREFIX = "pool/"
 
 
 def sum_assets(entries: Iterable[tuple[str, StateValue]]) -> Counter[str]:
-    """Return the total of each asset in one rollup's state: balances, reserves, and messages in its outbox."""
+    """Return the supply of each asset in one rollup's state."""
     totals: Counter[str] = Counter()
     for key, value in entries:
         if isinstance(value, int) and key.startswith((BALANCE_PREFIX, POOL_PREFIX)):
@@ -32,21 +33,21 @@ def sum_assets(entries: Iterable[tuple[str, StateValue]]) -> Counter[str]:
 
 
 def _read_asset(key: str) -> str:
-    """Return the asset of balance/<asset>/<address> or pool/<pair>/<asset>."""
+    """Return the asset named in `balance/<asset>/<address>` or `pool/<pair>/<asset>`."""
     parts = key.split("/")
     return parts[1] if key.startswith(BALANCE_PREFIX) else parts[-1]
 
 
 def verify_genesis_assets(genesis: Genesis) -> None:
-    """Refuse what could make a delivery fail or a message come from nowhere; raises `LocalError` naming it."""
+    """Raise `LocalError` if the genesis contains a message or could make a later delivery fail (A19)."""
     totals: Counter[str] = Counter()
     for rollup in genesis.rollups:
         for key, value in rollup.state:
             if key.startswith(OUTBOX_PREFIX):
-                raise LocalError(f"genesis.rollups.{rollup.name}: {key}: nobody sent a message before height 1")
+                raise LocalError(f"genesis.rollups.{rollup.name}: {key}: the outbox must be empty at genesis")
             if isinstance(value, bytes) and key.startswith((BALANCE_PREFIX, POOL_PREFIX)):
                 raise LocalError(f"genesis.rollups.{rollup.name}: {key}: must be an amount")
         totals.update(sum_assets(rollup.state))
     for asset, total in sorted(totals.items()):
         if total > U64_MAX:
-            raise LocalError(f"genesis.rollups: {asset} adds up to {total} over all rollups, at most {U64_MAX} may be")
+            raise LocalError(f"genesis.rollups: the total supply of {asset} is {total}, above the limit of {U64_MAX}")

@@ -1,12 +1,13 @@
-"""Read an operation's arguments, or revert with what is wrong.
+"""The environment in which the operations of a built-in VM run.
 
-Show a leg its rollup's state through the keys that it declared. # A7
+`LegContext` gives an operation access to its rollup's state and enforces the leg's access set, the list of keys that
+the leg declared in advance (A7). The `parse_*` functions validate arguments. All failures raise `Revert`.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias, TypeVar
 
@@ -17,78 +18,75 @@ from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.primitives import Address, Digest, RollupId, StateValue
 
 Value: TypeAlias = int | str | bytes
-"""An argument after references are resolved."""
+"""An operation's argument after references to earlier legs have been resolved."""
 
 OUTBOX_PREFIX = "outbox/"
-"""Keys of messages that are not delivered yet; no leg can name one, so sending is never in conflict. # A19"""
+"""The key prefix of undelivered messages. Legs cannot read these keys, so sends never conflict (A19)."""
 MAX_SENDS_PER_LEG = 16
-"""Messages that one leg may send."""
+ADDRESS_BYTES = 32
+
+_T = TypeVar("_T", int, str, bytes)
+_ASSET = re.compile(r"[A-Za-z0-9]{1,16}\Z")
 
 
 def make_outbox_key(message_id: Digest) -> str:
-    """Return outbox/<hex id>."""
+    """Return the key under which the source rollup stores an undelivered message."""
     return OUTBOX_PREFIX + message_id.hex()
 
 
 class LegOrigin(NamedTuple):
-    """Where a leg stands: what the ids and senders of its messages are made from. # A19"""
+    """Identifies the running leg, which makes the ids of its messages unique (A19)."""
 
     rollup: RollupId
     bundle_id: Digest
     leg: int
-    operations_by_rollup: Mapping[RollupId, Mapping[str, object]]
-    """What the machine of every rollup can do."""
-
-
-NO_ORIGIN = LegOrigin(0, b"", 0, {})
-"""Of a leg that stands in no bundle; it can send nowhere."""
+    destinations: Collection[RollupId]
+    """The rollups that can receive messages."""
 
 
 class Revert(Exception):
-    """The leg cannot take effect; its bundle aborts. Never leaves `execution`.
+    """Stops the current leg. The interpreter catches it and returns a `LegFailure`.
 
-    `code` becomes part of the outcome's reason; `expected` and `found` are for people only.
+    `code` is hashed into the bundle's outcome. `expected` and `actual` only explain the failure to users.
     """
 
-    def __init__(self, code: str, expected: str = "", found: str = "") -> None:
+    def __init__(self, code: str, expected: str = "", actual: str = "") -> None:
         super().__init__(code)
         self.code = code
         self.expected = expected
-        self.actual = found
+        self.actual = actual
 
 
 @dataclass(slots=True)
 class LegContext:
-    """One leg's view of one rollup: declared keys only; what it exports for later legs. # A7 A15"""
+    """One leg's view of its rollup's state, and the outputs that the leg has exported so far."""
 
     journal: Journal
     signer: Address
     access: Mapping[str, AccessMode] | None
-    """None means the whole rollup."""
-    origin: LegOrigin = NO_ORIGIN
+    """The declared keys, or None if the leg may access every key."""
+    origin: LegOrigin
     operation_index: int = 0
-    """Index of the operation that runs."""
     send_count: int = 0
     outputs: dict[str, int] = field(default_factory=dict)
-    """Exported values by name; of two with one name the later stays."""
 
     def get(self, key: str) -> StateValue | None:
-        """Return what the key holds; reverts ACCESS if it is not declared, or belongs to the outbox."""
+        """Return a key's value. Revert with ACCESS if the key is undeclared or belongs to the outbox."""
         if self.access is not None and key not in self.access:
             raise Revert("ACCESS", f"{key} declared", "undeclared")
         if key.startswith(OUTBOX_PREFIX):
-            raise Revert("ACCESS", f"no key below {OUTBOX_PREFIX}", key)
+            raise Revert("ACCESS", f"a key outside {OUTBOX_PREFIX}", key)
         return self.journal.get(key)
 
     def get_amount(self, key: str) -> int:
-        """Return the amount that the key holds, 0 if absent; reverts NOT_AN_AMOUNT for bytes."""
+        """Return a key's amount, or 0 if it is absent. Revert with NOT_AN_AMOUNT if it holds bytes."""
         value = self.get(key)
         if isinstance(value, bytes):
             raise Revert("NOT_AN_AMOUNT", f"{key} holds an amount", "bytes")
         return value or 0
 
     def set(self, key: str, value: StateValue | None) -> None:
-        """Write; reverts ACCESS unless declared for writing, OVERFLOW above u64."""
+        """Write a key. Revert with ACCESS unless it is declared for writing, or with OVERFLOW above the u64 range."""
         if self.access is not None and self.access.get(key) is not AccessMode.WRITE:
             raise Revert("ACCESS", f"{key} declared for writing", "undeclared or read only")
         if isinstance(value, int) and value > U64_MAX:
@@ -96,21 +94,15 @@ class LegContext:
         self.journal.set(key, value)
 
     def send(self, message: CrossRollupMessage) -> None:
-        """Put a message into the outbox; reverts TOO_MANY_MESSAGES if the leg has sent 16. # A19"""
+        """Add a message to the outbox. Revert with TOO_MANY_MESSAGES if the leg has reached its limit."""
         if self.send_count == MAX_SENDS_PER_LEG:
             raise Revert("TOO_MANY_MESSAGES", f"at most {MAX_SENDS_PER_LEG} in a leg", str(self.send_count + 1))
         self.send_count += 1
         self.journal.set(make_outbox_key(message.id), message.to_bytes())
 
 
-ADDRESS_BYTES = 32
-
-_T = TypeVar("_T", int, str, bytes)
-_ASSET = re.compile(r"[A-Za-z0-9]{1,16}\Z")
-
-
 def parse_argument(arguments: tuple[Value, ...], index: int, kind: type[_T]) -> _T:
-    """Return the argument at `index`, which must be there (`expect_count`); reverts BAD_ARGUMENT if it is no `kind`."""
+    """Return the argument at `index` if it has the type `kind`. Call `expect_count` first."""
     value = arguments[index]
     if type(value) is not kind:
         raise Revert("BAD_ARGUMENT", f"argument {index} is {kind.__name__}", type(value).__name__)
@@ -118,13 +110,13 @@ def parse_argument(arguments: tuple[Value, ...], index: int, kind: type[_T]) -> 
 
 
 def expect_count(arguments: tuple[Value, ...], count: int) -> None:
-    """Revert BAD_ARGUMENT unless there are exactly `count` arguments."""
+    """Revert with BAD_ARGUMENT unless there are exactly `count` arguments."""
     if len(arguments) != count:
         raise Revert("BAD_ARGUMENT", f"{count} arguments", str(len(arguments)))
 
 
 def parse_asset(arguments: tuple[Value, ...], index: int) -> str:
-    """Return the argument as the name of an asset: 1..16 letters and digits."""
+    """Return an asset name of 1 to 16 letters and digits."""
     asset = parse_argument(arguments, index, str)
     if not _ASSET.match(asset):
         raise Revert("BAD_ARGUMENT", "an asset of 1..16 letters and digits", repr(asset))
@@ -132,7 +124,7 @@ def parse_asset(arguments: tuple[Value, ...], index: int) -> str:
 
 
 def parse_address(arguments: tuple[Value, ...], index: int) -> Address:
-    """Return the argument as an address: 32 bytes."""
+    """Return a 32-byte address."""
     address = parse_argument(arguments, index, bytes)
     if len(address) != ADDRESS_BYTES:
         raise Revert("BAD_ARGUMENT", "an address of 32 bytes", f"{len(address)} bytes")
@@ -140,7 +132,7 @@ def parse_address(arguments: tuple[Value, ...], index: int) -> Address:
 
 
 def parse_amount(arguments: tuple[Value, ...], index: int) -> int:
-    """Return the argument as an amount of 1..2^64-1."""
+    """Return a positive u64."""
     amount = parse_argument(arguments, index, int)
     if not 1 <= amount <= U64_MAX:
         raise Revert("BAD_ARGUMENT", f"an amount of 1..{U64_MAX}", str(amount))

@@ -1,39 +1,132 @@
-"""Know every machine by the name that the genesis gives it.
+"""The implementation of the `VM` protocol that all built-in VMs share.
 
-access            what a leg sees of its rollup's state, and what reverts it
-arguments         read arguments, or revert
-key_value         set, delete, add under kv/ (part of every machine)
-guards            read values, demand something of them (part of every machine)
-transfer          balances of several assets
-sending           amounts that leave for another rollup (part of transfer and amm)
-amm               balances and constant-product pools
+A built-in VM is a table of named operations, selected by the rollup's `vm` field in the genesis. The interpreter
+checks a leg's conditions, runs its operations in order and stops at the first one that reverts.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
 from typing import TypeAlias
 
+from sequencer.codec import U64_MAX
 from sequencer.errors import LocalError
-from sequencer.execution.vm.builtin import amm, guards, key_value, sending, transfer
-from sequencer.execution.vm.builtin.context import LegContext, Value
+from sequencer.execution.vm.builtin import amm, key_value, transfer
+from sequencer.execution.vm.builtin.conditions import check_condition
+from sequencer.execution.vm.builtin.context import LegContext, LegOrigin, Revert, Value, make_outbox_key
+from sequencer.execution.vm.interface import BlockContext, LegFailure, Outputs, VMFactory
+from sequencer.state.journal import Journal
+from sequencer.state.state_tree import StateTree, Writes
+from sequencer.types.bundle import Bundle, Operation, OutputReference
+from sequencer.types.cross_rollup import CrossRollupMessage
+from sequencer.types.genesis import Genesis
+from sequencer.types.primitives import Digest, RollupId
 
 OperationTable: TypeAlias = Mapping[str, Callable[[LegContext, tuple[Value, ...]], None]]
-"""Name of an operation → what it does; an operation raises nothing but `Revert`."""
-
-_COMMON: OperationTable = {**key_value.OPERATIONS, **guards.OPERATIONS}
-_TRANSFER: OperationTable = {**_COMMON, **transfer.OPERATIONS, **sending.OPERATIONS}
+"""Operations by name. An operation may raise only `Revert`."""
 
 OPERATION_TABLES: Mapping[str, OperationTable] = {
-    "amm": {**_TRANSFER, **amm.OPERATIONS},
-    "key_value": _COMMON,
-    "transfer": _TRANSFER,
+    "amm": {**key_value.OPERATIONS, **transfer.OPERATIONS, **amm.OPERATIONS},
+    "key_value": key_value.OPERATIONS,
+    "transfer": {**key_value.OPERATIONS, **transfer.OPERATIONS},
 }
 
 
 def get_operations(name: str) -> OperationTable:
-    """Return the machine registered under `name`; raises `LocalError` if there is none."""
-    machine = OPERATION_TABLES.get(name)
-    if machine is None:
-        raise LocalError(f"no machine is called {name!r}; there are {', '.join(sorted(OPERATION_TABLES))}")
-    return machine
+    """Return the operations of a built-in VM, or raise `LocalError` if the name is unknown."""
+    if name not in OPERATION_TABLES:
+        raise LocalError(f"unknown VM {name!r}; choose one of {', '.join(sorted(OPERATION_TABLES))}")
+    return OPERATION_TABLES[name]
+
+
+def make_builtin_factories(genesis: Genesis) -> dict[RollupId, VMFactory]:
+    """Return a VM factory for every rollup, or raise `LocalError` if the genesis names an unknown VM."""
+    tables = {rollup.id: get_operations(rollup.vm) for rollup in genesis.rollups}
+    destinations = frozenset(rollup for rollup, table in tables.items() if transfer.SEND in table)
+    return {rollup: partial(BuiltinVM, table, destinations) for rollup, table in tables.items()}
+
+
+class BuiltinVM:
+    """Interprets legs on a journal. `VM` documents the methods."""
+
+    def __init__(self, operations: OperationTable, destinations: Collection[RollupId], state: StateTree) -> None:
+        """Start from `state`. `destinations` are the rollups that can receive cross-rollup messages."""
+        self._operations = operations
+        self._destinations = destinations
+        self._journal = Journal(state)
+
+    def execute_leg(
+        self, bundle: Bundle, index: int, earlier_outputs: Sequence[Outputs | None], block: BlockContext
+    ) -> Outputs | LegFailure:
+        leg = bundle.legs[index]
+        origin = LegOrigin(leg.rollup, bundle.id, index, self._destinations)
+        # mutant: access_undeclared
+        context = LegContext(self._journal, leg.signer, leg.access_modes, origin)
+        for step, condition in enumerate(leg.conditions):
+            try:
+                check_condition(condition, context, block)
+            except Revert as revert:
+                return _make_failure(origin, f"conditions[{step}]", revert)
+        for step, operation in enumerate(leg.operations):
+            context.operation_index = step
+            try:
+                self._run_operation(operation, context, earlier_outputs)
+            except Revert as revert:
+                return _make_failure(origin, f"operations[{step}]", revert)
+        return context.outputs
+
+    def _run_operation(self, operation: Operation, context: LegContext, outputs: Sequence[Outputs | None]) -> None:
+        run = self._operations.get(operation.name)
+        if run is None:
+            raise Revert("UNKNOWN_OPERATION", f"one of {', '.join(sorted(self._operations))}", operation.name)
+        arguments = [_resolve(arg, outputs) if isinstance(arg, OutputReference) else arg for arg in operation.arguments]
+        run(context, tuple(arguments))
+
+    def credit_message(self, message: CrossRollupMessage) -> None:
+        key = transfer.make_balance_key(message.asset, message.to)
+        balance = self._journal.get(key)
+        # The genesis supply fits in a u64, so only a message forged by Byzantine executors can saturate the balance.
+        self._journal.set(key, min((balance if isinstance(balance, int) else 0) + message.amount, U64_MAX))
+
+    def remove_message(self, message_id: Digest) -> None:
+        self._journal.set(make_outbox_key(message_id), None)
+
+    def checkpoint(self) -> int:
+        return self._journal.checkpoint()
+
+    def revert(self, checkpoint: int) -> None:
+        self._journal.revert(checkpoint)
+
+    def get_writes_since(self, checkpoint: int) -> Writes:
+        return self._journal.get_writes_since(checkpoint)
+
+    def apply_writes(self, writes: Writes) -> None:
+        for key, value in writes.items():
+            self._journal.set(key, value)
+
+    def end_block(self, block: BlockContext) -> None:
+        """Do nothing, because built-in VMs have no blocks of their own."""
+
+    def flush(self) -> Writes:
+        return self._journal.flush()
+
+    @property
+    def state_root(self) -> Digest:
+        return self._journal.base.root
+
+    def snapshot(self) -> StateTree:
+        return self._journal.base
+
+
+def _make_failure(origin: LegOrigin, step: str, revert: Revert) -> LegFailure:
+    return LegFailure(origin.rollup, revert.code, f"legs[{origin.leg}].{step}", revert.expected, revert.actual)
+
+
+def _resolve(reference: OutputReference, outputs: Sequence[Outputs | None]) -> int:
+    """Return the referenced output of an earlier leg (A15)."""
+    exported = outputs[reference.leg] or {}
+    if reference.name not in exported:
+        names = ", ".join(sorted(exported)) or "none"
+        raise Revert("NO_OUTPUT", f"legs[{reference.leg}] exports {reference.name}", names)
+    return exported[reference.name]

@@ -1,10 +1,7 @@
-"""Move balances of several assets between addresses.
+"""Operations of the `transfer` VM, a ledger of balances in several assets.
 
-transfer(asset, to, amount)     from the leg's signer; exports `amount`
-burn(asset, amount)             from the leg's signer; exports `amount`
-mint(asset, to, amount)
-read_balance(asset, address)    exports `balance`, 0 if there is none
-`mint` needs no check here: a bundle in which burns and mints do not match is inadmissible. # A20
+Funds move between rollups in two ways. A bundle can `burn` on one rollup and `mint` on another atomically (A20).
+Alternatively, `send` debits the sender now and creates a message that credits the recipient in a later block (A19).
 """
 
 from __future__ import annotations
@@ -16,60 +13,77 @@ from sequencer.execution.vm.builtin.context import (
     expect_count,
     parse_address,
     parse_amount,
+    parse_argument,
     parse_asset,
 )
+from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.primitives import Address
+
+SEND = "send"
 
 
 def make_balance_key(asset: str, address: Address) -> str:
-    """Return balance/<asset>/<hex address>."""
+    """Return the key of an address's balance of one asset."""
     return f"balance/{asset}/{address.hex()}"
 
 
-def debit(state: LegContext, asset: str, amount: int) -> None:
-    """Take from the signer's balance; reverts INSUFFICIENT."""
-    key = make_balance_key(asset, state.signer)
-    balance = state.get_amount(key)
+def debit(context: LegContext, asset: str, amount: int) -> None:
+    """Subtract from the signer's balance, or revert with INSUFFICIENT."""
+    key = make_balance_key(asset, context.signer)
+    balance = context.get_amount(key)
     if balance < amount:
         raise Revert("INSUFFICIENT", f"{key} at least {amount}", str(balance))
-    state.set(key, balance - amount)
+    context.set(key, balance - amount)
 
 
-def credit(state: LegContext, asset: str, to: Address, amount: int) -> None:
-    """Add to a balance; reverts OVERFLOW above u64."""
+def credit(context: LegContext, asset: str, to: Address, amount: int) -> None:
+    """Add to a balance, or revert with OVERFLOW."""
     key = make_balance_key(asset, to)
-    state.set(key, state.get_amount(key) + amount)
+    context.set(key, context.get_amount(key) + amount)
 
 
-def transfer(state: LegContext, arguments: tuple[Value, ...]) -> None:
-    """Move an amount of at least 1."""
+def transfer(context: LegContext, arguments: tuple[Value, ...]) -> None:
+    """`transfer(asset, to, amount)` pays `to` from the signer's balance and exports `amount`."""
     expect_count(arguments, 3)
     asset, to, amount = parse_asset(arguments, 0), parse_address(arguments, 1), parse_amount(arguments, 2)
-    debit(state, asset, amount)
-    credit(state, asset, to, amount)
-    state.outputs["amount"] = amount
+    debit(context, asset, amount)
+    credit(context, asset, to, amount)
+    context.outputs["amount"] = amount
 
 
-def burn(state: LegContext, arguments: tuple[Value, ...]) -> None:
-    """Destroy an amount of at least 1, which the same bundle makes elsewhere. # A20"""
+def burn(context: LegContext, arguments: tuple[Value, ...]) -> None:
+    """`burn(asset, amount)` destroys funds of the signer and exports `amount`."""
     expect_count(arguments, 2)
     asset, amount = parse_asset(arguments, 0), parse_amount(arguments, 1)
-    debit(state, asset, amount)
-    state.outputs["amount"] = amount
+    debit(context, asset, amount)
+    context.outputs["amount"] = amount
 
 
-def mint(state: LegContext, arguments: tuple[Value, ...]) -> None:
-    """Make an amount of at least 1, which the same bundle destroys elsewhere. # A20"""
+def mint(context: LegContext, arguments: tuple[Value, ...]) -> None:
+    """`mint(asset, to, amount)` creates funds. The stateless checks ensure that the bundle burns as much (A20)."""
     expect_count(arguments, 3)
     asset, to, amount = parse_asset(arguments, 0), parse_address(arguments, 1), parse_amount(arguments, 2)
-    credit(state, asset, to, amount)
+    credit(context, asset, to, amount)
 
 
-def read_balance(state: LegContext, arguments: tuple[Value, ...]) -> None:
-    """Export what an address holds."""
+def read_balance(context: LegContext, arguments: tuple[Value, ...]) -> None:
+    """`read_balance(asset, address)` exports the address's `balance`."""
     expect_count(arguments, 2)
     asset, address = parse_asset(arguments, 0), parse_address(arguments, 1)
-    state.outputs["balance"] = state.get_amount(make_balance_key(asset, address))
+    context.outputs["balance"] = context.get_amount(make_balance_key(asset, address))
 
 
-OPERATIONS = {"burn": burn, "mint": mint, "read_balance": read_balance, "transfer": transfer}
+def send(context: LegContext, arguments: tuple[Value, ...]) -> None:
+    """`send(destination, asset, to, amount)` debits the signer, adds a message to the outbox and exports `amount`."""
+    expect_count(arguments, 4)
+    origin, destination = context.origin, parse_argument(arguments, 0, int)
+    if destination == origin.rollup or destination not in origin.destinations:
+        raise Revert("BAD_DESTINATION", "the id of another rollup that has balances", str(destination))
+    asset, to, amount = parse_asset(arguments, 1), parse_address(arguments, 2), parse_amount(arguments, 3)
+    debit(context, asset, amount)
+    position = (origin.bundle_id, origin.leg, context.operation_index)
+    context.send(CrossRollupMessage(origin.rollup, destination, asset, context.signer, to, amount, *position))
+    context.outputs["amount"] = amount
+
+
+OPERATIONS = {"burn": burn, "mint": mint, "read_balance": read_balance, SEND: send, "transfer": transfer}
