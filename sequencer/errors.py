@@ -1,32 +1,36 @@
-"""Name the four kinds of error, so that every handler knows who is wrong.
+"""The exception hierarchy, organized by the party at fault.
 
-    SequencerError
-    ├── LocalError            our caller is wrong (usage, configuration, a duty not kept)
-    ├── PeerError             a peer is wrong: its message is ignored, the peer may be banned
-    │   └── DecodeError       bytes that are not one canonical value; names the field
-    ├── VerificationError     a proof, receipt or certificate does not prove what it claims
-    ├── StoreError            the disk failed, or holds what it must not hold
-    └── InvariantViolation    we are wrong: the node stops
-
-A client's transaction that cannot be taken in is not an exception: it is a value
-(`types.outcome.Rejection`) that carries a reason and the path of the wrong field.
+A rejected client transaction is not an exception. It is an ordinary result, `types.outcome.Rejection`.
 """
 
 
 class SequencerError(Exception):
-    """Base of every error that this project raises on purpose."""
+    """Base class of all errors that this project raises deliberately."""
 
 
 class LocalError(SequencerError):
-    """The caller broke a documented duty; nothing changed."""
+    """A usage or configuration error by the local caller. No state has changed."""
 
 
 class PeerError(SequencerError):
-    """A peer broke the protocol; the message is dropped and nothing changed."""
+    """A peer violated the protocol. Its message is dropped, and the peer may be banned.
+
+    Attributes:
+        check: A stable identifier of the failed check, such as "certificate.quorum". It may be empty.
+    """
+
+    def __init__(self, message: str, *, check: str = "") -> None:
+        super().__init__(message)
+        self.check = check
 
 
 class DecodeError(PeerError):
-    """Bytes are not the canonical encoding of a value; `path` names the wrong field."""
+    """The input is not the canonical encoding of a valid value.
+
+    Attributes:
+        path: The invalid field, such as "item.body.legs[0].signer".
+        reason: A description of the problem for human readers.
+    """
 
     def __init__(self, path: str, reason: str) -> None:
         super().__init__(f"{path}: {reason}")
@@ -35,12 +39,24 @@ class DecodeError(PeerError):
 
 
 class VerificationError(SequencerError):
-    """A proof does not prove what it claims; the message says which step failed."""
+    """A proof, receipt or piece of evidence is invalid.
+
+    Attributes:
+        check: A stable identifier of the failed check, such as "chain.parent". It may be empty.
+    """
+
+    def __init__(self, message: str, *, check: str = "") -> None:
+        super().__init__(message)
+        self.check = check
+
+
+class UnknownEpochError(VerificationError):
+    """An object names an epoch whose committee is not known, so it cannot be verified."""
 
 
 class StoreError(SequencerError):
-    """A durable operation failed; nothing that depended on it may be sent."""
+    """A disk operation failed or stored data is corrupt. Messages that depend on that data must not be sent."""
 
 
 class InvariantViolation(SequencerError):
-    """Our own state contradicts a rule; the node must stop signing and stop."""
+    """The node's own state violates a protocol rule. The node must stop signing and shut down."""

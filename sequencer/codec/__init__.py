@@ -1,188 +1,198 @@
-"""Encode values as canonical msgpack arrays, and read them back field by field.
+"""Canonical MessagePack encoding for everything that is hashed, signed, stored or sent to a peer.
 
-One value has one encoding: arrays only (no maps), minimal integers, no trailing bytes.
-`decode` re-encodes what it read and compares, because msgpack itself accepts more than one
-spelling. Readers name the path of the first wrong field; none of them takes a float.
+Every value has exactly one encoding: objects are arrays of their fields, integers and lengths use the shortest form,
+and maps, extensions and trailing bytes are forbidden (specs/objects.md). MessagePack itself allows alternatives, so
+the decoders re-encode their result and compare it with the input.
+
+A wire format is declared once, as a `WireStruct` whose annotations carry the bounds:
+
+    class Range(WireStruct, frozen=True):
+        low: U64
+        high: U64
+
+        def validate(self) -> None:
+            if self.low > self.high:
+                raise DecodeError("high", "must be at least low")
+
+    decode(encode(Range(2, 1)), Range, "range")  # raises DecodeError with the path "range.high"
+
+The functions share no buffers and may be called from any thread.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import TypeVar
+import dataclasses
+from collections.abc import Sequence
+from functools import cache
+from typing import Annotated, Any, TypeAlias, TypeVar, overload
 
 import msgpack
+import msgspec
+from msgspec import Meta
+from msgspec.inspect import Type, type_info
 
+from sequencer.codec.schema import Check, compile_check, translate_error
 from sequencer.errors import DecodeError
 
-U8_MAX = 2**8 - 1
 U16_MAX = 2**16 - 1
 U32_MAX = 2**32 - 1
 U64_MAX = 2**64 - 1
 
-MAX_ARRAY_LENGTH = 65_536
-"""Elements of any one array; a frame of empty arrays would otherwise grow 72-fold in memory."""
+U16: TypeAlias = Annotated[int, Meta(ge=0, le=U16_MAX)]
+U32: TypeAlias = Annotated[int, Meta(ge=0, le=U32_MAX)]
+U64: TypeAlias = Annotated[int, Meta(ge=0)]
+"""msgspec cannot declare bounds of 2^63 or more. None is needed here, because MessagePack integers end at `U64_MAX`."""
 
+MAX_ARRAY_LENGTH = 65_536
+"""Limit on the elements of any one array."""
+CHUNK_LENGTH = 4_096
+"""A list that may exceed that limit is encoded as an array of chunks of this length."""
 MAX_STRING_BYTES = 1_024
-"""Bytes of any one text field."""
+"""Limit on the UTF-8 length of any one string."""
 
 _T = TypeVar("_T")
+_PARSE_ERRORS = (ValueError, TypeError, OverflowError, RecursionError, msgpack.UnpackException, msgspec.DecodeError)
 
-_PACKER = msgpack.Packer(use_bin_type=True)
-"""One for all: making one costs more than what it packs. It keeps nothing between two calls, also after an error."""
+
+class _DataclassFields:
+    """A descriptor that makes `dataclasses.replace` work on structs.
+
+    mypy accepts that call for a struct and checks its keywords, which it cannot do for `msgspec.structs.replace`.
+    """
+
+    def __get__(self, instance: object, owner: type[msgspec.Struct]) -> Any:
+        return _make_dataclass_fields(owner.__struct_fields__)
+
+
+@cache
+def _make_dataclass_fields(names: tuple[str, ...]) -> dict[str, dataclasses.Field[Any]]:
+    return {field.name: field for field in dataclasses.fields(dataclasses.make_dataclass("Fields", names))}
+
+
+class WireStruct(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """An immutable object that is encoded as the array of its fields, preceded by its `tag` if it declares one.
+
+    Constraints are enforced by `decode` and not by the constructor, so tests and simulated Byzantine nodes can build
+    invalid objects. `max_length` on a string counts UTF-8 bytes. A subclass with a `cached_property` needs `dict=True`.
+    """
+
+    __dataclass_fields__ = _DataclassFields()
+
+    def validate(self) -> None:
+        """Check constraints that annotations cannot express. `decode` calls this after it has checked the fields.
+
+        Raises:
+            DecodeError: With a path that is relative to this object.
+        """
 
 
 def encode(value: object) -> bytes:
-    """Return the canonical encoding of nested tuples of int, bytes, str, bool and None."""
-    return _PACKER.pack(value)  # type: ignore[no-any-return] # msgpack's stub says Any
+    """Return the canonical encoding of a wire struct, tuple, enum, int, bytes, str, bool or None."""
+    return msgspec.msgpack.encode(value)
+
+
+@overload
+def decode(data: bytes, schema: type[_T], path: str) -> _T: ...
+@overload
+def decode(data: bytes, schema: object, path: str) -> Any: ...
+def decode(data: bytes, schema: Any, path: str) -> Any:
+    """Decode and validate one value. The caller must limit the size of `data` first.
+
+    Args:
+        data: Untrusted input.
+        schema: A `WireStruct`, a named tuple, or any type annotation built from them.
+        path: The name of the value, with which error paths begin.
+
+    Raises:
+        DecodeError: If `data` is not the canonical encoding of a valid value.
+    """
+    decoder, info, check = _compile(schema)
+    try:
+        _reject_truncated(data)
+        value = decoder.decode(data)
+        canonical = encode(value)
+    except msgspec.ValidationError as error:
+        raise translate_error(error, info, data, path) from None
+    except _PARSE_ERRORS as error:
+        raise DecodeError(path, f"is not valid MessagePack: {error or type(error).__name__}") from None
+    if canonical != data:
+        raise DecodeError(path, "is not in canonical form")
+    if check is not None:
+        try:
+            check(value)
+        except DecodeError as error:
+            raise DecodeError(path + error.path, error.reason) from None
+    return value
+
+
+@overload
+def convert(value: object, schema: type[_T], path: str) -> _T: ...
+@overload
+def convert(value: object, schema: object, path: str) -> Any: ...
+def convert(value: object, schema: Any, path: str) -> Any:
+    """Like `decode`, but start from a Python value, such as a part of the result of `decode_untyped`."""
+    try:
+        data = encode(value)
+    except _PARSE_ERRORS as error:
+        raise DecodeError(path, f"cannot be encoded: {error}") from None
+    return decode(data, schema, path)
 
 
 def decode_untyped(data: bytes, path: str) -> object:
-    """Read one canonical value; arrays come back as tuples.
+    """Decode one value without a schema, returning arrays as tuples. The caller must limit the size of `data` first.
 
-    Raises `DecodeError` naming `path` if `data` is not exactly one canonical value.
-    The caller bounds `len(data)` first.
+    Raises:
+        DecodeError: If `data` is not exactly one canonical value.
     """
+    # msgpack has a fixed nesting limit. msgspec's depends on the caller's stack depth, so nodes could disagree on it.
     try:
-        _verify_whole(data)
+        _reject_truncated(data)
         value: object = msgpack.unpackb(
             data,
             use_list=False,
-            raw=False,
-            object_hook=_refuse_map,
-            ext_hook=_refuse_extension,  # `max_ext_len` lets one of no bytes through, as a tuple of two
-            max_array_len=MAX_ARRAY_LENGTH,
+            object_hook=_reject_type,  # The length limits below still admit empty maps and extensions.
+            ext_hook=_reject_type,
             max_map_len=0,
             max_ext_len=0,
+            max_array_len=MAX_ARRAY_LENGTH,
             max_str_len=MAX_STRING_BYTES,
-            max_bin_len=len(data),
         )
-        canonical = encode(value)
-    except (ValueError, TypeError, OverflowError, RecursionError, msgpack.exceptions.UnpackException) as error:
-        raise DecodeError(path, f"is not msgpack: {error or type(error).__name__}") from None
+        canonical = msgpack.packb(value, buf_size=len(data))
+    except _PARSE_ERRORS as error:
+        raise DecodeError(path, f"is not valid MessagePack: {error or type(error).__name__}") from None
     if canonical != data:
         raise DecodeError(path, "is not in canonical form")
     return value
 
 
-def _verify_whole(data: bytes) -> None:
-    """Refuse data that ends early, before anything is allocated: three bytes can announce an array of 512 KiB."""
-    reader = msgpack.Unpacker(None, read_size=1, max_buffer_size=max(len(data), 1))
-    reader.feed(data)
-    reader.skip()
+def check_size(data: bytes, max_bytes: int, path: str) -> None:
+    """Raise `DecodeError` if `data` is longer than `max_bytes`."""
+    if len(data) > max_bytes:
+        raise DecodeError(path, f"has {len(data)} bytes, at most {max_bytes} are allowed")
 
 
-def _refuse_map(_: object) -> object:
-    raise ValueError("a map")
+def split_chunks(elements: Sequence[_T]) -> tuple[tuple[_T, ...], ...]:
+    """Split a list into chunks of `CHUNK_LENGTH` elements. The last chunk may be shorter."""
+    return tuple(tuple(elements[start : start + CHUNK_LENGTH]) for start in range(0, len(elements), CHUNK_LENGTH))
 
 
-def _refuse_extension(code: int, _: bytes) -> object:
-    raise ValueError(f"an extension of type {code}")
+def join_chunks(chunks: Sequence[Sequence[_T]]) -> tuple[_T, ...]:
+    """Reverse `split_chunks`."""
+    return tuple(element for chunk in chunks for element in chunk)
 
 
-class Fields:
-    """Reads the elements of one decoded array in order, each with its type and bound.
-
-    `finish` must be called last: it refuses elements that nobody read.
-    """
-
-    __slots__ = ("_items", "_next", "_path")
-
-    def __init__(self, value: object, path: str) -> None:
-        if not isinstance(value, tuple):
-            raise DecodeError(path, "must be an array")
-        self._items = value
-        self._next = 0
-        self._path = path
-
-    def take(self, name: str) -> object:
-        """Return the next element as it is."""
-        try:
-            value: object = self._items[self._next]
-        except IndexError:
-            raise DecodeError(f"{self._path}.{name}", "is missing") from None
-        self._next += 1
-        return value
-
-    def uint(self, name: str, largest: int = U64_MAX) -> int:
-        """Return the next element as an integer in 0..`largest`."""
-        value = self.take(name)
-        if type(value) is not int:
-            raise DecodeError(f"{self._path}.{name}", "must be an integer")
-        if not 0 <= value <= largest:
-            raise DecodeError(f"{self._path}.{name}", f"must be in 0..{largest}, is {value}")
-        return value
-
-    def flag(self, name: str) -> bool:
-        """Return the next element as a boolean."""
-        value = self.take(name)
-        if type(value) is not bool:
-            raise DecodeError(f"{self._path}.{name}", "must be true or false")
-        return value
-
-    def blob(self, name: str, largest: int, smallest: int = 0) -> bytes:
-        """Return the next element as bytes of length `smallest`..`largest`."""
-        value = self.take(name)
-        if type(value) is not bytes:
-            raise DecodeError(f"{self._path}.{name}", "must be bytes")
-        if not smallest <= len(value) <= largest:
-            raise DecodeError(f"{self._path}.{name}", f"must have {smallest}..{largest} bytes, has {len(value)}")
-        return value
-
-    def digest(self, name: str) -> bytes:
-        """Return the next element as 32 bytes."""
-        return self.blob(name, 32, 32)
-
-    def signature(self, name: str) -> bytes:
-        """Return the next element as 64 bytes."""
-        return self.blob(name, 64, 64)
-
-    def text(self, name: str, largest: int) -> str:
-        """Return the next element as text of at most `largest` UTF-8 bytes."""
-        value = self.take(name)
-        if type(value) is not str:
-            raise DecodeError(f"{self._path}.{name}", "must be text")
-        if len(value.encode()) > largest:
-            raise DecodeError(f"{self._path}.{name}", f"must have at most {largest} bytes")
-        return value
-
-    def array(self, name: str, largest: int, read: Callable[[object, str], _T], smallest: int = 0) -> tuple[_T, ...]:
-        """Return the next element as an array of `smallest`..`largest` values, each read by `read(value, path)`.
-
-        `read` is given an empty path; the element's own is put before it only when it raises.
-        """
-        value = self.take(name)
-        if not isinstance(value, tuple):
-            raise DecodeError(f"{self._path}.{name}", "must be an array")
-        if not smallest <= len(value) <= largest:
-            raise DecodeError(f"{self._path}.{name}", f"must have {smallest}..{largest} elements, has {len(value)}")
-        elements: list[_T] = []
-        try:
-            for element in value:
-                elements.append(read(element, ""))
-        except DecodeError as error:
-            raise DecodeError(f"{self._path}.{name}[{len(elements)}]{error.path}", error.reason) from None
-        return tuple(elements)
-
-    def optional(self, name: str, read: Callable[[object, str], _T]) -> _T | None:
-        """Return None, or the next element read by `read(value, path)`."""
-        value = self.take(name)
-        return None if value is None else read(value, f"{self._path}.{name}")
-
-    def finish(self) -> None:
-        """Refuse elements beyond the last one read."""
-        if self._next != len(self._items):
-            raise DecodeError(self._path, f"has {len(self._items)} elements, expected {self._next}")
+@cache
+def _compile(schema: Any) -> tuple[msgspec.msgpack.Decoder[Any], Type, Check | None]:
+    info = type_info(schema)
+    return msgspec.msgpack.Decoder(schema), info, compile_check(info)
 
 
-def read_digest(value: object, path: str) -> bytes:
-    """Read one 32-byte string; for use with `Fields.array` and `Fields.optional`."""
-    if type(value) is not bytes or len(value) != 32:
-        raise DecodeError(path, "must be 32 bytes")
-    return value
+def _reject_truncated(data: bytes) -> None:
+    """Scan the input without building objects, because a three-byte array header can make a decoder allocate 512 KiB."""
+    unpacker = msgpack.Unpacker(None, read_size=1, max_buffer_size=max(len(data), 1))
+    unpacker.feed(data)
+    unpacker.skip()
 
 
-def read_signature(value: object, path: str) -> bytes:
-    """Read one 64-byte string; for use with `Fields.array`."""
-    if type(value) is not bytes or len(value) != 64:
-        raise DecodeError(path, "must be 64 bytes")
-    return value
+def _reject_type(*_: object) -> object:
+    raise ValueError("maps and extensions are not allowed")

@@ -179,10 +179,8 @@ def build_list_proof(
 
 
 def _make_row(rows: tuple[bytes, ...], place: int) -> NamespaceEntryProof:
-    read = Fields(decode_untyped(rows[place], "row"), "row")
-    return NamespaceEntryProof(
-        read.uint("namespace"), read.uint("count"), read.digest("root"), MerklePath.build(rows, place)
-    )
+    namespace, count, root = decode(rows[place], tuple[RollupId, int, Digest], "entry")
+    return NamespaceEntryProof(namespace, count, root, MerklePath.build(rows, place))
 
 
 def build_message_proof(

@@ -74,13 +74,9 @@ def _read_item_id(leaf: bytes, namespace: RollupId) -> Digest:
     try:
         if namespace != SYSTEM_NAMESPACE:
             return decode_leg_leaf(leaf)[0]
-        read = Fields(decode_untyped(leaf, "leaf"), "leaf")
-        read.uint("kind")
-        item_id = read.digest("item_id")
-        read.finish()
+        return decode_envelope_leaf(leaf).item_id
     except DecodeError as error:
         raise VerificationError(f"list: {error}") from None
-    return item_id
 
 
 def verify_absence(data: bytes, genesis: Genesis, verifier: Verifier) -> VerifiedAbsence:

@@ -108,7 +108,7 @@ def _list_certificate_indices(executed: ExecutedBlock) -> list[int]:
 
 def _get_kind(leaf: bytes) -> int:
     try:
-        return Fields(decode_untyped(leaf, "envelope"), "envelope").uint("kind")
+        return decode_envelope_leaf(leaf).kind
     except DecodeError:
         return 0
 

@@ -131,17 +131,17 @@ def make_item_validator(rules: ItemRules) -> Callable[[bytes], bool]:
     return lambda item: not isinstance(check_item(item, rules, verify_ed25519), Rejection)
 
 
+_Entry: TypeAlias = Annotated[bytes, Meta(min_length=1, max_length=MAX_ITEM_BYTES)]
+_Envelope: TypeAlias = Annotated[tuple[_Entry, ...], Meta(min_length=1, max_length=MAX_ENVELOPE_ITEMS)]
+
+
 def decode_envelope(data: bytes) -> tuple[bytes, ...]:
     """Return the entries of an envelope, one at least; raises `DecodeError`."""
     if len(data) > MAX_GOSSIP_BYTES:
         raise DecodeError("envelope", f"has {len(data)} bytes, at most {MAX_GOSSIP_BYTES} are allowed")
-    said, *entries = Fields((decode_untyped(data, "envelope"),), "envelope").array(
-        "items", MAX_ENVELOPE_ITEMS, _read_item, 1
-    )
+    said, *entries = decode(data, _Envelope, "envelope")
     if len(said) != TIME_BYTES or not entries:
         raise DecodeError("envelope", f"must be a time of {TIME_BYTES} bytes and at least one entry")
     return tuple(entries)
 
 
-def _read_item(value: object, path: str) -> bytes:
-    return Fields((value,), path).blob("bytes", MAX_ITEM_BYTES, 1)

@@ -176,8 +176,7 @@ def _list_transactions(block: BlockResponse, height: Height) -> tuple[FinalTrans
 def _read_envelope(leaf: bytes) -> tuple[int, Digest]:
     """Return the item's kind and id."""
     try:
-        read = Fields(decode_untyped(leaf, "envelope"), "envelope")
-        return read.uint("kind"), read.digest("item_id")
+        return decode_envelope_leaf(leaf)
     except DecodeError as error:
         raise VerificationError(f"batch: {error}") from None
 

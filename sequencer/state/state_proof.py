@@ -19,49 +19,18 @@ from sequencer.types.receipt import MAX_PROOF_FILE_BYTES, CertifiedChain, Merkle
 STATE_PROOF_FORMAT = "ssq-state-1"
 
 
-@dataclass(frozen=True, slots=True)
-class KeyProof:
+class KeyProof(WireStruct, frozen=True):
     """`key` of `namespace` holds `value` (None: is absent)."""
 
     namespace: RollupId
-    key: str
-    value: StateValue | None
+    key: StateKey
+    value: StoredValue | None
     tree: TreeProof
-    resolved_height: int
+    resolved_height: Height
     receipt_root: Digest
     outbox_root: Digest
     entry_path: MerklePath
     """Place of the namespace's row under the exec root; its state root is what `tree` leads to."""
-
-    def to_value(self) -> tuple[object, ...]:
-        """Return the array."""
-        return (
-            self.namespace,
-            self.key,
-            self.value,
-            self.tree.to_value(),
-            self.resolved_height,
-            self.receipt_root,
-            self.outbox_root,
-            self.entry_path.to_value(),
-        )
-
-    @classmethod
-    def from_value(cls, value: object, path: str) -> KeyProof:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        claim = cls(
-            read.uint("namespace", U32_MAX),
-            read_key(read.take("key"), f"{path}.key"),
-            read.optional("value", read_state_value),
-            TreeProof.from_value(read.take("tree"), f"{path}.tree"),
-            read.uint("resolved_height"),
-            read.digest("receipt_root"),
-            read.digest("outbox_root"),
-            MerklePath.from_value(read.take("row"), f"{path}.row"),
-        )
-        read.finish()
-        return claim
 
     def to_bytes(self) -> bytes:
         """Return the canonical bytes."""
@@ -70,7 +39,7 @@ class KeyProof:
     @classmethod
     def from_bytes(cls, data: bytes) -> KeyProof:
         """Read a claim; raises `DecodeError` naming the field."""
-        return cls.from_value(decode_untyped(data[: MAX_PROOF_FILE_BYTES + 1], "claim"), "claim")
+        return decode(data[: MAX_PROOF_FILE_BYTES + 1], cls, "key_proof")
 
     def compute_exec_root(self) -> Digest | None:
         """Return the exec root under which the claim holds, or None if a path has a wrong length.
@@ -84,24 +53,8 @@ class KeyProof:
         return self.entry_path.compute_root(row.to_bytes())
 
 
-@dataclass(frozen=True, slots=True)
-class StateProof:
+class StateProof(ProofFile, frozen=True, tag=STATE_PROOF_FORMAT):
     """A claim about height h with the commitments h..H and the certificate of H."""
 
     chain: CertifiedChain
     key_proof: KeyProof
-
-    def to_bytes(self) -> bytes:
-        """Return the canonical bytes of a state proof file."""
-        return encode((STATE_PROOF_FORMAT, self.chain.to_value(), self.key_proof.to_value()))
-
-    @classmethod
-    def from_bytes(cls, data: bytes) -> StateProof:
-        """Read a state proof file; raises `DecodeError` naming the field."""
-        read = read_proof_file(data, "proof", STATE_PROOF_FORMAT)
-        proof = cls(
-            CertifiedChain.from_value(read.take("chain"), "proof.chain"),
-            KeyProof.from_value(read.take("claim"), "proof.claim"),
-        )
-        read.finish()
-        return proof

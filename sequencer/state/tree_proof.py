@@ -28,51 +28,31 @@ from sequencer.types.bundle import read_key, read_state_value
 from sequencer.types.primitives import Digest, StateValue
 
 
-@dataclass(frozen=True, slots=True)
-class TreeLevel:
+class TreeLevel(WireStruct, frozen=True):
     """The siblings at one branch: `bitmap` bit i is set iff child i is a sibling that is not empty."""
 
-    bitmap: int
-    digests: tuple[Digest, ...]
+    bitmap: U16
+    digests: Annotated[tuple[Digest, ...], Meta(max_length=BRANCH_WIDTH - 1)]
     """One per set bit, ascending."""
 
-    @classmethod
-    def from_value(cls, value: object, path: str) -> TreeLevel:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        level = cls(read.uint("bitmap", U16_MAX), read.array("digests", BRANCH_WIDTH - 1, read_digest))
-        read.finish()
-        if level.bitmap.bit_count() != len(level.digests):
-            raise DecodeError(f"{path}.digests", "must be one per bit of the bitmap")
-        if ZERO_DIGEST in level.digests:
-            raise DecodeError(f"{path}.digests", "must not name an empty sibling")
-        return level
+    def validate(self) -> None:
+        if self.bitmap.bit_count() != len(self.digests):
+            raise DecodeError("digests", "must have one element per set bit of the bitmap")
+        if ZERO_DIGEST in self.digests:
+            raise DecodeError("digests", "must not include an empty sibling")
 
 
-@dataclass(frozen=True, slots=True)
-class TreeProof:
+class TreeProof(WireStruct, frozen=True):
     """The bucket that decides about a key, and the way from it up to the root."""
 
-    entries: tuple[tuple[str, StateValue], ...]
+    entries: Annotated[tuple[tuple[StateKey, StoredValue], ...], Meta(max_length=MAX_ARRAY_LENGTH)]
     """The whole bucket, ascending by key; the key itself is in it iff it is present."""
-    levels: tuple[TreeLevel, ...]
+    levels: Annotated[tuple[TreeLevel, ...], Meta(max_length=MAX_DEPTH)]
     """From the root down."""
 
-    def to_value(self) -> tuple[object, ...]:
-        """Return the array."""
-        return (self.entries, tuple((level.bitmap, level.digests) for level in self.levels))
-
-    @classmethod
-    def from_value(cls, value: object, path: str) -> TreeProof:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        proof = cls(
-            read.array("entries", MAX_ARRAY_LENGTH, _read_entry), read.array("levels", MAX_DEPTH, TreeLevel.from_value)
-        )
-        read.finish()
-        if any(left[0] >= right[0] for left, right in pairwise(proof.entries)):
-            raise DecodeError(f"{path}.entries", "must be strictly ascending by key")
-        return proof
+    def validate(self) -> None:
+        if any(left[0] >= right[0] for left, right in pairwise(self.entries)):
+            raise DecodeError("entries", "must be strictly ascending by key")
 
     def get_value(self, key: str) -> StateValue | None:
         """Return what the proof says that `key` holds; None is absence."""
@@ -114,8 +94,3 @@ def _climb(level: TreeLevel, own: int, digest: Digest) -> Digest:
     return compute_branch_digest(children)
 
 
-def _read_entry(value: object, path: str) -> tuple[str, StateValue]:
-    read = Fields(value, path)
-    entry = (read_key(read.take("key"), f"{path}.key"), read_state_value(read.take("value"), f"{path}.value"))
-    read.finish()
-    return entry

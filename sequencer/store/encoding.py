@@ -139,26 +139,14 @@ def decode_vote_record(frame: Frame) -> VoteRecord:
 
 def encode_mark(mark: FinalizedMark) -> bytes:
     """Return the frame that opens a segment of the vote log."""
-    certificate = None if mark.finalization is None else mark.finalization.to_value()
-    header = None if mark.header is None else mark.header.to_value()
-    return encode_frame(FrameKind.MARK, encode((mark.epoch, mark.view, mark.height, mark.digest, certificate, header)))
+    return encode_frame(FrameKind.MARK, encode(mark))
 
 
 def decode_mark(frame: Frame) -> FinalizedMark:
     """Read the head of a segment; raises `DecodeError`."""
     if frame.kind != FrameKind.MARK:
         raise DecodeError("mark", f"has kind {frame.kind}, not {FrameKind.MARK}")
-    read = Fields(decode_untyped(frame.body, "mark"), "mark")
-    mark = FinalizedMark(
-        read.uint("epoch"),
-        read.uint("view"),
-        read.uint("height"),
-        read.digest("digest"),
-        read.optional("finalization", Certificate.from_value),
-        read.optional("header", BlockHeader.from_value),
-    )
-    read.finish()
-    return mark
+    return decode(frame.body, FinalizedMark, "mark")
 
 
 def encode_header(header: BlockHeader) -> bytes:
@@ -184,8 +172,8 @@ def decode_certificate(frame: Frame) -> Certificate:
 class LogPosition(NamedTuple):
     """How far the vote log was durable at some moment; later positions compare greater."""
 
-    segment: int
-    size: int
+    segment: U64
+    size: U64
 
 
 class StoredBlock(NamedTuple):
@@ -195,30 +183,18 @@ class StoredBlock(NamedTuple):
     """The vote log was durable at least this far: a shorter log is an old copy. # D1"""
     header: BlockHeader
     finalization: Certificate | None
-    batches: tuple[Digest, ...]
+    batches: Annotated[tuple[Digest, ...], Meta(max_length=_MAX_BATCHES)]
 
 
 def encode_stored_block(block: FinalizedBlock, position: LogPosition) -> bytes:
     """Return the body of a BLOCK frame."""
-    certificate = None if block.finalization is None else block.finalization.to_value()
     digests = tuple(batch.digest for batch in block.batches)
-    return encode((tuple(position), block.header.to_value(), certificate, digests))
+    return encode(StoredBlock(position, block.header, block.finalization, digests))
 
 
 def decode_stored_block(body: bytes) -> StoredBlock:
     """Read the body of a BLOCK frame; raises `DecodeError`."""
-    read = Fields(decode_untyped(body, "block"), "block")
-    where = Fields(read.take("position"), "block.position")
-    position = LogPosition(where.uint("segment"), where.uint("size"))
-    where.finish()
-    block = StoredBlock(
-        position,
-        BlockHeader.from_value(read.take("header"), "block.header"),
-        read.optional("finalization", Certificate.from_value),
-        read.array("batches", _MAX_BATCHES, read_digest),
-    )
-    read.finish()
-    return block
+    return decode(body, StoredBlock, "block")
 
 
 def decode_batch(body: bytes) -> Batch:
@@ -231,150 +207,49 @@ def decode_commitment_certificate(body: bytes) -> CommitmentCertificate:
     return CommitmentCertificate.from_value(decode_untyped(body, "certificate"), "certificate")
 
 
-_CHUNK = 4_096
-"""Elements per inner array: an executed block may hold more than one codec array may."""
-_MAX_CHUNKS = 4_096
-
 _T = TypeVar("_T")
-_M = TypeVar("_M", bound=enum.Enum)
+_Array: TypeAlias = Annotated[tuple[_T, ...], Meta(max_length=CHUNK_LENGTH)]
+_Leaf: TypeAlias = Annotated[bytes, Meta(max_length=2 * MAX_ITEM_BYTES)]
+
+
+class _StoredExecution(WireStruct, frozen=True):
+    """The layout of an `ExecutedBlock`. Lists that can exceed the codec's array limit are split into chunks."""
+
+    header: BlockHeader
+    commitment: Commitment
+    is_checkpoint: bool
+    results: _Array[_Array[ItemResult]]
+    outcomes: _Array[_Array[OutcomeLeaf]]
+    namespaces: _Array[tuple[RollupId, _Array[_Array[_Leaf]]]]
+    exec_entries: _Array[ExecutionEntry]
+    decisions: _Array[_Array[Decision]]
 
 
 def encode_executed_block(block: ExecutedBlock) -> bytes:
-    """Return the canonical bytes of an executed block."""
-    return encode(
-        (
-            block.header.to_value(),
-            block.commitment.to_value(),
-            block.is_checkpoint,
-            _chunk([(r.index, r.item_id, r.status, r.reason, r.fee) for r in block.results]),
-            _chunk(block.outcomes),
-            tuple((entry.namespace, _chunk(entry.leaves)) for entry in block.namespaces),
-            block.exec_entries,
-            _chunk([_decision_to_value(decision) for decision in block.decisions]),
-        )
+    """Return the body of an EXECUTED frame."""
+    stored = _StoredExecution(
+        block.header,
+        block.commitment,
+        block.is_checkpoint,
+        split_chunks(block.results),
+        split_chunks(block.outcomes),
+        tuple((entry.namespace, split_chunks(entry.leaves)) for entry in block.namespaces),
+        block.exec_entries,
+        split_chunks(block.decisions),
     )
+    return encode(stored)
 
 
 def decode_executed_block(body: bytes) -> ExecutedBlock:
-    """Read an executed block; raises `DecodeError`."""
-    read = Fields(decode_untyped(body, "executed"), "executed")
-    block = ExecutedBlock(
-        BlockHeader.from_value(read.take("header"), "executed.header"),
-        Commitment.from_value(read.take("commitment"), "executed.commitment"),
-        read.flag("is_scheduled"),
-        _join(read.array("results", _MAX_CHUNKS, _read_results)),
-        _join(read.array("outcomes", _MAX_CHUNKS, _read_outcomes)),
-        read.array("namespaces", _CHUNK, _read_namespace),
-        read.array("rows", _CHUNK, _read_row),
-        _join(read.array("decisions", _MAX_CHUNKS, _read_decisions)),
+    """Decode the body of an EXECUTED frame, or raise `DecodeError`."""
+    stored = decode(body, _StoredExecution, "executed")
+    return ExecutedBlock(
+        stored.header,
+        stored.commitment,
+        stored.is_checkpoint,
+        join_chunks(stored.results),
+        join_chunks(stored.outcomes),
+        tuple(NamespaceList(namespace, join_chunks(leaves)) for namespace, leaves in stored.namespaces),
+        stored.exec_entries,
+        join_chunks(stored.decisions),
     )
-    read.finish()
-    return block
-
-
-def _chunk(elements: Sequence[_T]) -> tuple[tuple[_T, ...], ...]:
-    return tuple(tuple(elements[start : start + _CHUNK]) for start in range(0, len(elements), _CHUNK))
-
-
-def _join(chunks: tuple[tuple[_T, ...], ...]) -> tuple[_T, ...]:
-    return tuple(element for chunk in chunks for element in chunk)
-
-
-def _read_results(value: object, path: str) -> tuple[ItemResult, ...]:
-    return Fields((value,), path).array("results", _CHUNK, _read_result)
-
-
-def _read_result(value: object, path: str) -> ItemResult:
-    read = Fields(value, path)
-    result = ItemResult(
-        read.uint("index", U32_MAX),
-        read.digest("item_id"),
-        _read_status(read, path),
-        read.text("reason", MAX_REASON_BYTES * 8),
-        read.uint("fee"),
-    )
-    read.finish()
-    return result
-
-
-def _read_status(read: Fields, path: str) -> Status:
-    code = read.uint("status", U8_MAX)
-    if code not in Status._value2member_map_:
-        raise DecodeError(f"{path}.status", f"{code} is not known")
-    return Status(code)
-
-
-def _read_outcomes(value: object, path: str) -> tuple[OutcomeLeaf, ...]:
-    return Fields((value,), path).array("outcomes", _CHUNK, OutcomeLeaf.from_value)
-
-
-def _read_namespace(value: object, path: str) -> NamespaceList:
-    read = Fields(value, path)
-    entry = NamespaceList(read.uint("namespace", U32_MAX), _join(read.array("leaves", _MAX_CHUNKS, _read_leaves)))
-    read.finish()
-    return entry
-
-
-def _read_leaves(value: object, path: str) -> tuple[bytes, ...]:
-    return Fields((value,), path).array("leaves", _CHUNK, _read_leaf)
-
-
-def _read_leaf(value: object, path: str) -> bytes:
-    return Fields((value,), path).blob("leaf", 2 * MAX_ITEM_BYTES)
-
-
-def _read_row(value: object, path: str) -> ExecutionEntry:
-    read = Fields(value, path)
-    row = ExecutionEntry(
-        read.uint("namespace", U32_MAX),
-        read.uint("resolved_height"),
-        read.digest("state_root"),
-        read.digest("receipt_root"),
-        read.digest("outbox_root"),
-    )
-    read.finish()
-    return row
-
-
-def _decision_to_value(decision: Decision) -> tuple[object, ...]:
-    verdicts = tuple((v.rollup, v.verdict, v.reason, v.source and v.source.value) for v in decision.verdicts)
-    ordered = (decision.ordered_height, decision.ordered_index)
-    return (decision.item_id, *ordered, decision.status, decision.reason, decision.fee, verdicts)
-
-
-def _read_decisions(value: object, path: str) -> tuple[Decision, ...]:
-    return Fields((value,), path).array("decisions", _CHUNK, _read_decision)
-
-
-def _read_decision(value: object, path: str) -> Decision:
-    read = Fields(value, path)
-    decision = Decision(
-        read.digest("item_id"),
-        read.uint("ordered_height"),
-        read.uint("ordered_index", U32_MAX),
-        _read_status(read, path),
-        read.text("reason", MAX_REASON_BYTES),
-        read.uint("fee"),
-        read.array("verdicts", MAX_LEGS, _read_rollup_verdict),
-    )
-    read.finish()
-    return decision
-
-
-def _read_rollup_verdict(value: object, path: str) -> RollupVerdict:
-    read = Fields(value, path)
-    verdict = RollupVerdict(
-        read.uint("rollup", U32_MAX),
-        read.optional("verdict", partial(_read_member, Verdict)),
-        read.text("reason", MAX_REASON_BYTES),
-        read.optional("source", partial(_read_member, VerdictSource)),
-    )
-    read.finish()
-    return verdict
-
-
-def _read_member(kind: type[_M], value: object, path: str) -> _M:
-    try:
-        return kind(value)
-    except ValueError:
-        raise DecodeError(path, f"{value!r} is not known") from None

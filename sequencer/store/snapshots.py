@@ -49,8 +49,8 @@ class SnapshotMetadata(NamedTuple):
     header: BlockHeader
     commitment: Commitment
     """Of the header's height: under its roots lies the state."""
-    size: int
-    chunks: ChunkDigests
+    size: U64
+    chunks: Annotated[ChunkDigests, Meta(min_length=1, max_length=MAX_FRAME_BODY_BYTES // DIGEST_BYTES)]
 
 
 class StoredSnapshot(NamedTuple):
@@ -208,14 +208,7 @@ def decode_metadata(data: bytes) -> tuple[SnapshotMetadata, int]:
     frame = read_frame(data, 0)
     if frame is None or frame.kind != FrameKind.SNAPSHOT_HEAD:
         raise DecodeError("snapshot.head", "is damaged")
-    read = Fields(decode_untyped(frame.body, "snapshot.head"), "snapshot.head")
-    head = SnapshotMetadata(
-        BlockHeader.from_value(read.take("header"), "snapshot.head.header"),
-        Commitment.from_value(read.take("commitment"), "snapshot.head.commitment"),
-        read.uint("size"),
-        read.array("chunks", MAX_FRAME_BODY_BYTES // DIGEST_BYTES, read_digest, 1),
-    )
-    read.finish()
+    head = decode(frame.body, SnapshotMetadata, "snapshot.head")
     if len(head.chunks) != count_chunks(head.size):
         raise DecodeError("snapshot.head.chunks", "must be one per chunk")
     return head, frame.length

@@ -1,6 +1,7 @@
-"""Describe what a client asks for: a bundle of legs that take effect on all their rollups or on none.
+"""Bundles, the transactions that clients sign.
 
-A transaction is a bundle with one leg. # A1 A2
+A bundle consists of legs. Each leg checks conditions and runs operations on one rollup, and either all legs take
+effect or none does. An ordinary single-rollup transaction is a bundle with one leg (A1, A2).
 """
 
 from __future__ import annotations
@@ -9,17 +10,18 @@ import enum
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from functools import cached_property
 from itertools import pairwise
-from typing import TypeAlias
+from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
 
-from sequencer.codec import U32_MAX, U64_MAX, Fields, encode, read_digest
+from msgspec import Meta, structs
+
+from sequencer.codec import U32_MAX, U64_MAX, U64, WireStruct, convert, encode
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.errors import DecodeError
-from sequencer.types.leaves import encode_leg_leaf
+from sequencer.types.leaves import LegIndex, encode_leg_leaf
 from sequencer.types.parameters import MAX_LEGS
-from sequencer.types.primitives import Address, Digest, Height, RollupId, StateValue
+from sequencer.types.primitives import Address, Digest, Height, RollupId
 from sequencer.types.signing import compute_client_signing_bytes
 
 MAX_CONDITIONS_PER_LEG = 64
@@ -32,321 +34,207 @@ MAX_DECIDE_WITHIN = 256
 MAX_KEY_BYTES = 128
 MAX_VALUE_BYTES = 1_024
 
-_KEY = re.compile(r"[A-Za-z0-9._:/-]{1,128}\Z")
-_NAME = re.compile(r"[a-z][a-z0-9_]{0,31}\Z")
+_KEY = re.compile(r"\A[A-Za-z0-9._:/-]{1,128}\Z")
+_NAME = re.compile(r"\A[a-z][a-z0-9_]{0,31}\Z")
+
+StateKey: TypeAlias = Annotated[str, Meta(pattern=_KEY.pattern)]
+StoredValue: TypeAlias = Annotated[int, Meta(ge=1)] | Annotated[bytes, Meta(min_length=1, max_length=MAX_VALUE_BYTES)]
+"""The value of a state key that is present."""
+Identifier: TypeAlias = Annotated[str, Meta(pattern=_NAME.pattern)]
+"""The name of an operation or of one of its outputs."""
 
 
 def read_key(value: object, path: str) -> str:
-    """Read a state key: 1..128 characters of letters, digits and `._:/-`."""
+    """Return `value` if it is a valid `StateKey`, or raise `DecodeError` at `path`."""
     if type(value) is not str or not _KEY.match(value):
         raise DecodeError(path, "must be a key of 1..128 characters A-Z a-z 0-9 . _ : / -")
     return value
 
 
 def read_name(value: object, path: str) -> str:
-    """Read the name of an operation or output: lower-case letters, digits, `_`, at most 32."""
+    """Return `value` if it is a valid `Identifier`, or raise `DecodeError` at `path`."""
     if type(value) is not str or not _NAME.match(value):
         raise DecodeError(path, "must be a name of 1..32 characters a-z 0-9 _")
     return value
 
 
-def read_state_value(value: object, path: str) -> StateValue:
-    """Read an amount ≥ 1 or 1..1024 bytes."""
-    if type(value) is int and 1 <= value <= U64_MAX:
-        return value
-    if type(value) is bytes and 1 <= len(value) <= MAX_VALUE_BYTES:
-        return value
-    raise DecodeError(path, f"must be an integer 1..{U64_MAX} or 1..{MAX_VALUE_BYTES} bytes")
+class Equals(WireStruct, frozen=True, tag=1, tag_field="kind"):
+    """Requires `key` to hold exactly `value`, or to be absent if `value` is None."""
+
+    key: StateKey
+    value: StoredValue | None
 
 
-@dataclass(frozen=True, slots=True)
-class Equals:
-    """The key holds exactly `value`; None means that the key is absent."""
+class AtLeast(WireStruct, frozen=True, tag=2, tag_field="kind"):
+    """Requires `key` to hold an amount of at least `low`. An absent key counts as 0."""
 
-    key: str
-    value: StateValue | None
-    CODE = 1
+    key: StateKey
+    low: U64
 
 
-@dataclass(frozen=True, slots=True)
-class AtLeast:
-    """The key holds an amount ≥ `low`; an absent key holds 0."""
+class InRange(WireStruct, frozen=True, tag=3, tag_field="kind"):
+    """Requires `key` to hold an amount from `low` to `high` inclusive. An absent key counts as 0."""
 
-    key: str
-    low: int
-    CODE = 2
-
-
-@dataclass(frozen=True, slots=True)
-class InRange:
-    """The key holds an amount in `low`..`high`; an absent key holds 0."""
-
-    key: str
-    low: int
-    high: int
-    CODE = 3
+    key: StateKey
+    low: U64
+    high: U64
 
 
-@dataclass(frozen=True, slots=True)
-class NonceIs:
-    """The account's nonce on this rollup is `nonce`; on COMMIT it becomes `nonce` + 1. # A6"""
+class NonceIs(WireStruct, frozen=True, tag=4, tag_field="kind"):
+    """Requires the account's nonce on this rollup to equal `nonce`, and increments it if the bundle commits (A6)."""
 
     account: Address
-    nonce: int
-    CODE = 4
+    nonce: U64
+
+    def validate(self) -> None:
+        if self.nonce == U64_MAX:
+            raise DecodeError("nonce", f"must be below {U64_MAX}")
 
 
-@dataclass(frozen=True, slots=True)
-class HeightWindow:
-    """The bundle's block has a height in `low`..`high`. # A10"""
+class HeightWindow(WireStruct, frozen=True, tag=5, tag_field="kind"):
+    """Requires the height of the bundle's block to be from `low` to `high` inclusive (A10)."""
 
     low: Height
     high: Height
-    CODE = 5
 
 
-@dataclass(frozen=True, slots=True)
-class TimeWindow:
-    """The bundle's block has a time in `low_ms`..`high_ms`. # A10"""
+class TimeWindow(WireStruct, frozen=True, tag=6, tag_field="kind"):
+    """Requires the timestamp of the bundle's block to be from `low_ms` to `high_ms` inclusive (A10)."""
 
-    low_ms: int
-    high_ms: int
-    CODE = 6
+    low_ms: U64
+    high_ms: U64
 
 
 Condition: TypeAlias = Equals | AtLeast | InRange | NonceIs | HeightWindow | TimeWindow
+"""A precondition of a leg. The whole bundle aborts if it is false."""
 
 
-def condition_to_value(condition: Condition) -> tuple[object, ...]:
-    """Return [code, field, …]."""
-    match condition:
-        case Equals(key, value):
-            return (Equals.CODE, key, value)
-        case AtLeast(key, low):
-            return (AtLeast.CODE, key, low)
-        case InRange(key, low, high):
-            return (InRange.CODE, key, low, high)
-        case NonceIs(account, nonce):
-            return (NonceIs.CODE, account, nonce)
-        case HeightWindow(low, high):
-            return (HeightWindow.CODE, low, high)
-        case TimeWindow(low_ms, high_ms):
-            return (TimeWindow.CODE, low_ms, high_ms)
+class OutputReference(WireStruct, frozen=True):
+    """An argument whose value is the output `name` of an earlier leg, such as the proceeds of a swap (A15)."""
 
-
-def read_condition(value: object, path: str) -> Condition:
-    """Read one condition; raises `DecodeError` naming the field."""
-    read = Fields(value, path)
-    code = read.uint("kind", 6)
-    condition: Condition
-    if code == Equals.CODE:
-        condition = Equals(read_key(read.take("key"), f"{path}.key"), read.optional("value", read_state_value))
-    elif code == AtLeast.CODE:
-        condition = AtLeast(read_key(read.take("key"), f"{path}.key"), read.uint("low"))
-    elif code == InRange.CODE:
-        condition = InRange(read_key(read.take("key"), f"{path}.key"), read.uint("low"), read.uint("high"))
-    elif code == NonceIs.CODE:
-        condition = NonceIs(read.digest("account"), read.uint("nonce", U64_MAX - 1))
-    elif code == HeightWindow.CODE:
-        condition = HeightWindow(read.uint("low"), read.uint("high"))
-    elif code == TimeWindow.CODE:
-        condition = TimeWindow(read.uint("low_ms"), read.uint("high_ms"))
-    else:
-        raise DecodeError(f"{path}.kind", "must be 1..6")
-    read.finish()
-    return condition
-
-
-@dataclass(frozen=True, slots=True)
-class OutputReference:
-    """Stands for the output `name` of an earlier leg of the same bundle. # A15"""
-
-    leg: int
-    name: str
+    leg: LegIndex
+    name: Identifier
 
 
 Argument: TypeAlias = int | str | bytes | OutputReference
-"""An amount (u64), a text of at most 128 bytes, at most 1,024 bytes, or a reference."""
+
+# msgspec cannot decode a union of str and bytes, so it leaves arguments untyped and `Operation.validate` checks them.
+if TYPE_CHECKING:
+    _WireArgument: TypeAlias = Argument
+else:
+    _WireArgument = Any
 
 
-@dataclass(frozen=True, slots=True)
-class Operation:
-    """One call of a rollup's machine; the machine defines the names and their arguments."""
+class Operation(WireStruct, frozen=True):
+    """A call to a rollup's VM, which defines the available names and their arguments."""
 
-    name: str
-    arguments: tuple[Argument, ...]
+    name: Identifier
+    arguments: Annotated[tuple[_WireArgument, ...], Meta(max_length=MAX_ARGUMENTS_PER_OPERATION)]
 
-    def to_value(self) -> tuple[object, ...]:
-        """Return [name, [argument, …]]; a reference is the array [leg, name]."""
-        return (
-            self.name,
-            tuple([(arg.leg, arg.name) if isinstance(arg, OutputReference) else arg for arg in self.arguments]),
-        )
+    def validate(self) -> None:
+        arguments = tuple([_parse_argument(value, index) for index, value in enumerate(self.arguments)])
+        structs.force_setattr(self, "arguments", arguments)  # References arrive as plain lists.
 
 
-def read_argument(value: object, path: str) -> Argument:
-    """Read one argument; raises `DecodeError`."""
-    if isinstance(value, tuple):
-        read = Fields(value, path)
-        reference = OutputReference(read.uint("leg", MAX_LEGS - 1), read_name(read.take("name"), f"{path}.name"))
-        read.finish()
-        return reference
-    if type(value) is int and 0 <= value <= U64_MAX:
+def _parse_argument(value: object, index: int) -> Argument:
+    if type(value) is int and value >= 0:
         return value
     if type(value) is str and len(value.encode()) <= MAX_KEY_BYTES:
         return value
     if type(value) is bytes and len(value) <= MAX_VALUE_BYTES:
         return value
-    raise DecodeError(path, "must be an integer, text of at most 128 bytes, at most 1024 bytes, or [leg, name]")
-
-
-def read_operation(value: object, path: str) -> Operation:
-    """Read one operation; raises `DecodeError` naming the field."""
-    read = Fields(value, path)
-    operation = Operation(
-        read_name(read.take("name"), f"{path}.name"),
-        read.array("arguments", MAX_ARGUMENTS_PER_OPERATION, read_argument),
-    )
-    read.finish()
-    return operation
+    if isinstance(value, list | OutputReference):
+        return convert(value, OutputReference, f"arguments[{index}]")
+    expected = f"an unsigned integer, text of at most {MAX_KEY_BYTES} bytes, at most {MAX_VALUE_BYTES} bytes"
+    raise DecodeError(f"arguments[{index}]", f"must be {expected}, or [leg, name]")
 
 
 class AccessMode(enum.IntEnum):
-    """What a leg may do with a declared key."""
+    """The access that a leg declares for a key. WRITE includes READ."""
 
     READ = 0
     WRITE = 1
 
 
-_ACCESS_MODES = tuple(AccessMode)
-
-AccessSet: TypeAlias = tuple[tuple[str, AccessMode], ...]
-"""Declared keys, strictly ascending by key. # A7"""
+AccessSet: TypeAlias = Annotated[tuple[tuple[StateKey, AccessMode], ...], Meta(max_length=MAX_ACCESS_KEYS_PER_LEG)]
+"""The keys that a leg may touch, in ascending order. Bundles with disjoint sets do not wait for each other (A7)."""
 
 
-def _read_access_entry(value: object, path: str) -> tuple[str, AccessMode]:
-    read = Fields(value, path)
-    entry = (read_key(read.take("key"), f"{path}.key"), _ACCESS_MODES[read.uint("mode", AccessMode.WRITE)])
-    read.finish()
-    return entry
+class Leg(WireStruct, frozen=True, dict=True):
+    """The part of a bundle that runs on one rollup."""
 
-
-def read_access_set(value: object, path: str) -> AccessSet:
-    """Read a declared access set; raises `DecodeError` naming the entry."""
-    entries = Fields((value,), path).array("access", MAX_ACCESS_KEYS_PER_LEG, _read_access_entry)
-    if any(left[0] >= right[0] for left, right in pairwise(entries)):
-        raise DecodeError(path, "must have its keys strictly ascending")
-    return entries
-
-
-@dataclass(frozen=True)
-class Leg:
-    """The part of a bundle that touches one rollup."""
-
-    rollup: RollupId
+    rollup: Annotated[int, Meta(ge=1, le=U32_MAX)]
     signer: Address
-    """Who acts in this leg; must sign the bundle."""
-    conditions: tuple[Condition, ...]
-    operations: tuple[Operation, ...]
+    """The account on whose behalf the operations run. It must sign the bundle."""
+    conditions: Annotated[tuple[Condition, ...], Meta(max_length=MAX_CONDITIONS_PER_LEG)]
+    operations: Annotated[tuple[Operation, ...], Meta(max_length=MAX_OPERATIONS_PER_LEG)]
     access: AccessSet | None
-    """Keys that the leg may touch; None means the whole rollup (`*`). # A7"""
+    """None grants access to the whole rollup."""
+
+    def validate(self) -> None:
+        if self.access and any(left[0] >= right[0] for left, right in pairwise(self.access)):
+            raise DecodeError("access", "must be strictly ascending by key")
 
     @cached_property
     def digest(self) -> Digest:
-        """leg_hash = H(LEG ‖ leg)."""
-        return hash_tagged(Tag.LEG, encode(self.to_value()))
+        """The hash that represents the leg in the bundle id and under the batch root."""
+        return hash_tagged(Tag.LEG, encode(self))
 
     @cached_property
     def access_modes(self) -> Mapping[str, AccessMode] | None:
-        """The access set by key; None means the whole rollup. # A7"""
+        """`access` as a mapping."""
         return None if self.access is None else dict(self.access)
 
-    def to_value(self) -> tuple[object, ...]:
-        """Return the array."""
-        return (
-            self.rollup,
-            self.signer,
-            tuple([condition_to_value(condition) for condition in self.conditions]),
-            tuple([operation.to_value() for operation in self.operations]),
-            self.access,
-        )
 
-    @classmethod
-    def from_value(cls, value: object, path: str) -> Leg:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        rollup = read.uint("rollup", U32_MAX)
-        leg = cls(
-            rollup,
-            read.digest("signer"),
-            read.array("conditions", MAX_CONDITIONS_PER_LEG, read_condition),
-            read.array("operations", MAX_OPERATIONS_PER_LEG, read_operation),
-            read.optional("access", read_access_set),
-        )
-        read.finish()
-        if rollup == 0:
-            raise DecodeError(f"{path}.rollup", "must be at least 1")
-        return leg
-
-
-@dataclass(frozen=True)
-class Bundle:
-    """What the payer and every leg's signer sign, whole: no leg can be added, dropped or moved. # A1"""
+class Bundle(WireStruct, frozen=True, dict=True):
+    """An atomic transaction. Every signer signs all of it, so legs cannot be added, removed or reordered (A1)."""
 
     chain_id: Digest
     payer: Address
-    channel: int
-    """0..15: independent sequences of one payer."""
-    sequence: int
-    """Consumed at admission whatever the outcome; the whole replay protection. # A6"""
+    """The account that pays the sequencing fee."""
+    channel: Annotated[int, Meta(ge=0, le=MAX_CHANNEL)]
+    """Selects one of the payer's independent sequence counters."""
+    sequence: U64
+    """Replay protection. Admission consumes the number, whether the bundle then commits or aborts (A6)."""
     valid_from: Height
     valid_until: Height
-    """Last height at which the bundle may be included."""
-    decide_within: int
-    """k: heights until TIMEOUT; 0 iff all touched rollups are native. # A3"""
-    deps: tuple[Digest, ...]
-    """Ids of earlier bundles that must have committed. # A16"""
-    legs: tuple[Leg, ...]
+    """The last height at which the bundle may be included."""
+    decide_within: Annotated[int, Meta(ge=0, le=MAX_DECIDE_WITHIN)]
+    """The number of blocks to wait for external executors before aborting, or 0 if no rollup is external (A3)."""
+    deps: Annotated[tuple[Digest, ...], Meta(max_length=MAX_DEPS)]
+    """The ids of earlier bundles that must have committed (A16)."""
+    legs: Annotated[tuple[Leg, ...], Meta(min_length=1, max_length=MAX_LEGS)]
+
+    def validate(self) -> None:
+        if self.sequence == U64_MAX:
+            raise DecodeError("sequence", f"must be below {U64_MAX}")
 
     @cached_property
     def id(self) -> Digest:
-        """H(BUNDLE ‖ chain_id ‖ [payer, channel, sequence, from, until, decide_within, deps, [leg_hash]])."""
+        """The hash of all fields, with each leg replaced by its digest."""
         # mutant: legs_unsigned
-        return hash_tagged(
-            Tag.BUNDLE,
-            self.chain_id,
-            encode(
-                (
-                    self.payer,
-                    self.channel,
-                    self.sequence,
-                    self.valid_from,
-                    self.valid_until,
-                    self.decide_within,
-                    self.deps,
-                    tuple(leg.digest for leg in self.legs),
-                )
-            ),
-        )
+        legs = tuple(leg.digest for leg in self.legs)
+        terms = (self.payer, self.channel, self.sequence, self.valid_from, self.valid_until, self.decide_within)
+        return hash_tagged(Tag.BUNDLE, self.chain_id, encode((*terms, self.deps, legs)))
 
     @cached_property
     def leg_leaves(self) -> tuple[bytes, ...]:
-        """Each leg's leaf under the batch root. # A2"""
+        """The Merkle leaf of each leg under the batch root (A2)."""
         count = len(self.legs)
         return tuple([encode_leg_leaf(self.id, index, count, leg.digest) for index, leg in enumerate(self.legs)])
 
     @cached_property
     def rollups(self) -> tuple[RollupId, ...]:
-        """The touched rollups, ascending, each once."""
+        """The distinct rollups of the legs in ascending order."""
         return tuple(sorted({leg.rollup for leg in self.legs}))
 
     @cached_property
     def signers(self) -> tuple[Address, ...]:
-        """Who must sign: the payer first, then each leg's signer at its first appearance."""
+        """The distinct accounts that must sign: the payer, then the legs' signers in order of first appearance."""
         return tuple(dict.fromkeys((self.payer, *(leg.signer for leg in self.legs))))
 
     def _iterate_references(self) -> Iterator[tuple[RollupId, OutputReference]]:
-        """Yield every use of what another leg exports, with the rollup of the leg that uses it. # A15"""
+        """Yield each output reference with the rollup of the leg that contains it."""
         for leg in self.legs:
             for operation in leg.operations:
                 for argument in operation.arguments:
@@ -355,72 +243,40 @@ class Bundle:
 
     @cached_property
     def has_references(self) -> bool:
-        """Whether a leg uses what another one exports. # A15"""
+        """Whether any leg uses the output of another leg (A15)."""
         return any(True for _ in self._iterate_references())
 
     @cached_property
     def inputs(self) -> dict[RollupId, tuple[tuple[int, str], ...]]:
-        """By rollup: leg and name of every output of other rollups that its legs refer to, ascending. # A15"""
-        return _group((user, used) for user, used in self._iterate_references() if self.legs[used.leg].rollup != user)
+        """For each rollup, the sorted (leg, name) of the outputs that it consumes from other rollups (A15)."""
+        return _group((consumer, ref) for consumer, ref in self._iterate_references() if self.legs[ref.leg].rollup != consumer)
 
     @cached_property
     def exports(self) -> dict[RollupId, tuple[tuple[int, str], ...]]:
-        """By rollup: leg and name of every output that legs of other rollups refer to, ascending. # A15"""
-        producers = ((user, self.legs[used.leg].rollup, used) for user, used in self._iterate_references())
-        return _group((producer, used) for user, producer, used in producers if user != producer)
+        """For each rollup, the sorted (leg, name) of the outputs that it produces for other rollups (A15)."""
+        flows = ((self.legs[ref.leg].rollup, consumer, ref) for consumer, ref in self._iterate_references())
+        return _group((producer, ref) for producer, consumer, ref in flows if producer != consumer)
 
     @cached_property
     def operation_count(self) -> int:
-        """Operations of all legs; the fee counts them. # A17"""
+        """The number of operations in all legs, on which the fee depends (A17)."""
         return sum(len(leg.operations) for leg in self.legs)
 
     @cached_property
     def work(self) -> int:
-        """What running it takes: one, and more for what it holds; slices of execution count it. # A3"""
+        """An estimate of the execution cost, where a simple transfer costs 1. It is used for resource limits (A3)."""
         steps = self.operation_count + sum(len(leg.conditions) for leg in self.legs)
-        names = sum(1 for _ in self._iterate_references()) + sum(len(leg.access or ()) for leg in self.legs)
-        return 1 + (4 * steps + names) // 16
+        lookups = sum(1 for _ in self._iterate_references()) + sum(len(leg.access or ()) for leg in self.legs)
+        return 1 + (4 * steps + lookups) // 16
 
     @property
     def signing_bytes(self) -> bytes:
-        """What every signer signs."""
+        """The bytes that every signer signs."""
         return compute_client_signing_bytes(self.id)
 
-    def to_value(self) -> tuple[object, ...]:
-        """Return the body of a BUNDLE item."""
-        return (
-            self.chain_id,
-            self.payer,
-            self.channel,
-            self.sequence,
-            self.valid_from,
-            self.valid_until,
-            self.decide_within,
-            self.deps,
-            tuple(leg.to_value() for leg in self.legs),
-        )
 
-    @classmethod
-    def from_value(cls, value: object, path: str) -> Bundle:
-        """Read the body; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        bundle = cls(
-            read.digest("chain_id"),
-            read.digest("payer"),
-            read.uint("channel", MAX_CHANNEL),
-            read.uint("sequence", U64_MAX - 1),
-            read.uint("valid_from"),
-            read.uint("valid_until"),
-            read.uint("decide_within", MAX_DECIDE_WITHIN),
-            read.array("deps", MAX_DEPS, read_digest),
-            read.array("legs", MAX_LEGS, Leg.from_value, 1),
-        )
-        read.finish()
-        return bundle
-
-
-def _group(crossings: Iterable[tuple[RollupId, OutputReference]]) -> dict[RollupId, tuple[tuple[int, str], ...]]:
-    found: defaultdict[RollupId, set[tuple[int, str]]] = defaultdict(set)
-    for rollup, used in crossings:
-        found[rollup].add((used.leg, used.name))
-    return {rollup: tuple(sorted(names)) for rollup, names in found.items()}
+def _group(references: Iterable[tuple[RollupId, OutputReference]]) -> dict[RollupId, tuple[tuple[int, str], ...]]:
+    groups: defaultdict[RollupId, set[tuple[int, str]]] = defaultdict(set)
+    for rollup, reference in references:
+        groups[rollup].add((reference.leg, reference.name))
+    return {rollup: tuple(sorted(outputs)) for rollup, outputs in groups.items()}

@@ -1,143 +1,121 @@
-"""Commit to what a height did: the commitment that validators sign, its votes and its certificate."""
+"""Commitments, which hold the Merkle roots that result from executing a finalized block.
+
+Every node computes a commitment for every height, and each commitment contains the hash of the previous one.
+Validators sign only those of checkpoint blocks. A certificate therefore also authenticates all earlier commitments,
+and every proof starts from such a `CertifiedChain`.
+"""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from functools import cached_property
+from itertools import pairwise
+from typing import Annotated
 
-from sequencer.codec import Fields, encode, read_signature
+from msgspec import Meta
+
+from sequencer.codec import U64, WireStruct, encode
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.crypto.signatures import Verifier
-from sequencer.errors import DecodeError
+from sequencer.errors import DecodeError, PeerError, VerificationError
 from sequencer.types.committee import Committee
-from sequencer.types.parameters import MAX_COMMITTEE_SIZE
 from sequencer.types.primitives import Digest, Epoch, Height, Signature, ValidatorIndex
-from sequencer.types.signing import SignatureKind, compute_signing_bytes
-from sequencer.types.vote import decode_signers, encode_signers, verify_signer_set
+from sequencer.types.signing import QuorumSignatures, SignatureKind, SignerBitmap, compute_signing_bytes, decode_signers, verify_signer_set
+
+MAX_CHAIN_LENGTH = 4_096
 
 
-@dataclass(frozen=True)
-class Commitment:
-    """All that a block at `height` means, computed by executing it; covers the height itself."""
+class Commitment(WireStruct, frozen=True, dict=True):
+    """The result of executing the chain up to and including the block at `height`."""
 
     chain_id: Digest
     epoch: Epoch
     height: Height
     block_digest: Digest
-    time_ms: int
+    time_ms: U64
     parent: Digest
-    """Digest of the commitment of height - 1; so a certificate at H covers every h ≤ H."""
+    """The digest of the previous height's commitment."""
     validators_hash: Digest
     batch_root: Digest
-    """Rollup table over one tree per namespace: every item addressed to it, in order."""
+    """Commits to the block's ordered items, both overall and per rollup."""
     pending_root: Digest
-    """Undecided bundles with their deadlines."""
+    """Commits to the undecided items and their deadlines."""
     outcome_root: Digest
-    """Bundles decided at this height, sorted by id."""
+    """Commits to the outcomes that were decided at this height, sorted by item id."""
     exec_root: Digest
-    """Per rollup settled height, state, receipt and outbox root; row 0 is the system state."""
+    """Commits to the state, receipt and outbox roots of every rollup and of the system namespace."""
 
     @cached_property
     def digest(self) -> Digest:
-        """H(COMMITMENT ‖ commitment): what validators sign."""
-        return hash_tagged(Tag.COMMITMENT, encode(self.to_value()))
-
-    def to_value(self) -> tuple[object, ...]:
-        """Return the array."""
-        return (
-            self.chain_id,
-            self.epoch,
-            self.height,
-            self.block_digest,
-            self.time_ms,
-            self.parent,
-            self.validators_hash,
-            self.batch_root,
-            self.pending_root,
-            self.outcome_root,
-            self.exec_root,
-        )
-
-    @classmethod
-    def from_value(cls, value: object, path: str) -> Commitment:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        commitment = cls(
-            read.digest("chain_id"),
-            read.uint("epoch"),
-            read.uint("height"),
-            read.digest("block_digest"),
-            read.uint("time_ms"),
-            read.digest("parent"),
-            read.digest("validators_hash"),
-            read.digest("batch_root"),
-            read.digest("pending_root"),
-            read.digest("outcome_root"),
-            read.digest("exec_root"),
-        )
-        read.finish()
-        return commitment
+        """The hash that validators sign."""
+        return hash_tagged(Tag.COMMITMENT, encode(self))
 
 
 def is_checkpoint_block(parent_time_ms: int, time_ms: int, interval_ms: int) -> bool:
-    """Tell whether validators sign the commitment of a block: the first of each interval of block time."""
+    """Return whether a block is the first in its interval of block time, so that validators sign its commitment."""
     # mutant: commitments_half_as_often
     return time_ms // interval_ms > parent_time_ms // interval_ms
 
 
-@dataclass(frozen=True, slots=True)
-class CommitmentVote:
-    """One validator's signature on the commitment of a height (message CKPT)."""
+class CommitmentVote(WireStruct, frozen=True):
+    """One validator's signature on a commitment. The signer is the peer that sent it."""
 
     epoch: Epoch
     height: Height
     digest: Digest
     signature: Signature
 
-    def to_value(self) -> tuple[object, ...]:
-        """Return the array."""
-        return (self.epoch, self.height, self.digest, self.signature)
-
-    @classmethod
-    def from_value(cls, value: object, path: str) -> CommitmentVote:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        vote = cls(read.uint("epoch"), read.uint("height"), read.digest("digest"), read.signature("signature"))
-        read.finish()
-        return vote
-
     def compute_signing_bytes(self, chain_id: Digest) -> bytes:
-        """Return what the signature covers."""
+        """Return the bytes that `signature` covers."""
         return compute_signing_bytes(chain_id, self.epoch, SignatureKind.COMMITMENT, self.height, self.digest)
 
 
-@dataclass(frozen=True, slots=True)
-class CommitmentCertificate:
-    """A strong set's signatures on the commitment of one height."""
+class CommitmentCertificate(WireStruct, frozen=True, dict=True):
+    """A quorum's signatures on one commitment."""
 
     epoch: Epoch
     height: Height
     digest: Digest
-    signers: tuple[ValidatorIndex, ...]
-    signatures: tuple[Signature, ...]
+    signer_bitmap: SignerBitmap
+    signatures: QuorumSignatures
 
-    def to_value(self) -> tuple[object, ...]:
-        """Return the array."""
-        return (self.epoch, self.height, self.digest, encode_signers(self.signers), self.signatures)
+    @cached_property
+    def signers(self) -> tuple[ValidatorIndex, ...]:
+        """The signing validators in ascending order."""
+        return decode_signers(self.signer_bitmap)
 
-    @classmethod
-    def from_value(cls, value: object, path: str) -> CommitmentCertificate:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        epoch, height, digest = read.uint("epoch"), read.uint("height"), read.digest("digest")
-        signers = decode_signers(read.blob("signers", MAX_COMMITTEE_SIZE // 8), f"{path}.signers")
-        signatures = read.array("signatures", MAX_COMMITTEE_SIZE, read_signature)
-        read.finish()
-        if len(signers) != len(signatures):
-            raise DecodeError(f"{path}.signatures", f"must be {len(signers)}, one per signer")
-        return cls(epoch, height, digest, signers, signatures)
+    def validate(self) -> None:
+        if len(self.signers) != len(self.signatures):
+            raise DecodeError("signatures", f"must have {len(self.signers)} elements, one per signer")
 
     def verify(self, chain_id: Digest, committee: Committee, verifier: Verifier) -> None:
-        """Check epoch, strong power and every signature; raises `PeerError`."""
+        """Raise `PeerError` unless the signers are a quorum of `committee` and every signature is valid."""
         message = compute_signing_bytes(chain_id, self.epoch, SignatureKind.COMMITMENT, self.height, self.digest)
         verify_signer_set(self.epoch, self.signers, self.signatures, message, committee, verifier)
+
+
+class CertifiedChain(WireStruct, frozen=True):
+    """Consecutive commitments in ascending order, and a certificate for the last one."""
+
+    commitments: Annotated[tuple[Commitment, ...], Meta(min_length=1, max_length=MAX_CHAIN_LENGTH)]
+    certificate: CommitmentCertificate
+
+    def verify(self, chain_id: Digest, committee: Committee, verifier: Verifier) -> None:
+        """Raise `VerificationError` unless the certificate authenticates every commitment for the given network."""
+        for commitment in self.commitments:
+            if commitment.chain_id != chain_id:
+                message = f"chain: commitment {commitment.height} belongs to another network"
+                raise VerificationError(message, check="chain.chain_id")
+            if (commitment.epoch, commitment.validators_hash) != (committee.epoch, committee.digest):
+                message = f"chain: commitment {commitment.height} names another committee"
+                raise VerificationError(message, check="chain.committee")
+        for parent, child in pairwise(self.commitments):
+            if child.height != parent.height + 1 or child.parent != parent.digest:
+                message = f"chain: commitment {child.height} does not follow commitment {parent.height}"
+                raise VerificationError(message, check="chain.parent")
+        last = self.commitments[-1]
+        if (self.certificate.height, self.certificate.digest) != (last.height, last.digest):
+            raise VerificationError(f"certificate: does not match commitment {last.height}", check="certificate.digest")
+        try:
+            self.certificate.verify(chain_id, committee, verifier)
+        except PeerError as error:
+            raise VerificationError(f"certificate: {error}", check=error.check) from None

@@ -1,92 +1,82 @@
-"""Hold what executing one block gave: results, commitment and the lists under its roots."""
+"""The result of executing a block. The engine produces it, the store indexes it, and RPC builds proofs from it."""
 
 from __future__ import annotations
 
 import enum
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
-from sequencer.codec import encode
+from msgspec import Meta
+
+from sequencer.codec import U32, U64
 from sequencer.types.attestation import Verdict
 from sequencer.types.block import BlockHeader
 from sequencer.types.commitment import Commitment
-from sequencer.types.outcome import ItemResult, OutcomeLeaf, Status
+from sequencer.types.leaves import ExecutionEntry
+from sequencer.types.outcome import ItemResult, OutcomeLeaf, ReasonText, Status
+from sequencer.types.parameters import MAX_LEGS
 from sequencer.types.primitives import Digest, Height, RollupId
 
 
 @dataclass(frozen=True, slots=True)
 class NamespaceList:
-    """One namespace's ordered leaves under the batch root; namespace 0 is the system."""
+    """The ordered leaves of one namespace under the batch root: a rollup's legs, or all items for namespace 0."""
 
     namespace: RollupId
     leaves: tuple[bytes, ...]
 
 
-class ExecutionEntry(NamedTuple):
-    """One rollup's row under the exec root (row 0: the system state)."""
-
-    namespace: RollupId
-    resolved_height: int
-    state_root: bytes
-    receipt_root: bytes
-    outbox_root: bytes
-
-    def to_bytes(self) -> bytes:
-        """Return the leaf of the exec tree."""
-        return encode(self)
-
-
 class VerdictSource(str, enum.Enum):
-    """Where a rollup's verdict comes from."""
+    """How a node learned a rollup's verdict."""
 
     EMBEDDED = "embedded"
-    """Every validator executed it."""
+    """The node executed the legs itself."""
     CERTIFICATE = "certificate"
-    """f_r + 1 executors signed it, and the log holds that."""
+    """The log contains a certificate from the rollup's executors."""
 
 
 class RollupVerdict(NamedTuple):
-    """What one rollup had said when its bundle was decided."""
+    """Whether a bundle's legs succeeded on one rollup, as known when the bundle was decided."""
 
     rollup: RollupId
     verdict: Verdict | None
-    """None: nothing that counted."""
-    reason: str
-    """Empty unless NO: `<code>@<path>`."""
+    """None if the bundle aborted before this rollup had an applicable verdict."""
+    reason: ReasonText
+    """`<code>@<path>` for NO, otherwise empty."""
     source: VerdictSource | None
 
 
 class Decision(NamedTuple):
-    """How an admitted bundle ended, at this height or at the one where it was ordered before. # A8"""
+    """The final outcome of an admitted item, which may have been ordered in an earlier block (A8)."""
 
     item_id: Digest
     ordered_height: Height
-    ordered_index: int
-    """Place among the items of the height where it was ordered."""
+    ordered_index: U32
+    """The item's index in the block at `ordered_height`."""
     status: Status
     """COMMIT or ABORT."""
-    reason: str
-    fee: int
-    """Burned finally. # A17"""
-    verdicts: tuple[RollupVerdict, ...]
-    """One per touched rollup, ascending by id."""
+    reason: ReasonText
+    fee: U64
+    """The amount that was finally burned (A17)."""
+    verdicts: Annotated[tuple[RollupVerdict, ...], Meta(max_length=MAX_LEGS)]
+    """One per rollup that the item touches, in ascending order of rollup id."""
 
 
 @dataclass(frozen=True, slots=True)
 class ExecutedBlock:
-    """Everything that RPC, receipts and proofs need to know of an executed height."""
+    """A block's commitment together with the data under its Merkle roots."""
 
     header: BlockHeader
     commitment: Commitment
     is_checkpoint: bool
-    """Whether validators sign this height's commitment."""
+    """Whether validators sign this commitment."""
     results: tuple[ItemResult, ...]
-    """One per item of the atomic batch, in order."""
+    """One per item of the block, in order."""
     outcomes: tuple[OutcomeLeaf, ...]
-    """Decided at this height, sorted by bundle id: the leaves of the outcome root."""
+    """The leaves under the outcome root, sorted by item id."""
     namespaces: tuple[NamespaceList, ...]
-    """Leaves of the batch root, sorted by namespace; only namespaces with items."""
+    """The non-empty lists under the batch root, sorted by namespace."""
     exec_entries: tuple[ExecutionEntry, ...]
-    """Leaves of the exec root, sorted by namespace."""
+    """The leaves under the exec root, sorted by namespace."""
     decisions: tuple[Decision, ...] = ()
-    """In order of decision."""
+    """The details of `outcomes`, in the order in which they were decided."""

@@ -1,7 +1,4 @@
-"""Describe a network at height 0; its digest is the chain id.
-
-Hold what the stateless checks of items depend on; the genesis makes it.
-"""
+"""The genesis, which defines a network's validators, rollups, balances and parameters. Its hash is the chain id."""
 
 from __future__ import annotations
 
@@ -10,149 +7,188 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from typing import TypeVar
+from typing import Annotated, TypeAlias, TypeVar
 
-from sequencer.codec import U32_MAX, U64_MAX, Fields, decode_untyped, encode
+from msgspec import Meta
+
+from sequencer.codec import U32_MAX, U64, WireStruct, check_size, convert, decode, encode
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.crypto.signatures import SCHEME, is_valid_public_key
-from sequencer.errors import DecodeError, LocalError
+from sequencer.errors import DecodeError, LocalError, UnknownEpochError
 from sequencer.types.block import BlockHeader, make_genesis_header
-from sequencer.types.bundle import MAX_DECIDE_WITHIN, read_key, read_state_value
+from sequencer.types.bundle import MAX_DECIDE_WITHIN, StateKey, StoredValue
 from sequencer.types.committee import Committee, Validator
 from sequencer.types.parameters import BATCH_OVERHEAD_BYTES, MAX_COMMITTEE_SIZE, MAX_LANES_MEMORY_BYTES, Parameters
-from sequencer.types.primitives import Address, Digest, RollupId, StateValue
+from sequencer.types.primitives import Address, Digest, Epoch, PublicKey, RollupId
+
+NAME_PATTERN = re.compile(r"\A[a-z][a-z0-9-]{0,31}\Z")
+"""Matches the names of validators, rollups and executors."""
+MAX_GENESIS_ENTRIES = 60_000
+"""Limit on the fee balances, and on the initial state entries of each rollup."""
+MAX_GENESIS_BYTES = 16 << 20
+MAX_EXECUTORS = 16
+"""Limit on the executors of one external rollup."""
+MIN_DECISION_HEIGHTS = 5
+"""The blocks needed to decide a bundle on an external rollup under honest leaders, including one spare (A21)."""
+
+_Name: TypeAlias = Annotated[str, Meta(pattern=NAME_PATTERN.pattern)]
+_Ordered = TypeVar("_Ordered", int, bytes, str)
+
+
+class HostAddress(WireStruct, frozen=True):
+    """The identity and address of a libp2p host."""
+
+    peer_id: Annotated[str, Meta(max_length=128)]
+    """The peer id in base58."""
+    address: Annotated[str, Meta(max_length=256)]
+    """A multiaddress without the peer id, such as /ip4/127.0.0.1/tcp/21000."""
+
+
+class GenesisValidator(WireStruct, frozen=True):
+    """A validator's consensus key, voting power and three libp2p hosts."""
+
+    name: _Name
+    public_key: PublicKey
+    power: Annotated[int, Meta(ge=1, le=U32_MAX)]
+    votes: HostAddress
+    """The host for consensus messages between validators."""
+    data: HostAddress
+    """The host for batches and block sync between validators."""
+    open: HostAddress
+    """The host that accepts untrusted peers."""
+
+    def validate(self) -> None:
+        _check_public_key(self.public_key)
+
+
+class GenesisExecutor(WireStruct, frozen=True):
+    """An executor of an external rollup, with the key that verifies its attestations."""
+
+    name: _Name
+    public_key: PublicKey
+
+    def validate(self) -> None:
+        _check_public_key(self.public_key)
 
 
 @dataclass(frozen=True, slots=True)
 class ExecutorSet:
-    """Who attests for one split rollup. # A9"""
+    """The keys of an external rollup's executors, by executor index (A9)."""
 
     public_keys: tuple[bytes, ...]
-    """By executor index, 1..16."""
 
     @property
     def fault_count(self) -> int:
-        """f_r = (n_r - 1) // 2: a majority is enough, for the log has agreed already."""
+        """The number of faulty executors tolerated. An honest majority suffices, as the order is already agreed."""
         return (len(self.public_keys) - 1) // 2
 
     @property
     def threshold(self) -> int:
-        """f_r + 1: so many signatures have one of a correct executor among them."""
+        """The number of signatures that guarantees at least one from an honest executor."""
         # mutant: executor_threshold_f
         return self.fault_count + 1
 
 
-@dataclass(frozen=True, slots=True)
-class ItemRules:
-    """What the stateless checks depend on; equal on all nodes of a network."""
-
-    chain_id: Digest
-    embedded_rollups: frozenset[RollupId]
-    executor_sets: Mapping[RollupId, ExecutorSet]
-    """By split rollup; a rollup in neither does not exist."""
-    min_decide_within: int
-    """Heights that a bundle with a split rollup must grant at least. # A21"""
-
-
-NAME_PATTERN = re.compile(r"[a-z][a-z0-9-]{0,31}\Z")
-"""Names of validators, rollups and machines: lower case, digits, hyphen; at most 32 characters."""
-MAX_GENESIS_ENTRIES = 60_000
-"""Entries of one rollup's initial state, and of the deposits."""
-MAX_GENESIS_BYTES = 16 << 20
-MAX_EXECUTORS = 16
-"""Executors of one split rollup."""
-MIN_DECISION_HEIGHTS = 5
-"""Heights from order to decision at best and one to spare; faulty leaders come on top. # A21"""
-
-_Ordered = TypeVar("_Ordered", int, bytes, str)
-
-
-@dataclass(frozen=True, slots=True)
-class HostAddress:
-    """Where one host of a validator listens, and who it is there."""
-
-    peer_id: str
-    """libp2p peer id, base58."""
-    address: str
-    """Multiaddress without the peer id, as /ip4/127.0.0.1/tcp/21000."""
-
-
-@dataclass(frozen=True, slots=True)
-class GenesisValidator:
-    """One validator with its vote key, power and three hosts."""
-
-    name: str
-    public_key: bytes
-    power: int
-    votes: HostAddress
-    data: HostAddress
-    open: HostAddress
-
-
-@dataclass(frozen=True, slots=True)
-class GenesisExecutor:
-    """One member of a split rollup's executor set."""
-
-    name: str
-    public_key: bytes
-    """Its statements are signed with it; it never enters libp2p."""
-
-
 class RollupKind(str, enum.Enum):
-    """Who executes a rollup: every validator, or an executor set that attests."""
+    """The execution mode of a rollup."""
 
     EMBEDDED = "embedded"
+    """Every node executes the rollup."""
     EXTERNAL = "external"
+    """Only the rollup's own executors execute it. Other nodes rely on their attestations."""
 
 
-@dataclass(frozen=True, slots=True)
-class Rollup:
-    """One rollup: its namespace, name, machine and initial state."""
+class Rollup(WireStruct, frozen=True):
+    """A rollup's configuration and initial state."""
 
-    id: RollupId
-    name: str
-    vm: str
-    """transfer, amm or key-value… the name under which the machine is registered."""
+    id: Annotated[int, Meta(ge=1, le=U32_MAX)]
+    name: _Name
+    vm: Annotated[str, Meta(max_length=32)]
+    """The name of a registered VM, such as "transfer" or "amm"."""
     kind: RollupKind
-    state: tuple[tuple[str, StateValue], ...]
-    """Initial state, strictly ascending by key."""
-    executors: tuple[GenesisExecutor, ...] = ()
-    """Who attests for a split rollup, strictly ascending by name, at most 16; none iff it is native. # A9"""
+    state: Annotated[tuple[tuple[StateKey, StoredValue], ...], Meta(max_length=MAX_GENESIS_ENTRIES)]
+    executors: Annotated[tuple[GenesisExecutor, ...], Meta(max_length=MAX_EXECUTORS)] = ()
+
+    def validate(self) -> None:
+        if (self.kind is RollupKind.EXTERNAL) != bool(self.executors):
+            raise DecodeError("executors", "must be non-empty for an external rollup and empty for an embedded one")
+        _check_ascending("state", [key for key, _ in self.state])
+        _check_ascending("executors", [executor.name for executor in self.executors])
 
     @property
     def executor_set(self) -> ExecutorSet:
-        """The executors' keys by index."""
+        """The executors' public keys."""
         return ExecutorSet(tuple(executor.public_key for executor in self.executors))
 
     @property
     def executor_faults(self) -> int:
-        """f_r: executors that may lie without harm. # A9"""
+        """The number of faulty executors that the rollup tolerates (A9)."""
         return self.executor_set.fault_count
 
     @property
     def executor_threshold(self) -> int:
-        """f_r + 1: signatures of a certificate, at least. # A9"""
+        """The minimum number of signatures in an executor certificate (A9)."""
         return self.executor_set.threshold
 
 
-@dataclass(frozen=True)
-class Genesis:
-    """A network at height 0."""
+@dataclass(frozen=True, slots=True)
+class ItemRules:
+    """The part of the genesis that the stateless checks of items need."""
 
-    name: str
-    time_ms: int
-    scheme: str
-    """Acceptance set of signatures. # G3"""
-    validators: tuple[GenesisValidator, ...]
-    rollups: tuple[Rollup, ...]
-    """Strictly ascending by id."""
-    fee_balances: tuple[tuple[Address, int], ...]
-    """Fee balances in the system state, strictly ascending by address. # A17"""
+    chain_id: Digest
+    embedded_rollups: frozenset[RollupId]
+    executor_sets: Mapping[RollupId, ExecutorSet]
+    """One entry per external rollup."""
+    min_decide_within: int
+    """The shortest timeout, in blocks, of a bundle that touches an external rollup. It outlasts faulty leaders (A21)."""
+
+
+class Genesis(WireStruct, frozen=True, dict=True):
+    """A network's configuration and its state at height 0."""
+
+    name: Annotated[str, Meta(max_length=64)]
+    time_ms: U64
+    scheme: Annotated[str, Meta(max_length=64)]
+    """Names the exact signature validation rules, on which all nodes must agree (G3)."""
+    validators: Annotated[tuple[GenesisValidator, ...], Meta(min_length=1, max_length=MAX_COMMITTEE_SIZE)]
+    rollups: Annotated[tuple[Rollup, ...], Meta(min_length=1, max_length=256)]
+    fee_balances: Annotated[tuple[tuple[Address, U64], ...], Meta(max_length=MAX_GENESIS_ENTRIES)]
+    """The funds from which accounts pay sequencing fees (A17)."""
     parameters: Parameters
+
+    def validate(self) -> None:
+        if self.scheme != SCHEME:
+            raise DecodeError("scheme", f"is {self.scheme!r}, but this program supports only {SCHEME!r}")
+        validator_keys = [validator.public_key for validator in self.validators]
+        executor_keys = [executor.public_key for rollup in self.rollups for executor in rollup.executors]
+        _check_distinct("validators.name", [validator.name for validator in self.validators])
+        _check_distinct("validators.public_key", validator_keys)
+        _check_distinct("rollups.executors.public_key", validator_keys + executor_keys)
+        _check_distinct("rollups.name", [rollup.name for rollup in self.rollups])
+        _check_ascending("rollups", [rollup.id for rollup in self.rollups])
+        _check_ascending("fee_balances", [address for address, _ in self.fee_balances])
+        # Receivers would never accept a batch that exceeds its lane's share of memory (L3).
+        limit = MAX_LANES_MEMORY_BYTES // len(self.validators) - BATCH_OVERHEAD_BYTES
+        if self.parameters.max_batch_bytes > limit:
+            raise DecodeError("parameters.max_batch_bytes", f"must be at most {limit} with {len(self.validators)} validators")
+
+    def verify(self) -> None:
+        """Raise `DecodeError` if a node would reject this locally constructed genesis."""
+        convert(self, Genesis, "genesis")
+
+    def to_bytes(self) -> bytes:
+        """Return the contents of the genesis file."""
+        return encode(self)
+
+    @classmethod
+    def from_bytes(cls, data: bytes) -> Genesis:
+        """Decode and validate a genesis file, or raise `DecodeError`."""
+        check_size(data, MAX_GENESIS_BYTES, "genesis")
+        return decode(data, cls, "genesis")
 
     @cached_property
     def chain_id(self) -> Digest:
-        """H(GENESIS ‖ genesis)."""
+        """The hash of the genesis. Every signature covers it, which prevents replay on other networks."""
         return hash_tagged(Tag.GENESIS, self.to_bytes())
 
     @cached_property
@@ -162,12 +198,12 @@ class Genesis:
 
     @cached_property
     def header(self) -> BlockHeader:
-        """The block at height 0, finalized by definition."""
+        """The block at height 0, which is final by definition."""
         return make_genesis_header(0, self.chain_id, self.time_ms, len(self.validators))
 
     @cached_property
     def item_rules(self) -> ItemRules:
-        """What the stateless checks of items depend on."""
+        """The inputs of the stateless item checks."""
         return ItemRules(
             self.chain_id,
             frozenset(rollup.id for rollup in self.rollups if rollup.kind is RollupKind.EMBEDDED),
@@ -175,176 +211,42 @@ class Genesis:
             min(MAX_DECIDE_WITHIN, self.committee.max_faulty_leader_run + MIN_DECISION_HEIGHTS),
         )
 
+    def get_committee(self, epoch: Epoch) -> Committee:
+        """Return the committee of `epoch`. A verifier passes the epoch of the object that it verifies.
+
+        Raises:
+            UnknownEpochError: The epoch is not 0. Committees cannot change yet.
+        """
+        if epoch != self.committee.epoch:
+            message = f"epoch: no committee is known for epoch {epoch}; the genesis defines only epoch 0"
+            raise UnknownEpochError(message, check="epoch")
+        return self.committee
+
     def get_rollup(self, rollup: RollupId) -> Rollup:
-        """Return the rollup with this id; raises `LocalError` if there is none."""
+        """Return the rollup with this id, or raise `LocalError`."""
         for candidate in self.rollups:
             if candidate.id == rollup:
                 return candidate
         raise LocalError(f"no rollup has the id {rollup}")
 
     def get_rollup_by_name(self, name: str) -> Rollup:
-        """Return the rollup called `name`; raises `LocalError` if there is none."""
+        """Return the rollup with this name, or raise `LocalError`."""
         for candidate in self.rollups:
             if candidate.name == name:
                 return candidate
         raise LocalError(f"no rollup is called {name!r}")
 
-    def to_bytes(self) -> bytes:
-        """Return the canonical bytes: what is hashed and stored."""
-        return encode(
-            (
-                self.name,
-                self.time_ms,
-                self.scheme,
-                tuple(_validator_to_value(validator) for validator in self.validators),
-                tuple(_rollup_to_value(rollup) for rollup in self.rollups),
-                self.fee_balances,
-                self.parameters.to_value(),
-            )
-        )
 
-    @classmethod
-    def from_bytes(cls, data: bytes) -> Genesis:
-        """Read and check a genesis; raises `DecodeError` naming the field."""
-        if len(data) > MAX_GENESIS_BYTES:
-            raise DecodeError("genesis", f"has {len(data)} bytes, at most {MAX_GENESIS_BYTES} are allowed")
-        read = Fields(decode_untyped(data, "genesis"), "genesis")
-        genesis = cls(
-            read.text("name", 64),
-            read.uint("time_ms"),
-            read.text("scheme", 64),
-            read.array("validators", MAX_COMMITTEE_SIZE, _read_validator, 1),
-            read.array("rollups", 256, _read_rollup, 1),
-            read.array("deposits", MAX_GENESIS_ENTRIES, _read_deposit),
-            Parameters.from_value(read.take("parameters"), "genesis.parameters"),
-        )
-        read.finish()
-        genesis.verify()
-        return genesis
-
-    def verify(self) -> None:
-        """Refuse a network that cannot run; raises `DecodeError` naming the field."""
-        if self.scheme != SCHEME:
-            raise DecodeError("genesis.scheme", f"is {self.scheme!r}, this program verifies {SCHEME!r}")
-        _verify_distinct("genesis.validators.name", [v.name for v in self.validators])
-        _verify_distinct("genesis.validators.public_key", [v.public_key for v in self.validators])
-        self._verify_executors()
-        _verify_distinct("genesis.rollups.name", [r.name for r in self.rollups])
-        _verify_ascending("genesis.rollups", [r.id for r in self.rollups])
-        _verify_ascending("genesis.deposits", [address for address, _ in self.fee_balances])
-        self._verify_batches()
-        for validator in self.validators:
-            if not is_valid_public_key(validator.public_key):
-                raise DecodeError(f"genesis.validators.{validator.name}.public_key", "is not a valid Ed25519 key")
-
-    def _verify_batches(self) -> None:
-        """The largest batch must fit a lane's share of memory, or nobody would ever take it when it is pushed. # L3"""
-        largest = MAX_LANES_MEMORY_BYTES // len(self.validators) - BATCH_OVERHEAD_BYTES
-        if self.parameters.max_batch_bytes > largest:
-            detail = f"must be at most {largest} with {len(self.validators)} validators"
-            raise DecodeError("genesis.parameters.max_batch_bytes", detail)
-
-    def _verify_executors(self) -> None:
-        """One key is one vote: of a validator, or of one executor of one rollup. # A9"""
-        keys = [validator.public_key for validator in self.validators]
-        for index, rollup in enumerate(self.rollups):
-            path = f"genesis.rollups[{index}].executors"
-            if (rollup.kind is RollupKind.EXTERNAL) != bool(rollup.executors):
-                raise DecodeError(path, "must be there iff the rollup is split")
-            _verify_ascending(path, [executor.name for executor in rollup.executors])
-            for executor in rollup.executors:
-                if not is_valid_public_key(executor.public_key):
-                    raise DecodeError(f"{path}.{executor.name}.public_key", "is not a valid Ed25519 key")
-            keys += [executor.public_key for executor in rollup.executors]
-        _verify_distinct("genesis.rollups.executors.public_key", keys)
+def _check_public_key(public_key: bytes) -> None:
+    if not is_valid_public_key(public_key):
+        raise DecodeError("public_key", "is not a valid Ed25519 key")
 
 
-def _verify_distinct(path: str, values: list[str] | list[bytes]) -> None:
+def _check_distinct(path: str, values: Sequence[_Ordered]) -> None:
     if len(set(values)) != len(values):
         raise DecodeError(path, "must be distinct")
 
 
-def _verify_ascending(path: str, values: Sequence[_Ordered]) -> None:
+def _check_ascending(path: str, values: Sequence[_Ordered]) -> None:
     if sorted(set(values)) != list(values):
         raise DecodeError(path, "must be strictly ascending")
-
-
-def _host_to_value(host: HostAddress) -> tuple[str, str]:
-    return (host.peer_id, host.address)
-
-
-def _validator_to_value(validator: GenesisValidator) -> tuple[object, ...]:
-    hosts = (validator.votes, validator.data, validator.open)
-    return (validator.name, validator.public_key, validator.power, *(_host_to_value(host) for host in hosts))
-
-
-def _rollup_to_value(rollup: Rollup) -> tuple[object, ...]:
-    executors = tuple((executor.name, executor.public_key) for executor in rollup.executors)
-    return (rollup.id, rollup.name, rollup.vm, rollup.kind.value, rollup.state, executors)
-
-
-def _read_name(read: Fields, path: str) -> str:
-    name = read.text("name", 32)
-    if not NAME_PATTERN.match(name):
-        raise DecodeError(f"{path}.name", "must be 1..32 characters a-z 0-9 - starting with a letter")
-    return name
-
-
-def _read_host(value: object, path: str) -> HostAddress:
-    read = Fields(value, path)
-    host = HostAddress(read.text("peer_id", 128), read.text("address", 256))
-    read.finish()
-    return host
-
-
-def _read_validator(value: object, path: str) -> GenesisValidator:
-    read = Fields(value, path)
-    validator = GenesisValidator(
-        _read_name(read, path),
-        read.digest("public_key"),
-        read.uint("power", U32_MAX),
-        _read_host(read.take("votes"), f"{path}.votes"),
-        _read_host(read.take("data"), f"{path}.data"),
-        _read_host(read.take("open"), f"{path}.open"),
-    )
-    read.finish()
-    if validator.power == 0:
-        raise DecodeError(f"{path}.power", "must be at least 1")
-    return validator
-
-
-def _read_rollup(value: object, path: str) -> Rollup:
-    read = Fields(value, path)
-    rollup_id = read.uint("id", U32_MAX)
-    name, machine = _read_name(read, path), read.text("machine", 32)
-    kind = read.text("kind", 16)
-    if kind not in (RollupKind.EMBEDDED, RollupKind.EXTERNAL):
-        raise DecodeError(f"{path}.kind", "must be native or split")
-    state = read.array("state", MAX_GENESIS_ENTRIES, _read_state_entry)
-    executors = read.array("executors", MAX_EXECUTORS, _read_executor)
-    read.finish()
-    if rollup_id == 0:
-        raise DecodeError(f"{path}.id", "must be at least 1")
-    _verify_ascending(f"{path}.state", [key for key, _ in state])
-    return Rollup(rollup_id, name, machine, RollupKind(kind), state, executors)
-
-
-def _read_executor(value: object, path: str) -> GenesisExecutor:
-    read = Fields(value, path)
-    executor = GenesisExecutor(_read_name(read, path), read.digest("public_key"))
-    read.finish()
-    return executor
-
-
-def _read_state_entry(value: object, path: str) -> tuple[str, StateValue]:
-    read = Fields(value, path)
-    entry = (read_key(read.take("key"), f"{path}.key"), read_state_value(read.take("value"), f"{path}.value"))
-    read.finish()
-    return entry
-
-
-def _read_deposit(value: object, path: str) -> tuple[Address, int]:
-    read = Fields(value, path)
-    deposit = (read.digest("address"), read.uint("amount", U64_MAX))
-    read.finish()
-    return deposit

@@ -1,129 +1,116 @@
-"""Say what became of an item: taken in or rejected, committed or aborted, and why."""
+"""The possible results of submitting and executing an item, which is a bundle or another entry of the ordered log."""
 
 from __future__ import annotations
 
 import enum
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import Annotated, NamedTuple, TypeAlias
 
-from sequencer.codec import Fields, encode
+from msgspec import Meta
+
+from sequencer.codec import U32, U64, WireStruct, encode
 from sequencer.errors import DecodeError
 from sequencer.types.primitives import Digest
 
 MAX_REASON_BYTES = 640
-"""A TIMEOUT names up to 16 rollups of 32 characters."""
+"""Fits the longest abort reason, a timeout that lists 16 rollup names of 32 characters."""
+
+ReasonText: TypeAlias = Annotated[str, Meta(max_length=MAX_REASON_BYTES)]
 
 
 class Reason(str, enum.Enum):
-    """Why an item is inadmissible or refused; the text is part of the protocol. # A3 A4"""
+    """The reason why the mempool or the execution engine rejects an item. The codes are part of the protocol (A3, A4)."""
 
     MALFORMED = "MALFORMED"
-    """Not a canonical item; `path` names the field."""
+    """The item cannot be decoded."""
     OVERSIZE = "OVERSIZE"
-    """More than 64 KB."""
+    """The item is larger than 64 KiB."""
     UNKNOWN_KIND = "UNKNOWN_KIND"
-    """An item kind that this version does not have."""
     WRONG_CHAIN = "WRONG_CHAIN"
     UNKNOWN_ROLLUP = "UNKNOWN_ROLLUP"
-    """A leg or message names no rollup of this network, or a certificate names none that is split."""
+    """The rollup does not exist, or an executor certificate names a rollup that is not external."""
     BAD_WINDOW = "BAD_WINDOW"
-    """valid_from above valid_until."""
+    """`valid_from` is greater than `valid_until`."""
     BAD_DECIDE_WITHIN = "BAD_DECIDE_WITHIN"
-    """Not 0 although all rollups are native, or below F + 5 although one is split. # A21"""
+    """The timeout is too short for an external rollup, or is not 0 although all rollups are embedded (A21)."""
     BAD_REFERENCE = "BAD_REFERENCE"
-    """A reference that does not point to an earlier leg, or leads back to its split rollup. # A15"""
+    """An output reference does not point to an earlier leg, or forms a cycle through an external rollup (A15)."""
     UNBALANCED = "UNBALANCED"
-    """What is burned is not what is minted. # A20"""
+    """The burned and minted amounts differ (A20)."""
     BAD_SIGNATURE = "BAD_SIGNATURE"
     SEQUENCE_USED = "SEQUENCE_USED"
-    """The payer's channel is already past this sequence."""
+    """The payer has already used this sequence number."""
     SEQUENCE_GAP = "SEQUENCE_GAP"
-    """The payer's channel has not reached this sequence."""
+    """The payer has not yet used the preceding sequence number."""
     NOT_YET_VALID = "NOT_YET_VALID"
     EXPIRED = "EXPIRED"
     UNFUNDED = "UNFUNDED"
-    """The payer's deposit does not cover the fee."""
+    """The payer's fee balance does not cover the fee."""
     PENDING_FULL = "PENDING_FULL"
-    """As many bundles as allowed are undecided on a rollup."""
+    """A rollup has reached a limit on undecided items."""
     OUTBOX_FULL = "OUTBOX_FULL"
-    """As many messages of a rollup as allowed are in flight. # A19"""
+    """A rollup has reached its limit on undelivered cross-rollup messages (A19)."""
     STALE = "STALE"
-    """A certificate for a bundle that is unknown or decided, or a root or beat that is not newer."""
+    """An executor certificate concerns an unknown or decided bundle, or is not newer than the last one."""
     NO_PROOF = "NO_PROOF"
-    """A delivery whose path does not lead to the source's outbox root. # A19"""
+    """A delivery's Merkle path does not lead to the source rollup's outbox root (A19)."""
     DELIVERED = "DELIVERED"
-    """The message, or all that its source has sent, has arrived before. # A19"""
+    """This message, or every message that its source has sent, has already been delivered (A19)."""
     DUPLICATE = "DUPLICATE"
-    """A certificate that the log holds already; at admission: this validator holds the same bundle."""
+    """The log already contains the certificate, or the mempool already contains the bundle."""
     QUEUE_FULL = "QUEUE_FULL"
-    """Admission only: 16 successors wait, two of this sequence are on their way, or the pool is full."""
+    """The mempool has no capacity left, either overall or for this payer's channel or sequence number."""
 
 
 @dataclass(frozen=True, slots=True)
 class Rejection:
-    """Why an item is not taken in; a value, because a wrong client is nobody's error."""
+    """The result for an invalid item. It is returned rather than raised, because invalid client input is routine."""
 
     reason: Reason
     path: str
-    """The wrong field, from the item down."""
+    """The invalid field, such as "item.body.sequence"."""
     detail: str = ""
-    """For people; not part of any commitment."""
+    """An explanation for human readers. It is never hashed."""
 
 
 class Status(enum.IntEnum):
-    """What an ordered item came to."""
+    """The status of an ordered item."""
 
     COMMIT = 1
+    """All legs took effect."""
     ABORT = 2
+    """No leg took effect, but the fee and the sequence number are consumed."""
     INADMISSIBLE = 3
-    """No effect at all: neither nonce nor fee. # A4"""
+    """The item was skipped and consumed nothing (A4)."""
     PENDING = 4
-    """Admitted; its outcome depends on later items of the log. # A8"""
+    """The item was admitted, and its outcome depends on later items in the log (A8)."""
 
 
-@dataclass(frozen=True, slots=True)
-class ItemResult:
-    """What became of one item of an atomic batch."""
+class ItemResult(WireStruct, frozen=True):
+    """The status of an item in the block that ordered it."""
 
-    index: int
-    """Place among the block's items, from 0."""
+    index: U32
+    """The item's index in the block."""
     item_id: Digest
-    """The bundle's or message's id; of any other item H(ITEM ‖ bytes)."""
     status: Status
-    reason: str
-    """Empty for COMMIT and PENDING; a `Reason` for INADMISSIBLE; for ABORT `NO:<rollup>:<code>@<path>`,
-    `DEP:<id>`, `TIMEOUT:<rollup>[,<rollup>…]` ascending by id, or `SUSPENDED:<rollup>`. # A8"""
-    fee: int
-    """Burned from the payer's deposit; for PENDING what is held of it. # A17"""
+    reason: Annotated[str, Meta(max_length=MAX_STRING_BYTES)]
+    """Empty for COMMIT and PENDING, and a `Reason` for INADMISSIBLE. For ABORT it is `NO:<rollup>:<code>@<path>`,
+    `DEP:<id>`, `TIMEOUT:<rollup>[,<rollup>…]` or `SUSPENDED:<rollup>` (A8)."""
+    fee: U64
+    """The amount burned from the payer's fee balance, or the amount reserved if the item is PENDING (A17)."""
 
 
 class OutcomeLeaf(NamedTuple):
-    """One element of the outcome tree: a bundle's decision, provable to a stranger. # A8"""
+    """The final outcome of an item, as a leaf under the outcome root. A receipt proves it (A8)."""
 
     bundle_id: Digest
     status: Status
-    """COMMIT or ABORT."""
-    reason: str
+    reason: ReasonText
+
+    def validate(self) -> None:
+        if self.status not in (Status.COMMIT, Status.ABORT):
+            raise DecodeError("status", "must be 1 (COMMIT) or 2 (ABORT)")
 
     def to_bytes(self) -> bytes:
-        """Return the bytes that the outcome tree commits to."""
+        """Return the Merkle leaf."""
         return encode(self)
-
-    @classmethod
-    def from_value(cls, value: object, path: str) -> OutcomeLeaf:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        leaf = cls(
-            read.digest("bundle_id"),
-            _read_decision(read, path),
-            read.text("reason", MAX_REASON_BYTES),
-        )
-        read.finish()
-        return leaf
-
-
-def _read_decision(read: Fields, path: str) -> Status:
-    code = read.uint("status", Status.ABORT)
-    if code == 0:
-        raise DecodeError(f"{path}.status", "must be 1 (COMMIT) or 2 (ABORT)")
-    return Status(code)

@@ -1,552 +1,263 @@
-"""List every message that validators exchange, with its number, channel and limits.
+"""The messages that nodes exchange, with their numbers, channels and size limits (specs/messages.md).
 
-A message travels as the array [number, body]. Votes, proposals, HAVE and all that is small
-and urgent use the votes channel; batches, fetches and catch-up use the data channel.
-
-Ask for a snapshot and hand it out, chunk by chunk. # R2
-
-All four travel on the data channel between validators, and on the open one to strangers.
+A message is encoded as [number, body]. Small consensus messages use the votes channel and bulk transfers use the data
+channel, so that a large transfer cannot delay a vote. Votes, proposals and batches are defined in their own modules.
+A lane is one validator's chain of batches, and a position is an index in that chain.
 """
 
 from __future__ import annotations
 
 import enum
-from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import Protocol, TypeAlias, cast
+from typing import Annotated, TypeAlias
 
-from sequencer.codec import U16_MAX, U32_MAX, Fields, decode_untyped, encode
+from msgspec import Meta, Raw
+
+from sequencer.codec import U16, U32, WireStruct, check_size, decode, encode
 from sequencer.errors import DecodeError
 from sequencer.types.batch import Batch
-from sequencer.types.block import BlockHeader, FinalizedBlock
+from sequencer.types.block import BlockHeader, FinalizedBlock, Proposal
 from sequencer.types.commitment import CommitmentCertificate, CommitmentVote
-from sequencer.types.evidence import Evidence, SignedDigest, evidence_to_value, read_evidence
-from sequencer.types.parameters import MAX_COMMITTEE_SIZE, MAX_LANE_ADVANCE
+from sequencer.types.evidence import Evidence, SignedDigest, decode_evidence, encode_evidence
+from sequencer.types.parameters import MAX_COMMITTEE_SIZE
 from sequencer.types.primitives import Digest, Epoch, Height, Position, ValidatorIndex, View
 from sequencer.types.snapshot import SNAPSHOT_CHUNK_BYTES, SnapshotManifest
-from sequencer.types.vote import Certificate, Proposal, Vote
-
-
-@dataclass(frozen=True, slots=True)
-class GetSnapshot:
-    """Ask for the newest certified snapshot above a height, and for which blocks are kept. # R2"""
-
-    above: Height
-
-    def to_value(self) -> tuple[object, ...]:
-        """Return the array."""
-        return (self.above,)
-
-    @classmethod
-    def from_value(cls, value: object, path: str) -> GetSnapshot:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        request = cls(read.uint("above"))
-        read.finish()
-        return request
-
-
-@dataclass(frozen=True, slots=True)
-class SnapshotOffer:
-    """Answer to GET_SNAPSHOT. # R2"""
-
-    oldest: Height
-    """Lowest height whose block the sender keeps; 0: it has no block."""
-    newest: Height
-    """Highest height whose block the sender keeps."""
-    manifest: SnapshotManifest | None
-    """None: the sender has no certified snapshot above the height asked for."""
-
-    def to_value(self) -> tuple[object, ...]:
-        """Return the array."""
-        return (self.oldest, self.newest, None if self.manifest is None else self.manifest.to_value())
-
-    @classmethod
-    def from_value(cls, value: object, path: str) -> SnapshotOffer:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        offer = cls(read.uint("oldest"), read.uint("newest"), read.optional("claim", SnapshotManifest.from_value))
-        read.finish()
-        return offer
-
-
-@dataclass(frozen=True, slots=True)
-class GetSnapshotChunk:
-    """Ask for one chunk of the snapshot of a height. # R2"""
-
-    height: Height
-    index: int
-
-    def to_value(self) -> tuple[object, ...]:
-        """Return the array."""
-        return (self.height, self.index)
-
-    @classmethod
-    def from_value(cls, value: object, path: str) -> GetSnapshotChunk:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        request = cls(read.uint("height"), read.uint("index", U32_MAX))
-        read.finish()
-        return request
-
-
-@dataclass(frozen=True, slots=True)
-class SnapshotChunk:
-    """Answer to GET_SNAPSHOT_CHUNK. # R2"""
-
-    height: Height
-    index: int
-    data: bytes
-    """Empty: the sender has no such snapshot any more."""
-
-    def to_value(self) -> tuple[object, ...]:
-        """Return the array."""
-        return (self.height, self.index, self.data)
-
-    @classmethod
-    def from_value(cls, value: object, path: str) -> SnapshotChunk:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        chunk = cls(read.uint("height"), read.uint("index", U32_MAX), read.blob("data", SNAPSHOT_CHUNK_BYTES))
-        read.finish()
-        return chunk
-
+from sequencer.types.vote import Certificate, Vote
 
 PROTOCOL_VERSION = 3
 MAX_MESSAGE_BYTES = 4 << 20
-"""Largest encoded message on the data channel."""
 MAX_VOTES_MESSAGE_BYTES = 1 << 20
-"""Largest encoded message on the votes channel."""
 MAX_FIXED_SIZE_MESSAGE_BYTES = 256
-"""Largest encoded message of those without lists; the longest has 121 bytes."""
 MAX_HELLO_CERTIFICATES = 64
-"""Certificates that a HELLO carries. # F5"""
 MAX_HELLO_VOTES = 64
-"""Own votes that a HELLO carries. # F5"""
 MAX_HEADERS_PER_RESPONSE = 64
 MAX_CERTIFICATES_PER_RESPONSE = 64
-"""Certificates above the finalized view that answer one GET_CERTS. # P3"""
+"""Limit on the certificates above the finalized view that one `GetCertificates` returns (P3)."""
 MAX_BATCHES_PER_RESPONSE = 16
 MAX_SYNC_BLOCKS = 32
-"""Blocks that one SYNC reply carries with their batches."""
+"""Limit on the blocks that a `SyncResponse` carries with their batches."""
 MAX_SYNC_HEADERS = 512
-"""Consecutive blocks that it carries without batches, where only the last one, or one above, has a finalization."""
+"""Limit on the consecutive blocks that it carries as headers only, in order to reach a finalization."""
 
 
 class Channel(enum.Enum):
-    """The stream that a message uses; each is ordered, and neither waits for the other."""
+    """One of the two independent, ordered streams between a pair of nodes."""
 
     VOTES = "votes"
     DATA = "data"
 
 
-@dataclass(frozen=True, slots=True)
-class HaveEntry:
-    """I hold lane `lane` from its finalized position up to the batch `digest` at `position`. # L4"""
+class HaveEntry(WireStruct, frozen=True):
+    """Reports that the sender stores `lane` from its finalized position up to the batch `digest` at `position`."""
 
     lane: ValidatorIndex
     position: Position
     digest: Digest
 
-    def to_value(self) -> tuple[object, ...]:
-        """Return the array."""
-        return (self.lane, self.position, self.digest)
 
-    @classmethod
-    def from_value(cls, value: object, path: str) -> HaveEntry:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        entry = cls(read.uint("lane", U16_MAX), read.uint("position"), read.digest("digest"))
-        read.finish()
-        return entry
+class Have(WireStruct, frozen=True):
+    """An unsigned, cumulative acknowledgement of the batches that the sender has stored durably (L4)."""
 
+    entries: Annotated[tuple[HaveEntry, ...], Meta(max_length=MAX_COMMITTEE_SIZE)]
+    delivered: Annotated[tuple[Position, ...], Meta(max_length=MAX_COMMITTEE_SIZE)]
+    """The sender's finalized position in each lane. Lane owners use it for flow control (L2b, L3)."""
+    late: Annotated[tuple[ValidatorIndex, ...], Meta(max_length=MAX_COMMITTEE_SIZE)] = ()
+    """The lanes whose batches have delayed the sender's vote since its previous HAVE (L8)."""
 
-@dataclass(frozen=True, slots=True)
-class Have:
-    """Which batches the sender holds durably; unsigned, cumulative. # L4
-
-    `delivered` is the sender's finalized position per lane: an owner pushes up to
-    `delivered` + W_LANE and re-pushes what the sender lacks. # L2b L3
-    """
-
-    entries: tuple[HaveEntry, ...]
-    delivered: tuple[Position, ...]
-    late: tuple[ValidatorIndex, ...] = ()
-    """Lanes, ascending, whose batches delayed the sender's vote since its last HAVE. # L8"""
-
-    def to_value(self) -> tuple[object, ...]:
-        """Return the array."""
-        return (tuple(entry.to_value() for entry in self.entries), self.delivered, self.late)
-
-    @classmethod
-    def from_value(cls, value: object, path: str) -> Have:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        have = cls(
-            read.array("entries", MAX_COMMITTEE_SIZE, HaveEntry.from_value),
-            read.array("delivered", MAX_COMMITTEE_SIZE, _read_position),
-            read.array("late", MAX_COMMITTEE_SIZE, _read_lane),
-        )
-        read.finish()
-        if any(lane <= before for before, lane in pairwise(have.late)):
-            raise DecodeError(f"{path}.late", "must ascend")
-        return have
+    def validate(self) -> None:
+        if any(left >= right for left, right in pairwise(self.late)):
+            raise DecodeError("late", "must be strictly ascending")
 
 
-def _read_position(value: object, path: str) -> Position:
-    return Fields((value,), path).uint("position")
+class Hello(WireStruct, frozen=True):
+    """The first message in each direction of the votes channel. It makes up for messages lost while disconnected (F5)."""
 
-
-def _read_lane(value: object, path: str) -> ValidatorIndex:
-    return Fields((value,), path).uint("lane", U16_MAX)
-
-
-@dataclass(frozen=True, slots=True)
-class Hello:
-    """First message on every connection of the votes channel, both ways. # F5"""
-
-    version: int
+    version: U16
     chain_id: Digest
     epoch: Epoch
     view: View
     finalized_height: Height
     finalized_view: View
     finalized_digest: Digest
-    certificates: tuple[Certificate, ...]
-    """F of the finalized view (absent at genesis), then N and Z above it, newest."""
-    votes: tuple[Vote, ...]
-    """Own logged votes above the finalized view."""
+    certificates: Annotated[tuple[Certificate, ...], Meta(max_length=MAX_HELLO_CERTIFICATES)]
+    """The latest finalization, if any, followed by the newest notarizations and nullifications above it."""
+    votes: Annotated[tuple[Vote, ...], Meta(max_length=MAX_HELLO_VOTES)]
+    """The sender's own votes above the finalized view."""
     have: Have
 
-    def to_value(self) -> tuple[object, ...]:
-        """Return the array."""
-        return (
-            self.version,
-            self.chain_id,
-            self.epoch,
-            self.view,
-            self.finalized_height,
-            self.finalized_view,
-            self.finalized_digest,
-            tuple(certificate.to_value() for certificate in self.certificates),
-            tuple(vote.to_value() for vote in self.votes),
-            self.have.to_value(),
-        )
 
-    @classmethod
-    def from_value(cls, value: object, path: str) -> Hello:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        hello = cls(
-            read.uint("version", U16_MAX),
-            read.digest("chain_id"),
-            read.uint("epoch"),
-            read.uint("view"),
-            read.uint("finalized_height"),
-            read.uint("finalized_view"),
-            read.digest("finalized_digest"),
-            read.array("certificates", MAX_HELLO_CERTIFICATES, Certificate.from_value),
-            read.array("votes", MAX_HELLO_VOTES, Vote.from_value),
-            Have.from_value(read.take("have"), f"{path}.have"),
-        )
-        read.finish()
-        return hello
-
-
-@dataclass(frozen=True, slots=True)
-class GetBlockHeaders:
-    """Ask for the header `digest` and up to `count` - 1 of its ancestors. # C4"""
+class GetBlockHeaders(WireStruct, frozen=True):
+    """Requests the header `digest` and up to `count` - 1 of its ancestors (C4)."""
 
     digest: Digest
-    count: int
-
-    def to_value(self) -> tuple[object, ...]:
-        """Return the array."""
-        return (self.digest, self.count)
-
-    @classmethod
-    def from_value(cls, value: object, path: str) -> GetBlockHeaders:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        request = cls(read.digest("digest"), read.uint("count", MAX_HEADERS_PER_RESPONSE))
-        read.finish()
-        return request
+    count: Annotated[int, Meta(ge=0, le=MAX_HEADERS_PER_RESPONSE)]
 
 
-@dataclass(frozen=True, slots=True)
-class GetCertificates:
-    """Ask for the newest F from view `low` on, and the lowest N and Z of the views up to `high`. # P3
+class BlockHeaders(WireStruct, frozen=True):
+    """The response to `GetBlockHeaders`, newest first."""
 
-    Each comes as a message of its own.
+    headers: Annotated[tuple[BlockHeader, ...], Meta(max_length=MAX_HEADERS_PER_RESPONSE)]
+
+
+class GetCertificates(WireStruct, frozen=True):
+    """Requests the certificates needed to advance from view `low` (P3).
+
+    The peer sends its newest finalization at or above `low`, then its lowest notarizations and nullifications up to
+    `high`, each as a separate message.
     """
 
     low: View
     high: View
 
-    def to_value(self) -> tuple[object, ...]:
-        """Return the array."""
-        return (self.low, self.high)
-
-    @classmethod
-    def from_value(cls, value: object, path: str) -> GetCertificates:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        request = cls(read.uint("low"), read.uint("high"))
-        read.finish()
-        if not 1 <= request.low <= request.high:
-            raise DecodeError(f"{path}.high", "must be at least low, and low at least 1")
-        return request
+    def validate(self) -> None:
+        if not 1 <= self.low <= self.high:
+            raise DecodeError("high", "must satisfy 1 <= low <= high")
 
 
-@dataclass(frozen=True, slots=True)
-class BlockHeaders:
-    """Answer to GET_BLOCKS: headers from the asked one downwards, each the parent of the one before."""
-
-    headers: tuple[BlockHeader, ...]
-
-    def to_value(self) -> tuple[object, ...]:
-        """Return the array."""
-        return (tuple(header.to_value() for header in self.headers),)
-
-    @classmethod
-    def from_value(cls, value: object, path: str) -> BlockHeaders:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        reply = cls(read.array("headers", MAX_HEADERS_PER_RESPONSE, BlockHeader.from_value))
-        read.finish()
-        return reply
-
-
-@dataclass(frozen=True, slots=True)
-class GetBatches:
-    """Ask for the batches of `lane` on the chain down from `tip_digest` at `high`, to `low`. # L6"""
+class GetBatches(WireStruct, frozen=True):
+    """Requests the batch `tip_digest` at position `high` of `lane`, and its ancestors down to `low` (L6)."""
 
     lane: ValidatorIndex
     tip_digest: Digest
     low: Position
     high: Position
 
-    def to_value(self) -> tuple[object, ...]:
-        """Return the array."""
-        return (self.lane, self.tip_digest, self.low, self.high)
-
-    @classmethod
-    def from_value(cls, value: object, path: str) -> GetBatches:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        request = cls(read.uint("lane", U16_MAX), read.digest("tip_digest"), read.uint("low"), read.uint("high"))
-        read.finish()
-        if not 1 <= request.low <= request.high < request.low + MAX_BATCHES_PER_RESPONSE:
-            raise DecodeError(f"{path}.high", f"must be low..low + {MAX_BATCHES_PER_RESPONSE - 1}, low at least 1")
-        return request
+    def validate(self) -> None:
+        if not 1 <= self.low <= self.high < self.low + MAX_BATCHES_PER_RESPONSE:
+            raise DecodeError("high", f"must satisfy 1 <= low <= high < low + {MAX_BATCHES_PER_RESPONSE}")
 
 
-@dataclass(frozen=True, slots=True)
-class Batches:
-    """Answer to GET_BATCHES: batches from the asked tip downwards, each the parent of the one before."""
+class Batches(WireStruct, frozen=True):
+    """The response to `GetBatches`, newest first."""
 
     lane: ValidatorIndex
-    batches: tuple[Batch, ...]
-
-    def to_value(self) -> tuple[object, ...]:
-        """Return the array."""
-        return (self.lane, tuple(batch.to_value() for batch in self.batches))
-
-    @classmethod
-    def from_value(cls, value: object, path: str) -> Batches:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        reply = cls(read.uint("lane", U16_MAX), read.array("batches", MAX_BATCHES_PER_RESPONSE, Batch.from_value))
-        read.finish()
-        return reply
+    batches: Annotated[tuple[Batch, ...], Meta(max_length=MAX_BATCHES_PER_RESPONSE)]
 
 
-@dataclass(frozen=True, slots=True)
-class SyncRequest:
-    """Ask for finalized blocks from `from_height` on, at most `count`. # R2"""
+class SyncRequest(WireStruct, frozen=True):
+    """Requests up to `count` finalized blocks, starting at `from_height` (R2)."""
 
     from_height: Height
-    count: int
-
-    def to_value(self) -> tuple[object, ...]:
-        """Return the array."""
-        return (self.from_height, self.count)
-
-    @classmethod
-    def from_value(cls, value: object, path: str) -> SyncRequest:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        request = cls(read.uint("from_height"), read.uint("count", MAX_SYNC_BLOCKS))
-        read.finish()
-        return request
+    count: Annotated[int, Meta(ge=0, le=MAX_SYNC_BLOCKS)]
 
 
-@dataclass(frozen=True, slots=True)
-class SyncResponse:
-    """Answer to SYNC: consecutive blocks; the last one carries its finalization. Empty: the sender has none. # R2
+class SyncResponse(WireStruct, frozen=True):
+    """The response to `SyncRequest` (R2)."""
 
-    Where more than MAX_SYNC_HEADERS blocks wait for one finalization, the last one is the block that carries
-    it, above a gap.
-    """
-
-    blocks: tuple[FinalizedBlock, ...]
+    blocks: Annotated[tuple[FinalizedBlock, ...], Meta(max_length=MAX_SYNC_HEADERS + 1)]
+    """Consecutive blocks, of which the last carries a finalization, or none if the sender has none. If the next
+    finalization is more than `MAX_SYNC_HEADERS` blocks away, its block comes last, after a gap."""
     commitment: CommitmentCertificate | None
-    """The newest commitment certificate at or below the last block, to compare with."""
+    """The newest certificate at or below the last block, against which the receiver checks its own execution."""
     oldest: Height = 0
-    """Lowest height whose block the sender keeps; what is below comes as a snapshot. 0: not said."""
+    """The lowest height that the sender stores, or 0 if unspecified. A node that is further behind needs a snapshot."""
     newest: Height = 0
-    """Highest height whose block the sender keeps; 0: not said."""
-
-    def to_value(self) -> tuple[object, ...]:
-        """Return the array."""
-        return (
-            tuple(finalized_block_to_value(block) for block in self.blocks),
-            None if self.commitment is None else self.commitment.to_value(),
-            self.oldest,
-            self.newest,
-        )
-
-    @classmethod
-    def from_value(cls, value: object, path: str) -> SyncResponse:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        reply = cls(
-            read.array("blocks", MAX_SYNC_HEADERS + 1, read_finalized_block),
-            read.optional("commitment", CommitmentCertificate.from_value),
-            read.uint("oldest"),
-            read.uint("newest"),
-        )
-        read.finish()
-        return reply
+    """The highest height that the sender stores, or 0 if unspecified."""
 
 
-def finalized_block_to_value(block: FinalizedBlock) -> tuple[object, ...]:
-    """Return the array of a finalized block."""
-    certificate = None if block.finalization is None else block.finalization.to_value()
-    return (block.header.to_value(), certificate, tuple(batch.to_value() for batch in block.batches))
+class GetSnapshot(WireStruct, frozen=True):
+    """Requests the manifest of the newest certified snapshot above a height (R2)."""
+
+    above: Height
 
 
-def read_finalized_block(value: object, path: str) -> FinalizedBlock:
-    """Read the array of a finalized block; raises `DecodeError` naming the field."""
-    read = Fields(value, path)
-    block = FinalizedBlock(
-        BlockHeader.from_value(read.take("header"), f"{path}.header"),
-        read.optional("finalization", Certificate.from_value),
-        read.array("batches", MAX_COMMITTEE_SIZE * MAX_LANE_ADVANCE, Batch.from_value),
-    )
-    read.finish()
-    return block
+class SnapshotOffer(WireStruct, frozen=True):
+    """The response to `GetSnapshot`, with the range of blocks that the sender stores (0 if it has none)."""
+
+    oldest: Height
+    newest: Height
+    manifest: SnapshotManifest | None
+
+
+class GetSnapshotChunk(WireStruct, frozen=True):
+    """Requests one chunk of the snapshot at `height` (R2)."""
+
+    height: Height
+    index: U32
+
+
+class SnapshotChunk(WireStruct, frozen=True):
+    """The response to `GetSnapshotChunk`. `data` is empty if the sender no longer has the snapshot."""
+
+    height: Height
+    index: U32
+    data: Annotated[bytes, Meta(max_length=SNAPSHOT_CHUNK_BYTES)]
 
 
 @dataclass(frozen=True, slots=True)
 class EvidenceMessage:
-    """Evidence against a validator; whoever gets it verifies it before it is kept. # X1-X7"""
+    """Evidence against a validator, sent in its file format. The receiver verifies it before storing it (X1-X7)."""
 
     evidence: Evidence
 
-    def to_value(self) -> tuple[object, ...]:
-        """Return the array."""
-        return (evidence_to_value(self.evidence),)
-
-    @classmethod
-    def from_value(cls, value: object, path: str) -> EvidenceMessage:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        accusation = cls(read_evidence(read.take("evidence"), f"{path}.evidence"))
-        read.finish()
-        return accusation
-
 
 PeerMessage: TypeAlias = (
-    Hello
-    | Have
-    | Proposal
-    | Vote
-    | Certificate
-    | GetBlockHeaders
-    | GetCertificates
-    | BlockHeaders
-    | CommitmentVote
-    | CommitmentCertificate
-    | Batch
-    | GetBatches
-    | Batches
-    | SyncRequest
-    | SyncResponse
-    | GetSnapshot
-    | SnapshotOffer
-    | GetSnapshotChunk
-    | SnapshotChunk
-    | EvidenceMessage
-    | SignedDigest
+    Hello | Have | Proposal | Vote | Certificate | GetBlockHeaders | GetCertificates | BlockHeaders | CommitmentVote | CommitmentCertificate | Batch | GetBatches | Batches | SyncRequest | SyncResponse | GetSnapshot | SnapshotOffer | GetSnapshotChunk | SnapshotChunk | EvidenceMessage | SignedDigest
 )
 
-
-class _Encodable(Protocol):
-    def to_value(self) -> tuple[object, ...]: ...
-
-
-_TABLE: tuple[tuple[int, type, Channel, Callable[[object, str], object]], ...] = (
-    (1, Hello, Channel.VOTES, Hello.from_value),
-    (2, Have, Channel.VOTES, Have.from_value),
-    (3, Proposal, Channel.VOTES, Proposal.from_value),
-    (4, Vote, Channel.VOTES, Vote.from_value),
-    (5, Certificate, Channel.VOTES, Certificate.from_value),
-    (6, GetBlockHeaders, Channel.VOTES, GetBlockHeaders.from_value),
-    (7, BlockHeaders, Channel.VOTES, BlockHeaders.from_value),
-    (8, CommitmentVote, Channel.VOTES, CommitmentVote.from_value),
-    (9, CommitmentCertificate, Channel.VOTES, CommitmentCertificate.from_value),
-    (10, Batch, Channel.DATA, Batch.from_value),
-    (11, GetBatches, Channel.DATA, GetBatches.from_value),
-    (12, Batches, Channel.DATA, Batches.from_value),
-    (13, SyncRequest, Channel.DATA, SyncRequest.from_value),
-    (14, SyncResponse, Channel.DATA, SyncResponse.from_value),
-    (15, GetSnapshot, Channel.DATA, GetSnapshot.from_value),
-    (16, SnapshotOffer, Channel.DATA, SnapshotOffer.from_value),
-    (17, GetSnapshotChunk, Channel.DATA, GetSnapshotChunk.from_value),
-    (18, SnapshotChunk, Channel.DATA, SnapshotChunk.from_value),
-    (20, EvidenceMessage, Channel.DATA, EvidenceMessage.from_value),
-    (21, SignedDigest, Channel.VOTES, SignedDigest.from_value),
-    (22, GetCertificates, Channel.VOTES, GetCertificates.from_value),
+MESSAGE_TYPES: tuple[tuple[int, type, Channel], ...] = (
+    (1, Hello, Channel.VOTES),
+    (2, Have, Channel.VOTES),
+    (3, Proposal, Channel.VOTES),
+    (4, Vote, Channel.VOTES),
+    (5, Certificate, Channel.VOTES),
+    (6, GetBlockHeaders, Channel.VOTES),
+    (7, BlockHeaders, Channel.VOTES),
+    (8, CommitmentVote, Channel.VOTES),
+    (9, CommitmentCertificate, Channel.VOTES),
+    (10, Batch, Channel.DATA),
+    (11, GetBatches, Channel.DATA),
+    (12, Batches, Channel.DATA),
+    (13, SyncRequest, Channel.DATA),
+    (14, SyncResponse, Channel.DATA),
+    (15, GetSnapshot, Channel.DATA),
+    (16, SnapshotOffer, Channel.DATA),
+    (17, GetSnapshotChunk, Channel.DATA),
+    (18, SnapshotChunk, Channel.DATA),
+    (20, EvidenceMessage, Channel.DATA),
+    (21, SignedDigest, Channel.VOTES),
+    (22, GetCertificates, Channel.VOTES),
 )
-MESSAGE_NUMBERS = {kind: number for number, kind, _, _ in _TABLE}
-_CHANNELS = {kind: channel for _, kind, channel, _ in _TABLE}
-_READERS = {number: (channel, reader) for number, _, channel, reader in _TABLE}
-FIXED_SIZE_TYPES = frozenset(
-    [GetBlockHeaders, GetCertificates, GetBatches, SyncRequest, GetSnapshot, GetSnapshotChunk, CommitmentVote]
-)
-"""Messages without lists. Strangers may send some of them, so nothing longer is decoded in their name."""
-_TYPES_BY_HEAD = {bytes((0x92, number)): kind for number, kind, _, _ in _TABLE}
-"""An array of two whose first element is the number: numbers stay below 128."""
+FIXED_SIZE_TYPES = frozenset([GetBlockHeaders, GetCertificates, GetBatches, SyncRequest, GetSnapshot, GetSnapshotChunk, CommitmentVote])
+"""Messages without lists. Untrusted peers may send some of them, so they get a tight size limit before decoding."""
+
+MESSAGE_NUMBERS = {kind: number for number, kind, _ in MESSAGE_TYPES}
+_CHANNELS = {kind: channel for _, kind, channel in MESSAGE_TYPES}
+# 0x92 starts an array of two elements, and a number below 128 is encoded as one byte.
+_TYPES_BY_PREFIX = {bytes((0x92, number)): kind for number, kind, _ in MESSAGE_TYPES}
 
 
 def get_channel(message: PeerMessage) -> Channel:
-    """Return the channel that the message uses."""
+    """Return the channel on which the message must be sent."""
     return _CHANNELS[type(message)]
 
 
 def peek_message_type(data: bytes) -> type | None:
-    """Return the type that the first bytes of a message name, without reading the rest; None if it is no message."""
-    return _TYPES_BY_HEAD.get(data[:2])
+    """Return the type that an encoded message declares, or None if it is unknown. The body is not read."""
+    return _TYPES_BY_PREFIX.get(data[:2])
 
 
 def encode_message(message: PeerMessage) -> bytes:
-    """Return the bytes that travel."""
-    return encode((MESSAGE_NUMBERS[type(message)], cast(_Encodable, message).to_value()))
+    """Return the encoding of [number, body]."""
+    body = (Raw(encode_evidence(message.evidence)),) if isinstance(message, EvidenceMessage) else message
+    return encode((MESSAGE_NUMBERS[type(message)], body))
 
 
 def decode_message(data: bytes, channel: Channel) -> PeerMessage:
-    """Read one message that came on `channel`; raises `DecodeError` naming the field."""
-    limit = MAX_VOTES_MESSAGE_BYTES if channel is Channel.VOTES else MAX_MESSAGE_BYTES
-    if peek_message_type(data) in FIXED_SIZE_TYPES:
-        limit = MAX_FIXED_SIZE_MESSAGE_BYTES
-    if len(data) > limit:
-        raise DecodeError("message", f"has {len(data)} bytes, at most {limit} are allowed on {channel.value}")
-    read = Fields(decode_untyped(data, "message"), "message")
-    number = read.uint("number", U16_MAX)
-    if number not in _READERS or _READERS[number][0] is not channel:
-        raise DecodeError("message.number", f"{number} is not known on {channel.value}")
-    message = _READERS[number][1](read.take("body"), f"message[{number}]")
-    read.finish()
-    return cast(PeerMessage, message)
+    """Decode a message that arrived on `channel`, without verifying its signatures.
+
+    Raises:
+        DecodeError: If the message is too large, malformed, or not allowed on this channel.
+    """
+    kind = peek_message_type(data)
+    channel_limit = MAX_VOTES_MESSAGE_BYTES if channel is Channel.VOTES else MAX_MESSAGE_BYTES
+    check_size(data, MAX_FIXED_SIZE_MESSAGE_BYTES if kind in FIXED_SIZE_TYPES else channel_limit, "message")
+    if kind is None or _CHANNELS[kind] is not channel:
+        raise DecodeError("message.number", f"does not identify a message of the {channel.value} channel")
+    body, path = data[2:], f"message[{MESSAGE_NUMBERS[kind]}]"
+    if kind is EvidenceMessage:
+        (evidence,) = decode(body, tuple[Raw], path)
+        return EvidenceMessage(decode_evidence(bytes(evidence), f"{path}.evidence"))
+    message: PeerMessage = decode(body, kind, path)
+    return message

@@ -1,78 +1,82 @@
-"""Name the plain values that the protocol counts and addresses with."""
+"""Scalar types and small tuples that all packages share. The `Meta` bounds are enforced when a value is decoded."""
 
 from __future__ import annotations
 
-from typing import NamedTuple, TypeAlias
+from typing import Annotated, NamedTuple, TypeAlias
 
-Digest: TypeAlias = bytes
-"""32 bytes, always the result of `hash_tagged`."""
+from msgspec import Meta
 
-Address: TypeAlias = bytes
-"""A 32-byte Ed25519 public key; it is the account itself."""
+from sequencer.codec import U16, U32, U64
 
-Signature: TypeAlias = bytes
-"""64 bytes."""
+Digest: TypeAlias = Annotated[bytes, Meta(min_length=32, max_length=32)]
+"""A domain-separated SHA-256 hash."""
+PublicKey: TypeAlias = Annotated[bytes, Meta(min_length=32, max_length=32)]
+Signature: TypeAlias = Annotated[bytes, Meta(min_length=64, max_length=64)]
+Address: TypeAlias = PublicKey
+"""An account is identified by its Ed25519 public key."""
 
-ValidatorIndex: TypeAlias = int
-"""Position in the committee, 0..n-1; also the number of that validator's lane."""
+ValidatorIndex: TypeAlias = U16
+"""A validator's index in the committee. It also identifies the validator's lane, its own chain of batches."""
+Epoch: TypeAlias = U64
+"""A period with a fixed committee."""
+View: TypeAlias = U64
+"""A consensus round, which has one leader and yields at most one block."""
+Height: TypeAlias = U64
+"""A block's distance from the genesis block."""
+Position: TypeAlias = U64
+"""A batch's index in its lane, starting at 1. Position 0 denotes an empty lane."""
 
-Epoch: TypeAlias = int
-View: TypeAlias = int
-Height: TypeAlias = int
-Position: TypeAlias = int
-"""Place in a lane, from 1; 0 stands before the first batch."""
-
-RollupId: TypeAlias = int
-"""A rollup's namespace, 1..2^32-1; 0 is the system."""
-
+RollupId: TypeAlias = U32
+"""Identifies a rollup and its namespace in the Merkle trees of a block. Rollup ids start at 1."""
 SYSTEM_NAMESPACE: RollupId = 0
+"""The namespace of the sequencer's own state and of the list of all items in a block."""
 
 StateValue: TypeAlias = int | bytes
-"""What a state key holds: an unsigned 64-bit amount ≥ 1, or 1..1024 bytes. Zero and empty mean absent."""
+"""A positive 64-bit amount or 1..1024 bytes. Writing zero or empty bytes deletes the key."""
 
 
 class Instant(NamedTuple):
-    """What the clocks show when an event is handled; the core knows no other time."""
+    """The clock readings that accompany an event. The replica never reads a clock itself."""
 
     mono_ms: int
-    """Monotonic clock, milliseconds; timers use it."""
+    """Monotonic time, used for timers."""
     wall_ms: int
-    """Wall clock, milliseconds since 1970; block timestamps use it."""
+    """Unix time, used for block timestamps."""
 
 
 class Tip(NamedTuple):
-    """One lane's entry in a cut: the digest of the batch at `position` (zero digest at 0)."""
+    """The newest batch of a lane that a block includes. The digest is zero at position 0."""
 
     position: Position
     digest: Digest
 
 
 Cut: TypeAlias = tuple[Tip, ...]
-"""One tip per validator lane, by validator index."""
+"""One tip per lane, by validator index. A block orders the batches between its parent's cut and its own."""
 
 
 class SupportedPosition(NamedTuple):
-    """The highest supported position of a lane, and the peers that said HAVE for it. # L5 V8"""
+    """The highest position of a lane that enough validators report storing, and the reporting peers (L5, V8)."""
 
     position: Position
     holders: frozenset[ValidatorIndex]
 
 
 class LaneLimits(NamedTuple):
-    """How many batches a block may add to each lane. # V5 L9"""
+    """The maximum number of batches that a block may add to each lane, by validator index (V5, L9)."""
 
     proposing: tuple[int, ...]
-    """What this validator proposes at most."""
+    """The limits for this validator's own proposals."""
     voting: tuple[int, ...] | None
-    """What it votes for at most; None while it has not executed the blocks that decide it."""
+    """The limits for proposals that it votes for, or None until it has executed the blocks that determine them."""
 
 
 TableBounds: TypeAlias = dict[str, tuple[int, int]]
-"""Tables by name, each with its size and its bound. # I11"""
+"""The current and maximum size of each in-memory table by name, for checking that memory is bounded (I11)."""
 
 
 def get_earliest(*times: int | None) -> int | None:
-    """Return the smallest of the times that are set, or None if none is."""
+    """Return the smallest time that is not None, or None if there is none."""
     earliest: int | None = None
     for time in times:
         if time is not None and (earliest is None or time < earliest):

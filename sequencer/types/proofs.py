@@ -1,225 +1,183 @@
-"""Carry proofs of what was ordered, sent and attested to a stranger: the bytes of five kinds of file.
+"""Proof files, which nodes build and `sequencer.light` verifies offline with only the genesis.
 
-As in a receipt no byte is free: each enters a digest that is signed, or is compared with one.
+A proof is a certified chain of commitments plus Merkle paths to their roots. The batch root has one entry per
+namespace: namespace 0 lists an envelope (kind and id) for every item of a block, and each rollup's namespace lists the
+legs that address it. Every field is hashed or compared during verification, so changing any byte invalidates a file.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from typing import Annotated, TypeAlias, Self
 
-from sequencer.codec import MAX_ARRAY_LENGTH, U32_MAX, Fields, encode, read_signature
+from msgspec import Meta
+
+from sequencer.codec import MAX_ARRAY_LENGTH, U64, WireStruct, check_size, decode, encode
 from sequencer.crypto.merkle import compute_root
 from sequencer.errors import DecodeError
-from sequencer.types.attestation import AttestationKind, ExecutorCertificate, read_statement
+from sequencer.types.attestation import Attestation, ExecutorBitmap, ExecutorCertificate, ExecutorSignatures
+from sequencer.types.bundle import MAX_DECIDE_WITHIN
+from sequencer.types.commitment import CertifiedChain
 from sequencer.types.cross_rollup import CrossRollupMessage
-from sequencer.types.executed import ExecutionEntry
-from sequencer.types.genesis import MAX_EXECUTORS
-from sequencer.types.leaves import encode_namespace_entry
+from sequencer.types.item import INVALID_ITEM_KIND, ItemKind
+from sequencer.types.leaves import ExecutionEntry, MerklePath, encode_namespace_entry
+from sequencer.types.outcome import OutcomeLeaf
 from sequencer.types.parameters import MAX_LEGS
-from sequencer.types.primitives import Digest, RollupId
-from sequencer.types.receipt import CertifiedChain, LegInclusion, MerklePath, NamespaceInclusion, read_proof_file
-from sequencer.types.vote import decode_signers, encode_signers
+from sequencer.types.primitives import Digest, Height, RollupId
+from sequencer.types.signing import decode_signers, encode_signers
 
+RECEIPT_FORMAT = "ssq-receipt-2"
 INCLUSION_FORMAT = "ssq-inclusion-1"
 LIST_FORMAT = "ssq-list-1"
 ABSENCE_FORMAT = "ssq-absence-1"
 MESSAGE_FORMAT = "ssq-message-1"
 CERTIFICATE_FORMAT = "ssq-certificate-1"
+
+MAX_PROOF_FILE_BYTES = 4 << 20
 MAX_LEAF_BYTES = 128
-"""Bytes of a leaf under the batch root."""
+MAX_DECIDED_AFTER = MAX_DECIDE_WITHIN
+"""Every item is decided within this many blocks, even if it waits for earlier items (A21)."""
+
+_EnvelopeKind: TypeAlias = Annotated[int, Meta(ge=INVALID_ITEM_KIND, le=max(ItemKind).value)]
+_Leaf: TypeAlias = Annotated[bytes, Meta(max_length=MAX_LEAF_BYTES)]
 
 
-@dataclass(frozen=True, slots=True)
-class InclusionProof:
-    """An item stands in a block, and each leg of a bundle in its rollup's list; says nothing of its outcome."""
+class ProofFile(WireStruct, frozen=True, tag_field="format"):
+    """Base class of proof files. Each subclass declares its format string as its tag."""
+
+    def to_bytes(self) -> bytes:
+        """Return the contents of the file."""
+        return encode(self)
+
+    @classmethod
+    def from_bytes(cls, data: bytes) -> Self:
+        """Decode a file without verifying it, or raise `DecodeError`."""
+        check_size(data, MAX_PROOF_FILE_BYTES, "proof")
+        return decode(data, cls, "proof")
+
+
+class NamespaceInclusion(WireStruct, frozen=True):
+    """The path from a leaf to the root of its namespace, and from that namespace's entry to the batch root."""
+
+    namespace: RollupId
+    leaf_path: MerklePath
+    entry_path: MerklePath
+
+    def compute_batch_root(self, leaf: bytes) -> Digest | None:
+        """Return the batch root that the paths imply for `leaf`, or None if a path is malformed."""
+        root = self.leaf_path.compute_root(leaf)
+        if root is None:
+            return None
+        return self.entry_path.compute_root(encode_namespace_entry(self.namespace, self.leaf_path.count, root))
+
+
+class LegInclusion(WireStruct, frozen=True):
+    """A leg's digest and its position in its rollup's list."""
+
+    leg_digest: Digest
+    inclusion: NamespaceInclusion
+
+
+class Receipt(ProofFile, frozen=True, tag=RECEIPT_FORMAT):
+    """Proves the position and the outcome of a bundle or message delivery."""
 
     chain: CertifiedChain
-    kind: int
-    """`ItemKind`, or 0 for an item that fails a stateless check."""
+    """Starts at the height that ordered the item."""
+    decided_after: Annotated[int, Meta(ge=0, le=MAX_DECIDED_AFTER)]
+    """The index in `chain` of the commitment whose outcome root contains `outcome`."""
+    kind: _EnvelopeKind
+    outcome: OutcomeLeaf
+    outcome_path: MerklePath
+    envelope: NamespaceInclusion
+    legs: Annotated[tuple[LegInclusion, ...], Meta(min_length=1, max_length=MAX_LEGS)]
+    """All legs in order. A delivery has two, on its destination and its source."""
+
+    def validate(self) -> None:
+        if self.decided_after >= len(self.chain.commitments):
+            raise DecodeError("decided_after", "points beyond the last commitment")
+
+
+class InclusionProof(ProofFile, frozen=True, tag=INCLUSION_FORMAT):
+    """Proves that a block contains an item and all its legs. Unlike a receipt, it does not prove an outcome."""
+
+    chain: CertifiedChain
+    kind: _EnvelopeKind
     item_id: Digest
     envelope: NamespaceInclusion
-    """Place among all items of the block."""
-    legs: tuple[LegInclusion, ...]
-    """All legs of a bundle, in order, or both of a delivery; none for another item."""
-
-    def to_bytes(self) -> bytes:
-        """Return the canonical bytes of the file."""
-        legs = tuple(leg.to_value() for leg in self.legs)
-        return encode(
-            (INCLUSION_FORMAT, self.chain.to_value(), self.kind, self.item_id, self.envelope.to_value(), legs)
-        )
-
-    @classmethod
-    def from_bytes(cls, data: bytes) -> InclusionProof:
-        """Read the file; raises `DecodeError` naming the field."""
-        read = read_proof_file(data, "proof", INCLUSION_FORMAT)
-        proof = cls(
-            CertifiedChain.from_value(read.take("chain"), "proof.chain"),
-            read.uint("kind", 5),
-            read.digest("item_id"),
-            NamespaceInclusion.from_value(read.take("envelope"), "proof.envelope"),
-            read.array("legs", MAX_LEGS, LegInclusion.from_value),
-        )
-        read.finish()
-        return proof
+    legs: Annotated[tuple[LegInclusion, ...], Meta(max_length=MAX_LEGS)]
+    """Empty unless the item is a bundle or a delivery."""
 
 
-@dataclass(frozen=True, slots=True)
-class ListProof:
-    """All that a height holds for one namespace, complete and in order. # A2"""
+class ListProof(ProofFile, frozen=True, tag=LIST_FORMAT):
+    """Proves the complete ordered list of one namespace in one block (A2)."""
 
     chain: CertifiedChain
     namespace: RollupId
-    leaves: tuple[bytes, ...]
+    leaves: Annotated[tuple[_Leaf, ...], Meta(min_length=1, max_length=MAX_ARRAY_LENGTH)]
     entry_path: MerklePath
-    """Place of [namespace, count, root] under the batch root; count and root are those of the leaves."""
-
-    def to_bytes(self) -> bytes:
-        """Return the canonical bytes of the file."""
-        return encode((LIST_FORMAT, self.chain.to_value(), self.namespace, self.leaves, self.entry_path.to_value()))
-
-    @classmethod
-    def from_bytes(cls, data: bytes) -> ListProof:
-        """Read the file; raises `DecodeError` naming the field."""
-        read = read_proof_file(data, "proof", LIST_FORMAT)
-        proof = cls(
-            CertifiedChain.from_value(read.take("chain"), "proof.chain"),
-            read.uint("namespace", U32_MAX),
-            read.array("leaves", MAX_ARRAY_LENGTH, _read_leaf, 1),
-            MerklePath.from_value(read.take("row"), "proof.row"),
-        )
-        read.finish()
-        return proof
 
     def compute_batch_root(self) -> Digest | None:
-        """Return the batch root that the whole list leads to, or None if the path has a wrong length."""
-        row = encode_namespace_entry(self.namespace, len(self.leaves), compute_root(self.leaves))
-        return self.entry_path.compute_root(row)
+        """Return the batch root that the list implies, or None if the path is malformed."""
+        entry = encode_namespace_entry(self.namespace, len(self.leaves), compute_root(self.leaves))
+        return self.entry_path.compute_root(entry)
 
 
-@dataclass(frozen=True, slots=True)
-class NamespaceEntryProof:
-    """A row of the rollup table with its place in it."""
+class NamespaceEntryProof(WireStruct, frozen=True):
+    """A namespace's entry with its path to the batch root."""
 
     namespace: RollupId
-    count: int
+    count: U64
     root: Digest
     path: MerklePath
 
-    def to_value(self) -> tuple[object, ...]:
-        """Return the array."""
-        return (self.namespace, self.count, self.root, self.path.to_value())
-
-    @classmethod
-    def from_value(cls, value: object, path: str) -> NamespaceEntryProof:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        row = cls(
-            read.uint("namespace", U32_MAX),
-            read.uint("count"),
-            read.digest("root"),
-            MerklePath.from_value(read.take("path"), f"{path}.path"),
-        )
-        read.finish()
-        return row
-
     def compute_batch_root(self) -> Digest | None:
-        """Return the batch root that the row leads to, or None if its path has a wrong length."""
+        """Return the batch root that the entry implies, or None if the path is malformed."""
         return self.path.compute_root(encode_namespace_entry(self.namespace, self.count, self.root))
 
 
-@dataclass(frozen=True, slots=True)
-class AbsenceProof:
-    """A height holds nothing for the namespaces between two rows: they are neighbours in the table."""
+class AbsenceProof(ProofFile, frozen=True, tag=ABSENCE_FORMAT):
+    """Proves that a block has no items for the namespaces between two adjacent entries, which are sorted."""
 
     chain: CertifiedChain
     before: NamespaceEntryProof | None
-    """The row below the gap; None if nothing is below it."""
+    """None if the gap precedes the first entry."""
     after: NamespaceEntryProof | None
-    """The row above the gap; None if nothing is above it."""
-
-    def to_bytes(self) -> bytes:
-        """Return the canonical bytes of the file."""
-        rows = tuple(None if row is None else row.to_value() for row in (self.before, self.after))
-        return encode((ABSENCE_FORMAT, self.chain.to_value(), *rows))
-
-    @classmethod
-    def from_bytes(cls, data: bytes) -> AbsenceProof:
-        """Read the file; raises `DecodeError` naming the field."""
-        read = read_proof_file(data, "proof", ABSENCE_FORMAT)
-        proof = cls(
-            CertifiedChain.from_value(read.take("chain"), "proof.chain"),
-            read.optional("before", NamespaceEntryProof.from_value),
-            read.optional("after", NamespaceEntryProof.from_value),
-        )
-        read.finish()
-        return proof
+    """None if the gap follows the last entry."""
 
 
-@dataclass(frozen=True, slots=True)
-class MessageProof:
-    """A message is in the outbox of its source's row: sent for good, and not yet delivered there. # A19"""
+class MessageProof(ProofFile, frozen=True, tag=MESSAGE_FORMAT):
+    """Proves that a cross-rollup message is in its source's outbox, and hence that it was irrevocably sent (A19)."""
 
     chain: CertifiedChain
     message: CrossRollupMessage
     path: MerklePath
-    """From the message to the outbox root."""
-    resolved_height: int
+    """From the message to the outbox root. The next three fields complete the source's `ExecutionEntry`."""
+    resolved_height: Height
     state_root: Digest
     receipt_root: Digest
     entry_path: MerklePath
-    """Place of the source's row under the exec root."""
-
-    def to_bytes(self) -> bytes:
-        """Return the canonical bytes of the file."""
-        row = (self.resolved_height, self.state_root, self.receipt_root, self.entry_path.to_value())
-        return encode((MESSAGE_FORMAT, self.chain.to_value(), self.message.to_value(), self.path.to_value(), *row))
-
-    @classmethod
-    def from_bytes(cls, data: bytes) -> MessageProof:
-        """Read the file; raises `DecodeError` naming the field."""
-        read = read_proof_file(data, "proof", MESSAGE_FORMAT)
-        proof = cls(
-            CertifiedChain.from_value(read.take("chain"), "proof.chain"),
-            CrossRollupMessage.from_value(read.take("message"), "proof.message"),
-            MerklePath.from_value(read.take("path"), "proof.path"),
-            read.uint("resolved_height"),
-            read.digest("state_root"),
-            read.digest("receipt_root"),
-            MerklePath.from_value(read.take("row"), "proof.row"),
-        )
-        read.finish()
-        return proof
+    """From that entry to the exec root."""
 
     def compute_exec_root(self) -> Digest | None:
-        """Return the exec root that the message leads to, or None if a path has a wrong length."""
+        """Return the exec root that the proof implies, or None if a path is malformed."""
         outbox_root = self.path.compute_root(self.message.to_bytes())
         if outbox_root is None:
             return None
         roots = (self.state_root, self.receipt_root, outbox_root)
-        return self.entry_path.compute_root(
-            ExecutionEntry(self.message.source, self.resolved_height, *roots).to_bytes()
-        )
+        return self.entry_path.compute_root(ExecutionEntry(self.message.source, self.resolved_height, *roots).to_bytes())
+
+
+class _CertificateFile(ProofFile, frozen=True, tag=CERTIFICATE_FORMAT):
+    attestation: Attestation
+    signers: ExecutorBitmap
+    signatures: ExecutorSignatures
 
 
 def encode_certificate_file(certificate: ExecutorCertificate) -> bytes:
-    """Return the file of what executors attest; it needs no chain, for their keys are in the genesis. # A9"""
-    signers = encode_signers(certificate.signers)
-    return encode((CERTIFICATE_FORMAT, certificate.attestation.to_value(), signers, certificate.signatures))
+    """Return an executor certificate as a file. It needs no chain, because the genesis lists the executors (A9)."""
+    return encode(_CertificateFile(certificate.attestation, encode_signers(certificate.signers), certificate.signatures))
 
 
 def decode_certificate_file(data: bytes) -> ExecutorCertificate:
-    """Read the file; raises `DecodeError` naming the field. It may still be false."""
-    read = read_proof_file(data, "certificate", CERTIFICATE_FORMAT)
-    stated = Fields(read.take("statement"), "certificate.statement")
-    statement = read_statement(stated.uint("kind", AttestationKind.ROOT), stated, "certificate.statement")
-    signers = decode_signers(read.blob("signers", MAX_EXECUTORS // 8), "certificate.signers")
-    signatures = read.array("signatures", MAX_EXECUTORS, read_signature)
-    read.finish()
-    return ExecutorCertificate(statement, signers, signatures)
-
-
-def _read_leaf(value: object, path: str) -> bytes:
-    if type(value) is not bytes or len(value) > MAX_LEAF_BYTES:
-        raise DecodeError(path, f"must be at most {MAX_LEAF_BYTES} bytes")
-    return value
+    """Decode an executor certificate file without verifying it, or raise `DecodeError`."""
+    file = _CertificateFile.from_bytes(data)
+    return ExecutorCertificate(file.attestation, decode_signers(file.signers, "proof.signers"), file.signatures)

@@ -85,12 +85,11 @@ EMPTY_RECOVERY = RecoveredState(None, None, (), None, None, (), (), None, None)
 """A node that starts for the first time."""
 
 
-@dataclass(frozen=True, slots=True)
-class FinalizedMark:
+class FinalizedMark(WireStruct, frozen=True):
     """Head of every vote-log segment: nothing is signed at or below this view."""
 
     epoch: Epoch
-    view: int
+    view: View
     height: Height
     digest: Digest
     finalization: Certificate | None

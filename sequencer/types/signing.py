@@ -1,22 +1,31 @@
-"""Lay out the 85 bytes that every protocol signature covers. # G2"""
+"""The byte strings that validators, executors and clients sign, and the signer sets of certificates."""
 
 from __future__ import annotations
 
 import enum
 import struct
+from collections.abc import Iterable
+from typing import Annotated, TypeAlias
 
-from sequencer.types.primitives import Digest, Epoch
+from msgspec import Meta
+
+from sequencer.crypto.signatures import Verifier
+from sequencer.errors import DecodeError, PeerError
+from sequencer.types.committee import Committee
+from sequencer.types.parameters import MAX_COMMITTEE_SIZE
+from sequencer.types.primitives import Digest, Epoch, Signature, ValidatorIndex
 
 _LAYOUT = struct.Struct(">4s32sQBQ32s")
 SIGNING_BYTES = _LAYOUT.size
-"""85."""
 
-_MAGIC = b"SSQ1"
-_CLIENT_MAGIC = b"SSQT"
+SignerBitmap: TypeAlias = Annotated[bytes, Meta(max_length=MAX_COMMITTEE_SIZE // 8)]
+"""A set of validators, as returned by `encode_signers`."""
+QuorumSignatures: TypeAlias = Annotated[tuple[Signature, ...], Meta(max_length=MAX_COMMITTEE_SIZE)]
+"""One signature per signer, in ascending order of validator index."""
 
 
 class SignatureKind(enum.IntEnum):
-    """What a protocol signature says."""
+    """The purpose of a signature. It is part of the signed bytes, so a signature cannot be reused for another one."""
 
     PROPOSAL = 1
     NOTARIZE = 2
@@ -28,14 +37,58 @@ class SignatureKind(enum.IntEnum):
 
 
 def compute_signing_bytes(chain_id: Digest, epoch: Epoch, kind: SignatureKind, number: int, digest: Digest) -> bytes:
-    """Return "SSQ1" ‖ chain_id ‖ epoch u64 ‖ kind u8 ‖ number u64 ‖ digest, big endian. # G2
+    """Return the 85 bytes that a validator or executor signs (G2).
 
-    `number` is the view, the lane position, the height or 0, as the kind demands.
+    The layout is "SSQ1" ‖ chain_id ‖ epoch u64 ‖ kind u8 ‖ number u64 ‖ digest, in big-endian order. Depending on
+    `kind`, `number` is a view, a lane position, a height or 0.
     """
     # mutant: epoch_unsigned
-    return _LAYOUT.pack(_MAGIC, chain_id, epoch, kind, number, digest)
+    return _LAYOUT.pack(b"SSQ1", chain_id, epoch, kind, number, digest)
 
 
 def compute_client_signing_bytes(bundle_id: Digest) -> bytes:
-    """Return "SSQT" ‖ bundle id: 36 bytes, so no client signature is ever a protocol signature. # A1"""
-    return _CLIENT_MAGIC + bundle_id
+    """Return the 36 bytes that a client signs. Their prefix and length differ from those of any vote (A1)."""
+    return b"SSQT" + bundle_id
+
+
+def encode_signers(signers: Iterable[int]) -> bytes:
+    """Return the shortest little-endian bitmap in which bit i is set for each signer i."""
+    bits = 0
+    for signer in signers:
+        bits |= 1 << signer
+    return bits.to_bytes((bits.bit_length() + 7) // 8, "little")
+
+
+def decode_signers(bitmap: bytes, path: str = "signer_bitmap") -> tuple[int, ...]:
+    """Return the signers in a bitmap in ascending order.
+
+    Raises:
+        DecodeError: If the bitmap ends with a zero byte, which would give the set a second encoding.
+    """
+    if bitmap and bitmap[-1] == 0:
+        raise DecodeError(path, "must not end with a zero byte")
+    bits = int.from_bytes(bitmap, "little")
+    return tuple([index for index in range(bits.bit_length()) if bits >> index & 1])
+
+
+def verify_signer_set(
+    epoch: Epoch,
+    signers: tuple[ValidatorIndex, ...],
+    signatures: tuple[Signature, ...],
+    message: bytes,
+    committee: Committee,
+    verifier: Verifier,
+) -> None:
+    """Raise `PeerError` unless a quorum of `committee` signed `message`. `signers` must come from `decode_signers`."""
+    if epoch != committee.epoch:
+        raise PeerError(f"certificate is for epoch {epoch}, expected {committee.epoch}", check="certificate.epoch")
+    if len(signers) != len(signatures):
+        raise PeerError("certificate must have one signature per signer", check="certificate.signature_count")
+    if signers and signers[-1] >= committee.size:
+        raise PeerError(f"certificate signer {signers[-1]} is not in the committee", check="certificate.signer")
+    if not committee.is_quorum(signers):
+        power, needed = committee.get_power(signers), committee.total_power - committee.fault_power
+        raise PeerError(f"certificate has power {power}, but a quorum needs {needed}", check="certificate.quorum")
+    for signer, signature in zip(signers, signatures, strict=True):
+        if not verifier(committee.validators[signer].public_key, message, signature):
+            raise PeerError(f"certificate has an invalid signature from validator {signer}", check="certificate.signature")

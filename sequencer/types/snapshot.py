@@ -1,104 +1,84 @@
-"""Describe a state that can be fetched in pieces, and what proves that it is the network's. # R2
+"""The manifest with which a peer offers a state snapshot for download in chunks (R2).
 
-A claim names a block, the commitment of its height with the chain up to a certified one, and the
-hash of every chunk of the snapshot's bytes. All of it but the chunk hashes is proven by signatures;
-those are proven by the whole, once it is there: its roots must be those of the commitment.
+A quorum certificate authenticates the manifest's block and commitment, but not its size or chunk hashes. The
+downloader must therefore also check the assembled snapshot against the roots in the commitment.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import TypeAlias
+from typing import Annotated, TypeAlias
 
-from sequencer.codec import Fields, read_digest
+from msgspec import Meta
+
+from sequencer.codec import WireStruct
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import PeerError, VerificationError
 from sequencer.types.block import BlockHeader
-from sequencer.types.commitment import Commitment
+from sequencer.types.commitment import CertifiedChain, Commitment
 from sequencer.types.committee import Committee
 from sequencer.types.primitives import Digest, Height
-from sequencer.types.receipt import CertifiedChain
 
 SNAPSHOT_CHUNK_BYTES = 256 << 10
-"""Bytes of every chunk but the last."""
+"""The size of every chunk except the last."""
 MAX_SNAPSHOT_CHUNKS = 4_096
-"""Chunks of one snapshot: 1 GiB in all, the most that one claim can make a node fetch."""
+"""Limits the download that one manifest can cause to 1 GiB."""
 
 ChunkDigests: TypeAlias = tuple[Digest, ...]
-"""Digest of each chunk, in order."""
 
 
-@dataclass(frozen=True, slots=True)
-class SnapshotManifest:
-    """The execution state after the block of `header`, as one peer offers it."""
+class SnapshotManifest(WireStruct, frozen=True):
+    """Describes a snapshot of the execution state after the block `header`."""
 
     header: BlockHeader
-    size: int
-    """Bytes of the whole snapshot."""
-    chunks: ChunkDigests
-    """H(SNAPSHOT_CHUNK ‖ chunk) of each chunk."""
+    size: Annotated[int, Meta(ge=0, le=SNAPSHOT_CHUNK_BYTES * MAX_SNAPSHOT_CHUNKS)]
+    """The length of the snapshot in bytes."""
+    chunks: Annotated[ChunkDigests, Meta(min_length=1, max_length=MAX_SNAPSHOT_CHUNKS)]
     chain: CertifiedChain
-    """From the commitment of the header's height to a certified one."""
+    """Starts with the commitment of `header`."""
 
     @property
     def height(self) -> Height:
-        """Height of the state."""
+        """The height of the last block that the snapshot reflects."""
         return self.header.height
 
     @property
     def commitment(self) -> Commitment:
-        """The commitment under whose roots the state must lie."""
+        """The commitment whose roots the snapshot must match."""
         return self.chain.commitments[0]
 
-    def to_value(self) -> tuple[object, ...]:
-        """Return the array."""
-        return (self.header.to_value(), self.size, self.chunks, self.chain.to_value())
-
-    @classmethod
-    def from_value(cls, value: object, path: str) -> SnapshotManifest:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        claim = cls(
-            BlockHeader.from_value(read.take("header"), f"{path}.header"),
-            read.uint("size", SNAPSHOT_CHUNK_BYTES * MAX_SNAPSHOT_CHUNKS),
-            read.array("chunks", MAX_SNAPSHOT_CHUNKS, read_digest, 1),
-            CertifiedChain.from_value(read.take("chain"), f"{path}.chain"),
-        )
-        read.finish()
-        return claim
-
     def verify(self, chain_id: Digest, committee: Committee, verifier: Verifier) -> None:
-        """Check all that signatures can prove; raises `PeerError`. The chunk hashes stay a claim."""
+        """Raise `PeerError` unless the manifest is consistent and its commitment is certified."""
+        name = f"snapshot {self.height}"
         if len(self.chunks) != count_chunks(self.size):
-            raise PeerError(f"snapshot {self.height} has {len(self.chunks)} chunk hashes for {self.size} bytes")
+            raise PeerError(f"{name} has {len(self.chunks)} chunk hashes for {self.size} bytes", check="snapshot.chunks")
         if (self.header.epoch, len(self.header.cut)) != (committee.epoch, committee.size):
-            raise PeerError(f"snapshot {self.height} is of another committee")
+            raise PeerError(f"{name} belongs to another committee", check="snapshot.committee")
         if (self.commitment.height, self.commitment.block_digest) != (self.height, self.header.digest):
-            raise PeerError(f"snapshot {self.height} comes with the commitment of another block")
+            raise PeerError(f"{name} has the commitment of another block", check="snapshot.block")
         try:
             self.chain.verify(chain_id, committee, verifier)
         except VerificationError as error:
-            raise PeerError(f"snapshot {self.height}: {error}") from None
+            raise PeerError(f"{name}: {error}", check=error.check) from None
 
 
 def count_chunks(size: int) -> int:
-    """Return how many chunks a snapshot of `size` bytes has; at least one."""
+    """Return the number of chunks in a snapshot of `size` bytes, which is at least one."""
     return max(1, -(-size // SNAPSHOT_CHUNK_BYTES))
 
 
 def compute_chunk_digest(chunk: bytes) -> Digest:
-    """Return what a manifest says of a chunk."""
+    """Return the hash that a manifest lists for a chunk."""
     return hash_tagged(Tag.SNAPSHOT_CHUNK, chunk)
 
 
 def compute_chunk_digests(snapshot: bytes) -> ChunkDigests:
-    """Return the digest of every chunk of a snapshot."""
+    """Return the hashes of a snapshot's chunks in order."""
     return tuple(compute_chunk_digest(chunk) for chunk in split_snapshot(snapshot))
 
 
 def split_snapshot(snapshot: bytes) -> Sequence[bytes]:
-    """Return the chunks of a snapshot's bytes."""
+    """Split an encoded snapshot into chunks."""
     count = count_chunks(len(snapshot))
-    return [snapshot[place * SNAPSHOT_CHUNK_BYTES : (place + 1) * SNAPSHOT_CHUNK_BYTES] for place in range(count)]
+    return [snapshot[index * SNAPSHOT_CHUNK_BYTES : (index + 1) * SNAPSHOT_CHUNK_BYTES] for index in range(count)]

@@ -164,6 +164,6 @@ def test_spliced_messages_are_refused_or_harmless(name: str, data: st.DataObject
 
 def test_planted_exception_in_a_reader_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     """Control: a reader that trusts its input raises something else, and the test sees it."""
-    monkeypatch.setattr("sequencer.codec.Fields.uint", lambda read, name, largest=0: int(read.take(name)))
+    monkeypatch.setattr("sequencer.codec.translate_error", lambda error, *_: ValueError(error))
     with pytest.raises((TypeError, ValueError)):
         test_any_field_replaced_by_anything_is_refused_or_harmless("Sync")

@@ -127,9 +127,8 @@ class Participant:
                 for item_id, outcome in self.ancestors.items()
             ]
         )
-        return ParticipantRecord(
-            self.rollup, self.horizon, ancestors, self.known_height, tuple(self.certificates.values())
-        )
+        certificates = tuple([verdict.to_fields() for verdict in self.certificates.values()])
+        return ParticipantRecord(self.rollup, self.horizon, ancestors, self.known_height, certificates)
 
 
 class PendingItem:

@@ -37,38 +37,53 @@ class Ancestor(NamedTuple):
     assumption: Digest | None
     """What it rested on itself, on the same rollup; None with the status; zero on a native rollup."""
 
+    def validate(self) -> None:
+        if self.status not in (None, Status.COMMIT, Status.ABORT):
+            raise DecodeError("status", "must be nil, 1 (COMMIT) or 2 (ABORT)")
+        if (self.status is None) != (self.assumption is None):
+            raise DecodeError("assumption", "must be present if and only if the status is")
 
-class ParticipantRecord(NamedTuple):
+
+class ParticipantRecord(WireStruct, frozen=True, dict=True):
     """An item on one of the rollups that it touches."""
 
     rollup: RollupId
     horizon: Height
     """Latest deadline of the item and all that it rests on here."""
-    ancestors: tuple[Ancestor, ...]
+    ancestors: Annotated[tuple[Ancestor, ...], Meta(max_length=MAX_ARRAY_LENGTH)]
     """Direct ones, in log order."""
     known_height: Height | None
     """Since when everything that a split rollup's verdict rests on is known. # A13"""
-    certificates: tuple[VerdictAttestation, ...]
-    """In log order, each with another assumption."""
+    certificate_fields: Annotated[tuple[tuple[Any, ...], ...], Meta(max_length=MAX_CERTIFICATES_PER_PARTICIPANT + 1)]
+    """The encoded form of `certificates`, which omits their tags."""
+
+    @cached_property
+    def certificates(self) -> tuple[VerdictAttestation, ...]:
+        """The certified verdicts in log order. Each has a different assumption."""
+        tagged = [(AttestationKind.VERDICT, *fields) for fields in self.certificate_fields]
+        return convert(tagged, tuple[VerdictAttestation, ...], "certificates") if tagged else ()
+
+    def validate(self) -> None:
+        # Rebuilding the fields validates them and replaces the decoder's lists with tuples.
+        structs.force_setattr(self, "certificate_fields", tuple(verdict.to_fields() for verdict in self.certificates))
 
 
-@dataclass(frozen=True)
-class PendingRecord:
+class PendingRecord(WireStruct, frozen=True, dict=True):
     """An undecided item, or an aborted one on which others rest that are not settled."""
 
     bundle: Bundle | None
     message: CrossRollupMessage | None
     """A delivery's; exactly one of the two is set."""
     height: Height
-    index: int
+    index: U32
     """Place among the items of its block."""
-    time_ms: int
+    time_ms: U64
     """Time of its block. # A10"""
     deadline: Height
     """It is decided at the end of this block at the latest."""
     status: Status
     """PENDING, or ABORT."""
-    participants: tuple[ParticipantRecord, ...]
+    participants: Annotated[tuple[ParticipantRecord, ...], Meta(min_length=1, max_length=MAX_LEGS)]
     """Ascending by rollup."""
 
     @property
@@ -96,37 +111,14 @@ class PendingRecord:
     @cached_property
     def digest(self) -> Digest:
         """H(PENDING ‖ entry with a bundle's id in place of the bundle): what the pending root holds of it."""
-        body = self.id if self.message is None else self.message.to_value()
-        return hash_tagged(Tag.PENDING, encode((body, *self._get_fields())))
+        body = self.id if self.message is None else self.message
+        fields = (self.height, self.index, self.time_ms, self.deadline, self.status, self.participants)
+        return hash_tagged(Tag.PENDING, encode((body, *fields)))
 
-    def _get_fields(self) -> tuple[object, ...]:
-        places = tuple([_place_to_value(place) for place in self.participants])
-        return (self.height, self.index, self.time_ms, self.deadline, self.status, places)
-
-    def to_value(self) -> tuple[object, ...]:
-        """Return the array that a snapshot holds."""
-        bundle = None if self.bundle is None else self.bundle.to_value()
-        message = None if self.message is None else self.message.to_value()
-        return (bundle, message, *self._get_fields())
-
-    @classmethod
-    def from_value(cls, value: object, path: str) -> PendingRecord:
-        """Read the array; raises `DecodeError` naming the field."""
-        read = Fields(value, path)
-        entry = cls(
-            read.optional("bundle", Bundle.from_value),
-            read.optional("message", CrossRollupMessage.from_value),
-            read.uint("height"),
-            read.uint("index", U32_MAX),
-            read.uint("time_ms"),
-            read.uint("deadline"),
-            _read_status(read, path, (Status.PENDING, Status.ABORT)),
-            read.array("places", MAX_LEGS, _read_place, 1),
-        )
-        read.finish()
-        if (entry.bundle is None) == (entry.message is None):
-            raise DecodeError(f"{path}.message", "must be there iff there is no bundle")
-        return entry
+    def validate(self) -> None:
+        _check_status(self.status, "status")
+        if (self.bundle is None) == (self.message is None):
+            raise DecodeError("message", "must be present if and only if there is no bundle")
 
 
 class PendingLeaf(NamedTuple):
@@ -145,59 +137,13 @@ def read_pending_leaf(stream: ValueStream) -> PendingLeaf:
         raise DecodeError("pending.message", "must be there iff there is no bundle")
     item = CrossRollupMessage.from_value(message, "message") if bundle is None else Bundle.from_value(bundle, "bundle")
     fields = [stream.read_raw(MAX_SCALAR_BYTES) for _ in range(5)]
-    read = Fields(tuple([decode_untyped(field, "pending") for field in fields[3:]]), "pending")
-    deadline, status = read.uint("deadline"), _read_status(read, "pending", (Status.PENDING, Status.ABORT))
+    deadline, status = decode(fields[3], Height, "pending.deadline"), decode(fields[4], Status, "pending.status")
+    _check_status(status, "pending.status")
     body = encode(item.id if message is None else message)
     digest = hash_tagged(Tag.PENDING, _HEAD, body, *fields, stream.read_raw(U32_MAX))
     return PendingLeaf(item.id, deadline if status is Status.PENDING else 0, digest)
 
 
-def _place_to_value(place: ParticipantRecord) -> tuple[object, ...]:
-    certificates = tuple([statement.to_fields() for statement in place.certificates])
-    return (place.rollup, place.horizon, place.ancestors, place.known_height, certificates)
-
-
-def _read_place(value: object, path: str) -> ParticipantRecord:
-    read = Fields(value, path)
-    place = ParticipantRecord(
-        read.uint("rollup", U32_MAX),
-        read.uint("horizon"),
-        read.array("ancestors", MAX_ARRAY_LENGTH, _read_ancestor),
-        read.optional("known_height", _read_height),
-        read.array("certificates", MAX_CERTIFICATES_PER_PARTICIPANT + 1, _read_certificate),
-    )
-    read.finish()
-    return place
-
-
-def _read_ancestor(value: object, path: str) -> Ancestor:
-    read = Fields(value, path)
-    ancestor_id = read.digest("id")
-    status = read.optional("status", _read_decision)
-    assumption = read.optional("assumption", read_digest)
-    read.finish()
-    if (status is None) != (assumption is None):
-        raise DecodeError(f"{path}.assumption", "must be there iff there is a status")
-    return Ancestor(ancestor_id, status, assumption)
-
-
-def _read_certificate(value: object, path: str) -> VerdictAttestation:
-    statement = read_statement(AttestationKind.VERDICT, Fields(value, path), path)
-    assert isinstance(statement, VerdictAttestation)  # of the kind that was asked for
-    return statement
-
-
-def _read_status(read: Fields, path: str, allowed: tuple[Status, ...]) -> Status:
-    code = read.uint("status", Status.PENDING)
-    if code not in allowed:
-        raise DecodeError(f"{path}.status", f"must be one of {[int(status) for status in allowed]}")
-    return Status(code)
-
-
-def _read_decision(value: object, path: str) -> Status:
-    read = Fields((value,), path)
-    return _read_status(read, path, (Status.COMMIT, Status.ABORT))
-
-
-def _read_height(value: object, path: str) -> Height:
-    return Fields((value,), path).uint("height")
+def _check_status(status: Status, path: str) -> None:
+    if status not in (Status.PENDING, Status.ABORT):
+        raise DecodeError(path, "must be 4 (PENDING) or 2 (ABORT)")

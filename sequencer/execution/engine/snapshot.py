@@ -31,10 +31,36 @@ from sequencer.types.outcome import OutcomeLeaf
 from sequencer.types.primitives import RollupId, StateValue
 
 SNAPSHOT_FORMAT = "ssq-snapshot-2"
-CHUNK_LENGTH = 4_096
-"""Elements per array; lists longer than the codec's bound are split."""
 MAX_NAMESPACES = 257
 """256 rollups and the system."""
+
+_T = TypeVar("_T")
+_Chunk: TypeAlias = Annotated[tuple[_T, ...], Meta(min_length=1, max_length=CHUNK_LENGTH)]
+_Chunked: TypeAlias = Annotated[tuple[_Chunk[_T], ...], Meta(max_length=MAX_ARRAY_LENGTH)]
+_StateEntries: TypeAlias = _Chunked[tuple[StateKey, StoredValue]]
+
+
+class _WireHeight(WireStruct, frozen=True):
+    commitment: Commitment
+    outcomes: _Chunked[OutcomeLeaf]
+
+
+class _WireNamespace(WireStruct, frozen=True):
+    namespace: RollupId
+    resolved_height: Height
+    receipt_root: Digest
+    outbox_root: Digest
+    state: _StateEntries | Digest
+    """An external rollup has only its state root here."""
+
+
+class _WireSnapshot(WireStruct, frozen=True, tag=SNAPSHOT_FORMAT, tag_field="format"):
+    commitment_digest: Digest
+    decided: Annotated[tuple[_WireHeight, ...], Meta(min_length=1, max_length=DEPENDENCY_HEIGHTS)]
+    namespaces: Annotated[tuple[_WireNamespace, ...], Meta(min_length=1, max_length=MAX_NAMESPACES)]
+    pending: _Chunked[PendingRecord]
+    external_states: Annotated[tuple[tuple[RollupId, Digest, _StateEntries], ...], Meta(max_length=MAX_NAMESPACES)]
+    """The id, state root and entries of each rollup. The root serves only to detect corruption."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,30 +87,33 @@ class EngineSnapshot:
 
     def to_bytes(self) -> bytes:
         """Return the canonical bytes; entries are in the order of their tree."""
-        decided = tuple((height.commitment.to_value(), _split(height.outcomes)) for height in self.decided)
-        namespaces = tuple(_row_to_value(namespace) for namespace in self.namespaces)
-        pending = _split([entry.to_value() for entry in self.pending])
-        own_states = tuple((rollup, state.root, _state_to_value(state)) for rollup, state in self.external_states)
-        digest = self.decided[-1].commitment.digest
-        return encode((SNAPSHOT_FORMAT, digest, decided, namespaces, pending, own_states))
+        wire = _WireSnapshot(
+            self.decided[-1].commitment.digest,
+            tuple(_WireHeight(height.commitment, split_chunks(height.outcomes)) for height in self.decided),
+            tuple(_dump_namespace(namespace) for namespace in self.namespaces),
+            split_chunks(self.pending),
+            tuple((rollup, state.root, split_chunks(state.get_entries())) for rollup, state in self.external_states),
+        )
+        return encode(wire)
 
     @classmethod
     def from_bytes(cls, data: bytes) -> EngineSnapshot:
         """Read a snapshot, computing every root anew; raises `DecodeError` naming the field."""
-        read = Fields(decode_untyped(data, "snapshot"), "snapshot")
-        if read.text("format", 32) != SNAPSHOT_FORMAT:
-            raise DecodeError("snapshot.format", f"must be {SNAPSHOT_FORMAT!r}")
-        digest = read.digest("commitment_digest")
-        snapshot = cls(
-            read.array("decided", DEPENDENCY_HEIGHTS, _read_decided, 1),
-            read.array("namespaces", MAX_NAMESPACES, read_namespace, 1),
-            tuple(entry for chunk in read.array("pending", MAX_ARRAY_LENGTH, _read_pending) for entry in chunk),
-            read.array("own_states", MAX_NAMESPACES, _read_own_state),
+        wire = decode(data, _WireSnapshot, "snapshot")
+        if wire.decided[-1].commitment.digest != wire.commitment_digest:
+            raise DecodeError("snapshot.commitment_digest", "does not match the newest commitment")
+        external_states = []
+        for index, (rollup, root, entries) in enumerate(wire.external_states):
+            state = _load_state(entries, f"snapshot.external_states[{index}].state")
+            if state.root != root:
+                raise DecodeError(f"snapshot.external_states[{index}].root", "does not match the entries")
+            external_states.append((rollup, state))
+        return cls(
+            tuple(DecidedHeight(height.commitment, join_chunks(height.outcomes)) for height in wire.decided),
+            tuple(_load_namespace(entry, f"snapshot.namespaces[{i}]") for i, entry in enumerate(wire.namespaces)),
+            join_chunks(wire.pending),
+            tuple(external_states),
         )
-        read.finish()
-        if snapshot.decided[-1].commitment.digest != digest:
-            raise DecodeError("snapshot.commitment_digest", "is not that of the newest commitment")
-        return snapshot
 
 
 def read_snapshot(data: bytes, header: BlockHeader, genesis: Genesis) -> EngineSnapshot:
@@ -126,76 +155,29 @@ def _list_bare(snapshot: EngineSnapshot) -> list[RollupId]:
     return [namespace.entry.namespace for namespace in snapshot.namespaces if namespace.state is None]
 
 
-def _split(elements: Sequence[object]) -> tuple[tuple[object, ...], ...]:
-    return tuple(tuple(elements[i : i + CHUNK_LENGTH]) for i in range(0, len(elements), CHUNK_LENGTH))
-
-
-def _row_to_value(namespace: NamespaceSnapshot) -> tuple[object, ...]:
-    """The state root follows from the entries; where there are none it stands in their place."""
-    row, state = namespace.entry, namespace.state
-    content = row.state_root if state is None else _state_to_value(state)
-    return (row.namespace, row.resolved_height, row.receipt_root, row.outbox_root, content)
-
-
-def _state_to_value(state: StateTree) -> tuple[object, ...]:
-    return _split(state.get_entries())
-
-
-def _read_decided(value: object, path: str) -> DecidedHeight:
-    read = Fields(value, path)
-    commitment = Commitment.from_value(read.take("commitment"), f"{path}.commitment")
-    chunks = read.array("outcomes", MAX_ARRAY_LENGTH, _read_outcomes)
-    read.finish()
-    return DecidedHeight(commitment, tuple(leaf for chunk in chunks for leaf in chunk))
-
-
-def _read_outcomes(value: object, path: str) -> tuple[OutcomeLeaf, ...]:
-    return Fields((value,), path).array("chunk", CHUNK_LENGTH, OutcomeLeaf.from_value, 1)
-
-
-def _read_pending(value: object, path: str) -> tuple[PendingRecord, ...]:
-    return Fields((value,), path).array("chunk", CHUNK_LENGTH, PendingRecord.from_value, 1)
+def _dump_namespace(namespace: NamespaceSnapshot) -> _WireNamespace:
+    entry = namespace.entry
+    state = entry.state_root if namespace.state is None else split_chunks(namespace.state.get_entries())
+    return _WireNamespace(entry.namespace, entry.resolved_height, entry.receipt_root, entry.outbox_root, state)
 
 
 def read_namespace(value: object, path: str) -> NamespaceSnapshot:
-    """Read a namespace with its state, or with the root alone; raises `DecodeError` naming the field."""
-    read = Fields(value, path)
-    namespace, height = read.uint("namespace", U32_MAX), read.uint("resolved_height")
-    receipt_root, outbox_root = read.digest("receipt_root"), read.digest("outbox_root")
-    content = read.take("state")
-    read.finish()
-    if isinstance(content, bytes):
-        root = read_digest(content, f"{path}.state")
-        return NamespaceSnapshot(ExecutionEntry(namespace, height, root, receipt_root, outbox_root), None)
-    state = _read_state(content, f"{path}.state")
-    return NamespaceSnapshot(ExecutionEntry(namespace, height, state.root, receipt_root, outbox_root), state)
+    """Validate one namespace of a snapshot, given as an untyped array, or raise `DecodeError`."""
+    return _load_namespace(convert(value, _WireNamespace, path), path)
 
 
-def _read_own_state(value: object, path: str) -> tuple[RollupId, StateTree]:
-    """Read a state with its root, which tells damage; whoever wrote both is believed."""
-    read = Fields(value, path)
-    rollup, root, content = read.uint("rollup", U32_MAX), read.digest("root"), read.take("state")
-    read.finish()
-    state = _read_state(content, f"{path}.state")
-    if state.root != root:
-        raise DecodeError(f"{path}.root", "is not that of the entries")
-    return rollup, state
+def _load_namespace(wire: _WireNamespace, path: str) -> NamespaceSnapshot:
+    if isinstance(wire.state, bytes):
+        state, root = None, wire.state
+    else:
+        state = _load_state(wire.state, f"{path}.state")
+        root = state.root
+    entry = ExecutionEntry(wire.namespace, wire.resolved_height, root, wire.receipt_root, wire.outbox_root)
+    return NamespaceSnapshot(entry, state)
 
 
-def _read_state(value: object, path: str) -> StateTree:
-    chunks = Fields((value,), path).array("entries", MAX_ARRAY_LENGTH, _read_entries)
-    entries = [entry for chunk in chunks for entry in chunk]
+def _load_state(chunks: _StateEntries, path: str) -> StateTree:
+    entries = join_chunks(chunks)
     if len(dict(entries)) != len(entries):
         raise DecodeError(path, "must name each key once")
     return build_tree(entries)
-
-
-def _read_entries(value: object, path: str) -> tuple[tuple[str, StateValue], ...]:
-    return Fields((value,), path).array("chunk", CHUNK_LENGTH, _read_entry, 1)
-
-
-def _read_entry(value: object, path: str) -> tuple[str, StateValue]:
-    read = Fields(value, path)
-    entry = (read_key(read.take("key"), f"{path}.key"), read_state_value(read.take("value"), f"{path}.value"))
-    read.finish()
-    return entry

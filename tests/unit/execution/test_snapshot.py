@@ -103,10 +103,9 @@ def test_snapshot_of_another_block_or_network_is_refused() -> None:
 def test_snapshot_with_a_missing_height_is_refused(drop: int) -> None:
     """The window of outcomes is whole and linked."""
     world = make_world()
-    read = Fields(decode_untyped(world.engine.take_snapshot(), "snapshot"), "snapshot")
-    head = (read.take("format"), read.take("digest"))
-    decided = read.array("decided", 4, lambda value, _: value)
-    rest = (read.take("namespaces"), read.take("pending"), read.take("own_states"))
+    fields = decode_untyped(world.engine.take_snapshot(), "snapshot")
+    assert isinstance(fields, tuple)
+    head, decided, rest = fields[:2], fields[2], fields[3:]
     with pytest.raises(StoreError, match="holds 3 commitments"):
         restore(world, encode((*head, decided[:drop] + decided[drop + 1 :], *rest)))
 

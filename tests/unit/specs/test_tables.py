@@ -43,7 +43,7 @@ OBJECTS = {
         block.FinalizedBlock,
         vote.Certificate,
         vote.Vote,
-        vote.Proposal,
+        block.Proposal,
         commitment.Commitment,
         commitment.CommitmentVote,
         commitment.CommitmentCertificate,
@@ -101,7 +101,7 @@ def read_parameters(text: str) -> list[tuple[str, int]]:
     return [(strip_code(row[1]), int(row[2])) for row in rows]
 
 
-DEFAULTS = [(field.name, field.default) for field in dataclasses.fields(Parameters)]
+DEFAULTS = [(field.name, field.default) for field in structs.fields(Parameters)]
 
 
 def test_parameters_in_ordering_equal_the_code() -> None:
@@ -148,7 +148,7 @@ def test_conditions_in_objects_equal_the_code() -> None:
     """Every condition is listed with its number and its fields in order."""
     (rows,) = read_tables(get_section(read_document("specs/objects.md"), "Condition"))
     stated = [(int(row[0]), row[1], row[2].replace("?", "").split(", ")) for row in rows]
-    assert stated == [(kind.CODE, kind.__name__, get_field_names(kind)) for kind in CONDITIONS]
+    assert stated == [(kind.__struct_config__.tag, kind.__name__, get_field_names(kind)) for kind in CONDITIONS]
 
 
 @pytest.mark.parametrize("document", ["specs/objects.md", "specs/messages.md"])
@@ -169,7 +169,7 @@ def test_messages_equal_the_code() -> None:
     stated = [(int(row[0]), row[1], row[2], row[3].split(", ")) for row in rows]
     assert stated == [
         (number, kind.__name__, channel.value, get_field_names(kind))
-        for number, kind, channel, _ in peer_messages._TABLE
+        for number, kind, channel in peer_messages.MESSAGE_TYPES
     ]
 
 

@@ -179,7 +179,7 @@ def test_disk_that_does_not_read_is_named(
 
 def make_foreign_claim(header: BlockHeader, certificate: CommitmentCertificate) -> SnapshotManifest:
     commitment = make_executed(ChainBuilder(header).grow()[0]).commitment
-    commitments = (commitment.__class__(**{**commitment.__dict__, "height": header.height}),)
+    commitments = (replace(commitment, height=header.height),)
     return SnapshotManifest(header, len(STATE), compute_chunk_digests(STATE), CertifiedChain(commitments, certificate))
 
 
