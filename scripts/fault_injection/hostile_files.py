@@ -15,10 +15,11 @@ from sequencer.types.proofs import (
     InclusionProof,
     ListProof,
     MessageProof,
+    Receipt,
     decode_certificate_file,
     encode_certificate_file,
 )
-from sequencer.types.receipt import Receipt
+from sequencer.types.signing import encode_signers
 
 
 class Alteration(NamedTuple):
@@ -102,7 +103,9 @@ def change_settled_height(data: bytes) -> bytes:
 def drop_signer(data: bytes) -> bytes:
     """Leave f_r executors."""
     certificate = decode_certificate_file(data)
-    fewer = replace(certificate, signers=certificate.signers[:-1], signatures=certificate.signatures[:-1])
+    fewer = replace(
+        certificate, signer_bitmap=encode_signers(certificate.signers[:-1]), signatures=certificate.signatures[:-1]
+    )
     return encode_certificate_file(fewer)
 
 

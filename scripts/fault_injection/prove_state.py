@@ -22,7 +22,7 @@ from sequencer.state.state_proof import StateProof
 from sequencer.types.bundle import AtLeast
 from sequencer.types.genesis import Genesis
 from sequencer.types.outcome import Status
-from sequencer.types.receipt import Receipt
+from sequencer.types.proofs import Receipt
 
 MAX_FINAL_SECONDS = 30.0
 

@@ -27,7 +27,8 @@ from sequencer.errors import VerificationError
 from sequencer.light import verify_file
 from sequencer.types.bundle import AtLeast
 from sequencer.types.genesis import Genesis
-from sequencer.types.receipt import Receipt
+from sequencer.types.proofs import Receipt
+from sequencer.types.signing import encode_signers
 
 MAX_FINAL_SECONDS = 30.0
 FLIPS = (0x01, 0x80, 0xFF)
@@ -135,7 +136,7 @@ def check_signers(receipt: Receipt, genesis: Genesis, report: Report) -> None:
 
 def change_signers(receipt: Receipt, signers: tuple[int, ...], signatures: tuple[bytes, ...]) -> bytes:
     """Return the receipt under another set of signers."""
-    certificate = replace(receipt.chain.certificate, signers=signers, signatures=signatures)
+    certificate = replace(receipt.chain.certificate, signer_bitmap=encode_signers(signers), signatures=signatures)
     return replace(receipt, chain=replace(receipt.chain, certificate=certificate)).to_bytes()
 
 

@@ -29,7 +29,7 @@ from sequencer.types.executed import ExecutedBlock
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Digest, Height, Signature, TableBounds, ValidatorIndex
 from sequencer.types.recovery import RecordKind, VoteRecord
-from sequencer.types.signing import SignatureKind, compute_signing_bytes
+from sequencer.types.signing import SignatureKind, compute_signing_bytes, encode_signers
 
 MAX_HEIGHTS_AHEAD = 512
 """Votes are kept for heights up to this far above the newest executed one."""
@@ -270,7 +270,9 @@ class CommitmentCertifier:
                 self._effects.append(BanPeer(signer, f"wrong signature on the commitment of height {height}"))
         if self._committee.is_quorum(right):
             signatures = tuple(held[signer][1] for signer in right)
-            self._accept(CommitmentCertificate(self._committee.epoch, height, digest, tuple(right), signatures))
+            self._accept(
+                CommitmentCertificate(self._committee.epoch, height, digest, encode_signers(right), signatures)
+            )
 
     def _accept(self, certificate: CommitmentCertificate) -> None:
         if certificate.height <= self._executed:

@@ -25,7 +25,7 @@ from sequencer.consensus.vote_signer import VoteSigner
 from sequencer.consensus.voter import Voter
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import PeerError
-from sequencer.types.block import BlockHeader
+from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.committee import Committee
 from sequencer.types.effects import Effect, Send
 from sequencer.types.evidence import Evidence, SignedDigest
@@ -33,7 +33,7 @@ from sequencer.types.parameters import Parameters
 from sequencer.types.peer_messages import MAX_CERTIFICATES_PER_RESPONSE, BlockHeaders, GetBlockHeaders, GetCertificates
 from sequencer.types.primitives import Digest, Height, Instant, TableBounds, ValidatorIndex, View, get_earliest
 from sequencer.types.recovery import RecordKind
-from sequencer.types.vote import Certificate, Proposal, Vote, VoteKind
+from sequencer.types.vote import Certificate, Vote, VoteKind
 
 
 class Consensus:

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from sequencer.consensus.state import ConsensusState
 from sequencer.consensus.view_record import ViewRecord
-from sequencer.types.block import BlockHeader
+from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.evidence import InvalidProposal, SignedDigest, find_equivocation, make_signed_proposal_digest
 from sequencer.types.primitives import Digest, Epoch, Signature, ValidatorIndex
 from sequencer.types.signing import SignatureKind
-from sequencer.types.vote import Certificate, Proposal, Vote, VoteKind
+from sequencer.types.vote import Certificate, Vote, VoteKind
 
 
 def inspect_vote(state: ConsensusState, record: ViewRecord, signer: ValidatorIndex, vote: Vote) -> None:

@@ -14,11 +14,11 @@ from sequencer.consensus.equivocation import inspect_proposal
 from sequencer.consensus.state import ConsensusState
 from sequencer.consensus.view_record import ViewRecord
 from sequencer.consensus.voter import Voter
-from sequencer.types.block import BlockHeader
+from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.effects import Broadcast
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Cut, Digest, Instant, View
-from sequencer.types.vote import Certificate, Proposal, VoteKind
+from sequencer.types.vote import Certificate, VoteKind
 
 
 class Parent(NamedTuple):

@@ -10,11 +10,12 @@ from collections import Counter
 from dataclasses import dataclass, field
 
 from sequencer.crypto.signatures import Verifier
+from sequencer.types.block import Proposal
 from sequencer.types.committee import Committee
 from sequencer.types.primitives import Digest, Signature, ValidatorIndex, View
 from sequencer.types.recovery import RecordKind
-from sequencer.types.signing import SignatureKind, compute_signing_bytes
-from sequencer.types.vote import Certificate, Proposal, Vote, VoteKind
+from sequencer.types.signing import SignatureKind, compute_signing_bytes, encode_signers
+from sequencer.types.vote import Certificate, Vote, VoteKind
 
 MAX_DIGESTS_PER_SIGNER = 2
 """Digests kept per signer and kind: two prove an equivocation, more prove nothing new."""
@@ -149,7 +150,7 @@ class ViewRecord:
             return None, tuple(wrong)
         signers = tuple(sorted(ballots))
         signatures = tuple(ballots[signer].signature for signer in signers)
-        return Certificate(kind, committee.epoch, self.view, digest, signers, signatures), tuple(wrong)
+        return Certificate(kind, committee.epoch, self.view, digest, encode_signers(signers), signatures), tuple(wrong)
 
 
 def _is_conflicting(one: VoteKind, digest: Digest, other: VoteKind, other_digest: Digest) -> bool:

@@ -13,13 +13,13 @@ from sequencer.consensus.availability import Availability
 from sequencer.consensus.view_record import ViewRecord
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import PeerError
-from sequencer.types.block import BlockHeader
+from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.committee import Committee
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Cut, Digest, Instant, LaneLimits, Tip, ValidatorIndex, View
 from sequencer.types.recovery import RecordKind
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
-from sequencer.types.vote import Proposal, VoteKind
+from sequencer.types.vote import VoteKind
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,23 +13,25 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import pairwise
 
-from sequencer.codec import MAX_ARRAY_LENGTH, Fields, decode_untyped
+from sequencer.codec import MAX_ARRAY_LENGTH, decode
 from sequencer.crypto.merkle import MerkleTree
 from sequencer.errors import LocalError
 from sequencer.execution.engine.commitments import compute_namespace_entries
 from sequencer.state.state_proof import KeyProof, StateProof
-from sequencer.types.commitment import Commitment, CommitmentCertificate
+from sequencer.types.commitment import CertifiedChain, Commitment, CommitmentCertificate
 from sequencer.types.cross_rollup import MessageDelivery
 from sequencer.types.executed import ExecutedBlock
-from sequencer.types.leaves import decode_leg_leaf, get_envelope_kind
+from sequencer.types.leaves import MerklePath, decode_leg_leaf, get_envelope_kind
 from sequencer.types.outcome import Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, RollupId
-from sequencer.types.proofs import AbsenceProof, InclusionProof, ListProof, MessageProof, NamespaceEntryProof
-from sequencer.types.receipt import (
+from sequencer.types.proofs import (
     MAX_PROOF_FILE_BYTES,
-    CertifiedChain,
+    AbsenceProof,
+    InclusionProof,
     LegInclusion,
-    MerklePath,
+    ListProof,
+    MessageProof,
+    NamespaceEntryProof,
     NamespaceInclusion,
     Receipt,
 )

@@ -216,7 +216,7 @@ def pack_votes(votes: Iterable[ExecutorVote]) -> list[PublishExecutorVotes]:
     waiting: list[ExecutorVote] = []
     size = 0
     for vote in votes:
-        length = len(encode(vote.to_value()))
+        length = len(encode(vote))
         if waiting and size + length > MAX_PUBLICATION_BYTES:
             packed.append(PublishExecutorVotes(tuple(waiting)))
             waiting, size = [], 0

@@ -25,8 +25,14 @@ from sequencer.light.state import VerifiedMessage, VerifiedState, verify_message
 from sequencer.state.state_proof import STATE_PROOF_FORMAT
 from sequencer.types.evidence import EVIDENCE_FORMAT
 from sequencer.types.genesis import Genesis
-from sequencer.types.proofs import ABSENCE_FORMAT, CERTIFICATE_FORMAT, INCLUSION_FORMAT, LIST_FORMAT, MESSAGE_FORMAT
-from sequencer.types.receipt import RECEIPT_FORMAT
+from sequencer.types.proofs import (
+    ABSENCE_FORMAT,
+    CERTIFICATE_FORMAT,
+    INCLUSION_FORMAT,
+    LIST_FORMAT,
+    MESSAGE_FORMAT,
+    RECEIPT_FORMAT,
+)
 
 __all__ = [
     "EvidenceSummary",

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from sequencer.crypto.signatures import Verifier
-from sequencer.types.commitment import Commitment
+from sequencer.types.commitment import CertifiedChain, Commitment
 from sequencer.types.genesis import Genesis
-from sequencer.types.receipt import CertifiedChain
 
 
 def verify_chain(chain: CertifiedChain, genesis: Genesis, verifier: Verifier) -> Commitment:

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from sequencer.codec import Fields, decode_untyped
 from sequencer.crypto.merkle import compute_root
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError, VerificationError
 from sequencer.light.chain import verify_chain
 from sequencer.types.commitment import Commitment
 from sequencer.types.genesis import Genesis
-from sequencer.types.leaves import decode_leg_leaf
+from sequencer.types.leaves import decode_envelope_leaf, decode_leg_leaf
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId, ValidatorIndex
 from sequencer.types.proofs import AbsenceProof, ListProof, NamespaceEntryProof
 

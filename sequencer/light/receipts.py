@@ -18,8 +18,7 @@ from sequencer.types.item import ItemKind
 from sequencer.types.leaves import encode_envelope_leaf, encode_leg_leaf
 from sequencer.types.outcome import Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId, ValidatorIndex
-from sequencer.types.proofs import InclusionProof
-from sequencer.types.receipt import LegInclusion, NamespaceInclusion, Receipt
+from sequencer.types.proofs import InclusionProof, LegInclusion, NamespaceInclusion, Receipt
 
 
 def verify_places(

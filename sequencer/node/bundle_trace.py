@@ -5,7 +5,6 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Iterator
 
-from sequencer.codec import Fields, decode_untyped
 from sequencer.errors import DecodeError
 from sequencer.replica.replica import Replica
 from sequencer.rpc.bundle_trace import BundleTrace, OrderedCertificate
@@ -17,6 +16,7 @@ from sequencer.types.bundle import Bundle
 from sequencer.types.executed import Decision, ExecutedBlock
 from sequencer.types.genesis import Genesis, RollupKind
 from sequencer.types.item import CheckedItem, ItemKind, SignedBundle, check_item
+from sequencer.types.leaves import decode_envelope_leaf
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height
 
 MAX_SEARCH_HEIGHTS = 64

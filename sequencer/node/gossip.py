@@ -12,12 +12,14 @@ import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from secrets import choice
+from typing import Annotated, TypeAlias
 
 import trio
+from msgspec import Meta
 
 from p2p.network import Network
 from p2p.protocols import MAX_GOSSIP_BYTES, TopicName
-from sequencer.codec import Fields, decode_untyped, encode
+from sequencer.codec import decode, encode
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import DecodeError
 from sequencer.types.genesis import ItemRules
@@ -143,5 +145,3 @@ def decode_envelope(data: bytes) -> tuple[bytes, ...]:
     if len(said) != TIME_BYTES or not entries:
         raise DecodeError("envelope", f"must be a time of {TIME_BYTES} bytes and at least one entry")
     return tuple(entries)
-
-

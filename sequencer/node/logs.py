@@ -20,11 +20,12 @@ from structlog.typing import FilteringBoundLogger
 
 from sequencer.store.disk import wrap_os_errors
 from sequencer.types.batch import Batch
+from sequencer.types.block import Proposal
 from sequencer.types.commitment import CommitmentVote
 from sequencer.types.peer_messages import Batches, Hello, PeerMessage
 from sequencer.types.primitives import Digest, Epoch, Signature, ValidatorIndex
 from sequencer.types.recovery import RecordKind
-from sequencer.types.vote import Proposal, Vote
+from sequencer.types.vote import Vote
 
 EVENT_LOG_FILE = "events.jsonl"
 WIRE_LOG_FILE = "wire.jsonl"

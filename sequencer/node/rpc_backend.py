@@ -40,10 +40,10 @@ from sequencer.rpc.backend import (
 from sequencer.rpc.bundle_trace import BundleTrace
 from sequencer.types.batch import decode_payload
 from sequencer.types.bundle import MAX_CHANNEL
+from sequencer.types.commitment import MAX_CHAIN_LENGTH
 from sequencer.types.genesis import RollupKind
 from sequencer.types.outcome import Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE
-from sequencer.types.receipt import MAX_CHAIN_LENGTH
 
 if TYPE_CHECKING:
     from sequencer.execution.atomicity.dry_run import DryRunResult

@@ -15,7 +15,7 @@ from secrets import choice
 from typing import TypeAlias
 
 from p2p.network import Network
-from sequencer.codec import decode_untyped, encode
+from sequencer.codec import convert, decode, decode_untyped, encode
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import DecodeError, PeerError
 from sequencer.node.gossip import VERDICT_LINGER_SECONDS, GossipBatcher, decode_envelope
@@ -28,7 +28,7 @@ VoteTransform: TypeAlias = Callable[[Votes], Votes]
 
 def decode_votes(data: bytes) -> Votes:
     """Read the votes of an envelope; raises `DecodeError`."""
-    return tuple(ExecutorVote.from_value(decode_untyped(entry, "vote"), "vote") for entry in decode_envelope(data))
+    return tuple(decode(entry, ExecutorVote, "vote") for entry in decode_envelope(data))
 
 
 def is_verdict_message(data: bytes) -> bool:
@@ -50,7 +50,7 @@ def make_verdict_validator(genesis: Genesis) -> Callable[[bytes], bool]:
     def is_worth_forwarding(data: bytes) -> bool:
         try:
             drawn = decode_untyped(choice(decode_envelope(data)), "vote")
-            ExecutorVote.from_value(drawn, "vote").verify(genesis, verify_ed25519)
+            convert(drawn, ExecutorVote, "vote").verify(genesis, verify_ed25519)
         except PeerError:
             return False
         return is_verdict_message(data)
@@ -79,7 +79,7 @@ class VerdictGossip:
     def publish(self, votes: Sequence[ExecutorVote]) -> None:
         """Take votes for the next envelopes; never blocks."""
         leaving = tuple(votes) if self._change_votes is None else self._change_votes(tuple(votes))
-        self._gossip.publish([encode(vote.to_value()) for vote in leaving])
+        self._gossip.publish([encode(vote) for vote in leaving])
 
     def unpack(self, peer_id: str, data: bytes) -> Votes:
         """Return the votes of an envelope; none, and a bad mark for its origin, if it is not one."""

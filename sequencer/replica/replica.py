@@ -21,6 +21,7 @@ from sequencer.replica.step_loop import StepLoop
 from sequencer.types import effects as out
 from sequencer.types import events
 from sequencer.types.batch import Batch
+from sequencer.types.block import Proposal
 from sequencer.types.commitment import CommitmentCertificate, CommitmentVote
 from sequencer.types.evidence import Evidence, SignedDigest
 from sequencer.types.item import CheckedItem, SignedBundle
@@ -45,7 +46,7 @@ from sequencer.types.peer_messages import (
 )
 from sequencer.types.primitives import Digest, Instant, TableBounds, ValidatorIndex, get_earliest
 from sequencer.types.recovery import EMPTY_RECOVERY, RecoveredState
-from sequencer.types.vote import Certificate, Proposal, Vote
+from sequencer.types.vote import Certificate, Vote
 
 
 class Replica:

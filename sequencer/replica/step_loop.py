@@ -12,9 +12,10 @@ from sequencer.replica.components import Components
 from sequencer.replica.pipeline import FinishedBlock, classify_items, find_capacity_rejections, map_consumed_sequences
 from sequencer.sync.state_sync import SnapshotNeed
 from sequencer.types import effects as out
+from sequencer.types.block import Proposal
 from sequencer.types.item import SignedBundle
 from sequencer.types.primitives import Height, Instant, ValidatorIndex, get_earliest
-from sequencer.types.vote import Proposal, Vote
+from sequencer.types.vote import Vote
 
 MAX_ITEMS_PER_SNAPSHOT = 10_000
 """Items executed since the last snapshot after which the next is saved, whatever the height: a

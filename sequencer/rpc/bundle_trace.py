@@ -14,7 +14,8 @@ from sequencer.execution.vm.interface import LegFailure
 from sequencer.mempool.tables import DroppedTx, DropReason
 from sequencer.types.attestation import ExecutorCertificate
 from sequencer.types.bundle import Bundle
-from sequencer.types.executed import Decision, ExecutionEntry
+from sequencer.types.executed import Decision
+from sequencer.types.leaves import ExecutionEntry
 from sequencer.types.outcome import ItemResult, Reason, Status
 from sequencer.types.primitives import Digest, Height
 

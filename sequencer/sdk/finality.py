@@ -12,14 +12,14 @@ from collections import deque
 from dataclasses import dataclass
 
 from sequencer.api.results import BlockResponse
-from sequencer.codec import Fields, decode_untyped
+from sequencer.codec import decode
 from sequencer.crypto.merkle import compute_root
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError, PeerError, VerificationError
 from sequencer.types.commitment import Commitment, CommitmentCertificate
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import ItemKind
-from sequencer.types.leaves import encode_namespace_entry
+from sequencer.types.leaves import decode_envelope_leaf, encode_namespace_entry
 from sequencer.types.outcome import OutcomeLeaf, Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height
 
@@ -122,14 +122,14 @@ class FinalityTracker:
 
 def _read_commitment(data: bytes) -> Commitment:
     try:
-        return Commitment.from_value(decode_untyped(data, "commitment"), "commitment")
+        return decode(data, Commitment, "commitment")
     except DecodeError as error:
         raise VerificationError(f"chain: {error}") from None
 
 
 def _read_certificate(data: bytes) -> CommitmentCertificate:
     try:
-        return CommitmentCertificate.from_value(decode_untyped(data, "certificate"), "certificate")
+        return decode(data, CommitmentCertificate, "certificate")
     except DecodeError as error:
         raise VerificationError(f"certificate: {error}") from None
 

@@ -26,7 +26,7 @@ from sequencer.simulation.runtime.scheduler import MILLISECOND, SECOND, Schedule
 from sequencer.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 from sequencer.simulation.runtime.store import StoreRecord
 from sequencer.types.batch import Batch
-from sequencer.types.block import FinalizedBlock
+from sequencer.types.block import FinalizedBlock, Proposal
 from sequencer.types.bundle import Bundle, Leg, Operation
 from sequencer.types.genesis import Genesis, GenesisValidator, HostAddress, Rollup, RollupKind
 from sequencer.types.item import CheckedItem, SignedBundle, check_item
@@ -34,7 +34,6 @@ from sequencer.types.parameters import MAX_COMMITTEE_SIZE, Parameters
 from sequencer.types.peer_messages import PeerMessage, encode_message
 from sequencer.types.primitives import Digest
 from sequencer.types.recovery import VoteRecord
-from sequencer.types.vote import Proposal
 
 REGIONS = (
     "Dallas",

@@ -20,6 +20,7 @@ from sequencer.simulation.runtime.node import SimulatedNode
 from sequencer.simulation.runtime.scheduler import MILLISECOND, SECOND
 from sequencer.simulation.simulator import Simulation
 from sequencer.types.batch import Batch, BatchHeader, compute_payload_hash, encode_payload
+from sequencer.types.block import Proposal
 from sequencer.types.bundle import Bundle, Leg, Operation
 from sequencer.types.effects import PersistVote
 from sequencer.types.evidence import SignedDigest
@@ -39,8 +40,8 @@ from sequencer.types.peer_messages import (
 )
 from sequencer.types.primitives import Digest
 from sequencer.types.recovery import RecordKind, VoteRecord
-from sequencer.types.signing import SignatureKind, compute_signing_bytes
-from sequencer.types.vote import Certificate, Proposal, Vote, VoteKind
+from sequencer.types.signing import SignatureKind, compute_signing_bytes, encode_signers
+from sequencer.types.vote import Certificate, Vote, VoteKind
 
 Intercept = Callable[[int, int, PeerMessage], int | None]
 """Maps (source, target, message) to a delay in microseconds, `LOST`, or None for the normal delay."""
@@ -256,7 +257,7 @@ def late_notarization(harness: ScenarioHarness) -> bool:
     message = compute_signing_bytes(harness.simulation.genesis.chain_id, 0, SignatureKind.NOTARIZE, 3, digest)
     signers = [peer.config.signer for peer in harness.nodes[1:]]
     signatures = tuple(signer.sign(message) for signer in signers if signer is not None)
-    harness.nodes[0].on_message(1, Certificate(VoteKind.NOTARIZE, 0, 3, digest, (1, 2, 3), signatures))
+    harness.nodes[0].on_message(1, Certificate(VoteKind.NOTARIZE, 0, 3, digest, encode_signers((1, 2, 3)), signatures))
     harness.advance(1)
     return not harness.has_logged(0, RecordKind.FINALIZE, 3)
 

@@ -16,14 +16,14 @@ from sequencer.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.simulation.runtime.scheduler import Scheduler
 from sequencer.simulation.runtime.store import StoreRecord
 from sequencer.types.batch import Batch
-from sequencer.types.block import FinalizedBlock
+from sequencer.types.block import FinalizedBlock, Proposal
 from sequencer.types.commitment import CommitmentCertificate, CommitmentVote
 from sequencer.types.effects import RespondToSubmission, SubmissionStatus
 from sequencer.types.evidence import Evidence, SignedDigest
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.peer_messages import MESSAGE_NUMBERS, EvidenceMessage, Hello, PeerMessage
 from sequencer.types.recovery import VoteRecord
-from sequencer.types.vote import Certificate, Proposal, Vote
+from sequencer.types.vote import Certificate, Vote
 
 LAST_ACTIONS = 50
 """The number of actions that a failure report shows."""

@@ -26,12 +26,13 @@ from sequencer.simulation.options import SIMULATION_PARAMETERS, SimulationOption
 from sequencer.simulation.runtime.network import LOST
 from sequencer.simulation.runtime.scheduler import MILLISECOND, SECOND
 from sequencer.simulation.simulator import Simulation
+from sequencer.types.block import Proposal
 from sequencer.types.effects import Broadcast, Effect, Send
 from sequencer.types.events import Event, MessageReceived
 from sequencer.types.parameters import Parameters
 from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.primitives import ValidatorIndex
-from sequencer.types.vote import Certificate, Proposal, Vote, VoteKind
+from sequencer.types.vote import Certificate, Vote, VoteKind
 
 FIRST, SECOND_TWIN, BOTH = 1, 2, 3
 """Which of the two replicas of a key a correct validator is with, as a set of bits."""

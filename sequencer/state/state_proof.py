@@ -6,15 +6,14 @@ needs nothing but the genesis. Namespace 0 is the system state: sequences, depos
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
-from sequencer.codec import U32_MAX, Fields, decode_untyped, encode
+from sequencer.codec import WireStruct, decode, encode
 from sequencer.errors import VerificationError
 from sequencer.state.tree_proof import TreeProof
-from sequencer.types.bundle import read_key, read_state_value
-from sequencer.types.executed import ExecutionEntry
-from sequencer.types.primitives import Digest, RollupId, StateValue
-from sequencer.types.receipt import MAX_PROOF_FILE_BYTES, CertifiedChain, MerklePath, read_proof_file
+from sequencer.types.bundle import StateKey, StoredValue
+from sequencer.types.commitment import CertifiedChain
+from sequencer.types.leaves import ExecutionEntry, MerklePath
+from sequencer.types.primitives import Digest, Height, RollupId
+from sequencer.types.proofs import MAX_PROOF_FILE_BYTES, ProofFile
 
 STATE_PROOF_FORMAT = "ssq-state-1"
 
@@ -34,7 +33,7 @@ class KeyProof(WireStruct, frozen=True):
 
     def to_bytes(self) -> bytes:
         """Return the canonical bytes."""
-        return encode(self.to_value())
+        return encode(self)
 
     @classmethod
     def from_bytes(cls, data: bytes) -> KeyProof:

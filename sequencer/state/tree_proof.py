@@ -8,10 +8,12 @@ the path from the key, so a proof cannot lead elsewhere.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from itertools import pairwise
+from typing import Annotated
 
-from sequencer.codec import MAX_ARRAY_LENGTH, U16_MAX, Fields, read_digest
+from msgspec import Meta
+
+from sequencer.codec import MAX_ARRAY_LENGTH, U16, WireStruct
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.errors import DecodeError, VerificationError
 from sequencer.state.state_tree import (
@@ -24,7 +26,7 @@ from sequencer.state.state_tree import (
     compute_bucket_digest,
     compute_key_path,
 )
-from sequencer.types.bundle import read_key, read_state_value
+from sequencer.types.bundle import StateKey, StoredValue
 from sequencer.types.primitives import Digest, StateValue
 
 
@@ -92,5 +94,3 @@ def _climb(level: TreeLevel, own: int, digest: Digest) -> Digest:
     children = [next(siblings) if level.bitmap >> index & 1 else ZERO_DIGEST for index in range(BRANCH_WIDTH)]
     children[own] = digest
     return compute_branch_digest(children)
-
-

@@ -163,7 +163,7 @@ class BlockStore:
         if digest in self._waiting_batches or self.index.has_batch(digest):
             return
         self._waiting_batches.add(digest)
-        self._append(FrameKind.BATCH, encode(batch.to_value()), batch)
+        self._append(FrameKind.BATCH, encode(batch), batch)
 
     def unindex_corrupt_batches(self, digests: tuple[Digest, ...]) -> None:
         """Forget where those of the batches stand that are damaged there, so that they are taken in again."""
@@ -188,7 +188,7 @@ class BlockStore:
 
     def append_certificate(self, certificate: CommitmentCertificate) -> None:
         """Take in the certificate of a commitment."""
-        self._append(FrameKind.COMMITMENT_CERTIFICATE, encode(certificate.to_value()), certificate)
+        self._append(FrameKind.COMMITMENT_CERTIFICATE, encode(certificate), certificate)
 
     def _append(self, kind: FrameKind, body: bytes, value: StoredValue) -> None:
         self._waiting.append((value, self._writer.append(encode_frame(kind, body))))

@@ -10,28 +10,30 @@ from __future__ import annotations
 
 import enum
 import struct
-from collections.abc import Iterator, Sequence
-from functools import partial
-from typing import NamedTuple, TypeVar
+from collections.abc import Iterator
+from typing import Annotated, NamedTuple, TypeAlias, TypeVar
 from zlib import crc32
 
-from sequencer.codec import U8_MAX, U32_MAX, Fields, decode_untyped, encode, read_digest
+from msgspec import Meta
+
+from sequencer.codec import (
+    CHUNK_LENGTH,
+    U64,
+    WireStruct,
+    decode,
+    encode,
+    join_chunks,
+    split_chunks,
+)
 from sequencer.errors import DecodeError
-from sequencer.types.attestation import Verdict
 from sequencer.types.batch import Batch
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.commitment import Commitment, CommitmentCertificate
-from sequencer.types.executed import (
-    Decision,
-    ExecutedBlock,
-    ExecutionEntry,
-    NamespaceList,
-    RollupVerdict,
-    VerdictSource,
-)
-from sequencer.types.outcome import MAX_REASON_BYTES, ItemResult, OutcomeLeaf, Status
-from sequencer.types.parameters import MAX_ITEM_BYTES, MAX_LEGS
-from sequencer.types.primitives import Digest
+from sequencer.types.executed import Decision, ExecutedBlock, NamespaceList
+from sequencer.types.leaves import ExecutionEntry
+from sequencer.types.outcome import ItemResult, OutcomeLeaf
+from sequencer.types.parameters import MAX_ITEM_BYTES
+from sequencer.types.primitives import Digest, RollupId
 from sequencer.types.recovery import FinalizedMark, RecordKind, VoteRecord
 from sequencer.types.vote import Certificate
 
@@ -151,22 +153,22 @@ def decode_mark(frame: Frame) -> FinalizedMark:
 
 def encode_header(header: BlockHeader) -> bytes:
     """Return the frame of a header that is logged with a vote."""
-    return encode_frame(FrameKind.HEADER, encode(header.to_value()))
+    return encode_frame(FrameKind.HEADER, encode(header))
 
 
 def decode_header(frame: Frame) -> BlockHeader:
     """Read a header; raises `DecodeError`."""
-    return BlockHeader.from_value(decode_untyped(frame.body, "header"), "header")
+    return decode(frame.body, BlockHeader, "header")
 
 
 def encode_certificate(certificate: Certificate) -> bytes:
     """Return the frame of a certificate that is logged with a vote."""
-    return encode_frame(FrameKind.CERTIFICATE, encode(certificate.to_value()))
+    return encode_frame(FrameKind.CERTIFICATE, encode(certificate))
 
 
 def decode_certificate(frame: Frame) -> Certificate:
     """Read a certificate; raises `DecodeError`."""
-    return Certificate.from_value(decode_untyped(frame.body, "certificate"), "certificate")
+    return decode(frame.body, Certificate, "certificate")
 
 
 class LogPosition(NamedTuple):
@@ -199,12 +201,12 @@ def decode_stored_block(body: bytes) -> StoredBlock:
 
 def decode_batch(body: bytes) -> Batch:
     """Read the body of a BATCH frame; raises `DecodeError`."""
-    return Batch.from_value(decode_untyped(body, "batch"), "batch")
+    return decode(body, Batch, "batch")
 
 
 def decode_commitment_certificate(body: bytes) -> CommitmentCertificate:
     """Read the body of a COMMITMENT_CERTIFICATE frame; raises `DecodeError`."""
-    return CommitmentCertificate.from_value(decode_untyped(body, "certificate"), "certificate")
+    return decode(body, CommitmentCertificate, "certificate")
 
 
 _T = TypeVar("_T")

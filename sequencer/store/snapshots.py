@@ -15,18 +15,19 @@ from collections import Counter
 from functools import partial
 from io import BufferedReader
 from pathlib import Path
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
-from sequencer.codec import Fields, decode_untyped, encode, read_digest
+from msgspec import Meta
+
+from sequencer.codec import U64, decode, encode
 from sequencer.crypto.hashing import DIGEST_BYTES
 from sequencer.errors import DecodeError
 from sequencer.store.block_reader import BlockReader
 from sequencer.store.disk import Disk, remove_file, try_read, wrap_os_errors
 from sequencer.store.encoding import FRAME_OVERHEAD_BYTES, MAX_FRAME_BODY_BYTES, FrameKind, encode_frame, read_frame
 from sequencer.types.block import BlockHeader
-from sequencer.types.commitment import Commitment
+from sequencer.types.commitment import MAX_CHAIN_LENGTH, CertifiedChain, Commitment
 from sequencer.types.primitives import Height
-from sequencer.types.receipt import MAX_CHAIN_LENGTH, CertifiedChain
 from sequencer.types.snapshot import (
     MAX_SNAPSHOT_CHUNKS,
     SNAPSHOT_CHUNK_BYTES,
@@ -87,7 +88,7 @@ class SnapshotStore:
         being fetched.
         """
         head = SnapshotMetadata(header, commitment, len(state), compute_chunk_digests(state))
-        body = encode((header.to_value(), commitment.to_value(), head.size, head.chunks))
+        body = encode((header, commitment, head.size, head.chunks))
         self._disk.replace(self._get_path(header.height), encode_frame(FrameKind.SNAPSHOT_HEAD, body) + state)
         heads: dict[Height, SnapshotMetadata | None] = {**self._metadata, header.height: head}
         heights = sorted(heads)

@@ -134,7 +134,9 @@ def attestation_from_fields(kind: int, fields: tuple[object, ...], path: str) ->
 
 def compute_attestation_signing_bytes(chain_id: Digest, attestation: Attestation) -> bytes:
     """Return the 85 bytes that an executor signs (G2, A9)."""
-    return compute_signing_bytes(chain_id, EXECUTOR_EPOCH, SignatureKind.EXECUTOR, attestation.number, attestation.digest)
+    return compute_signing_bytes(
+        chain_id, EXECUTOR_EPOCH, SignatureKind.EXECUTOR, attestation.number, attestation.digest
+    )
 
 
 class ExecutorVote(WireStruct, frozen=True):

@@ -20,7 +20,9 @@ from sequencer.types.primitives import Digest, Epoch, Signature, ValidatorIndex
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 
 Payload: TypeAlias = Annotated[bytes, Meta(max_length=MAX_BATCH_PAYLOAD_BYTES)]
-_Items: TypeAlias = Annotated[tuple[Annotated[bytes, Meta(max_length=MAX_ITEM_BYTES)], ...], Meta(max_length=MAX_BATCH_ITEMS)]
+_Items: TypeAlias = Annotated[
+    tuple[Annotated[bytes, Meta(max_length=MAX_ITEM_BYTES)], ...], Meta(max_length=MAX_BATCH_ITEMS)
+]
 
 
 class BatchHeader(WireStruct, frozen=True, dict=True):

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
 
 from msgspec import Meta, structs
 
-from sequencer.codec import U32_MAX, U64_MAX, U64, WireStruct, convert, encode
+from sequencer.codec import U32_MAX, U64, U64_MAX, WireStruct, convert, encode
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.errors import DecodeError
 from sequencer.types.leaves import LegIndex, encode_leg_leaf
@@ -249,7 +249,9 @@ class Bundle(WireStruct, frozen=True, dict=True):
     @cached_property
     def inputs(self) -> dict[RollupId, tuple[tuple[int, str], ...]]:
         """For each rollup, the sorted (leg, name) of the outputs that it consumes from other rollups (A15)."""
-        return _group((consumer, ref) for consumer, ref in self._iterate_references() if self.legs[ref.leg].rollup != consumer)
+        return _group(
+            (consumer, ref) for consumer, ref in self._iterate_references() if self.legs[ref.leg].rollup != consumer
+        )
 
     @cached_property
     def exports(self) -> dict[RollupId, tuple[tuple[int, str], ...]]:

@@ -19,7 +19,14 @@ from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError, PeerError, VerificationError
 from sequencer.types.committee import Committee
 from sequencer.types.primitives import Digest, Epoch, Height, Signature, ValidatorIndex
-from sequencer.types.signing import QuorumSignatures, SignatureKind, SignerBitmap, compute_signing_bytes, decode_signers, verify_signer_set
+from sequencer.types.signing import (
+    QuorumSignatures,
+    SignatureKind,
+    SignerBitmap,
+    compute_signing_bytes,
+    decode_signers,
+    verify_signer_set,
+)
 
 MAX_CHAIN_LENGTH = 4_096
 

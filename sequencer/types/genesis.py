@@ -170,7 +170,9 @@ class Genesis(WireStruct, frozen=True, dict=True):
         # Receivers would never accept a batch that exceeds its lane's share of memory (L3).
         limit = MAX_LANES_MEMORY_BYTES // len(self.validators) - BATCH_OVERHEAD_BYTES
         if self.parameters.max_batch_bytes > limit:
-            raise DecodeError("parameters.max_batch_bytes", f"must be at most {limit} with {len(self.validators)} validators")
+            raise DecodeError(
+                "parameters.max_batch_bytes", f"must be at most {limit} with {len(self.validators)} validators"
+            )
 
     def verify(self) -> None:
         """Raise `DecodeError` if a node would reject this locally constructed genesis."""

@@ -18,7 +18,14 @@ from sequencer.codec import U64, WireStruct, convert, decode, decode_untyped, en
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError
-from sequencer.types.attestation import AttestationKind, ExecutorBitmap, ExecutorCertificate, ExecutorSignatures, attestation_from_fields, compute_attestation_signing_bytes
+from sequencer.types.attestation import (
+    AttestationKind,
+    ExecutorBitmap,
+    ExecutorCertificate,
+    ExecutorSignatures,
+    attestation_from_fields,
+    compute_attestation_signing_bytes,
+)
 from sequencer.types.bundle import Bundle
 from sequencer.types.bundle_checks import check_bundle
 from sequencer.types.cross_rollup import DELIVER_KIND, MessageDelivery

@@ -8,7 +8,7 @@ from typing import Annotated, NamedTuple, TypeAlias
 
 from msgspec import Meta
 
-from sequencer.codec import U32, U64, WireStruct, encode
+from sequencer.codec import MAX_STRING_BYTES, U32, U64, WireStruct, encode
 from sequencer.errors import DecodeError
 from sequencer.types.primitives import Digest
 

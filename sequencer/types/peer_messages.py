@@ -193,7 +193,27 @@ class EvidenceMessage:
 
 
 PeerMessage: TypeAlias = (
-    Hello | Have | Proposal | Vote | Certificate | GetBlockHeaders | GetCertificates | BlockHeaders | CommitmentVote | CommitmentCertificate | Batch | GetBatches | Batches | SyncRequest | SyncResponse | GetSnapshot | SnapshotOffer | GetSnapshotChunk | SnapshotChunk | EvidenceMessage | SignedDigest
+    Hello
+    | Have
+    | Proposal
+    | Vote
+    | Certificate
+    | GetBlockHeaders
+    | GetCertificates
+    | BlockHeaders
+    | CommitmentVote
+    | CommitmentCertificate
+    | Batch
+    | GetBatches
+    | Batches
+    | SyncRequest
+    | SyncResponse
+    | GetSnapshot
+    | SnapshotOffer
+    | GetSnapshotChunk
+    | SnapshotChunk
+    | EvidenceMessage
+    | SignedDigest
 )
 
 MESSAGE_TYPES: tuple[tuple[int, type, Channel], ...] = (
@@ -219,7 +239,9 @@ MESSAGE_TYPES: tuple[tuple[int, type, Channel], ...] = (
     (21, SignedDigest, Channel.VOTES),
     (22, GetCertificates, Channel.VOTES),
 )
-FIXED_SIZE_TYPES = frozenset([GetBlockHeaders, GetCertificates, GetBatches, SyncRequest, GetSnapshot, GetSnapshotChunk, CommitmentVote])
+FIXED_SIZE_TYPES = frozenset(
+    [GetBlockHeaders, GetCertificates, GetBatches, SyncRequest, GetSnapshot, GetSnapshotChunk, CommitmentVote]
+)
 """Messages without lists. Untrusted peers may send some of them, so they get a tight size limit before decoding."""
 
 MESSAGE_NUMBERS = {kind: number for number, kind, _ in MESSAGE_TYPES}

@@ -7,7 +7,7 @@ legs that address it. Every field is hashed or compared during verification, so 
 
 from __future__ import annotations
 
-from typing import Annotated, TypeAlias, Self
+from typing import Annotated, Self, TypeAlias
 
 from msgspec import Meta
 
@@ -163,7 +163,9 @@ class MessageProof(ProofFile, frozen=True, tag=MESSAGE_FORMAT):
         if outbox_root is None:
             return None
         roots = (self.state_root, self.receipt_root, outbox_root)
-        return self.entry_path.compute_root(ExecutionEntry(self.message.source, self.resolved_height, *roots).to_bytes())
+        return self.entry_path.compute_root(
+            ExecutionEntry(self.message.source, self.resolved_height, *roots).to_bytes()
+        )
 
 
 class _CertificateFile(ProofFile, frozen=True, tag=CERTIFICATE_FORMAT):
@@ -174,7 +176,9 @@ class _CertificateFile(ProofFile, frozen=True, tag=CERTIFICATE_FORMAT):
 
 def encode_certificate_file(certificate: ExecutorCertificate) -> bytes:
     """Return an executor certificate as a file. It needs no chain, because the genesis lists the executors (A9)."""
-    return encode(_CertificateFile(certificate.attestation, encode_signers(certificate.signers), certificate.signatures))
+    return encode(
+        _CertificateFile(certificate.attestation, encode_signers(certificate.signers), certificate.signatures)
+    )
 
 
 def decode_certificate_file(data: bytes) -> ExecutorCertificate:

@@ -6,11 +6,12 @@ import enum
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from sequencer.codec import WireStruct
 from sequencer.types.batch import Batch
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.commitment import CommitmentCertificate
 from sequencer.types.evidence import Evidence
-from sequencer.types.primitives import Digest, Epoch, Height, Position, ValidatorIndex
+from sequencer.types.primitives import Digest, Epoch, Height, Position, ValidatorIndex, View
 from sequencer.types.vote import Certificate
 
 

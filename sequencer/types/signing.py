@@ -91,4 +91,6 @@ def verify_signer_set(
         raise PeerError(f"certificate has power {power}, but a quorum needs {needed}", check="certificate.quorum")
     for signer, signature in zip(signers, signatures, strict=True):
         if not verifier(committee.validators[signer].public_key, message, signature):
-            raise PeerError(f"certificate has an invalid signature from validator {signer}", check="certificate.signature")
+            raise PeerError(
+                f"certificate has an invalid signature from validator {signer}", check="certificate.signature"
+            )

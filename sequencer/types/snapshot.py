@@ -52,7 +52,9 @@ class SnapshotManifest(WireStruct, frozen=True):
         """Raise `PeerError` unless the manifest is consistent and its commitment is certified."""
         name = f"snapshot {self.height}"
         if len(self.chunks) != count_chunks(self.size):
-            raise PeerError(f"{name} has {len(self.chunks)} chunk hashes for {self.size} bytes", check="snapshot.chunks")
+            raise PeerError(
+                f"{name} has {len(self.chunks)} chunk hashes for {self.size} bytes", check="snapshot.chunks"
+            )
         if (self.header.epoch, len(self.header.cut)) != (committee.epoch, committee.size):
             raise PeerError(f"{name} belongs to another committee", check="snapshot.committee")
         if (self.commitment.height, self.commitment.block_digest) != (self.height, self.header.digest):

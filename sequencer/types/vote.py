@@ -16,7 +16,14 @@ from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError
 from sequencer.types.committee import Committee
 from sequencer.types.primitives import Digest, Epoch, Signature, ValidatorIndex, View
-from sequencer.types.signing import QuorumSignatures, SignatureKind, SignerBitmap, compute_signing_bytes, decode_signers, verify_signer_set
+from sequencer.types.signing import (
+    QuorumSignatures,
+    SignatureKind,
+    SignerBitmap,
+    compute_signing_bytes,
+    decode_signers,
+    verify_signer_set,
+)
 
 
 class VoteKind(enum.IntEnum):

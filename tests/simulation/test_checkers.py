@@ -30,6 +30,7 @@ from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.peer_messages import PROTOCOL_VERSION, Have, HaveEntry, Hello
 from sequencer.types.primitives import Tip
 from sequencer.types.recovery import RecordKind, VoteRecord
+from sequencer.types.signing import encode_signers
 from sequencer.types.vote import Certificate, Vote, VoteKind
 from tests.support.checkers import CheckerHarness, make_batch
 
@@ -356,7 +357,7 @@ def test_E2_uncertified_checkpoint_is_reported_once_it_is_overdue() -> None:
     commitments.check_end(harness.nodes)
     assert harness.rules == []
     harness.scheduler.run_until(20 * SECOND, 1)
-    harness.nodes[0].store.append(CommitmentCertificate(0, 1, A, (0, 1, 2), (bytes(64),) * 3))
+    harness.nodes[0].store.append(CommitmentCertificate(0, 1, A, encode_signers((0, 1, 2)), (bytes(64),) * 3))
     harness.nodes[0].store.sync()
     commitments.check_end(harness.nodes[:2])
     assert [(violation.rule, violation.node) for violation in harness.history.violations] == [("E2", 1)]
@@ -368,7 +369,7 @@ def test_E2_commitment_certificate_with_invalid_signatures_is_reported() -> None
     for index in range(4):
         scheme.make_signer(f"val{index}")
     history = RunHistory(harness.scheduler, harness.genesis, verifier=scheme.make_verifier())
-    certificate = CommitmentCertificate(0, 1, A, (0, 1, 2), (bytes(64),) * 3)
+    certificate = CommitmentCertificate(0, 1, A, encode_signers((0, 1, 2)), (bytes(64),) * 3)
     CommitmentChecker(history).on_certified(harness.nodes[0], certificate)
     assert {violation.rule for violation in history.violations} == {"E2"}
 
@@ -450,7 +451,7 @@ def test_C2_repeated_forgery_is_reported_unless_it_caused_a_ban() -> None:
     for view in range(MAX_FORGED):
         bans.check_end()
         assert harness.rules == []
-        forged = Certificate(VoteKind.NULLIFY, 0, view, A, (3,), (bytes(64),))
+        forged = Certificate(VoteKind.NULLIFY, 0, view, A, encode_signers((3,)), (bytes(64),))
         harness.observers.on_received(harness.nodes[0], 3, forged)
     bans.check_end()
     assert harness.rules == ["C2"]

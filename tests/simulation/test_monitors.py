@@ -18,15 +18,15 @@ from sequencer.simulation.faults.fault import HEAL_US
 from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.runner import run_seed
 from sequencer.simulation.runtime.node import SimulatedNode
-from sequencer.types.block import FinalizedBlock
+from sequencer.types.block import FinalizedBlock, Proposal
 from sequencer.types.effects import Broadcast, Effect, InstallSnapshot, Send
 from sequencer.types.events import Event, MessageReceived, PeerDisconnected, SnapshotInstalled, TimerFired
 from sequencer.types.peer_messages import MAX_SYNC_BLOCKS, PeerMessage, SyncRequest, SyncResponse
 from sequencer.types.primitives import Digest, View
 from sequencer.types.recovery import EMPTY_RECOVERY
-from sequencer.types.signing import SignatureKind, compute_signing_bytes
+from sequencer.types.signing import SignatureKind, compute_signing_bytes, encode_signers
 from sequencer.types.snapshot import SnapshotManifest
-from sequencer.types.vote import Certificate, Proposal, Vote, VoteKind
+from sequencer.types.vote import Certificate, Vote, VoteKind
 from tests.support.checkers import CheckerHarness
 
 A = bytes([1]) * 32
@@ -66,7 +66,7 @@ def certify(harness: CheckerHarness, kind: VoteKind, view: View, digest: Digest 
     for node in harness.nodes[:3]:
         assert node.config.signer is not None
         signatures.append(node.config.signer.sign(message))
-    return Certificate(kind, 0, view, digest, (0, 1, 2), tuple(signatures))
+    return Certificate(kind, 0, view, digest, encode_signers((0, 1, 2)), tuple(signatures))
 
 
 def make_finalize(view: View) -> Vote:
@@ -93,7 +93,7 @@ def send_request(harness: CheckerHarness, peer: int) -> None:
 
 def nullify(harness: CheckerHarness, view: int) -> None:
     """Have validator 0 nullify a view that it entered through a notarization."""
-    entry = Certificate(VoteKind.NOTARIZE, 0, view - 1, A, (), ())
+    entry = Certificate(VoteKind.NOTARIZE, 0, view - 1, A, encode_signers(()), ())
     vote = Vote(VoteKind.NULLIFY, 0, view, ZERO_DIGEST, bytes(64), entry_certificate=entry)
     harness.observers.on_handled(harness.nodes[0], TimerFired(), (Broadcast(vote),))
 

@@ -8,9 +8,10 @@ from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.runtime.network import LOST
 from sequencer.simulation.runtime.scheduler import SECOND
 from sequencer.simulation.simulator import Simulation
+from sequencer.types.block import Proposal
 from sequencer.types.parameters import Parameters
 from sequencer.types.peer_messages import GetBlockHeaders, PeerMessage
-from sequencer.types.vote import Proposal, Vote, VoteKind
+from sequencer.types.vote import Vote, VoteKind
 
 FAULTY = 3
 

@@ -12,14 +12,14 @@ from sequencer.simulation.runtime.observers import Observers
 from sequencer.simulation.runtime.scheduler import Scheduler
 from sequencer.simulation.runtime.signatures import SimulatedScheme
 from sequencer.types.batch import Batch, BatchHeader, compute_payload_hash
-from sequencer.types.block import BlockHeader
+from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.effects import PersistBatch, PersistVote
 from sequencer.types.genesis import Genesis, GenesisValidator, HostAddress
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Digest, Tip
 from sequencer.types.recovery import RecordKind, VoteRecord
-from sequencer.types.vote import Proposal, Vote, VoteKind
+from sequencer.types.vote import Vote, VoteKind
 
 
 class CheckerHarness:

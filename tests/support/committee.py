@@ -10,14 +10,14 @@ from sequencer.crypto.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer.crypto.signatures import SCHEME
 from sequencer.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 from sequencer.types.batch import Batch, BatchHeader, compute_payload_hash, encode_payload
-from sequencer.types.block import BlockHeader
+from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.commitment import CommitmentCertificate, CommitmentVote
 from sequencer.types.committee import Committee
 from sequencer.types.genesis import Genesis, GenesisValidator, HostAddress, Rollup, RollupKind
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Cut, Digest, Instant, Tip
-from sequencer.types.signing import SignatureKind, compute_signing_bytes
-from sequencer.types.vote import Certificate, Proposal, Vote, VoteKind
+from sequencer.types.signing import SignatureKind, compute_signing_bytes, encode_signers
+from sequencer.types.vote import Certificate, Vote, VoteKind
 
 TOKEN_SCHEME = SimulatedScheme()
 VERIFY = TOKEN_SCHEME.make_verifier()
@@ -99,7 +99,7 @@ class SigningCommittee:
         self, kind: VoteKind, view: int, digest: Digest = ZERO_DIGEST, signers: Sequence[int] = (0, 1, 2)
     ) -> Certificate:
         signatures = tuple(self.sign(index, SignatureKind(kind), view, digest) for index in signers)
-        return Certificate(kind, 0, view, digest, tuple(signers), signatures)
+        return Certificate(kind, 0, view, digest, encode_signers(signers), signatures)
 
     def child(
         self, parent: BlockHeader, view: int | None = None, cut: Cut | None = None, step_ms: int = 40
@@ -142,7 +142,7 @@ class SigningCommittee:
         self, height: int, digest: Digest, signers: Sequence[int] = (0, 1, 2)
     ) -> CommitmentCertificate:
         signatures = tuple(self.sign(index, SignatureKind.COMMITMENT, height, digest) for index in signers)
-        return CommitmentCertificate(0, height, digest, tuple(signers), signatures)
+        return CommitmentCertificate(0, height, digest, encode_signers(signers), signatures)
 
 
 def tip(batch: Batch) -> Tip:

@@ -10,7 +10,7 @@ from sequencer.consensus.finality import Anchor
 from sequencer.consensus.vote_signer import VoteSigner
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.crypto.signatures import verify_ed25519
-from sequencer.types.block import BlockHeader
+from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.effects import Broadcast, Effect, PersistVote, Send
 from sequencer.types.primitives import (
     Cut,
@@ -24,8 +24,8 @@ from sequencer.types.primitives import (
     View,
 )
 from sequencer.types.recovery import RecordKind, VoteRecord
-from sequencer.types.signing import SignatureKind, compute_signing_bytes
-from sequencer.types.vote import Certificate, Proposal, Vote, VoteKind
+from sequencer.types.signing import SignatureKind, compute_signing_bytes, encode_signers
+from sequencer.types.vote import Certificate, Vote, VoteKind
 from tests.support.execution import GENESIS, VALIDATORS
 
 CHAIN, COMMITTEE, PARAMETERS, ROOT = GENESIS.chain_id, GENESIS.committee, GENESIS.parameters, GENESIS.header
@@ -83,13 +83,15 @@ def certify(
 ) -> Certificate:
     """Return what these validators' votes make."""
     signatures = tuple(sign_vote(signer, kind, view, digest).signature for signer in signers)
-    return Certificate(kind, 0, view, digest, tuple(signers), signatures)
+    return Certificate(kind, 0, view, digest, encode_signers(signers), signatures)
 
 
 def certify_votes(kind: VoteKind, view: View, digest: Digest, votes: Mapping[ValidatorIndex, Vote]) -> Certificate:
     """Return the certificate that these votes make."""
     signers = tuple(sorted(votes))
-    return Certificate(kind, 0, view, digest, signers, tuple(votes[signer].signature for signer in signers))
+    return Certificate(
+        kind, 0, view, digest, encode_signers(signers), tuple(votes[signer].signature for signer in signers)
+    )
 
 
 def propose(header: BlockHeader, *justification: Certificate, signer: ValidatorIndex | None = None) -> Proposal:

@@ -14,13 +14,13 @@ from dataclasses import dataclass, field
 
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import PeerError, VerificationError
-from sequencer.types.block import BlockHeader
+from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.effects import Broadcast, Effect, PersistVote, RaiseAlarm, Send
 from sequencer.types.evidence import EvidenceKind, SignedDigest
 from sequencer.types.peer_messages import BlockHeaders, GetBlockHeaders, PeerMessage
 from sequencer.types.primitives import Digest, View
 from sequencer.types.recovery import VoteRecord
-from sequencer.types.vote import Certificate, Proposal, Vote, VoteKind
+from sequencer.types.vote import Certificate, Vote, VoteKind
 from tests.support.consensus import (
     COMMITTEE,
     FINALIZE,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from sequencer.codec import convert
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.crypto.signatures import SCHEME, Ed25519Signer
 from sequencer.execution.engine.engine import ExecutionEngine
@@ -17,7 +18,7 @@ from sequencer.types.genesis import Genesis, GenesisValidator, HostAddress, Roll
 from sequencer.types.item import CheckedItem, SignedBundle, check_item
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Address, Digest, Signature, StateValue
-from sequencer.types.signing import SignatureKind, compute_signing_bytes
+from sequencer.types.signing import SignatureKind, compute_signing_bytes, encode_signers
 
 ALPHA, BETA, GAMMA = 1, 2, 3
 """Rollups with the machines transfer, amm and key_value."""
@@ -106,7 +107,7 @@ def get_message_id(bundle: Bundle, operation: int = 0) -> Digest:
     leg = bundle.legs[0]
     destination, asset, to, amount = leg.operations[operation].arguments
     value = (leg.rollup, destination, asset, leg.signer, to, amount, bundle.id, 0, operation)
-    return CrossRollupMessage.from_value(value, "message").id
+    return convert(value, CrossRollupMessage, "message").id
 
 
 def set_key(key: str, value: int | bytes = 1) -> Operation:
@@ -120,7 +121,7 @@ def sign_certificate(
     """Return the certificate that these validators sign, with real Ed25519 signatures."""
     message = compute_signing_bytes(genesis.chain_id, 0, SignatureKind.COMMITMENT, commitment.height, commitment.digest)
     signatures = tuple(VALIDATORS[index].sign(message) for index in signers)
-    return CommitmentCertificate(0, commitment.height, commitment.digest, tuple(signers), signatures)
+    return CommitmentCertificate(0, commitment.height, commitment.digest, encode_signers(signers), signatures)
 
 
 @dataclass

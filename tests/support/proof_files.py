@@ -15,10 +15,10 @@ from sequencer.types.bundle import AtLeast
 from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.genesis import Genesis
+from sequencer.types.leaves import MerklePath
 from sequencer.types.outcome import OutcomeLeaf, Reason, Rejection, Status
 from sequencer.types.primitives import Digest
 from sequencer.types.proofs import encode_certificate_file
-from sequencer.types.receipt import MerklePath
 from tests.support.execution import (
     ALICE,
     ALPHA,

@@ -36,7 +36,7 @@ from sequencer.types.item import CheckedItem, SignedBundle, check_items, compute
 from sequencer.types.outcome import Reason, Rejection, Status
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import StateValue
-from sequencer.types.signing import SignatureKind, compute_signing_bytes
+from sequencer.types.signing import SignatureKind, compute_signing_bytes, encode_signers
 
 GENESIS_TIME_MS = 1_780_000_000_000
 BLOCK_INTERVAL_MS = 200
@@ -351,4 +351,6 @@ def sign_commitment(genesis: Genesis, commitment: Commitment, signers: Sequence[
         genesis.chain_id, commitment.epoch, SignatureKind.COMMITMENT, commitment.height, commitment.digest
     )
     signatures = tuple(VALIDATORS[index].sign(message) for index in signers)
-    return CommitmentCertificate(commitment.epoch, commitment.height, commitment.digest, tuple(signers), signatures)
+    return CommitmentCertificate(
+        commitment.epoch, commitment.height, commitment.digest, encode_signers(signers), signatures
+    )

@@ -7,9 +7,9 @@ from dataclasses import replace
 
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.types.block import BlockHeader
-from sequencer.types.commitment import Commitment
+from sequencer.types.commitment import CertifiedChain, Commitment
 from sequencer.types.primitives import Digest
-from sequencer.types.receipt import CertifiedChain
+from sequencer.types.signing import encode_signers
 from sequencer.types.snapshot import SnapshotManifest, compute_chunk_digests
 from tests.support.committee import SigningCommittee, name_digest
 
@@ -37,7 +37,7 @@ def make_chain(
     certificate = group.commitment_certificate(height, digest)
     if signers is not None:
         signatures = tuple(group.commitment_vote(signer, height, digest).signature for signer in signers)
-        certificate = replace(certificate, signers=tuple(signers), signatures=signatures)
+        certificate = replace(certificate, signer_bitmap=encode_signers(signers), signatures=signatures)
     return CertifiedChain(tuple(commitments), certificate)
 
 

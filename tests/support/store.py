@@ -13,10 +13,12 @@ from sequencer.types.batch import Batch, BatchHeader, compute_payload_hash, enco
 from sequencer.types.block import BlockHeader, FinalizedBlock, make_genesis_header
 from sequencer.types.commitment import Commitment, CommitmentCertificate
 from sequencer.types.effects import SaveSnapshot
-from sequencer.types.executed import ExecutedBlock, ExecutionEntry, NamespaceList
+from sequencer.types.executed import ExecutedBlock, NamespaceList
+from sequencer.types.leaves import ExecutionEntry
 from sequencer.types.outcome import ItemResult, OutcomeLeaf, Status
 from sequencer.types.primitives import Digest, Tip
 from sequencer.types.recovery import RecordKind, VoteRecord
+from sequencer.types.signing import encode_signers
 from sequencer.types.vote import Certificate, VoteKind
 
 CHAIN_ID = bytes([7]) * 32
@@ -57,7 +59,9 @@ class ChainBuilder:
         cut = (Tip(height, batch.digest), parent.cut[1])
         view = parent.view + 2
         self.header = BlockHeader(0, view, height, parent.view, parent.digest, parent.time_ms + 1, 0, cut)
-        certificate = Certificate(VoteKind.FINALIZE, 0, view, self.header.digest, (0, 1), (bytes(64),) * 2)
+        certificate = Certificate(
+            VoteKind.FINALIZE, 0, view, self.header.digest, encode_signers((0, 1)), (bytes(64),) * 2
+        )
         return FinalizedBlock(self.header, certificate if is_finalized else None, (batch,))
 
 
@@ -85,7 +89,7 @@ def make_snapshot(block: FinalizedBlock, state: bytes = b"state") -> SaveSnapsho
 
 
 def make_commitment_certificate(height: int) -> CommitmentCertificate:
-    return CommitmentCertificate(0, height, make_digest(height), (0, 1), (bytes(64),) * 2)
+    return CommitmentCertificate(0, height, make_digest(height), encode_signers((0, 1)), (bytes(64),) * 2)
 
 
 class FlakySync:

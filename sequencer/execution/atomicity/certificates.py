@@ -19,7 +19,7 @@ from sequencer.execution.messaging.deliveries import record_outbox_root
 from sequencer.state.journal import Journal
 from sequencer.types.attestation import Attestation, HeartbeatAttestation, RootAttestation, VerdictAttestation
 from sequencer.types.bundle import Bundle
-from sequencer.types.executed import ExecutionEntry
+from sequencer.types.leaves import ExecutionEntry
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.primitives import Height
 

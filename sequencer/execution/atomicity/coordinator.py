@@ -48,8 +48,8 @@ from sequencer.types.attestation import (
 )
 from sequencer.types.bundle import Bundle
 from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
-from sequencer.types.executed import ExecutionEntry
 from sequencer.types.item import CheckedItem, SignedBundle, compute_item_id
+from sequencer.types.leaves import ExecutionEntry
 from sequencer.types.outcome import ItemResult, Rejection, Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Height, RollupId
 

@@ -6,15 +6,25 @@ what a snapshot carries, and are all that a node needs to go on deciding.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from functools import cached_property
-from typing import NamedTuple
+from typing import Annotated, Any, NamedTuple
 
-from sequencer.codec import MAX_ARRAY_LENGTH, U32_MAX, Fields, decode_untyped, encode, read_digest
+from msgspec import Meta, structs
+
+from sequencer.codec import (
+    MAX_ARRAY_LENGTH,
+    U32,
+    U32_MAX,
+    U64,
+    WireStruct,
+    convert,
+    decode,
+    encode,
+)
 from sequencer.codec.stream import MAX_SCALAR_BYTES, ValueStream
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.errors import DecodeError
-from sequencer.types.attestation import AttestationKind, VerdictAttestation, read_statement
+from sequencer.types.attestation import AttestationKind, VerdictAttestation
 from sequencer.types.bundle import Bundle
 from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.outcome import Status
@@ -135,7 +145,7 @@ def read_pending_leaf(stream: ValueStream) -> PendingLeaf:
     bundle, message = stream.read(MAX_ITEM_BYTES), stream.read(MAX_ITEM_BYTES)
     if (bundle is None) == (message is None):
         raise DecodeError("pending.message", "must be there iff there is no bundle")
-    item = CrossRollupMessage.from_value(message, "message") if bundle is None else Bundle.from_value(bundle, "bundle")
+    item = convert(message, CrossRollupMessage, "message") if bundle is None else convert(bundle, Bundle, "bundle")
     fields = [stream.read_raw(MAX_SCALAR_BYTES) for _ in range(5)]
     deadline, status = decode(fields[3], Height, "pending.deadline"), decode(fields[4], Status, "pending.status")
     _check_status(status, "pending.status")

@@ -22,10 +22,10 @@ from sequencer.state.state_tree import StateTree
 from sequencer.types.block import BlockHeader
 from sequencer.types.commitment import Commitment
 from sequencer.types.cross_rollup import MessageDelivery
-from sequencer.types.executed import ExecutionEntry, NamespaceList
+from sequencer.types.executed import NamespaceList
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import CheckedItem, SignedBundle, get_item_kind
-from sequencer.types.leaves import encode_envelope_leaf, encode_namespace_entry, encode_pending_leaf
+from sequencer.types.leaves import ExecutionEntry, encode_envelope_leaf, encode_namespace_entry, encode_pending_leaf
 from sequencer.types.outcome import OutcomeLeaf
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, RollupId
 

@@ -45,9 +45,10 @@ from sequencer.types.block import BlockHeader
 from sequencer.types.bundle import Bundle
 from sequencer.types.commitment import is_checkpoint_block
 from sequencer.types.cross_rollup import MessageDelivery
-from sequencer.types.executed import ExecutedBlock, ExecutionEntry
+from sequencer.types.executed import ExecutedBlock
 from sequencer.types.genesis import Genesis, RollupKind
 from sequencer.types.item import CheckedItem
+from sequencer.types.leaves import ExecutionEntry
 from sequencer.types.outcome import OutcomeLeaf, Rejection
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
 

@@ -21,7 +21,7 @@ from sequencer.state.state_tree import StateTree
 from sequencer.types.block import BlockHeader
 from sequencer.types.bundle import Bundle
 from sequencer.types.commitment import Commitment
-from sequencer.types.executed import ExecutionEntry
+from sequencer.types.leaves import ExecutionEntry
 from sequencer.types.outcome import Rejection, Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId, StateValue
 

@@ -22,10 +22,9 @@ from sequencer.state.tree_proof import prove
 from sequencer.types.block import BlockHeader
 from sequencer.types.bundle import read_key
 from sequencer.types.commitment import Commitment
-from sequencer.types.executed import ExecutionEntry
+from sequencer.types.leaves import ExecutionEntry, MerklePath
 from sequencer.types.outcome import Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId, StateValue
-from sequencer.types.receipt import MerklePath
 
 PROOF_HEIGHTS = 256
 """The number of recent heights that can be queried and proven."""

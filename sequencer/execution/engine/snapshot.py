@@ -12,23 +12,34 @@ are believed only by the node that wrote them.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise
+from typing import Annotated, TypeAlias, TypeVar
 
-from sequencer.codec import MAX_ARRAY_LENGTH, U32_MAX, Fields, decode_untyped, encode, read_digest
+from msgspec import Meta
+
+from sequencer.codec import (
+    CHUNK_LENGTH,
+    MAX_ARRAY_LENGTH,
+    WireStruct,
+    convert,
+    decode,
+    encode,
+    join_chunks,
+    split_chunks,
+)
 from sequencer.errors import DecodeError, StoreError
 from sequencer.execution.atomicity.decisions import DEPENDENCY_HEIGHTS, DecidedHeight
 from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.engine.commitments import compute_exec_root, compute_outcome_root, compute_pending_root
 from sequencer.state.state_tree import StateTree, build_tree
 from sequencer.types.block import BlockHeader
-from sequencer.types.bundle import read_key, read_state_value
+from sequencer.types.bundle import StateKey, StoredValue
 from sequencer.types.commitment import Commitment
-from sequencer.types.executed import ExecutionEntry
 from sequencer.types.genesis import Genesis, RollupKind
+from sequencer.types.leaves import ExecutionEntry
 from sequencer.types.outcome import OutcomeLeaf
-from sequencer.types.primitives import RollupId, StateValue
+from sequencer.types.primitives import Digest, Height, RollupId
 
 SNAPSHOT_FORMAT = "ssq-snapshot-2"
 MAX_NAMESPACES = 257

@@ -11,18 +11,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from sequencer.codec import MAX_ARRAY_LENGTH, encode
+from sequencer.codec import CHUNK_LENGTH, MAX_ARRAY_LENGTH, convert, encode
 from sequencer.codec.stream import MAX_SCALAR_BYTES, ValueStream
 from sequencer.crypto.merkle import RootBuilder
 from sequencer.errors import DecodeError, StoreError
 from sequencer.execution.atomicity.decisions import DEPENDENCY_HEIGHTS
 from sequencer.execution.atomicity.pending_record import read_pending_leaf
 from sequencer.execution.engine.commitments import compute_exec_root, compute_pending_root
-from sequencer.execution.engine.snapshot import CHUNK_LENGTH, MAX_NAMESPACES, SNAPSHOT_FORMAT, read_namespace
+from sequencer.execution.engine.snapshot import MAX_NAMESPACES, SNAPSHOT_FORMAT, read_namespace
 from sequencer.state.state_tree import StateEntry, compute_ordered_root
 from sequencer.types.bundle import MAX_KEY_BYTES, MAX_VALUE_BYTES
 from sequencer.types.commitment import Commitment
-from sequencer.types.executed import ExecutionEntry
+from sequencer.types.leaves import ExecutionEntry
 from sequencer.types.outcome import MAX_REASON_BYTES
 from sequencer.types.primitives import Digest
 
@@ -66,7 +66,7 @@ def _read_newest_digest(stream: ValueStream) -> Digest | None:
     newest: Digest | None = None
     for _ in range(stream.enter_array(DEPENDENCY_HEIGHTS)):
         stream.enter_array(2)
-        commitment = Commitment.from_value(stream.read(MAX_COMMITMENT_BYTES), "commitment")
+        commitment = convert(stream.read(MAX_COMMITMENT_BYTES), Commitment, "commitment")
         outcomes = RootBuilder()
         for _ in _iterate(stream):
             outcomes.append(stream.read_raw(MAX_OUTCOME_BYTES))

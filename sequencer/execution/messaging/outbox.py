@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from pyrsistent import PMap, pmap
 
-from sequencer.codec import decode_untyped
+from sequencer.codec import decode
 from sequencer.crypto.merkle import MerkleTree, compute_root
 from sequencer.execution.messaging.deliveries import (
     SystemReader,
@@ -29,9 +29,9 @@ from sequencer.execution.vm.builtin.context import OUTBOX_PREFIX
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import StateTree, Writes
 from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
+from sequencer.types.leaves import MerklePath
 from sequencer.types.outcome import Rejection
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
-from sequencer.types.receipt import MerklePath
 
 MAX_OUTBOX_VERSIONS = 256
 """The number of recent versions of each outbox against which this node can build proofs."""
@@ -97,7 +97,7 @@ class Outbox:
         _, ids, tree = self._proof_cache
         index = bisect_left(ids, message_id)
         path = MerklePath(index, len(ids), tree.get_path(index))
-        return CrossRollupMessage.from_value(decode_untyped(messages[message_id], "message"), "message"), path
+        return decode(messages[message_id], CrossRollupMessage, "message"), path
 
 
 def _get_leaves(messages: Mapping[Digest, bytes]) -> list[bytes]:

@@ -97,7 +97,7 @@ def make_block_response(record: BlockRecord, genesis: Genesis) -> results.BlockR
         digest=header.digest,
         parent_digest=header.parent_digest,
         time_ms=header.time_ms,
-        header=encode(header.to_value()),
+        header=encode(header),
         commitment=_make_commitment_info(block.commitment),
         is_checkpoint=block.is_checkpoint,
         certificate=make_certificate_info(record.certificate),
@@ -117,14 +117,12 @@ def make_certificate_info(certificate: CommitmentCertificate | None) -> results.
     """Convert a certificate, if there is one, to its API form."""
     if certificate is None:
         return None
-    return results.CertificateInfo(
-        encode(certificate.to_value()), certificate.height, certificate.digest, certificate.signers
-    )
+    return results.CertificateInfo(encode(certificate), certificate.height, certificate.digest, certificate.signers)
 
 
 def _make_commitment_info(commitment: Commitment) -> results.CommitmentInfo:
     return results.CommitmentInfo(
-        bytes=encode(commitment.to_value()),
+        bytes=encode(commitment),
         digest=commitment.digest,
         parent=commitment.parent,
         validators_hash=commitment.validators_hash,

@@ -20,7 +20,7 @@ from sequencer.types.bundle import Bundle
 from sequencer.types.executed import RollupVerdict
 from sequencer.types.genesis import Genesis
 from sequencer.types.outcome import Status
-from sequencer.types.receipt import Receipt
+from sequencer.types.proofs import Receipt
 
 TRACE_UNITS = 8
 """Additional rate-limit units per call, because building a trace reads several blocks."""

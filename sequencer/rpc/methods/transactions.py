@@ -26,7 +26,7 @@ from sequencer.types.effects import SubmissionResult
 from sequencer.types.genesis import Genesis
 from sequencer.types.outcome import Reason, Rejection, Status
 from sequencer.types.primitives import Digest
-from sequencer.types.receipt import Receipt
+from sequencer.types.proofs import Receipt
 
 DECODES_PER_CHECKPOINT = 32
 """Transactions decoded before yielding to other tasks. Consensus runs on the same thread."""

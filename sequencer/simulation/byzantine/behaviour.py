@@ -7,13 +7,13 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, TypeVar
 
 from sequencer.types.batch import Batch, BatchHeader, compute_payload_hash
-from sequencer.types.block import BlockHeader
+from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.effects import Broadcast, Effect
 from sequencer.types.events import Event, MessageReceived
 from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.primitives import Digest, Instant, Position, ValidatorIndex, View
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
-from sequencer.types.vote import Certificate, Proposal, Vote, VoteKind
+from sequencer.types.vote import Certificate, Vote, VoteKind
 
 if TYPE_CHECKING:
     from sequencer.simulation.byzantine.node import ByzantineNode

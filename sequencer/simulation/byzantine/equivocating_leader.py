@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 from sequencer.simulation.byzantine.behaviour import Behaviour, get_own_proposal
+from sequencer.types.block import Proposal
 from sequencer.types.effects import Effect, Send
 from sequencer.types.primitives import ValidatorIndex
-from sequencer.types.vote import Proposal
 
 MAX_VARIANTS = 3
 """Blocks shown in one view, at most."""

@@ -8,12 +8,13 @@ from dataclasses import replace
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.simulation.byzantine.behaviour import Behaviour
 from sequencer.simulation.runtime.scheduler import MILLISECOND
+from sequencer.types.block import Proposal
 from sequencer.types.commitment import CommitmentVote
 from sequencer.types.effects import Broadcast, Effect, StoreCommitmentCertificate
 from sequencer.types.events import Event, MessageReceived
 from sequencer.types.peer_messages import Hello
-from sequencer.types.signing import SignatureKind
-from sequencer.types.vote import Certificate, Proposal, VoteKind
+from sequencer.types.signing import SignatureKind, encode_signers
+from sequencer.types.vote import Certificate, VoteKind
 
 INTERVAL_US = 700 * MILLISECOND
 MAX_TEMPLATES = 32
@@ -68,7 +69,9 @@ class ForgingCertifier(Behaviour):
         ways = (
             later,
             replace(genuine, epoch=genuine.epoch + 1),
-            replace(later, signers=genuine.signers[:1], signatures=genuine.signatures[:1]),  # weak power
+            replace(
+                later, signer_bitmap=encode_signers(genuine.signers[:1]), signatures=genuine.signatures[:1]
+            ),  # weak power
             replace(genuine, kind=VoteKind.NULLIFY, digest=ZERO_DIGEST),
             replace(genuine, kind=VoteKind.FINALIZE, digest=genuine.digest),
             replace(later, signatures=(self._flip(genuine.signatures[0]), *genuine.signatures[1:])),
@@ -80,7 +83,7 @@ class ForgingCertifier(Behaviour):
         """Put the own signature in everybody's place."""
         own = self.sign(SignatureKind(certificate.kind), certificate.view, certificate.digest)
         signers = tuple(range(self.committee.size))
-        return replace(certificate, signers=signers, signatures=(own,) * len(signers))
+        return replace(certificate, signer_bitmap=encode_signers(signers), signatures=(own,) * len(signers))
 
     def _flip(self, signature: bytes) -> bytes:
         place = self.rng.randrange(len(signature))

@@ -17,7 +17,7 @@ from sequencer.types.peer_messages import (
     SnapshotOffer,
     SyncResponse,
 )
-from sequencer.types.signing import SignatureKind
+from sequencer.types.signing import SignatureKind, encode_signers
 from sequencer.types.snapshot import compute_chunk_digests
 from sequencer.types.vote import Certificate, VoteKind
 
@@ -60,7 +60,9 @@ class ForgingServer(Behaviour):
         if claim is None:
             return message
         certificate = claim.chain.certificate
-        weak = replace(certificate, signers=certificate.signers[:1], signatures=certificate.signatures[:1])
+        weak = replace(
+            certificate, signer_bitmap=encode_signers(certificate.signers[:1]), signatures=certificate.signatures[:1]
+        )
         spoilt = self.rng.choice(
             (
                 claim,  # its chunks will lie
@@ -104,5 +106,7 @@ class ForgingServer(Behaviour):
         )
         own = self.sign(SignatureKind.FINALIZE, header.view, header.digest)
         signers = tuple(range(self.committee.size))
-        proof = Certificate(VoteKind.FINALIZE, header.epoch, header.view, header.digest, signers, (own,) * len(signers))
+        proof = Certificate(
+            VoteKind.FINALIZE, header.epoch, header.view, header.digest, encode_signers(signers), (own,) * len(signers)
+        )
         return FinalizedBlock(header, proof, ())

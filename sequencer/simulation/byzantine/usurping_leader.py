@@ -6,9 +6,8 @@ from dataclasses import replace
 
 from sequencer.simulation.byzantine.behaviour import Behaviour
 from sequencer.simulation.runtime.scheduler import SECOND
-from sequencer.types.block import BlockHeader
+from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.events import Event, MessageReceived
-from sequencer.types.vote import Proposal
 
 PAUSE_US = 8 * SECOND
 """Between two attempts, at most; correct validators ban it for each."""

@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING
 from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.checkers.model import DecisionMonitor, ValidatorModel
 from sequencer.simulation.runtime.node import Observer
-from sequencer.types.block import BlockHeader
+from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.effects import Effect, PersistBatch, PersistBlock, PersistVote
 from sequencer.types.evidence import Evidence, EvidenceKind
 from sequencer.types.peer_messages import Have, HaveEntry, Hello, PeerMessage
 from sequencer.types.primitives import Digest, Tip, View
 from sequencer.types.recovery import RecordKind
-from sequencer.types.vote import Proposal, VoteKind
+from sequencer.types.vote import VoteKind
 
 if TYPE_CHECKING:
     from sequencer.simulation.runtime.node import SimulatedNode

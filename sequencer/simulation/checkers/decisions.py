@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING
 
 from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.checkers.model import DecisionMonitor, ValidatorModel, is_view_record
-from sequencer.types.block import BlockHeader
+from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.effects import Broadcast, Effect, PersistVote
 from sequencer.types.events import Event
 from sequencer.types.peer_messages import Hello, PeerMessage
 from sequencer.types.primitives import View
 from sequencer.types.recovery import RecordKind
-from sequencer.types.vote import Proposal, Vote, VoteKind
+from sequencer.types.vote import Vote, VoteKind
 
 if TYPE_CHECKING:
     from sequencer.simulation.runtime.node import SimulatedNode

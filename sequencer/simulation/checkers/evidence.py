@@ -13,11 +13,12 @@ from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.runtime.node import Observer
 from sequencer.simulation.runtime.scheduler import SECOND
 from sequencer.types.batch import Batch
+from sequencer.types.block import Proposal
 from sequencer.types.evidence import Evidence, EvidenceKind, encode_evidence
 from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.primitives import Digest
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
-from sequencer.types.vote import Proposal, Vote
+from sequencer.types.vote import Vote
 
 if TYPE_CHECKING:
     from sequencer.simulation.runtime.node import SimulatedNode

@@ -15,13 +15,13 @@ from sequencer.crypto.signatures import Verifier
 from sequencer.simulation.runtime.node import Observer
 from sequencer.simulation.runtime.scheduler import Scheduler
 from sequencer.types.batch import Batch, BatchHeader
-from sequencer.types.block import BlockHeader, FinalizedBlock
+from sequencer.types.block import BlockHeader, FinalizedBlock, Proposal
 from sequencer.types.genesis import Genesis
 from sequencer.types.peer_messages import BlockHeaders, Hello, PeerMessage
 from sequencer.types.primitives import Digest, Height, View
 from sequencer.types.recovery import RecordKind, VoteRecord
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
-from sequencer.types.vote import Certificate, Proposal, Vote, VoteKind
+from sequencer.types.vote import Certificate, Vote, VoteKind
 
 if TYPE_CHECKING:
     from sequencer.simulation.runtime.node import SimulatedNode

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.runtime.node import Observer
 from sequencer.types.batch import Batch
-from sequencer.types.block import BlockHeader
+from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.commitment import Commitment
 from sequencer.types.effects import Broadcast, Effect, InstallSnapshot, PersistBatch, Send
 from sequencer.types.events import Event, MessageReceived, PeerDisconnected, SnapshotInstalled
@@ -26,7 +26,7 @@ from sequencer.types.peer_messages import GetBatches, Have, Hello, PeerMessage, 
 from sequencer.types.primitives import Digest, Position, View
 from sequencer.types.recovery import RecordKind, VoteRecord
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
-from sequencer.types.vote import Certificate, Proposal, Vote, VoteKind
+from sequencer.types.vote import Certificate, Vote, VoteKind
 
 if TYPE_CHECKING:
     from sequencer.simulation.runtime.node import SimulatedNode

@@ -8,10 +8,11 @@ from typing import TYPE_CHECKING
 from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.runtime.node import Observer
 from sequencer.types.batch import Batch
+from sequencer.types.block import Proposal
 from sequencer.types.commitment import CommitmentVote
 from sequencer.types.peer_messages import Hello, PeerMessage
 from sequencer.types.primitives import Digest
-from sequencer.types.vote import Certificate, Proposal, Vote
+from sequencer.types.vote import Certificate, Vote
 
 if TYPE_CHECKING:
     from sequencer.simulation.runtime.node import SimulatedNode

@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING
 from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.runtime.node import Observer
 from sequencer.types.batch import Batch
-from sequencer.types.block import BlockHeader
+from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.commitment import CommitmentVote
 from sequencer.types.effects import Effect, PersistVote
 from sequencer.types.peer_messages import Hello, PeerMessage
 from sequencer.types.primitives import Digest, Epoch, View
 from sequencer.types.recovery import RecordKind, VoteRecord
-from sequencer.types.vote import Proposal, Vote, VoteKind
+from sequencer.types.vote import Vote, VoteKind
 
 if TYPE_CHECKING:
     from sequencer.simulation.runtime.node import SimulatedNode

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 
-from sequencer.codec import decode_untyped
+from sequencer.codec import decode
 from sequencer.simulation.external.generator import Items, LogGenerator
 from sequencer.simulation.reference.vm import OUTBOX
 from sequencer.types.block import BlockHeader
@@ -50,7 +50,7 @@ def sum_assets(states: dict[RollupId, State]) -> Counter[str]:
             if parts[0] in ("balance", "pool"):
                 totals[parts[1] if parts[0] == "balance" else parts[2]] += int(str(value))
             elif key.startswith(OUTBOX) and isinstance(value, bytes):
-                message = CrossRollupMessage.from_value(decode_untyped(value, "message"), "message")
+                message = decode(value, CrossRollupMessage, "message")
                 totals[message.asset] += message.amount
     return totals
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from random import Random
 from typing import Protocol
 
-from sequencer.codec import decode_untyped
+from sequencer.codec import decode
 from sequencer.simulation.external.oracle import VerdictOracle
 from sequencer.simulation.external.workload import EXECUTOR_SIGNERS, EXECUTORS, VERIFIER, make_genesis, make_workload
 from sequencer.simulation.reference import ReferenceInterpreter
@@ -33,10 +33,10 @@ from sequencer.types.attestation import (
 from sequencer.types.block import BlockHeader
 from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.types.item import CheckedItem, SignedBundle, check_item
+from sequencer.types.leaves import MerklePath
 from sequencer.types.outcome import ItemResult, Status
 from sequencer.types.parameters import MAX_LEGS
 from sequencer.types.primitives import Height, RollupId
-from sequencer.types.receipt import MerklePath
 
 Items = list[tuple[bytes, CheckedItem]]
 ROOT_INTERVAL = 3
@@ -316,7 +316,7 @@ class LogGenerator:
 
 def make_delivery(outbox: tuple[bytes, ...], index: int, height: Height) -> MessageDelivery:
     """Return the delivery of one message of an outbox."""
-    message = CrossRollupMessage.from_value(decode_untyped(outbox[index], "message"), "message")
+    message = decode(outbox[index], CrossRollupMessage, "message")
     return MessageDelivery(message, height, MerklePath.build(outbox, index))
 
 

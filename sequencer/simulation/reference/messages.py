@@ -14,8 +14,8 @@ from sequencer.simulation.reference.legs import RollupTable
 from sequencer.simulation.reference.vm import OUTBOX, State
 from sequencer.types.bundle import Bundle
 from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
+from sequencer.types.leaves import MerklePath
 from sequencer.types.primitives import Digest, Height, RollupId, StateValue
-from sequencer.types.receipt import MerklePath
 
 MAX_ROOTS = 256
 """Size of each rollup's ring buffer of outbox roots, which is indexed by height."""

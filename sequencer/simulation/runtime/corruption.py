@@ -57,11 +57,11 @@ def frame_record(record: StoreRecord) -> bytes:
     """Return the block store's frame for a record. A snapshot file is approximated by a single frame."""
     match record:
         case Batch():
-            return encode_frame(FrameKind.BATCH, encode(record.to_value()))
+            return encode_frame(FrameKind.BATCH, encode(record))
         case FinalizedBlock():
             return encode_frame(FrameKind.BLOCK, encode_stored_block(record, LogPosition(1, 0)))
         case CommitmentCertificate():
-            return encode_frame(FrameKind.COMMITMENT_CERTIFICATE, encode(record.to_value()))
+            return encode_frame(FrameKind.COMMITMENT_CERTIFICATE, encode(record))
         case SimulatedSnapshot():
             return encode_frame(FrameKind.SNAPSHOT_HEAD, record.state)
         case _:

@@ -26,12 +26,11 @@ from sequencer.store.interface import list_header_only_heights
 from sequencer.store.vote_log import VoteLogUnusable, parse_segment
 from sequencer.types.batch import Batch
 from sequencer.types.block import BlockHeader, FinalizedBlock
-from sequencer.types.commitment import Commitment, CommitmentCertificate
+from sequencer.types.commitment import CertifiedChain, Commitment, CommitmentCertificate
 from sequencer.types.effects import LoadBatches, LoadSnapshot, LoadSnapshotChunk, PersistVote
 from sequencer.types.events import SnapshotChunkLoaded, SnapshotLoaded
 from sequencer.types.evidence import Equivocation, Evidence, InvalidBatch, InvalidProposal
 from sequencer.types.primitives import Digest, Height, View
-from sequencer.types.receipt import CertifiedChain
 from sequencer.types.recovery import EMPTY_RECOVERY, RecordKind, RecoveredState, VoteRecord
 from sequencer.types.snapshot import SnapshotManifest, compute_chunk_digests, split_snapshot
 from sequencer.types.vote import Certificate, VoteKind

@@ -22,7 +22,7 @@ from sequencer.rpc.backend import BlockRecord
 from sequencer.rpc.server import RpcAddress, serve_rpc
 from sequencer.types.commitment import CommitmentCertificate
 from sequencer.types.effects import SubmissionResult
-from sequencer.types.signing import SignatureKind, compute_signing_bytes
+from sequencer.types.signing import SignatureKind, compute_signing_bytes, encode_signers
 from tests.support.rpc_backend import InMemoryBackend
 
 
@@ -48,7 +48,9 @@ class InstantNode(InMemoryBackend):
         )
         keys = [self.network.keys[index].vote for index in signers]
         signatures = tuple(Ed25519Signer(key).sign(message) for key in keys if key is not None)
-        certificate = CommitmentCertificate(commitment.epoch, height, commitment.digest, tuple(signers), signatures)
+        certificate = CommitmentCertificate(
+            commitment.epoch, height, commitment.digest, encode_signers(signers), signatures
+        )
         self.records[height - 1] = BlockRecord(self.records[height - 1].block, certificate)
 
     def get_dev_accounts(self) -> tuple[DevAccount, ...] | None:

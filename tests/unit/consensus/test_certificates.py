@@ -9,6 +9,7 @@ import pytest
 from sequencer.errors import PeerError
 from sequencer.types.effects import BanPeer, RaiseAlarm
 from sequencer.types.peer_messages import BlockHeaders, GetBlockHeaders
+from sequencer.types.signing import encode_signers
 from sequencer.types.vote import Certificate
 from tests.support.consensus import (
     CONFLICTING,
@@ -60,13 +61,13 @@ def test_C1_votes_for_two_blocks_do_not_add_up() -> None:
     "certificate",
     [
         certify(NOTARIZE, 1, FIRST.digest, (0, 1)),
-        replace(certify(NOTARIZE, 1, FIRST.digest), signers=(0, 1, 1)),
-        replace(certify(NOTARIZE, 1, FIRST.digest), signers=(1, 0, 2)),
+        replace(certify(NOTARIZE, 1, FIRST.digest), signer_bitmap=encode_signers((0, 1, 1))),
+        replace(certify(NOTARIZE, 1, FIRST.digest), signatures=certify(NOTARIZE, 1, FIRST.digest).signatures[::-1]),
         replace(certify(NOTARIZE, 1, FIRST.digest), epoch=1),
         replace(certify(NOTARIZE, 1, FIRST.digest), view=2),
         replace(certify(NOTARIZE, 1, FIRST.digest), kind=FINALIZE),
         replace(certify(NOTARIZE, 1, FIRST.digest), digest=CONFLICTING.digest),
-        replace(certify(NOTARIZE, 1, FIRST.digest), signers=(0, 1, 7)),
+        replace(certify(NOTARIZE, 1, FIRST.digest), signer_bitmap=encode_signers((0, 1, 7))),
     ],
     ids=["weak", "signer twice", "unsorted", "epoch", "view", "kind", "digest", "no member"],
 )

@@ -9,6 +9,7 @@ from sequencer.consensus.finality import Anchor, FinalityTracker, FinalizedHeade
 from sequencer.types.block import BlockHeader
 from sequencer.types.peer_messages import MAX_SYNC_BLOCKS
 from sequencer.types.primitives import Digest
+from sequencer.types.signing import encode_signers
 from sequencer.types.vote import Certificate
 from tests.support.committee import name_digest
 from tests.support.consensus import FINALIZE, ROOT, at, certify, make_header, make_non_leader
@@ -94,7 +95,7 @@ def test_I11_finalizations_of_an_unconnected_node_are_bounded_and_the_newest_sta
     finality, chain = FinalityTracker(Anchor(ROOT, ROOT, None)), make_chain(5)
     for view in range(1, MAX_UNFINALIZED_HEADERS + 3):
         digest = chain[4].digest if view == MAX_UNFINALIZED_HEADERS + 2 else name_digest(str(view))
-        finality.advance(Certificate(FINALIZE, 0, view, digest, (), ()))
+        finality.advance(Certificate(FINALIZE, 0, view, digest, encode_signers(()), ()))
     assert finality.certificates_waiting == MAX_UNFINALIZED_HEADERS
     for header in chain:
         finality.tree.add(header)

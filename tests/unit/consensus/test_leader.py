@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 
 from sequencer.errors import PeerError
+from sequencer.types.block import Proposal
 from sequencer.types.recovery import RecordKind, VoteRecord
-from sequencer.types.vote import Proposal
 from tests.support.consensus import (
     FIRST,
     NOTARIZE,

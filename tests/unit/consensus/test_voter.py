@@ -7,10 +7,11 @@ from dataclasses import replace
 import pytest
 
 from sequencer.errors import PeerError
+from sequencer.types.block import Proposal
 from sequencer.types.effects import BanPeer, PersistVote
 from sequencer.types.primitives import Instant, LaneLimits, Tip
 from sequencer.types.recovery import RecordKind, VoteRecord
-from sequencer.types.vote import Proposal, Vote, VoteKind
+from sequencer.types.vote import Vote, VoteKind
 from tests.support.consensus import (
     CONFLICTING,
     FINALIZE,

@@ -13,7 +13,7 @@ import pytest
 from sequencer.errors import LocalError
 from sequencer.types.attestation import HeartbeatAttestation, RootAttestation
 from sequencer.types.bundle import Leg, Operation, OutputReference
-from sequencer.types.executed import ExecutionEntry
+from sequencer.types.leaves import ExecutionEntry
 from sequencer.types.outcome import Reason, Status
 from tests.support.execution import ALICE, ALPHA, BOB, FEE_BALANCE, GAMMA, make_child, make_leg, transfer
 from tests.support.external_rollups import (

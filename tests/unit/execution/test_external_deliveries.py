@@ -19,9 +19,9 @@ from sequencer.interop.speculation import Speculation
 from sequencer.types.attestation import RootAttestation, Verdict, VerdictAttestation
 from sequencer.types.bundle import Bundle, Operation
 from sequencer.types.cross_rollup import MessageDelivery
+from sequencer.types.leaves import MerklePath
 from sequencer.types.outcome import Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest
-from sequencer.types.receipt import MerklePath
 from tests.support.execution import ALICE, ALPHA, BALANCE, BOB, get_message_id, make_leg, transfer
 from tests.support.external_rollups import (
     DECIDE_WITHIN,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.codec import Fields, decode_untyped, encode
+from sequencer.codec import decode_untyped, encode
 from sequencer.errors import StoreError
 from sequencer.execution.engine.engine import ExecutionEngine
 from tests.support.execution import (

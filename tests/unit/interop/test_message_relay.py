@@ -11,9 +11,9 @@ from sequencer.interop.message_relay import DELIVERY_HEIGHTS_PER_RANK, REGOSSIP_
 from sequencer.interop.ranked_inclusion import HEIGHTS_PER_RANK, RankedInclusion
 from sequencer.mempool.mempool import AddToLane, compute_rank
 from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
+from sequencer.types.leaves import MerklePath
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.primitives import Digest, Instant, RollupId
-from sequencer.types.receipt import MerklePath
 from tests.support.committee import at, name_digest
 
 SIZE = 4

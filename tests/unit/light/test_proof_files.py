@@ -21,18 +21,19 @@ from sequencer.light import (
 )
 from sequencer.types.attestation import Verdict, VerdictAttestation
 from sequencer.types.cross_rollup import MessageDelivery
-from sequencer.types.leaves import encode_leg_leaf
+from sequencer.types.leaves import MerklePath, encode_leg_leaf
 from sequencer.types.outcome import Status
 from sequencer.types.proofs import (
+    MAX_DECIDED_AFTER,
     AbsenceProof,
     InclusionProof,
     ListProof,
     MessageProof,
     NamespaceEntryProof,
+    Receipt,
     decode_certificate_file,
     encode_certificate_file,
 )
-from sequencer.types.receipt import MAX_DECIDED_AFTER, MerklePath, Receipt
 from tests.support.execution import ALPHA, BETA, GAMMA, GENESIS, make_genesis, sign_certificate
 from tests.support.external_rollups import EXTERNAL_GENESIS
 from tests.support.proof_files import (

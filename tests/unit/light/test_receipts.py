@@ -13,8 +13,9 @@ from sequencer.light import verify_file, verify_receipt
 from sequencer.light.chain import verify_chain
 from sequencer.light.receipts import VerifiedReceipt
 from sequencer.types.bundle import AtLeast
+from sequencer.types.commitment import CertifiedChain
 from sequencer.types.outcome import Status
-from sequencer.types.receipt import CertifiedChain, Receipt
+from sequencer.types.proofs import Receipt
 from tests.support.execution import (
     ALPHA,
     BOB,

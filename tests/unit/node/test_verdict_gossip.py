@@ -8,7 +8,7 @@ import pytest
 import trio
 import trio.testing
 
-from sequencer.codec import decode_untyped, encode
+from sequencer.codec import decode, encode
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.node.faulty_executor import falsify, falsify_votes
 from sequencer.node.verdict_gossip import VerdictGossip, decode_votes, is_verdict_message, make_verdict_validator
@@ -67,12 +67,12 @@ async def test_vote_said_again_is_another_message(autojump_clock: trio.testing.M
     [
         b"",
         encode((bytes(8),)),
-        encode((bytes(7), encode(VOTES[0].to_value()))),
-        encode((bytes(8), encode(VOTES[0].to_value()) + b"\x00")),
-        encode((bytes(8), encode(VOTES[0].to_value()), b"\x01")),
-        encode((bytes(8), encode((VOTES[0].attestation.to_value(), 1)))),
+        encode((bytes(7), encode(VOTES[0]))),
+        encode((bytes(8), encode(VOTES[0]) + b"\x00")),
+        encode((bytes(8), encode(VOTES[0]), b"\x01")),
+        encode((bytes(8), encode((VOTES[0].attestation, 1)))),
         encode((bytes(8), encode(("x", 1, bytes(64))))),
-        encode((encode(VOTES[0].to_value()),)),
+        encode((encode(VOTES[0]),)),
     ],
 )
 def test_bytes_that_are_no_votes_are_not_forwarded_and_mark_their_origin(data: bytes) -> None:
@@ -85,7 +85,7 @@ def test_bytes_that_are_no_votes_are_not_forwarded_and_mark_their_origin(data: b
 
 def test_envelope_of_votes_is_worth_forwarding() -> None:
     """Control of the above: number and votes, all in their one form."""
-    assert is_verdict_message(encode((bytes(8), *(encode(vote.to_value()) for vote in VOTES))))
+    assert is_verdict_message(encode((bytes(8), *(encode(vote) for vote in VOTES))))
 
 
 def test_envelope_of_made_up_votes_is_not_forwarded() -> None:
@@ -101,9 +101,9 @@ def test_envelope_of_made_up_votes_is_not_forwarded() -> None:
         replace(right, executor=1),
         replace(right, attestation=HeartbeatAttestation(4, 7)),
     ]
-    assert judge(encode((bytes(8), encode(right.to_value()))))
+    assert judge(encode((bytes(8), encode(right))))
     for vote in wrong:
-        assert not judge(encode((bytes(8), *[encode(vote.to_value())] * 3)))
+        assert not judge(encode((bytes(8), *[encode(vote)] * 3)))
     assert not judge(encode((bytes(8),)))
 
 
@@ -112,7 +112,7 @@ def test_lie_is_signed_by_the_liar_and_says_the_opposite() -> None:
     lies = falsify_votes(CHAIN_ID, IDENTITY, VOTES)
     for vote, lie in zip(VOTES, lies, strict=True):
         assert lie.attestation == falsify(vote.attestation) != vote.attestation
-        assert ExecutorVote.from_value(decode_untyped(encode(lie.to_value()), "lie"), "lie") == lie
+        assert decode(encode(lie), ExecutorVote, "lie") == lie
         message = compute_attestation_signing_bytes(CHAIN_ID, lie.attestation)
         assert verify_ed25519(IDENTITY.signer.public_key, message, lie.signature)
     assert [lie.attestation.verdict for lie in lies if isinstance(lie.attestation, VerdictAttestation)] == [

@@ -12,6 +12,7 @@ from sequencer.sync import backward_sync
 from sequencer.types import effects as out
 from sequencer.types import events
 from sequencer.types.batch import Batch, decode_payload
+from sequencer.types.block import Proposal
 from sequencer.types.evidence import SignedDigest
 from sequencer.types.peer_messages import (
     MAX_SYNC_BLOCKS,
@@ -24,7 +25,7 @@ from sequencer.types.peer_messages import (
     SyncResponse,
 )
 from sequencer.types.primitives import Tip
-from sequencer.types.vote import Certificate, Proposal, Vote, VoteKind
+from sequencer.types.vote import Certificate, Vote, VoteKind
 from tests.support.committee import (
     INVALID_SIGNATURE,
     PARAMETERS,

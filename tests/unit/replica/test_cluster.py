@@ -11,11 +11,12 @@ from sequencer.consensus import block_tree
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.replica import step_loop
 from sequencer.types import effects as out
+from sequencer.types.block import Proposal
 from sequencer.types.outcome import Status
 from sequencer.types.parameters import Parameters
 from sequencer.types.peer_messages import Hello, PeerMessage
 from sequencer.types.recovery import RecordKind
-from sequencer.types.vote import Certificate, Proposal, VoteKind
+from sequencer.types.vote import Certificate, VoteKind
 from tests.support.committee import SigningCommittee, make_genesis
 from tests.support.replicas import ReplicaCluster, make_bundle
 

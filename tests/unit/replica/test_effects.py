@@ -13,12 +13,13 @@ from sequencer.replica.replica import Replica
 from sequencer.types import effects as out
 from sequencer.types import events
 from sequencer.types.batch import Batch, decode_payload
+from sequencer.types.block import Proposal
 from sequencer.types.commitment import CommitmentVote
 from sequencer.types.item import SignedBundle, check_item
 from sequencer.types.peer_messages import Batches, BlockHeaders, GetCertificates, Have, HaveEntry, Hello, PeerMessage
 from sequencer.types.primitives import Digest
 from sequencer.types.recovery import RecordKind
-from sequencer.types.vote import Proposal, Vote, VoteKind
+from sequencer.types.vote import Vote, VoteKind
 from tests.support.committee import (
     INVALID_SIGNATURE,
     VERIFY,

@@ -18,9 +18,10 @@ from sequencer.types import effects as out
 from sequencer.types import events
 from sequencer.types.attestation import RootAttestation
 from sequencer.types.bundle import AtLeast
-from sequencer.types.executed import Decision, ExecutionEntry
+from sequencer.types.executed import Decision
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import SignedBundle
+from sequencer.types.leaves import ExecutionEntry
 from sequencer.types.outcome import Status
 from sequencer.types.peer_messages import PeerMessage, SyncRequest
 from sequencer.types.primitives import Digest, Height, RollupId

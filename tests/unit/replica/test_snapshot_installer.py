@@ -17,10 +17,10 @@ from sequencer.replica.snapshot_installer import MAX_DEFERRED_MESSAGES, Snapshot
 from sequencer.replica.step_loop import StepLoop
 from sequencer.state.state_tree import build_tree
 from sequencer.sync.state_sync import FetchedSnapshot
+from sequencer.types.commitment import CertifiedChain
 from sequencer.types.effects import Effect, InstallSnapshot
 from sequencer.types.events import Event, ItemsGossiped, MessageReceived, PeerConnected, PeerDisconnected, TimerFired
 from sequencer.types.peer_messages import Have, Hello, SyncRequest
-from sequencer.types.receipt import CertifiedChain
 from sequencer.types.snapshot import SnapshotManifest, compute_chunk_digests
 from tests.support.committee import SigningCommittee, at, make_genesis, name_digest
 from tests.support.execution import ALPHA

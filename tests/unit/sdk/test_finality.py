@@ -44,7 +44,7 @@ def certify(
     node: InMemoryBackend, height: int, signers: tuple[int, ...] = (0, 1, 2), genesis: Genesis = GENESIS
 ) -> bytes:
     """Return a certificate's bytes."""
-    return encode(sign_commitment(genesis, node.records[height - 1].block.commitment, signers).to_value())
+    return encode(sign_commitment(genesis, node.records[height - 1].block.commitment, signers))
 
 
 def make_tracker() -> FinalityTracker:

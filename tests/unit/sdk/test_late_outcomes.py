@@ -92,7 +92,7 @@ def test_bundle_that_a_later_item_of_its_own_block_decides_is_final() -> None:
     for block in chain.blocks:
         tracker.add_block(make_block_response(BlockRecord(block, None), EXTERNAL_GENESIS))
     certificate = sign_certificate(chain.blocks[-1].commitment, genesis=EXTERNAL_GENESIS)
-    final = tracker.add_certificate(encode(certificate.to_value()))
+    final = tracker.add_certificate(encode(certificate))
     late = [one for one in final[1].transactions if one.index is None]
     assert {(one.item_id, one.status) for one in late} == {(first.id, Status.COMMIT), (second.id, Status.COMMIT)}
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import dataclasses
 import importlib
 import inspect
 
 import pytest
+from msgspec import structs
 
 from sequencer.crypto.hashing import Tag
 from sequencer.store.encoding import FrameKind

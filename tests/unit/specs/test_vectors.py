@@ -19,11 +19,16 @@ from sequencer.types.attestation import (
 from sequencer.types.block import BlockHeader
 from sequencer.types.bundle import AtLeast, Bundle, Leg, Operation
 from sequencer.types.commitment import Commitment
+from sequencer.types.leaves import MerklePath
 from sequencer.types.outcome import Status
 from sequencer.types.primitives import Tip
-from sequencer.types.receipt import MerklePath
-from sequencer.types.signing import SIGNING_BYTES, SignatureKind, compute_client_signing_bytes, compute_signing_bytes
-from sequencer.types.vote import encode_signers
+from sequencer.types.signing import (
+    SIGNING_BYTES,
+    SignatureKind,
+    compute_client_signing_bytes,
+    compute_signing_bytes,
+    encode_signers,
+)
 from tests.unit.specs.markdown import get_section, read_document, read_hex, read_tables
 
 OBJECTS = read_document("specs/objects.md")
@@ -68,7 +73,7 @@ def test_client_signing_bytes_are_those_of_the_worked_example() -> None:
 
 def test_bundle_body_leg_digest_and_id_are_those_of_the_worked_example() -> None:
     """A1: a client in another language can check its encoding and its id."""
-    assert [encode(BUNDLE.to_value()), BUNDLE.legs[0].digest, BUNDLE.id] == [
+    assert [encode(BUNDLE), BUNDLE.legs[0].digest, BUNDLE.id] == [
         read_hex(OBJECTS, "bundle-body"),
         read_hex(OBJECTS, "leg-digest"),
         read_hex(OBJECTS, "bundle-id"),
@@ -79,7 +84,7 @@ def test_block_header_and_digest_are_those_of_the_worked_example() -> None:
     """G2: the digest that every vote names is the hash of these bytes."""
     tips = (Tip(1, fill(0x22)), Tip(0, fill(0)))
     header = BlockHeader(0, 1, 1, 0, fill(0x11), 1_700_000_000_000, 0, tips)
-    assert [encode(header.to_value()), header.digest] == [
+    assert [encode(header), header.digest] == [
         read_hex(OBJECTS, "block-header"),
         read_hex(OBJECTS, "block-digest"),
     ]
@@ -98,7 +103,7 @@ def test_merkle_roots_are_those_of_the_table() -> None:
 def test_merkle_path_is_that_of_the_worked_example() -> None:
     """Levels where a node has no sibling are left out of its path."""
     path = MerklePath.build((b"a", b"b", b"c"), 2)
-    assert encode(path.to_value()) == read_hex(OBJECTS, "merkle-path")
+    assert encode(path) == read_hex(OBJECTS, "merkle-path")
 
 
 def test_signed_item_is_that_of_the_worked_example() -> None:
@@ -106,7 +111,7 @@ def test_signed_item_is_that_of_the_worked_example() -> None:
     signer = Ed25519Signer(fill(0x66))
     leg = replace(BUNDLE.legs[0], signer=signer.public_key)
     bundle = replace(BUNDLE, payer=signer.public_key, legs=(leg,))
-    item = encode((1, bundle.to_value(), (signer.sign(compute_client_signing_bytes(bundle.id)),)))
+    item = encode((1, bundle, (signer.sign(compute_client_signing_bytes(bundle.id)),)))
     assert [signer.public_key, bundle.id, item] == [
         read_hex(OBJECTS, "item-payer"),
         read_hex(OBJECTS, "item-bundle-id"),
@@ -127,7 +132,7 @@ def test_statement_of_executors_is_that_of_the_worked_example() -> None:
     statement = VerdictAttestation(3, fill(0x22), Verdict.NO, "TOO_LOW@legs[1].conditions[0]", (), assumption)
     assert [
         assumption,
-        encode(statement.to_value()),
+        encode(statement),
         statement.digest,
         compute_attestation_signing_bytes(fill(0x11), statement),
     ] == [
@@ -150,7 +155,7 @@ def test_state_root_of_one_bucket_is_that_of_the_worked_example() -> None:
 def test_tree_proof_is_that_of_the_worked_example() -> None:
     """Nine entries make a branch; the proof names the siblings that are not empty."""
     tree = build_tree([(f"kv/{number}", number + 1) for number in range(9)])
-    assert [encode(prove(tree, "kv/0").to_value()), tree.root] == [
+    assert [encode(prove(tree, "kv/0")), tree.root] == [
         read_hex(OBJECTS, "tree-proof"),
         read_hex(OBJECTS, "state-root-of-nine"),
     ]

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.codec import decode_untyped, encode
+from sequencer.codec import convert, decode, encode
 from sequencer.errors import DecodeError, VerificationError
 from sequencer.state.state_tree import StateTree, build_tree
 from sequencer.state.tree_proof import TreeLevel, TreeProof, prove
@@ -28,7 +28,7 @@ def test_proof_of_a_present_and_of_an_absent_key_leads_to_the_root(size: int) ->
 def test_proof_bytes_are_read_back_equal() -> None:
     """Encoding and decoding are inverse."""
     proof = prove(TREE, "kv/3")
-    assert TreeProof.from_value(decode_untyped(encode(proof.to_value()), "proof"), "proof") == proof
+    assert decode(encode(proof), TreeProof, "proof") == proof
 
 
 def test_proof_with_another_value_leads_elsewhere() -> None:
@@ -69,13 +69,13 @@ def test_proof_with_a_bucket_too_large_for_its_depth_is_refused() -> None:
 def test_proof_with_unsorted_entries_is_not_read() -> None:
     """One bucket has one spelling."""
     with pytest.raises(DecodeError, match="ascending"):
-        TreeProof.from_value(((("b", 1), ("a", 1)), ()), "proof")
+        convert(((("b", 1), ("a", 1)), ()), TreeProof, "proof")
 
 
 def test_proof_that_names_an_empty_sibling_is_not_read() -> None:
     """It would prove the same in other bytes."""
     with pytest.raises(DecodeError, match="empty sibling"):
-        TreeLevel.from_value((0b11, (bytes(32), b"1" * 32)), "level")
+        convert((0b11, (bytes(32), b"1" * 32)), TreeLevel, "level")
 
 
 def test_proof_of_the_empty_state_is_empty() -> None:

@@ -6,6 +6,7 @@ import errno
 import io
 import os
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -15,7 +16,7 @@ from sequencer.store import snapshots
 from sequencer.store.disk import Disk
 from sequencer.store.node_store import NodeStore
 from sequencer.types.block import BlockHeader
-from sequencer.types.commitment import CommitmentCertificate
+from sequencer.types.commitment import CertifiedChain, CommitmentCertificate
 from sequencer.types.effects import (
     InstallSnapshot,
     LoadSnapshot,
@@ -26,7 +27,6 @@ from sequencer.types.effects import (
     StoreCommitmentCertificate,
     StoreExecution,
 )
-from sequencer.types.receipt import CertifiedChain
 from sequencer.types.recovery import RecordKind
 from sequencer.types.snapshot import (
     SNAPSHOT_CHUNK_BYTES,

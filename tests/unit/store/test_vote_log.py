@@ -21,6 +21,7 @@ from sequencer.store.vote_log import (
 )
 from sequencer.types.primitives import Tip
 from sequencer.types.recovery import FinalizedMark, RecordKind, VoteRecord, compute_have_number
+from sequencer.types.signing import encode_signers
 from sequencer.types.vote import Certificate, VoteKind
 from tests.support.store import GENESIS, ChainBuilder, FlakySync, make_digest, make_vote
 
@@ -226,7 +227,9 @@ def test_grounds_logged_with_a_vote_outlive_restart_and_roll(tmp_path: Path, mon
     monkeypatch.setattr(subject, "MAX_SEGMENT_RECORDS", 4)
     headers = [block.header for block in ChainBuilder().grow(3)]
     log = make_log(tmp_path)
-    grounds = [Certificate(VoteKind.NULLIFY, 0, view, bytes(32), (0,), (bytes(64),)) for view in (1, 3, 5)]
+    grounds = [
+        Certificate(VoteKind.NULLIFY, 0, view, bytes(32), encode_signers((0,)), (bytes(64),)) for view in (1, 3, 5)
+    ]
     for header, ground in zip(headers, grounds, strict=True):
         log.append(VoteRecord(NOTARIZE, 0, header.view, header.digest), header, [ground])
     log.sync()

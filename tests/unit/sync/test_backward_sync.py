@@ -16,6 +16,7 @@ from sequencer.sync.servers import make_blocks_response
 from sequencer.types.block import FinalizedBlock
 from sequencer.types.events import BlocksLoaded
 from sequencer.types.peer_messages import MAX_SYNC_BLOCKS, SyncRequest, SyncResponse
+from sequencer.types.signing import encode_signers
 from sequencer.types.vote import Certificate, VoteKind
 from tests.support.committee import INVALID_SIGNATURE, VERIFY, SigningCommittee, at
 from tests.support.replicas import FakeDisk
@@ -87,7 +88,7 @@ def test_R2_forged_finalization_of_a_block_that_its_digest_proves_bans_its_sende
     head = RUN[RUN_BLOCKS - 11].header
     last = RUN[RUN_BLOCKS - 2]
     forged = Certificate(
-        VoteKind.FINALIZE, 0, last.header.view, last.header.digest, (0, 1, 2), (INVALID_SIGNATURE,) * 3
+        VoteKind.FINALIZE, 0, last.header.view, last.header.digest, encode_signers((0, 1, 2)), (INVALID_SIGNATURE,) * 3
     )
     answer = SyncResponse((*RUN[RUN_BLOCKS - 10 : RUN_BLOCKS - 2], replace(last, finalization=forged)), None)
     assert catch_up.poll(head.height, 0, at(10_000)) is not None

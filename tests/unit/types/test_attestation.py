@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.codec import Fields, decode_untyped, encode
+from sequencer.codec import Fields, decode, decode_untyped, encode
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.errors import DecodeError, LocalError, PeerError
 from sequencer.types.attestation import (
@@ -41,7 +41,7 @@ def sign(statement: Attestation, executor: int, signer: Ed25519Signer | None = N
 def test_vote_comes_back_from_its_bytes_and_verifies(statement: Attestation) -> None:
     """Encoding loses nothing, and the signature holds."""
     vote = sign(statement, 1)
-    found = ExecutorVote.from_value(decode_untyped(encode(vote.to_value()), "vote"), "vote")
+    found = decode(encode(vote), ExecutorVote, "vote")
     found.verify(EXTERNAL_GENESIS, verify_ed25519)
     assert found == vote
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.codec import decode_untyped, encode
+from sequencer.codec import convert, decode_untyped, encode
 from sequencer.errors import DecodeError
 from sequencer.types.batch import BatchHeader, decode_payload, encode_payload
 from sequencer.types.parameters import MAX_BATCH_ITEMS, MAX_ITEM_BYTES
@@ -62,6 +62,6 @@ def test_L3_payload_other_than_the_header_says_is_not_intact(payload: bytes) -> 
 
 def test_L1_position_zero_is_refused() -> None:
     """Lanes count from 1."""
-    array = decode_untyped(encode(replace(BATCH.header, position=0).to_value()), "h")
+    array = decode_untyped(encode(replace(BATCH.header, position=0)), "h")
     with pytest.raises(DecodeError, match=r"h\.position"):
-        BatchHeader.from_value(array, "h")
+        convert(array, BatchHeader, "h")

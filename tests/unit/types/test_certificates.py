@@ -7,11 +7,13 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.codec import decode_untyped, encode
+from sequencer.codec import convert, decode, decode_untyped, encode
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.errors import DecodeError, PeerError
+from sequencer.types.block import Proposal
 from sequencer.types.commitment import CommitmentCertificate
-from sequencer.types.vote import Certificate, Proposal, Vote, VoteKind, decode_signers, encode_signers
+from sequencer.types.signing import decode_signers, encode_signers
+from sequencer.types.vote import Certificate, Vote, VoteKind
 from tests.support.committee import INVALID_SIGNATURE, VERIFY, SigningCommittee, name_digest
 
 GROUP = SigningCommittee()
@@ -22,7 +24,7 @@ COMMITMENT = GROUP.commitment_certificate(9, BLOCK)
 
 def reread(value: Certificate | Vote | Proposal) -> object:
     """Return the array as a receiver sees it."""
-    return decode_untyped(encode(value.to_value()), "v")
+    return decode_untyped(encode(value), "v")
 
 
 def verify(certificate: Certificate | CommitmentCertificate) -> None:
@@ -119,40 +121,40 @@ VALUES = [
 @pytest.mark.parametrize("value", VALUES, ids=lambda value: type(value).__name__)
 def test_value_comes_back_from_its_bytes(value: Certificate | Vote | Proposal) -> None:
     """Encoding loses nothing."""
-    assert type(value).from_value(reread(value), "v") == value
+    assert convert(reread(value), type(value), "v") == value
 
 
 @pytest.mark.parametrize("value", VALUES, ids=lambda value: type(value).__name__)
 def test_value_with_one_element_more_or_less_is_refused(value: Certificate | Vote | Proposal) -> None:
     """The length of an array is part of its form."""
-    array = value.to_value()
+    array = value
     for wrong in ((*array, 0), array[:-1]):
         with pytest.raises(DecodeError):
-            type(value).from_value(decode_untyped(encode(wrong), "v"), "v")
+            decode(encode(wrong), type(value), "v")
 
 
 @pytest.mark.parametrize("kind", [0, 1, 5, 6])
 def test_vote_of_unknown_kind_is_refused(kind: int) -> None:
     """Only notarize, nullify and finalize are votes."""
-    array = (kind, *GROUP.vote(0, VoteKind.NOTARIZE, 1, BLOCK).to_value()[1:])
+    array = (kind, *GROUP.vote(0, VoteKind.NOTARIZE, 1, BLOCK)[1:])
     with pytest.raises(DecodeError, match=r"vote\.kind"):
-        Vote.from_value(array, "vote")
+        convert(array, Vote, "vote")
 
 
 def test_nullify_with_a_digest_is_refused() -> None:
     """A nullify names no block; otherwise one view had many of them."""
     with pytest.raises(DecodeError, match=r"vote\.digest"):
-        Vote.from_value(reread(GROUP.vote(0, VoteKind.NULLIFY, 1, BLOCK)), "vote")
+        convert(reread(GROUP.vote(0, VoteKind.NULLIFY, 1, BLOCK)), Vote, "vote")
 
 
 def test_nullification_with_a_digest_is_refused() -> None:
     """The same for its certificate."""
     with pytest.raises(DecodeError, match=r"c\.digest"):
-        Certificate.from_value(reread(GROUP.certify(VoteKind.NULLIFY, 1, BLOCK)), "c")
+        convert(reread(GROUP.certify(VoteKind.NULLIFY, 1, BLOCK)), Certificate, "c")
 
 
 def test_F3_entry_on_another_vote_than_nullify_is_refused() -> None:
     """Only a nullify carries the way into the view."""
     vote = replace(GROUP.vote(0, VoteKind.NOTARIZE, 1, BLOCK), entry_certificate=NOTARIZATION)
     with pytest.raises(DecodeError, match=r"vote\.entry"):
-        Vote.from_value(reread(vote), "vote")
+        convert(reread(vote), Vote, "vote")

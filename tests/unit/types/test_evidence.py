@@ -7,12 +7,12 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.codec import decode_untyped, encode
+from sequencer.codec import decode, decode_untyped, encode
 from sequencer.consensus.voting_rules import Reject, check_cut
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.errors import DecodeError, VerificationError
 from sequencer.types.batch import BatchHeader, compute_payload_hash
-from sequencer.types.block import BlockHeader
+from sequencer.types.block import BlockHeader, is_valid_cut
 from sequencer.types.evidence import (
     Evidence,
     EvidenceKind,
@@ -22,7 +22,6 @@ from sequencer.types.evidence import (
     decode_evidence,
     encode_evidence,
     find_equivocation,
-    is_valid_cut,
 )
 from sequencer.types.primitives import Tip
 from sequencer.types.signing import SignatureKind
@@ -194,7 +193,7 @@ def test_wrong_field_of_evidence_is_named(value: tuple[object, ...], path: str) 
 def test_X3_statement_of_a_nullify_that_names_a_block_is_refused() -> None:
     """No vote and no evidence may carry it either: a proof made of it could be sent, and read by nobody."""
     with pytest.raises(DecodeError) as caught:
-        SignedDigest.from_value(decode_untyped(encode(state(NULLIFY, A).to_value()), "statement"), "statement")
+        decode(encode(state(NULLIFY, A)), SignedDigest, "statement")
     assert caught.value.path == "statement.digest"
 
 

@@ -17,8 +17,8 @@ from sequencer.types.attestation import (
 from sequencer.types.bundle import Leg, Operation, OutputReference
 from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.types.item import CheckedItem, SignedBundle, compute_item_id, get_item_kind
+from sequencer.types.leaves import MerklePath
 from sequencer.types.outcome import Reason, Rejection
-from sequencer.types.receipt import MerklePath
 from tests.support.execution import ALICE, ALPHA, BETA, BOB, make_leg
 from tests.support.external_rollups import (
     DELTA,
@@ -103,7 +103,7 @@ def test_A9_vote_of_one_executor_counted_twice_has_no_encoding() -> None:
         (encode((3, (ROOT.to_fields(), b"\x03"), CERTIFICATE.signatures)), "item.body.statement"),
         (encode((4, (ROOT.to_fields(),), CERTIFICATE.signatures)), "item.body.signers"),
         (encode((2, b"body", ())), "item.body"),
-        (encode((5, (MESSAGE.to_value(), 7, (0, 1, ())), (bytes(64),))), "item.signatures"),
+        (encode((5, (MESSAGE, 7, (0, 1, ())), (bytes(64),))), "item.signatures"),
         (MessageDelivery(replace(MESSAGE, amount=0), 7, DELIVERY.path).item_bytes, "item.body.message.amount"),
         (MessageDelivery(replace(MESSAGE, asset=""), 7, DELIVERY.path).item_bytes, "item.body.message.asset"),
         (MessageDelivery(replace(MESSAGE, source=DELTA), 7, DELIVERY.path).item_bytes, "item.body.message.destination"),

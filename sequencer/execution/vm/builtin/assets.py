@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 
-from sequencer.codec import U64_MAX, decode_untyped
+from sequencer.codec import U64_MAX, decode
 from sequencer.errors import LocalError
 from sequencer.execution.vm.builtin.context import OUTBOX_PREFIX
 from sequencer.types.cross_rollup import CrossRollupMessage
@@ -27,7 +27,7 @@ def sum_assets(entries: Iterable[tuple[str, StateValue]]) -> Counter[str]:
         if isinstance(value, int) and key.startswith((BALANCE_PREFIX, POOL_PREFIX)):
             totals[_read_asset(key)] += value
         elif isinstance(value, bytes) and key.startswith(OUTBOX_PREFIX):
-            message = CrossRollupMessage.from_value(decode_untyped(value, key), key)
+            message = decode(value, CrossRollupMessage, key)
             totals[message.asset] += message.amount
     return totals
 
