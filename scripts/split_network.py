@@ -14,9 +14,8 @@ from itertools import count
 from sequencer.crypto.signatures import SCHEME
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.interop.attestation_pool import AttestationPool
-from sequencer.interop.attester import Attester
+from sequencer.interop.attester import Attester, ExecutorIdentity
 from sequencer.interop.speculation import CertifiedVerdicts
-from sequencer.replica.config import ExecutorIdentity
 from sequencer.simulation.runtime.signatures import SimulatedScheme
 from sequencer.types.attestation import ExecutorVote, VerdictAttestation
 from sequencer.types.block import BlockHeader

@@ -75,10 +75,10 @@ def read_wire(home: Path) -> Iterator[tuple[Said, str]]:
 
 def is_signed(said: Said, signature: str, genesis: Genesis) -> bool:
     """Tell whether the signature on a statement from the wire is really the validator's."""
-    index = genesis.committee.get_index(said.validator)
+    index = genesis.get_committee(genesis.header.epoch).get_index(said.validator)
     kind = SignatureKind.BATCH_HEADER if said.kind is RecordKind.OWN_BATCH else SignatureKind(said.kind)
     digest = bytes.fromhex(said.digest)
-    message = compute_signing_bytes(genesis.chain_id, genesis.committee.epoch, kind, said.number, digest)
+    message = compute_signing_bytes(genesis.chain_id, genesis.header.epoch, kind, said.number, digest)
     return verify_ed25519(genesis.validators[index].public_key, message, bytes.fromhex(signature))
 
 

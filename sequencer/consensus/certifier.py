@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Iterable
+from dataclasses import dataclass, field
 from itertools import pairwise
 
 from sequencer.crypto.signatures import Signer, Verifier
@@ -19,6 +20,7 @@ from sequencer.types.effects import (
     BanPeer,
     Broadcast,
     Effect,
+    OutputQueue,
     PersistVote,
     RaiseAlarm,
     Send,
@@ -46,6 +48,15 @@ MAX_RESENT_VOTES = 8
 """Own newest votes without a certificate that a reconnected peer is sent."""
 
 _KIND = SignatureKind.COMMITMENT
+
+
+@dataclass(frozen=True, slots=True)
+class CertifierOutput:
+    """The results of the certifier that the replica has not consumed yet."""
+
+    effects: OutputQueue[Effect] = field(default_factory=OutputQueue)
+    evidence: OutputQueue[Equivocation | SignedDigest] = field(default_factory=OutputQueue)
+    """Unverified evidence and suspicious signatures, for the evidence pool."""
 
 
 class CommitmentCertifier:
@@ -79,8 +90,7 @@ class CommitmentCertifier:
         self._executed: Height = 0
         self.votes_evicted = 0
         """Votes on commitments given up for newer ones of their signer; for the statistics."""
-        self._effects: list[Effect] = []
-        self._suspicions: list[Equivocation | SignedDigest] = []
+        self.output = CertifierOutput()
         self.alarm: str | None = None
 
     @property
@@ -101,11 +111,6 @@ class CommitmentCertifier:
     def get_certifiers(self) -> tuple[tuple[ValidatorIndex, ...], Height]:
         """Return who signed the newest certificate, and its height; 0 before the first."""
         return ((), 0) if self.certificate is None else (self.certificate.signers, self.certificate.height)
-
-    def take_effects(self) -> list[Effect]:
-        """Return what is to be done, once, in order."""
-        effects, self._effects = self._effects, []
-        return effects
 
     def stop(self) -> None:
         """Sign nothing more."""
@@ -155,7 +160,7 @@ class CommitmentCertifier:
             self._notice(SignedDigest(_KIND, vote.epoch, peer, vote.height, vote.digest, vote.signature))
         if vote.height > self.certified_height:
             self._count(peer, vote.height, vote.digest, vote.signature)
-        return bool(self._effects or self._suspicions)
+        return bool(self.output.effects or self.output.evidence)
 
     def on_certificate(self, certificate: CommitmentCertificate) -> None:
         """A peer handed in a certificate; raises `PeerError` if it is wrong."""
@@ -168,12 +173,12 @@ class CommitmentCertifier:
     def send_recent(self, peer: ValidatorIndex) -> None:
         """A peer reconnected and may have missed votes: send the newest certificate and own open votes. # F5"""
         if self.certificate is not None:
-            self._effects.append(Send(peer, self.certificate))
+            self.output.effects.append(Send(peer, self.certificate))
         if self._signer is None:
             return
         for height in self._list_open():
             if self._logged.get(height) == self._own[height]:
-                self._effects.append(Send(peer, self._sign(height, self._own[height])))
+                self.output.effects.append(Send(peer, self._sign(height, self._own[height])))
 
     def get_bounds(self) -> TableBounds:
         """Return (size, bound) of every table; of the votes those of the signer with most. # I11"""
@@ -183,11 +188,6 @@ class CommitmentCertifier:
             "own_commitments": (len(self._own), MAX_OWN_DIGESTS),
             "commitments_logged": (len(self._logged), MAX_LOGGED_DIGESTS),
         }
-
-    def take_suspicions(self) -> list[Equivocation | SignedDigest]:
-        """Return what was noticed and nobody has verified, once. # X6"""
-        suspicions, self._suspicions = self._suspicions, []
-        return suspicions
 
     def find_conflicts(self, statement: SignedDigest) -> list[SignedDigest]:
         """Return the signer's other signatures on the commitment of that height, verified or not. # X6"""
@@ -208,9 +208,9 @@ class CommitmentCertifier:
         """Compare a signature with its signer's others of that height; show one that is odd to everybody. # X6"""
         rivals = self.find_conflicts(statement)
         found = (find_equivocation(statement, rival) for rival in rivals)
-        self._suspicions.extend(pair for pair in found if pair is not None)
+        self.output.evidence.extend(pair for pair in found if pair is not None)
         if not rivals and self._own.get(statement.number, statement.digest) != statement.digest:
-            self._suspicions.append(statement)
+            self.output.evidence.append(statement)
 
     def _remember(self, executed: ExecutedBlock) -> None:
         self._executed = executed.header.height
@@ -232,10 +232,10 @@ class CommitmentCertifier:
             raise InvariantViolation(f"block {height} gives another commitment than the one signed before")  # X6
         if height not in self._logged:
             record = VoteRecord(RecordKind.COMMITMENT, self._committee.epoch, height, digest)
-            self._effects.append(PersistVote(record))
+            self.output.effects.append(PersistVote(record))
             self._logged[height] = digest
         vote = self._sign(height, digest)
-        self._effects.append(Broadcast(vote))
+        self.output.effects.append(Broadcast(vote))
         if height > self.certified_height:
             self._count(self._own_index, height, digest, vote.signature)
 
@@ -267,7 +267,7 @@ class CommitmentCertifier:
                 right.append(signer)
             else:
                 del self._votes[signer][height]
-                self._effects.append(BanPeer(signer, f"wrong signature on the commitment of height {height}"))
+                self.output.effects.append(BanPeer(signer, f"wrong signature on the commitment of height {height}"))
         if self._committee.is_quorum(right):
             signatures = tuple(held[signer][1] for signer in right)
             self._accept(
@@ -288,7 +288,7 @@ class CommitmentCertifier:
         if self.alarm is not None:
             return
         self.certificate = certificate
-        self._effects.append(StoreCommitmentCertificate(certificate))
+        self.output.effects.append(StoreCommitmentCertificate(certificate))
         self._uncertified = [height for height in self._uncertified if height > certificate.height]
         for votes in self._votes:
             for height in [height for height in votes if height <= certificate.height]:
@@ -308,7 +308,7 @@ class CommitmentCertifier:
         if own is not None and own != certificate.digest:
             self.alarm = f"a strong set certified another commitment at height {certificate.height}"
             self.stop()
-            self._effects.append(RaiseAlarm(self.alarm))
+            self.output.effects.append(RaiseAlarm(self.alarm))
 
 
 def _choose_least_useful(heights: Iterable[Height]) -> Height:

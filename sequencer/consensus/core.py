@@ -7,6 +7,8 @@ once, by height. A peer's wrong message raises `PeerError` and changes nothing t
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from sequencer.consensus import voting_rules as rules
 from sequencer.consensus.availability import Availability
 from sequencer.consensus.block_tree import get_linked_prefix
@@ -27,13 +29,24 @@ from sequencer.crypto.signatures import Verifier
 from sequencer.errors import PeerError
 from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.committee import Committee
-from sequencer.types.effects import Effect, Send
+from sequencer.types.effects import Effect, OutputQueue, Send
 from sequencer.types.evidence import Evidence, SignedDigest
 from sequencer.types.parameters import Parameters
 from sequencer.types.peer_messages import MAX_CERTIFICATES_PER_RESPONSE, BlockHeaders, GetBlockHeaders, GetCertificates
 from sequencer.types.primitives import Digest, Height, Instant, TableBounds, ValidatorIndex, View, get_earliest
 from sequencer.types.recovery import RecordKind
 from sequencer.types.vote import Certificate, Vote, VoteKind
+
+
+@dataclass(frozen=True, slots=True)
+class ConsensusOutput:
+    """The results of consensus that the replica has not consumed yet."""
+
+    effects: OutputQueue[Effect]
+    finalized: OutputQueue[FinalizedHeader]
+    """Newly finalized headers in order of height."""
+    evidence: OutputQueue[Evidence | SignedDigest]
+    """Unverified evidence and suspicious signatures, for the evidence pool."""
 
 
 class Consensus:
@@ -53,6 +66,7 @@ class Consensus:
         self._state = ConsensusState(
             chain_id, committee, parameters, own_index, own_votes, verifier, availability, anchor
         )
+        self.output = ConsensusOutput(self._state.effects, self._state.finality.output, self._state.unverified_evidence)
         self._view_change = ViewChange(self._state)
         self._voter = Voter(self._state, self._view_change)
         self._leader = Leader(self._state, self._voter)
@@ -128,20 +142,6 @@ class Consensus:
         is_new = (state.is_halted, state.is_cut_frozen) != (is_halted, is_frozen)
         state.is_halted, state.is_cut_frozen = is_halted, is_frozen
         return is_new
-
-    def take_effects(self) -> list[Effect]:
-        """Return what is to be done, once."""
-        effects, self._state.effects = self._state.effects, []
-        return effects
-
-    def take_finalized(self) -> list[FinalizedHeader]:
-        """Return newly finalized headers by height, once."""
-        return self._state.finality.drain()
-
-    def take_suspicions(self) -> list[Evidence | SignedDigest]:
-        """Return what was noticed and nobody has verified, once. # X1-X4 X7"""
-        suspicions, self._state.unverified_evidence = self._state.unverified_evidence, []
-        return suspicions
 
     def find_conflicts(self, statement: SignedDigest) -> list[SignedDigest]:
         """Return what is held here of the statement's signer and view that may exclude it."""

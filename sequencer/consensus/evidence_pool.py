@@ -11,7 +11,7 @@ from collections import Counter, deque
 from collections.abc import Callable, Iterable
 
 from sequencer.crypto.signatures import Verifier
-from sequencer.errors import DecodeError, PeerError, VerificationError
+from sequencer.errors import DecodeError, PeerError, UnknownEpochError, VerificationError
 from sequencer.types.effects import BanPeer, Broadcast, Effect, Send, StoreEvidence
 from sequencer.types.evidence import (
     Evidence,
@@ -128,7 +128,7 @@ class EvidencePool:
             found = find_equivocation(statement, rival)
             if found is None or not self._is_wanted(found):
                 continue
-            if not statement.has_valid_signature(self._genesis.chain_id, self._genesis.committee, self._verifier):
+            if not self._is_authentic(statement):
                 raise PeerError(f"validator {peer} sent a statement that validator {statement.signer} did not sign")
             effects.extend(self._consider(found))
         return effects
@@ -139,6 +139,13 @@ class EvidencePool:
             -MAX_EVIDENCE_ON_CONNECT:
         ]
         return [Send(peer, EvidenceMessage(evidence)) for evidence in newest]
+
+    def _is_authentic(self, signed: SignedDigest) -> bool:
+        try:
+            committee = self._genesis.get_committee(signed.epoch)
+        except UnknownEpochError:
+            return False
+        return signed.has_valid_signature(self._genesis.chain_id, committee, self._verifier)
 
     def _restore(self, evidence: Evidence) -> None:
         if not self._is_wanted(evidence):
@@ -196,7 +203,7 @@ class EvidencePool:
         if is_full or is_sent:
             return []
         sent.append((statement.kind, statement.number, now.mono_ms))
-        if statement.has_valid_signature(self._genesis.chain_id, self._genesis.committee, self._verifier):
+        if self._is_authentic(statement):
             return [Broadcast(statement)]
         # An unverified vote, over its signer's own channel; whoever passed it on would be banned for it. # C1 G4
         is_peer = statement.signer != self._own_index

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from sequencer.consensus.block_tree import MAX_UNFINALIZED_HEADERS, BlockTree
 from sequencer.types.block import BlockHeader
+from sequencer.types.effects import OutputQueue
 from sequencer.types.primitives import Digest, View
 from sequencer.types.vote import Certificate
 
@@ -49,7 +50,7 @@ class FinalityTracker:
         """Finalizations whose blocks were not handed out yet, by digest; the oldest goes first."""
         self._missing: Digest | None = None
         """Header that the chain was found to lack: until it comes there is no need to walk down to it again."""
-        self._output: list[FinalizedHeader] = []
+        self.output: OutputQueue[FinalizedHeader] = OutputQueue()
 
     @property
     def is_chain_complete(self) -> bool:
@@ -84,7 +85,7 @@ class FinalityTracker:
         if self._missing is not None:
             return self._missing
         for header in self.tree.finalize(self.digest):
-            self._output.append(FinalizedHeader(header, self._pending_certificates.get(header.digest)))
+            self.output.append(FinalizedHeader(header, self._pending_certificates.get(header.digest)))
         self._pending_certificates.clear()
         self.tree.prune(self.view)
         return None
@@ -102,9 +103,4 @@ class FinalityTracker:
             return
         self._missing = None
         for header in self.tree.finalize(digest):
-            self._output.append(last if header.digest == digest else FinalizedHeader(header, None))
-
-    def drain(self) -> list[FinalizedHeader]:
-        """Return newly finalized headers by height, once."""
-        outbox, self._output = self._output, []
-        return outbox
+            self.output.append(last if header.digest == digest else FinalizedHeader(header, None))

@@ -32,7 +32,7 @@ from sequencer.consensus.vote_signer import VoteSigner
 from sequencer.crypto.signatures import Verifier
 from sequencer.types.block import BlockHeader
 from sequencer.types.committee import Committee
-from sequencer.types.effects import Effect, RaiseAlarm, Send
+from sequencer.types.effects import Effect, OutputQueue, RaiseAlarm, Send
 from sequencer.types.evidence import Evidence, SignedDigest
 from sequencer.types.parameters import Parameters
 from sequencer.types.peer_messages import MAX_CERTIFICATES_PER_RESPONSE, GetCertificates
@@ -96,7 +96,7 @@ class ConsensusState:
         self.peers = PeerTracker()
         self.backoff = TimeoutBackoff()
         self.records: dict[View, ViewRecord] = {}
-        self.effects: list[Effect] = []
+        self.effects: OutputQueue[Effect] = OutputQueue()
         for logged in own_votes.logged:
             if logged.number > self.finality.view:
                 self.get_record(logged.number).signed[logged.kind] = logged.digest  # R1
@@ -115,7 +115,7 @@ class ConsensusState:
         """Set by the replica: the cut is frozen for a reason that all share. # E2"""
         self.alarm: str | None = None
         """Why this node stopped signing: more than F validators are faulty. # C2"""
-        self.unverified_evidence: list[Evidence | SignedDigest] = []
+        self.unverified_evidence: OutputQueue[Evidence | SignedDigest] = OutputQueue()
         """What was noticed and nobody has verified: see `suspicion`. # X1-X4 X7"""
         self.counters = ConsensusCounters()
         self.activity = ActivityTracker(committee, own_index)

@@ -115,7 +115,8 @@ class Supervisor:
         self.reporter.on_fault(child.name, f"{child.describe_exit()}; {effect}")
 
     def _describe_validators(self) -> str:
-        committee = self.homes[0].genesis.committee
+        genesis = self.homes[0].genesis
+        committee = genesis.get_committee(genesis.header.epoch)
         running = [index for index, other in enumerate(self.children[: committee.size]) if other.is_running]
         effect = "the others go on" if committee.is_quorum(running) else "too few: nothing new becomes final"
         return f"{len(running)} of {committee.size} validators run, {effect}"

@@ -8,30 +8,38 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import asdict
 
+from sequencer.crypto.signatures import Verifier
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.interop.attestation_pool import AttestationPool, compute_subject
-from sequencer.interop.attester import Attester, ExecutorStatus, pack_votes
+from sequencer.interop.attester import Attester, ExecutorIdentity, ExecutorStatus, pack_votes
 from sequencer.interop.ranked_inclusion import MAX_CANDIDATES, RankedInclusion
 from sequencer.mempool.mempool import AddToLane
-from sequencer.replica.config import ReplicaConfig
 from sequencer.types.attestation import ExecutorCertificate, ExecutorVote
 from sequencer.types.effects import PublishExecutorVotes
 from sequencer.types.executed import ExecutedBlock
+from sequencer.types.genesis import Genesis
 from sequencer.types.item import CheckedItem
-from sequencer.types.primitives import Instant, TableBounds
+from sequencer.types.primitives import Instant, TableBounds, ValidatorIndex
 
 
 class AttestationExchange:
     """What one node does for the verdicts of split rollups."""
 
-    def __init__(self, config: ReplicaConfig, executor: ExecutionEngine, add_to_lane: AddToLane | None) -> None:
-        self._genesis, identity = config.genesis, config.executor
-        genesis = self._genesis
+    def __init__(
+        self,
+        genesis: Genesis,
+        verifier: Verifier,
+        own_index: ValidatorIndex | None,
+        identity: ExecutorIdentity | None,
+        executor: ExecutionEngine,
+        add_to_lane: AddToLane | None,
+    ) -> None:
+        self._genesis = genesis
         self._executor = executor
-        self._is_listening = bool(genesis.item_rules.executor_sets) and not (config.index is None and identity is None)
+        self._is_listening = bool(genesis.item_rules.executor_sets) and not (own_index is None and identity is None)
         own_rollup = None if identity is None else identity.rollup
-        self._pool = AttestationPool(genesis, config.verifier, executor, own_rollup, config.index is not None)
-        self._inclusion = RankedInclusion(config.index, genesis.committee.size, add_to_lane)
+        self._pool = AttestationPool(genesis, verifier, executor, own_rollup, own_index is not None)
+        self._inclusion = RankedInclusion(own_index, genesis.get_committee(executor.header.epoch).size, add_to_lane)
         self._duties = None if identity is None else Attester(identity, genesis, executor)
         self._is_moved = True
 

@@ -11,10 +11,10 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from sequencer.codec import encode
+from sequencer.crypto.signatures import Signer
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.interop.attestation_pool import MAX_VERIFIED_PER_EXECUTOR, MAX_VOTES_PER_BUNDLE
 from sequencer.interop.speculation import CertifiedVerdicts, Speculation
-from sequencer.replica.config import ExecutorIdentity
 from sequencer.types.attestation import (
     Attestation,
     AttestationKind,
@@ -45,6 +45,16 @@ MAX_VISITS_PER_BLOCK = 8_192
 """Undecided items looked at between two blocks after which all are not gone through once more; ≥ 16 µs each."""
 MAX_BLOCK_AGE_MS = 20_000
 """A block that is older by this executor's clock is history: who catches up says nothing of it."""
+
+
+@dataclass(frozen=True, slots=True)
+class ExecutorIdentity:
+    """The external rollup that a node attests for, and the key that it signs with (A9)."""
+
+    rollup: RollupId
+    index: int
+    """The node's position in the rollup's executor set."""
+    signer: Signer
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import OrderedDict
 
 from sequencer.types.batch import Batch, compute_payload_hash
+from sequencer.types.effects import OutputQueue
 from sequencer.types.evidence import (
     Equivocation,
     InvalidBatch,
@@ -27,7 +28,7 @@ class ForkDetector:
 
     def __init__(self, lanes: int) -> None:
         self._signed: list[OrderedDict[Position, SignedDigest]] = [OrderedDict() for _ in range(lanes)]
-        self._evidence: list[Equivocation | InvalidBatch | SignedDigest] = []
+        self.evidence: OutputQueue[Equivocation | InvalidBatch | SignedDigest] = OutputQueue()
 
     @property
     def largest_size(self) -> int:
@@ -44,7 +45,7 @@ class ForkDetector:
                 signed.popitem(last=False)
         elif first.digest != batch.digest:
             found = find_equivocation(first, make_signed_batch_digest(header, batch.signature))
-            self._evidence.extend([found] if found is not None else [])
+            self.evidence.extend([found] if found is not None else [])
 
     def report_invalid(self, batch: Batch, largest: int) -> None:
         """A batch is not what its header says, or above `largest` bytes; its signature was not looked at. # X7
@@ -52,15 +53,15 @@ class ForkDetector:
         With another hash the payload is not the owner's word, so that proves nothing.
         """
         if batch.header.payload_bytes > largest:
-            self._evidence.append(InvalidBatch(batch.header, batch.signature, b""))
+            self.evidence.append(InvalidBatch(batch.header, batch.signature, b""))
         elif compute_payload_hash(batch.payload) == batch.header.payload_hash:
-            self._evidence.append(InvalidBatch(batch.header, batch.signature, batch.payload))
+            self.evidence.append(InvalidBatch(batch.header, batch.signature, batch.payload))
 
     def inspect_have(self, lane: ValidatorIndex, position: Position, digest: Digest) -> None:
         """A peer says HAVE for another batch than the one seen here: it may hold the other half of a proof. # X5"""
         first = self._signed[lane].get(position)
         if first is not None and first.digest != digest:
-            self._evidence.append(first)
+            self.evidence.append(first)
 
     def find_conflicts(self, statement: SignedDigest) -> list[SignedDigest]:
         """Return the header seen at the position that a statement is about."""
@@ -70,9 +71,4 @@ class ForkDetector:
     @property
     def has_evidence(self) -> bool:
         """Tell whether something was noticed that nobody has taken."""
-        return bool(self._evidence)
-
-    def take_suspicions(self) -> list[Equivocation | InvalidBatch | SignedDigest]:
-        """Return what was noticed, once."""
-        suspicions, self._evidence = self._evidence, []
-        return suspicions
+        return bool(self.evidence)

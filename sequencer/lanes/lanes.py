@@ -25,8 +25,8 @@ from sequencer.lanes.state import LaneCounters, LanesState
 from sequencer.lanes.tips import TipSelector
 from sequencer.types.batch import Batch
 from sequencer.types.committee import Committee
-from sequencer.types.effects import Broadcast, Effect, PersistVote, Send
-from sequencer.types.evidence import Equivocation, InvalidBatch, SignedDigest
+from sequencer.types.effects import Broadcast, PersistVote, Send
+from sequencer.types.evidence import SignedDigest
 from sequencer.types.parameters import MAX_ITEM_BYTES, Parameters
 from sequencer.types.peer_messages import Batches, GetBatches, Have, HaveEntry
 from sequencer.types.primitives import (
@@ -110,7 +110,7 @@ class Lanes:
         )
         self._tip_age_timers_ms: deque[int] = deque(maxlen=MAX_TIP_AGE_TIMERS)
         """When the pushed batches come of age for leaders, ascending. # P2"""
-        self._created: list[Digest] = []
+        self.output = self._state.output
         self._have_sent_ms: int | None = None
         self.own: OwnLane | None = None
         """The own lane; None for followers, observers, `--lane-off`, and after an alarm."""
@@ -125,33 +125,9 @@ class Lanes:
         """What was refused or repeated, for the statistics."""
         return self._state.counters
 
-    def take_effects(self) -> list[Effect]:
-        """Return what is to be done, once, in order."""
-        effects, self._state.effects = self._state.effects, []
-        return effects
-
-    def take_suspicions(self) -> list[Equivocation | InvalidBatch | SignedDigest]:
-        """Return what was noticed of owners and nobody has verified, once. # X5 X7"""
-        return self._state.fork_detector.take_suspicions()
-
     def find_conflicts(self, statement: SignedDigest) -> list[SignedDigest]:
         """Return the header seen here at the position that a statement is about."""
         return self._state.fork_detector.find_conflicts(statement)
-
-    def take_created(self) -> list[Digest]:
-        """Return the ids of items that went into own batches, once; their push is among the effects."""
-        created, self._created = self._created, []
-        return created
-
-    def take_arrived(self) -> list[Batch]:
-        """Return batches (own ones too) whose items should be checked now, once."""
-        arrived, self._state.arrived = self._state.arrived, []
-        return arrived
-
-    def take_change(self) -> bool:
-        """Tell, once, whether the answers about availability may have changed."""
-        is_changed, self._state.is_changed = self._state.is_changed, False
-        return is_changed
 
     # --- Availability -------------------------------------------------------------------
 
@@ -223,7 +199,7 @@ class Lanes:
                 is_own_moved |= index == self._own_index
                 lane.advance_floor(tip)
                 self._state.haves[index].prune(tip.position)
-                self._state.is_changed = True
+                self.output.availability_changed = True
                 self._state.extend(index, now.mono_ms)
                 self._state.dirty[index] = None  # an owner whose window was full waits to hear it # L2b
         return is_own_moved
@@ -259,7 +235,7 @@ class Lanes:
     def freeze(self, lane: ValidatorIndex) -> None:
         """The lane's owner signed two batches for one position: lead no further into it. # X5 L8"""
         self._reputation.freeze(lane)
-        self._state.is_changed = True
+        self.output.availability_changed = True
 
     def get_bounds(self, now_ms: int, views_open: int = 0) -> TableBounds:
         """Return (size, bound) of every table; of tables per lane or peer that of the largest one. # I11
@@ -320,14 +296,14 @@ class Lanes:
             if entry.position > self._state.lanes[entry.lane].floor.position:
                 # mutant: fetch_on_have
                 tip = Tip(entry.position, entry.digest)
-                self._state.is_changed |= self._state.haves[entry.lane].record(peer, tip)
+                self.output.availability_changed |= self._state.haves[entry.lane].record(peer, tip)
                 self._state.fork_detector.inspect_have(entry.lane, entry.position, entry.digest)
             if entry.lane == self._own_index:
                 own_held = entry.position
         if self.own is not None and self._own_index is not None:
             self.own.on_have(peer, have.delivered[self._own_index], own_held, now.mono_ms)
         self._push(now)
-        return self._state.is_changed or bool(self._state.effects) or self._state.fork_detector.has_evidence
+        return self.output.availability_changed or bool(self._state.effects) or self._state.fork_detector.has_evidence
 
     def announce(self) -> None:
         """Say HAVE for all lanes soon: the floors have moved at once. # L2b R2"""
@@ -354,7 +330,7 @@ class Lanes:
         self._state.effects.extend(self._fetcher.poll(self._find_missing, now.mono_ms))
         while self._tip_age_timers_ms and now.mono_ms >= self._tip_age_timers_ms[0]:
             self._tip_age_timers_ms.popleft()
-            self._state.is_changed = True
+            self.output.availability_changed = True
         have_ms = self._compute_have_time()
         if have_ms is not None and now.mono_ms >= have_ms:
             self.flush_have(now)
@@ -407,7 +383,7 @@ class Lanes:
             self._state.store(batch)
             self._log(batch)
             self._state.extend(self._own_index, now.mono_ms)
-            self._created.extend(item_ids)
+            self.output.batched_items.extend(item_ids)
             flush_ms = self.own.get_flush_time(floor)
 
     def _push(self, now: Instant) -> None:

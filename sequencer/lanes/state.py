@@ -7,14 +7,15 @@ stands on a lane's chain is never exchanged for another.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from sequencer.lanes.fork_detector import ForkDetector
 from sequencer.lanes.have_tracker import HaveTracker
 from sequencer.lanes.lane import Lane
 from sequencer.types.batch import Batch
 from sequencer.types.committee import Committee
-from sequencer.types.effects import Effect, PersistBatch, PersistVote
+from sequencer.types.effects import Effect, OutputQueue, PersistBatch, PersistVote
+from sequencer.types.evidence import Equivocation, InvalidBatch, SignedDigest
 from sequencer.types.parameters import MAX_LANES_MEMORY_BYTES
 from sequencer.types.primitives import Cut, Digest, Position, ValidatorIndex
 from sequencer.types.recovery import RecordKind, VoteRecord, compute_have_number, split_have_number
@@ -34,6 +35,21 @@ class LaneCounters:
     """Fetches of batches that are not in memory; the store is asked."""
 
 
+@dataclass(slots=True)
+class LanesOutput:
+    """The results of the lanes that the replica has not consumed yet."""
+
+    evidence: OutputQueue[Equivocation | InvalidBatch | SignedDigest] = field(default_factory=OutputQueue)
+    """Unverified evidence and suspicious signatures, for the evidence pool."""
+    effects: OutputQueue[Effect] = field(default_factory=OutputQueue)
+    new_batches: OutputQueue[Batch] = field(default_factory=OutputQueue)
+    """Batches of any lane whose items should now be checked."""
+    batched_items: OutputQueue[Digest] = field(default_factory=OutputQueue)
+    """Ids of the items that were sealed into this validator's batches."""
+    availability_changed: bool = False
+    """Set when more tips may be available. The consumer resets it."""
+
+
 class LanesState:
     """Batches and HAVEs of all lanes, with the effects that they cause."""
 
@@ -45,18 +61,15 @@ class LanesState:
         """Share of one lane. # L3"""
         self.lanes = [Lane(tip, self.max_memory_bytes) for tip in cut]
         self.haves = [HaveTracker(committee) for _ in cut]
-        self.effects: list[Effect] = []
-        self.arrived: list[Batch] = []
-        """Batches (own ones too) whose items should be checked now."""
         self.dirty: dict[ValidatorIndex, None] = {}
         """Lanes to name in the next HAVE."""
-        self.is_changed = False
-        """Something was kept, heard or finalized, so more may be available."""
         self.fork_detector = ForkDetector(len(cut))
         """Headers that owners signed. # X5"""
         self.late: dict[ValidatorIndex, None] = {}
         """Lanes that delayed the own vote, to be said in the next HAVE. # L8"""
         self.counters = LaneCounters()
+        self.output = LanesOutput(self.fork_detector.evidence)
+        self.effects = self.output.effects
 
     def store(self, batch: Batch) -> None:
         """Keep a batch, durable before anybody hears of it."""
@@ -64,8 +77,8 @@ class LanesState:
         self.lanes[batch.header.lane].store(batch)
         self._log_choices(batch.header.lane, (batch,))
         self.fork_detector.record(batch)
-        self.arrived.append(batch)
-        self.is_changed = True
+        self.output.new_batches.append(batch)
+        self.output.availability_changed = True
 
     def extend(self, index: ValidatorIndex, now_ms: int) -> None:
         """Vouch for what has become complete. # L4"""
@@ -74,7 +87,7 @@ class LanesState:
         if added:
             self._log_choices(index, added)
             self.dirty[index] = None
-            self.is_changed = True
+            self.output.availability_changed = True
 
     def restore(self, batches: Iterable[Batch], log: Iterable[VoteRecord]) -> dict[ValidatorIndex, list[Batch]]:
         """Take durable batches from the store; what completes a chain is vouched for again. # L4 R1"""
@@ -83,13 +96,13 @@ class LanesState:
         for batch in batches:
             stored.setdefault(batch.header.lane, []).append(batch)
             self.fork_detector.record(batch)
-            self.arrived.append(batch)
+            self.output.new_batches.append(batch)
         for index, lane in enumerate(self.lanes):  # a choice binds also where its batches are lost
             added = lane.restore(stored.get(index, ()), choices[index])
             self._log_choices(index, stored.get(index, ()))
             if added:
                 self.dirty[index] = None
-        self.is_changed = True
+        self.output.availability_changed = True
         return stored
 
     def _read_choices(self, log: Iterable[VoteRecord]) -> list[dict[Position, Digest]]:

@@ -9,5 +9,5 @@ from sequencer.types.genesis import Genesis
 
 def verify_chain(chain: CertifiedChain, genesis: Genesis, verifier: Verifier) -> Commitment:
     """Return the first commitment; raises `VerificationError` naming the step that failed."""
-    chain.verify(genesis.chain_id, genesis.committee, verifier)
+    chain.verify(genesis.chain_id, genesis.get_committee(chain.certificate.epoch), verifier)
     return chain.commitments[0]

@@ -29,7 +29,7 @@ from sequencer.mempool.tables import (
     TimerQueue,
 )
 from sequencer.types.bundle import Bundle
-from sequencer.types.effects import PublishItems, RespondToSubmission, SubmissionResult, SubmissionStatus
+from sequencer.types.effects import OutputQueue, PublishItems, RespondToSubmission, SubmissionResult, SubmissionStatus
 from sequencer.types.item import CheckedItem, SignedBundle, compute_item_id
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.parameters import Parameters
@@ -95,6 +95,14 @@ class MempoolCounters:
     """Came by gossip and were handed to the own lane."""
 
 
+@dataclass(frozen=True, slots=True)
+class MempoolOutput:
+    """The effects of the mempool that the replica has not consumed yet."""
+
+    responses: OutputQueue[RespondToSubmission]
+    gossip: OutputQueue[PublishItems]
+
+
 class Mempool:
     """The transactions that one node holds."""
 
@@ -129,7 +137,7 @@ class Mempool:
         self._by_height = TimerQueue()
         self._responses = PendingResponses()
         self.dropped = DroppedTxs()
-        self._publish: list[PublishItems] = []
+        self.output = MempoolOutput(self._responses.ready, OutputQueue())
         self.counters = MempoolCounters()
 
     def contains(self, bundle_id: Digest) -> bool:
@@ -156,15 +164,6 @@ class Mempool:
             "requests_waiting": (self._responses.size, MAX_PENDING_REQUESTS),
             "dropped_transactions": (self.dropped.size, MAX_DROPPED_TXS),
         }
-
-    def take_answers(self) -> list[RespondToSubmission]:
-        """Return answers that are ready, once."""
-        return self._responses.drain()
-
-    def take_publications(self) -> list[PublishItems]:
-        """Return what is to be gossiped, once."""
-        publish, self._publish = self._publish, []
-        return publish
 
     # --- events -------------------------------------------------------------------------
 
@@ -478,7 +477,7 @@ class Mempool:
                 self._add_timer(self._by_time, entry.gossip_ms, entry)
         if items:
             self.counters.gossip_published += len(items)
-            self._publish.append(PublishItems(tuple(items)))
+            self.output.gossip.append(PublishItems(tuple(items)))
 
     def _drop_inadmissible(self, entry: MempoolEntry) -> bool:
         """Let go what is inadmissible for the second time, as a deposit may have come back; tell whether it is."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from dataclasses import dataclass, field
 
-from sequencer.types.effects import RespondToSubmission, SubmissionResult, SubmissionStatus
+from sequencer.types.effects import OutputQueue, RespondToSubmission, SubmissionResult, SubmissionStatus
 from sequencer.types.primitives import Digest
 
 MAX_PENDING_REQUESTS = 4_096
@@ -27,14 +27,14 @@ class PendingResponses:
     def __init__(self) -> None:
         self._requests: OrderedDict[int, _PendingRequest] = OrderedDict()
         self._by_item: dict[Digest, list[int]] = {}
-        self._responses: list[RespondToSubmission] = []
+        self.ready: OutputQueue[RespondToSubmission] = OutputQueue()
 
     def add(
         self, request: int, submissions: list[SubmissionResult], pending: dict[Digest, list[int]], now_ms: int
     ) -> None:
         """Answer at once if nothing is pending, else when the pending items are in a durable batch."""
         if not pending:
-            self._responses.append(RespondToSubmission(request, tuple(submissions)))
+            self.ready.append(RespondToSubmission(request, tuple(submissions)))
             return
         self._requests[request] = _PendingRequest(submissions, pending, now_ms + MAX_WAIT_MS)
         for item_id in pending:
@@ -67,11 +67,6 @@ class PendingResponses:
         """Return how many requests wait for their answer."""
         return len(self._requests)
 
-    def drain(self) -> list[RespondToSubmission]:
-        """Return answers that are ready, once."""
-        answers, self._responses = self._responses, []
-        return answers
-
     def _respond(self, request: int) -> None:
         waiting = self._requests.pop(request)
         for item_id in waiting.unbatched:
@@ -80,4 +75,4 @@ class PendingResponses:
                 others.remove(request)
                 if not others:
                     del self._by_item[item_id]
-        self._responses.append(RespondToSubmission(request, tuple(waiting.submissions)))
+        self.ready.append(RespondToSubmission(request, tuple(waiting.submissions)))

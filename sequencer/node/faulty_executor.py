@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from sequencer.replica.config import ExecutorIdentity
+from sequencer.interop.attester import ExecutorIdentity
 from sequencer.types.attestation import (
     Attestation,
     ExecutorVote,

@@ -11,9 +11,9 @@ from dataclasses import replace
 
 from p2p.network import LocalHost, NetworkConfig, RemoteHost, RemotePeer
 from sequencer.crypto.signatures import Ed25519Signer
+from sequencer.interop.attester import ExecutorIdentity
 from sequencer.keys import KeyFileError
 from sequencer.node.home import Home, SettingsError, compute_peer_ids, get_key_path, to_multiaddress
-from sequencer.replica.config import ExecutorIdentity
 from sequencer.types.genesis import Genesis, GenesisValidator, HostAddress
 from sequencer.types.primitives import ValidatorIndex
 
@@ -28,7 +28,7 @@ def find_validator_index(home: Home) -> ValidatorIndex | None:
         if any(validator.name == home.settings.name for validator in home.genesis.validators):
             raise _key_error(home, "consensus", f"the file is missing, but {home.settings.name} is a validator")
         return None
-    index = home.genesis.committee.get_index(home.settings.name)
+    index = home.genesis.get_committee(home.genesis.header.epoch).get_index(home.settings.name)
     validator = home.genesis.validators[index]
     if Ed25519Signer(home.keys.consensus).public_key != validator.public_key:
         raise _key_error(home, "consensus", f"the key does not match validator {validator.name} in the genesis")

@@ -6,7 +6,7 @@ from collections import deque
 
 from sequencer.consensus.certifier import CommitmentCertifier
 from sequencer.consensus.core import Consensus
-from sequencer.consensus.evidence_pool import EvidenceCandidate, EvidencePool
+from sequencer.consensus.evidence_pool import EvidencePool
 from sequencer.consensus.vote_signer import VoteSigner
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.interop.attestation_exchange import AttestationExchange
@@ -51,9 +51,12 @@ class Components:
         """`earlier` parts hand on what a jump to a snapshot leaves as it is; `restored` stands on it. # R2"""
         genesis = config.genesis
         self.config = config
+        stored_head = recovery.finalized_header or recovery.snapshot_header or genesis.header
+        self.committee = genesis.get_committee(stored_head.epoch)
+        """The committee of the epoch in which these components run."""
         self.certifier = CommitmentCertifier(
             genesis.chain_id,
-            genesis.committee,
+            self.committee,
             genesis.parameters,
             config.index,
             config.signer,
@@ -76,7 +79,7 @@ class Components:
         lane_signer = signer if config.is_lane_enabled else None
         self.lanes = Lanes(
             genesis.chain_id,
-            genesis.committee,
+            self.committee,
             genesis.parameters,
             config.index,
             lane_signer,
@@ -89,7 +92,7 @@ class Components:
         )
         self.own_votes = VoteSigner(
             genesis.chain_id,
-            genesis.committee.epoch,
+            self.committee.epoch,
             signer,
             recovery.votes,
             recovery.certificates,
@@ -98,7 +101,7 @@ class Components:
             self.own_votes.raise_highest_view(earlier.consensus.view)
         self.consensus: Consensus = Consensus(
             genesis.chain_id,
-            genesis.committee,
+            self.committee,
             genesis.parameters,
             config.index,
             self.own_votes,
@@ -106,7 +109,7 @@ class Components:
             self.lanes,
             self.recovered.anchor,
         )
-        self.delivery = DeliveryQueue(genesis.committee.seed, head, self.lanes)
+        self.delivery = DeliveryQueue(self.committee.seed, head, self.lanes)
         self.checks: ItemChecks = ItemChecks() if earlier is None else earlier.checks
         self.pipeline = ExecutionPipeline(self.engine, self.delivery, self.checks)
         proven = recovery.evidence if earlier is None else earlier.evidence.held
@@ -131,7 +134,7 @@ class Components:
         """What came before the replayed blocks is not known: a snapshot does not say it. # L9"""
         genesis = self.config.genesis
         base = self.engine.height - len(self._replayed)
-        spam = make_spam_window(base, genesis.parameters, genesis.committee.size)
+        spam = make_spam_window(base, genesis.parameters, self.committee.size)
         for items in self._replayed:
             spam.on_executed(items)
         return spam
@@ -141,20 +144,22 @@ class Components:
         genesis, config = self.config.genesis, self.config
         self.mempool = Mempool(
             genesis.parameters,
-            genesis.committee.size,
+            self.committee.size,
             config.index,
             self.engine,
             add_to_lane,
             config.is_gossip_enabled,
         )
-        door = RankedInclusion(config.index, genesis.committee.size, add_to_lane, DELIVERY_HEIGHTS_PER_RANK)
+        door = RankedInclusion(config.index, self.committee.size, add_to_lane, DELIVERY_HEIGHTS_PER_RANK)
         max_lag = genesis.parameters.max_delivery_lag
         self.relay = MessageRelay(self.engine.outboxes, genesis.item_rules.executor_sets, door, max_lag)
-        self.attestations = AttestationExchange(config, self.engine, add_certificate)
+        self.attestations = AttestationExchange(
+            genesis, config.verifier, config.index, config.executor, self.engine, add_certificate
+        )
         following = PeerRotation() if config.index is None else None
-        self.block_sync = BlockSync(genesis.chain_id, genesis.committee, config.verifier, following)
+        self.block_sync = BlockSync(genesis.chain_id, self.committee, config.verifier, following)
         self.state_sync = StateSync(
-            genesis.chain_id, genesis.committee, config.verifier, genesis.parameters.retain_heights, config.index
+            genesis.chain_id, self.committee, config.verifier, genesis.parameters.retain_heights, config.index
         )
         self.block_server = BlockServer()
         self.snapshot_server = SnapshotServer()
@@ -196,14 +201,6 @@ class Components:
         if self.config.external_rollups and self.alarm is None and self._compute_need() is SnapshotNeed.BLOCKS_PRUNED:
             return EXECUTOR_TOO_FAR_BEHIND
         return self.state_sync.describe()
-
-    def take_suspicions(self) -> list[EvidenceCandidate]:
-        """Return what any part noticed and nobody has verified, once. # X1-X7"""
-        return [
-            *self.consensus.take_suspicions(),
-            *self.lanes.take_suspicions(),
-            *self.certifier.take_suspicions(),
-        ]
 
     def find_conflicts(self, statement: SignedDigest) -> list[SignedDigest]:
         """Return what is held here, verified or not, that may contradict the statement. # X1-X6"""

@@ -6,20 +6,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from sequencer.crypto.signatures import Signer, Verifier
+from sequencer.interop.attester import ExecutorIdentity
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import CheckedItem, check_item
 from sequencer.types.primitives import RollupId, ValidatorIndex
-
-
-@dataclass(frozen=True, slots=True)
-class ExecutorIdentity:
-    """Which executor of which split rollup a node is. # A9"""
-
-    rollup: RollupId
-    index: int
-    """Place in the rollup's executor set."""
-    signer: Signer
-    """Executor key."""
 
 
 @dataclass(frozen=True, slots=True)

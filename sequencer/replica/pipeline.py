@@ -17,7 +17,7 @@ from sequencer.lanes.spam import ItemClass
 from sequencer.ordering.delivery import DeliveryQueue
 from sequencer.replica.item_checks import CheckedBatch, ItemChecks
 from sequencer.types.block import BlockHeader, FinalizedBlock
-from sequencer.types.effects import CheckItems
+from sequencer.types.effects import CheckItems, OutputQueue
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.item import INVALID_ITEM_KIND, CheckedItem, ItemKind, SignedBundle, get_work
 from sequencer.types.leaves import get_envelope_kind
@@ -88,7 +88,8 @@ class ExecutionPipeline:
         self._checked: tuple[CheckedBatch, ...] = ()
         self._work = 0
         """What the block under execution takes, counted once: it may hold a hundred thousand items."""
-        self._missing: list[CheckItems] = []
+        self.output: OutputQueue[CheckItems] = OutputQueue()
+        """Item checks that the next block needs and that were not yet requested."""
         self.delivered: BlockHeader = executor.header
         """Header of the newest block taken from delivery."""
         self.has_more = False
@@ -115,11 +116,6 @@ class ExecutionPipeline:
             finished += 1
             yield self._finish()
 
-    def take_checks(self) -> list[CheckItems]:
-        """Return the checks that execution waits for and nobody had started."""
-        checks, self._missing = self._missing, []
-        return checks
-
     def _begin(self, sources: Sequence[ValidatorIndex], now: Instant) -> bool:
         """Have a block under execution; False if none is ready."""
         if self._block is None:
@@ -133,7 +129,7 @@ class ExecutionPipeline:
         whole = tuple(batch for batch in checked if batch is not None)
         if len(whole) < len(checked):
             starts = (self._checks.check_batch(batch) for batch in self._block.batches)
-            self._missing.extend(start for start in starts if start is not None)
+            self.output.extend(start for start in starts if start is not None)
             return False
         self._checked = whole
         self._work = sum(get_work(item) for batch in whole for _, item in batch)

@@ -279,7 +279,7 @@ class Replica:
         hello = Hello(
             PROTOCOL_VERSION,
             self._config.genesis.chain_id,
-            self._config.genesis.committee.epoch,
+            self._parts.committee.epoch,
             self._consensus.view,
             head.height,
             self._consensus.finalized_view,

@@ -22,7 +22,7 @@ def collect_bounds(parts: Components, now_ms: int) -> TableBounds:
     """
     # Who has just started, or lacks headers, knows the one or the other later.
     final_view = min(parts.consensus.head.view, parts.consensus.finalized_view)
-    peers = parts.config.genesis.committee.size - (parts.config.index is not None)
+    peers = parts.committee.size - (parts.config.index is not None)
     return {
         **parts.consensus.get_bounds(),
         **parts.lanes.get_bounds(now_ms, parts.consensus.view - final_view),

@@ -44,19 +44,19 @@ class StepLoop:
         """Bring everything to rest and add what is to be done, in order."""
         parts, lag = self._parts, self._advance(effects, now)
         self._catch_up(effects, now)
-        effects.extend(parts.lanes.take_effects())
+        effects.extend(parts.lanes.output.effects.drain())
         self._collect_consensus(effects, now)
-        effects.extend(parts.certifier.take_effects())
-        effects.extend(parts.mempool.take_answers())
-        effects.extend(parts.mempool.take_publications())
+        effects.extend(parts.certifier.output.effects.drain())
+        effects.extend(parts.mempool.output.responses.drain())
+        effects.extend(parts.mempool.output.gossip.drain())
         if parts.alarm is None:
             effects.extend(parts.relay.poll(lag, now))
             effects.extend(parts.attestations.poll(lag, now))
         else:
             parts.stop_signing_on_alarm()
-        suspicions = parts.take_suspicions()
-        if suspicions:
-            effects.extend(parts.evidence.on_candidates(suspicions, now))
+        for queue in (parts.consensus.output.evidence, parts.lanes.output.evidence, parts.certifier.output.evidence):
+            if queue:
+                effects.extend(parts.evidence.on_candidates(queue.drain(), now))
         if parts.state_sync.has_requested:
             self._adopt_fetched(effects, now)
 
@@ -99,16 +99,16 @@ class StepLoop:
     def _adopt_fetched(self, effects: list[out.Effect], now: Instant) -> None:
         """Hand a snapshot that is complete and right to the store, behind all other effects; blame a wrong one. # R2"""
         parts = self._parts
-        fetched = parts.state_sync.take_fetched()
-        is_useful = fetched is not None and fetched.manifest.height > parts.pipeline.delivered.height
-        if fetched is not None and is_useful and parts.alarm is None:  # it would stand up again without the alarm # C2
+        for fetched in parts.state_sync.output.fetched.drain():
+            # Installing rebuilds the components, which would clear an alarm (C2).
+            if fetched.manifest.height <= parts.pipeline.delivered.height or parts.alarm is not None:
+                parts.state_sync.on_unneeded(now)
+                continue
             try:
                 effects.append(parts.installer.begin(fetched, parts.config.genesis))
             except StoreError as error:
                 parts.state_sync.on_invalid(fetched, str(error), now)
-        elif fetched is not None:
-            parts.state_sync.on_unneeded(now)
-        effects.extend(parts.state_sync.take_bans())
+        effects.extend(parts.state_sync.output.bans.drain())
 
     def _note_blocked(self, now: Instant) -> None:
         if self._parts.consensus.is_finalized_chain_complete:
@@ -128,16 +128,17 @@ class StepLoop:
     def _advance_lanes(self, effects: list[out.Effect], now: Instant) -> None:
         parts = self._parts
         parts.lanes.on_timer(now)
-        if parts.lanes.take_change():
-            checks = map(parts.checks.check_batch, parts.lanes.take_arrived())
+        if parts.lanes.output.availability_changed:
+            parts.lanes.output.availability_changed = False
+            checks = map(parts.checks.check_batch, parts.lanes.output.new_batches.drain())
             effects.extend(check for check in checks if check is not None)
-            parts.mempool.on_batched(parts.lanes.take_created())
+            parts.mempool.on_batched(parts.lanes.output.batched_items.drain())
             parts.consensus.recheck(now)
         elif parts.consensus.is_due(now):
             parts.consensus.recheck(now)
 
     def _take_finalized(self, now: Instant) -> bool:
-        finalized = self._parts.consensus.take_finalized()
+        finalized = self._parts.consensus.output.finalized.drain()
         for entry in finalized:
             if self._parts.lanes.on_finalized(entry.header.cut, now):
                 self._parts.mempool.on_lane_finalized(now)
@@ -150,7 +151,7 @@ class StepLoop:
         for done in pipeline.advance(self._get_block_sources(), now):
             self._on_executed(done, effects, now)
             finished += 1
-        effects.extend(pipeline.take_checks())
+        effects.extend(pipeline.output.drain())
         if pipeline.has_more:
             self._is_continuing = True
             effects.append(out.Continue())
@@ -158,7 +159,7 @@ class StepLoop:
 
     def _on_executed(self, done: FinishedBlock, effects: list[out.Effect], now: Instant) -> None:
         """A block is executed: durable first, then indexed, then signed."""
-        effects.extend(self._parts.lanes.take_effects())
+        effects.extend(self._parts.lanes.output.effects.drain())
         effects.append(out.PersistBlock(done.block))
         effects.append(out.StoreExecution(done.executed))
         self._parts.certifier.on_executed(done.executed)
@@ -194,15 +195,15 @@ class StepLoop:
 
     def _collect_consensus(self, effects: list[out.Effect], now: Instant) -> None:
         """Votes leave with what is held, so HAVE costs no message of its own then. # L4"""
-        votes = self._parts.consensus.take_effects()
+        votes = self._parts.consensus.output.effects.drain()
         effects.extend(votes)
         if votes and any(isinstance(e, out.Broadcast) and isinstance(e.message, (Vote, Proposal)) for e in votes):
             self._parts.lanes.flush_have(now)
-            effects.extend(self._parts.lanes.take_effects())
+            effects.extend(self._parts.lanes.output.effects.drain())
 
     def _get_block_sources(self) -> Sequence[ValidatorIndex]:
         """Return who may have the batches of a finalized block: its voters, then those whom they believed. # L6"""
         config, finalization = self._parts.config, self._parts.consensus.finalization
         signers = () if finalization is None else finalization.signers
-        everybody = dict.fromkeys((*signers, *range(config.genesis.committee.size)))
+        everybody = dict.fromkeys((*signers, *range(self._parts.committee.size)))
         return tuple(peer for peer in everybody if peer != config.index)

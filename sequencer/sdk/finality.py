@@ -102,14 +102,14 @@ class FinalityTracker:
         if self._unproven[covered].commitment.digest != certificate.digest:
             raise VerificationError(f"certificate: names another commitment than that of height {certificate.height}")
         try:
-            certificate.verify(self._genesis.chain_id, self._genesis.committee, self._verifier)
+            certificate.verify(self._genesis.chain_id, self._genesis.get_committee(certificate.epoch), self._verifier)
         except PeerError as error:
             raise VerificationError(f"certificate: {error}") from None
         self._proven = self._unproven[covered].commitment
         return tuple(_make_final(self._unproven.popleft(), certificate.height) for _ in range(covered + 1))
 
     def _verify_place(self, commitment: Commitment) -> None:
-        committee = self._genesis.committee
+        committee = self._genesis.get_committee(commitment.epoch)
         if commitment.height != self.next_height:
             raise VerificationError(f"chain: height {commitment.height} instead of {self.next_height}")
         if commitment.chain_id != self._genesis.chain_id:

@@ -14,13 +14,13 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import PeerError
 from sequencer.sync.snapshot_download import SnapshotDownload
 from sequencer.types.committee import Committee
-from sequencer.types.effects import BanPeer, Send
+from sequencer.types.effects import BanPeer, OutputQueue, Send
 from sequencer.types.peer_messages import GetSnapshot, SnapshotChunk, SnapshotOffer
 from sequencer.types.primitives import Digest, Height, Instant, ValidatorIndex
 from sequencer.types.snapshot import SnapshotManifest
@@ -104,6 +104,15 @@ class FetchedSnapshot:
     """Who offered it."""
 
 
+@dataclass(frozen=True, slots=True)
+class StateSyncOutput:
+    """The results of state sync that the replica has not consumed yet."""
+
+    fetched: OutputQueue[FetchedSnapshot] = field(default_factory=OutputQueue)
+    """At most one snapshot. The consumer must then call `on_installed`, `on_invalid` or `on_unneeded`."""
+    bans: OutputQueue[BanPeer] = field(default_factory=OutputQueue)
+
+
 class StateSync:
     """Find, fetch and hand over one snapshot at a time."""
 
@@ -130,9 +139,8 @@ class StateSync:
         self._patience = 1
         self._gather_until_ms: int | None = None
         self._round: SnapshotDownload | None = None
-        self._fetched: FetchedSnapshot | None = None
         self._refusal: str | None = None
-        self._bans: list[BanPeer] = []
+        self.output = StateSyncOutput()
         self.has_requested = False
         """Whether any peer was ever asked for its offer; before that there is no snapshot and no liar."""
         self.counters = StateSyncCounters()
@@ -162,16 +170,6 @@ class StateSync:
     def get_faulty_peers(self) -> dict[ValidatorIndex, str]:
         """Return who served a wrong snapshot since the start, and what was wrong, by index."""
         return {peer: self._liars[peer].reason for peer in sorted(self._liars)}
-
-    def take_bans(self) -> list[BanPeer]:
-        """Return whom to ban for a lie, once."""
-        bans, self._bans = self._bans, []
-        return bans
-
-    def take_fetched(self) -> FetchedSnapshot | None:
-        """Return the snapshot that is complete, once; `on_installed` or `on_wrong` must follow."""
-        fetched, self._fetched = self._fetched, None
-        return fetched
 
     # --- events -------------------------------------------------------------------------
 
@@ -229,7 +227,7 @@ class StateSync:
         self.counters.snapshots_invalid += 1
         for peer in fetched.providers:
             self._note_liar(peer, problem, now)
-            self._bans.append(BanPeer(peer, problem))
+            self.output.bans.append(BanPeer(peer, problem))
             self._peers.pop(peer, None)
         self._fail(f"refused the snapshot of height {fetched.manifest.height}: {problem}", now)
 
@@ -241,7 +239,7 @@ class StateSync:
                 self.counters.snapshots_invalid += 1
                 reason = f"offered another snapshot of height {right.height} than the certified one"
                 self._note_liar(peer, reason, now)
-                self._bans.append(BanPeer(peer, reason))
+                self.output.bans.append(BanPeer(peer, reason))
 
     # --- the loop -----------------------------------------------------------------------
 
@@ -335,7 +333,7 @@ class StateSync:
         sends = current.poll(now.mono_ms)
         data = current.assemble()
         if data is not None:
-            self._fetched = FetchedSnapshot(current.manifest, data, current.providers)
+            self.output.fetched.append(FetchedSnapshot(current.manifest, data, current.providers))
             self._phase = StateSyncPhase.INSTALLING
         elif not current.has_peers:
             self._note_slow(current.providers, now)  # else a claim that nobody serves goes first for ever
@@ -354,7 +352,8 @@ class StateSync:
         self._patience = min(2 * self._patience, MAX_TIMEOUT_FACTOR)
 
     def _end_round(self, next_round_ms: int) -> None:
-        self._phase, self._round, self._fetched = StateSyncPhase.IDLE, None, None
+        self._phase, self._round = StateSyncPhase.IDLE, None
+        self.output.fetched.clear()
         self._next_round_ms = next_round_ms
         for known in self._peers.values():
             known.is_asked, known.has_answered, known.claim = False, False, None

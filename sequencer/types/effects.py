@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import enum
 from dataclasses import dataclass
-from typing import TypeAlias
+from typing import TypeAlias, TypeVar
 
 from sequencer.types.attestation import ExecutorVote
 from sequencer.types.batch import Batch
@@ -237,3 +237,15 @@ Effect: TypeAlias = (
     | BanPeer
     | RaiseAlarm
 )
+
+_T = TypeVar("_T")
+
+
+class OutputQueue(list[_T]):
+    """A list that a component appends results to and the replica's step loop drains."""
+
+    def drain(self) -> list[_T]:
+        """Remove and return all entries, oldest first."""
+        entries = self.copy()
+        self.clear()
+        return entries

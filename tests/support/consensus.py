@@ -176,7 +176,7 @@ class ConsensusHarness:
 
     def drain(self) -> list[Effect]:
         """Return the effects since the last call."""
-        return self.core.take_effects()
+        return self.core.output.effects.drain()
 
     def drain_votes(self) -> list[tuple[VoteKind, View, Digest]]:
         """Return kind, view and digest of the votes broadcast since the last call."""

@@ -180,13 +180,13 @@ class AdversarialRun:
                     self.send(life.node.index, target, message)
                 case RaiseAlarm(reason):
                     self.alarms.append(reason)
-        for entry in life.node.core.take_finalized():
+        for entry in life.node.core.output.finalized.drain():
             life.final[entry.header.height] = entry.header.digest
         self.verify_evidence(life)
 
     def verify_evidence(self, life: HonestValidator) -> None:
         """Verify, as a stranger does, what a correct validator noticed. # X1-X4 X7"""
-        for suspicion in life.node.core.take_suspicions():
+        for suspicion in life.node.core.output.evidence.drain():
             if isinstance(suspicion, SignedDigest):
                 continue
             key = (suspicion.kind, suspicion.signer, suspicion.number)

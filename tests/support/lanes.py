@@ -48,7 +48,7 @@ class LanesHarness:
     def step(self) -> LanesHarness:
         """Do what a replica does at the end of each event."""
         self.lanes.on_timer(at(self.now_ms))
-        self.effects = self.lanes.take_effects()
+        self.effects = self.lanes.output.effects.drain()
         return self
 
     def push(self, batch: Batch, peer: int | None = None) -> LanesHarness:

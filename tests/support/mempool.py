@@ -96,10 +96,10 @@ class MempoolHarness:
         self.mempool.on_gossiped(items, at(self.now_ms))
 
     def responses(self) -> list[RespondToSubmission]:
-        return self.mempool.take_answers()
+        return self.mempool.output.responses.drain()
 
     def published(self) -> list[bytes]:
-        return [item for publication in self.mempool.take_publications() for item in publication.items]
+        return [item for publication in self.mempool.output.gossip.drain() for item in publication.items]
 
     def batch(self, *bundles: SignedBundle) -> list[RespondToSubmission]:
         self.mempool.on_batched([bundle.id for bundle in bundles])

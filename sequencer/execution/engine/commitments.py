@@ -125,7 +125,7 @@ def make_commitment(
         block_digest=header.digest,
         time_ms=header.time_ms,
         parent=parent,
-        validators_hash=genesis.committee.digest,
+        validators_hash=genesis.get_committee(header.epoch).digest,
         batch_root=batch_root,
         pending_root=compute_pending_root(pending),
         outcome_root=compute_outcome_root(outcomes),

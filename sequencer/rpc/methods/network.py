@@ -22,7 +22,7 @@ async def get_status(call: CallContext, params: NoParams) -> results.StatusRespo
 async def get_validators(call: CallContext, params: NoParams) -> results.ValidatorsResponse:
     """Return the validator set from the genesis."""
     genesis = call.backend.genesis
-    committee = genesis.committee
+    committee = genesis.get_committee(genesis.header.epoch)
     return results.ValidatorsResponse(
         epoch=committee.epoch,
         total_power=committee.total_power,

@@ -9,8 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from sequencer.interop.attestation_pool import AttestationPool
-from sequencer.interop.attester import Attester
-from sequencer.replica.config import ExecutorIdentity
+from sequencer.interop.attester import Attester, ExecutorIdentity
 from sequencer.simulation.external.generator import Items, LogGenerator, falsify
 from sequencer.simulation.external.nodes import ExecutionNode
 from sequencer.simulation.external.workload import EXECUTOR_SIGNERS, EXECUTORS, VERIFIER

@@ -327,8 +327,8 @@ def test_D1_observer_follows_and_signs_nothing() -> None:
     core.on_proposal(group.committee.get_leader(1), group.propose(header), core_at(1))
     core.on_certificate(group.certify(FINALIZE, 1, header.digest), core_at(2))
     core.on_timer(core_at(60_000))
-    assert ([f.header for f in core.take_finalized()], core.view) == ([header], 2)
-    assert not [e for e in core.take_effects() if isinstance(e, PersistVote)]
+    assert ([f.header for f in core.output.finalized.drain()], core.view) == ([header], 2)
+    assert not [e for e in core.output.effects.drain() if isinstance(e, PersistVote)]
     assert core.get_hello_votes() == ()
 
 
@@ -356,7 +356,7 @@ def test_R1_one_validator_goes_on_after_a_restart_with_a_logged_finalize() -> No
     """Its own votes make the certificates again; nobody else will send any."""
     core = make_alone()
     core.on_timer(core_at(core.get_timer() or 0))
-    records = [e for e in core.take_effects() if isinstance(e, PersistVote)]
+    records = [e for e in core.output.effects.drain() if isinstance(e, PersistVote)]
     headers = tuple(e.header for e in records if e.header is not None)
     genesis = make_genesis((1,))
     own = VoteSigner(genesis.chain_id, 0, make_signer(0), [e.record for e in records])

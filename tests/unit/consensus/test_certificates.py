@@ -98,9 +98,9 @@ def test_C2_header_that_a_certificate_names_is_fetched_from_its_signers() -> Non
     asked = find_sent(node.drain(), GetBlockHeaders)
     assert asked != []
     assert {peer for peer, _ in asked} <= set(signers)
-    assert node.core.take_finalized() == []
+    assert node.core.output.finalized.drain() == []
     node.core.on_block_headers(BlockHeaders((FIRST,)), at(2))
-    assert [entry.header for entry in node.core.take_finalized()] == [FIRST]
+    assert [entry.header for entry in node.core.output.finalized.drain()] == [FIRST]
 
 
 def test_C4_finalization_hands_out_the_block_and_its_ancestors_by_height() -> None:
@@ -112,7 +112,7 @@ def test_C4_finalization_hands_out_the_block_and_its_ancestors_by_height() -> No
     node.core.on_certificate(certify(NULLIFY, 2), at(3))
     node.core.on_proposal(leader_of(3), propose(child), at(4))
     node.core.on_certificate(certify(FINALIZE, 3, child.digest), at(5))
-    assert [entry.header.height for entry in node.core.take_finalized()] == [1, 2]
+    assert [entry.header.height for entry in node.core.output.finalized.drain()] == [1, 2]
 
 
 def test_C3_certificate_of_a_later_view_carries_forward_and_none_carries_back() -> None:

@@ -76,7 +76,7 @@ class Signing:
         return self.take()
 
     def take(self) -> Signing:
-        self.effects = self.core.take_effects()
+        self.effects = self.core.output.effects.drain()
         return self
 
     @property

@@ -34,7 +34,7 @@ def advance(finality: FinalityTracker, header: BlockHeader, *, is_held: bool = T
     finality.advance(GROUP.certify(VoteKind.FINALIZE, header.view, header.digest))
     if not finality.is_chain_complete:
         assert finality.extend_chain() is None
-    return [entry.header.height for entry in finality.drain()]
+    return [entry.header.height for entry in finality.output.drain()]
 
 
 def test_R1_head_above_the_known_finalization_is_connected() -> None:

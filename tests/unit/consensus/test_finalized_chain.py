@@ -37,7 +37,7 @@ def test_R2_caught_up_blocks_stay_until_they_are_final_though_some_were_held_alr
     for header in (*answer[: MAX_SYNC_BLOCKS // 2], *later, *answer):
         finality.tree.add(header)
     finality.extend_chain_to(prove(answer[-1]))
-    assert [entry.header for entry in finality.drain()] == answer
+    assert [entry.header for entry in finality.output.drain()] == answer
 
 
 def test_R2_proven_block_whose_ancestors_were_pushed_out_waits_until_they_come_again() -> None:
@@ -47,10 +47,10 @@ def test_R2_proven_block_whose_ancestors_were_pushed_out_waits_until_they_come_a
     finality.tree.add(chain[0])
     finality.tree.add(chain[2])
     finality.extend_chain_to(proof)
-    assert finality.drain() == []
+    assert finality.output.drain() == []
     finality.tree.add(chain[1])
     finality.extend_chain_to(proof)
-    assert [entry.header for entry in finality.drain()] == chain
+    assert [entry.header for entry in finality.output.drain()] == chain
 
 
 def test_C4_event_costs_an_unconnected_node_no_more_the_more_headers_it_holds(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -87,7 +87,7 @@ def test_C4_header_that_comes_by_catch_up_is_not_missed_any_more() -> None:
         finality.tree.add(header)
     finality.extend_chain_to(prove(chain[4]))
     assert finality.extend_chain() is None
-    assert [entry.header for entry in finality.drain()] == chain
+    assert [entry.header for entry in finality.output.drain()] == chain
 
 
 def test_I11_finalizations_of_an_unconnected_node_are_bounded_and_the_newest_stay() -> None:
@@ -100,4 +100,4 @@ def test_I11_finalizations_of_an_unconnected_node_are_bounded_and_the_newest_sta
     for header in chain:
         finality.tree.add(header)
     assert finality.extend_chain() is None
-    assert [entry.finalization is not None for entry in finality.drain()] == [False] * 4 + [True]
+    assert [entry.finalization is not None for entry in finality.output.drain()] == [False] * 4 + [True]

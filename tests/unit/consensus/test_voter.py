@@ -246,7 +246,7 @@ def test_L9_slow_lane_advances_by_one_batch(
     cut = (Tip(position, b"\x01" * 32), *ROOT.cut[1:])
     node.core.on_proposal(leader_of(1), propose(make_header(1, cut=cut)), at(1))
     assert [kind for kind, _, _ in node.drain_votes()] == votes
-    assert node.core.take_suspicions() == []
+    assert node.core.output.evidence.drain() == []
 
 
 def test_V7_early_proposal_is_tested_again_at_any_vote_once_the_wall_clock_has_jumped() -> None:

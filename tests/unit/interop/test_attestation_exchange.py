@@ -6,7 +6,7 @@ import pytest
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.interop.attestation_exchange import AttestationExchange
-from sequencer.replica.config import ExecutorIdentity, ReplicaConfig
+from sequencer.interop.attester import ExecutorIdentity
 from tests.support.committee import VERIFY, at
 from tests.support.executors import GAMMA, GENESIS, EngineHarness, make_executor_signer, put
 
@@ -18,7 +18,7 @@ def test_A14_executor_votes_while_leaders_still_order(lag: int, votes: int) -> N
     """Leaders order until they lag so far: an executor that fell silent before would have living rollups suspended."""
     executor = ExecutionEngine(GENESIS, frozenset({GAMMA}))
     identity = ExecutorIdentity(GAMMA, 0, make_executor_signer(GAMMA, 0))
-    exchange = AttestationExchange(ReplicaConfig(GENESIS, None, None, VERIFY, executor=identity), executor, None)
+    exchange = AttestationExchange(GENESIS, VERIFY, None, identity, executor, None)
     chain = EngineHarness(executor)
     exchange.on_executed(chain.order(chain.sign(put(GAMMA, "k"))), (), at(10**6))
     assert sum(len(publication.votes) for publication in exchange.poll(lag, at(10**6))) == votes

@@ -9,9 +9,15 @@ import pytest
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.interop import attester
 from sequencer.interop.attestation_pool import MAX_VOTES_PER_BUNDLE, AttestationPool
-from sequencer.interop.attester import HEARTBEAT_HEIGHTS, MAX_ROOTS_AGE_HEIGHTS, REPUBLISH_HEIGHTS, Attester, pack_votes
+from sequencer.interop.attester import (
+    HEARTBEAT_HEIGHTS,
+    MAX_ROOTS_AGE_HEIGHTS,
+    REPUBLISH_HEIGHTS,
+    Attester,
+    ExecutorIdentity,
+    pack_votes,
+)
 from sequencer.interop.speculation import CertifiedVerdicts, Speculation
-from sequencer.replica.config import ExecutorIdentity
 from sequencer.types.attestation import ExecutorVote, HeartbeatAttestation, RootAttestation, Verdict, VerdictAttestation
 from sequencer.types.bundle import AtLeast
 from sequencer.types.executed import ExecutedBlock

@@ -10,7 +10,8 @@ import pytest
 
 from sequencer.errors import LocalError
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.replica.config import ExecutorIdentity, ReplicaConfig
+from sequencer.interop.attester import ExecutorIdentity
+from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.recovery import execute_block
 from sequencer.replica.replica import Replica
 from sequencer.sync.servers import make_blocks_response

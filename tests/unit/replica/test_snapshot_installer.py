@@ -213,7 +213,8 @@ def test_C2_replica_that_raised_the_alarm_adopts_no_snapshot(is_alarmed: bool) -
     parts = ReplicaCluster(indices=(3,)).replicas[3]._parts
     if is_alarmed:
         parts.consensus._state.stop_signing("two blocks of one view are final")
-    parts.state_sync.has_requested, parts.state_sync._fetched = True, fetched
+    parts.state_sync.has_requested = True
+    parts.state_sync.output.fetched.append(fetched)
     effects: list[Effect] = []
     StepLoop(parts).run(effects, at(0))
     assert [isinstance(effect, InstallSnapshot) for effect in effects].count(True) == (not is_alarmed)

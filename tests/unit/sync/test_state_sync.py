@@ -68,7 +68,7 @@ class Served:
             self.asked.extend(sends)
             for send in sends:
                 self.answer(send)
-            fetched = self.sync.take_fetched()
+            fetched = next(iter(self.sync.output.fetched.drain()), None)
             if fetched is not None:
                 return fetched
             if not sends:
@@ -239,7 +239,7 @@ def test_R2_false_manifest_names_all_who_made_it_and_spares_the_others() -> None
     assert first is not None
     assert first.providers == (1, 2)
     served.sync.on_invalid(first, "has a state that is not under its root", at(served.now_ms))
-    assert [ban.peer for ban in served.sync.take_bans()] == [1, 2]
+    assert [ban.peer for ban in served.sync.output.bans.drain()] == [1, 2]
     for peer in (1, 2):
         served.sync.on_connected(peer)
 
@@ -305,7 +305,7 @@ def test_R2_peer_without_answers_is_left_after_three_tries() -> None:
 def test_R2_snapshot_is_fetched_also_where_every_answer_is_slow(answer_ms: int) -> None:
     """Each round that was too short gives the next one more time."""
     served, under_way = serve(DATA, DATA, DATA), deque[tuple[int, Send]]()
-    while served.sync.take_fetched() is None:
+    while not served.sync.output.fetched.drain():
         assert served.now_ms < 60_000
         while under_way and under_way[0][0] <= served.now_ms:
             served.answer(under_way.popleft()[1])
