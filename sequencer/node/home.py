@@ -186,7 +186,9 @@ def get_p2p_addresses(home: Home) -> dict[str, str]:
     """Return the configured multiaddress of each of the node's libp2p hosts, by role."""
     if home.keys.consensus is None:
         return {"open": to_multiaddress(home.settings.open)}
-    validator = home.genesis.validators[home.genesis.get_committee(home.genesis.header.epoch).get_index(home.settings.name)]
+    validator = home.genesis.validators[
+        home.genesis.get_committee(home.genesis.header.epoch).get_index(home.settings.name)
+    ]
     return {"votes": validator.votes.address, "data": validator.data.address, "open": validator.open.address}
 
 
