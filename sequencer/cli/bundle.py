@@ -1,20 +1,35 @@
-"""Send, check or cancel a bundle, or ask what became of one and why."""
+"""The `tx` and `bundle` commands, which send and inspect transactions.
+
+A bundle is a transaction whose legs, each on one rollup, all take effect or all abort. Users describe one with a draft:
+JSON that uses account names and omits the fields that the wallet can fill in.
+"""
 
 from __future__ import annotations
 
-import argparse
 import json
+from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Annotated, Any
 
-from sequencer.cli.ask import ask
+from typer import Argument, Option, Typer
+
 from sequencer.cli.bundle_trace import explain, format_failure, format_steps
-from sequencer.cli.common import CommandError, ExitCode, add_rpc
-from sequencer.cli.output import print_json, print_result
-from sequencer.cli.sending import add_wait, check_draft, send_draft
+from sequencer.cli.common import (
+    BundleId,
+    CommandError,
+    JsonFlag,
+    PassphraseFile,
+    RpcUrl,
+    call_node,
+    read_file,
+    resolve_url,
+)
+from sequencer.cli.output import print_json, print_line, print_result
+from sequencer.keys import read_passphrase
 
-MAX_FILE_BYTES = 1 << 20
-EXAMPLE = """the least that FILE may hold (chain, sequence, window and so on are filled in):
+MAX_DRAFT_BYTES = 1 << 20
+WAIT_MS = 9_000
+EXAMPLE_DRAFT = """\
 {"payer": "alice", "legs": [
   {"rollup": "alpha", "signer": "alice",
    "operations": [{"name": "transfer", "arguments": ["gold", {"account": "bob"}, "7"]}]},
@@ -22,117 +37,158 @@ EXAMPLE = """the least that FILE may hold (chain, sequence, window and so on are
    "conditions": [{"kind": "at_least", "key": "pool/gold-silver/gold", "low": "1"}],
    "operations": [{"name": "transfer", "arguments": ["silver", {"account": "alice"}, "9"]}]}]}
 """
-CANCEL = "Take the place of a bundle that is not ordered yet with one that does nothing and costs the base fee."
+
+DraftFile = Annotated[Path, Argument(metavar="FILE", help="The bundle as JSON.")]
+KeyFiles = Annotated[
+    list[str] | None,
+    Option("--key", metavar="FILE", help="Key file, whose path serves as an account name. Repeatable."),
+]
+Wait = Annotated[bool, Option(help=f"Wait up to {WAIT_MS // 1000} seconds for the outcome.")]
+
+tx_app = Typer(help="Send a transfer on one rollup.")
+bundle_app = Typer(help="Send, simulate, trace or cancel a cross-rollup bundle.")
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the options of `bundle send`, `check`, `cancel` and `why`."""
-    actions = parser.add_subparsers(metavar="ACTION", required=True)
-    send = actions.add_parser(
-        "send",
-        help="send a bundle",
-        description="Send a bundle; names of devnet accounts sign.",
-        epilog=EXAMPLE,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-    )
-    _add_draft(send)
-    send.add_argument("--check", action="store_true", help="send nothing if it would abort now")
-    add_wait(send)
-    send.set_defaults(action=send_file)
-    check = actions.add_parser("check", help="tell what a bundle would come to", description="Send nothing; foretell.")
-    _add_draft(check)
-    check.set_defaults(action=check_file)
-    cancel = actions.add_parser("cancel", help="take a bundle's place", description=CANCEL)
-    cancel.add_argument("id", metavar="ID", nargs="?", help="0x…; of a bundle that this node holds")
-    cancel.add_argument("--payer", metavar="ACCOUNT", help="instead of ID: whose bundle")
-    cancel.add_argument("--sequence", type=int, metavar="N", help="instead of ID: which one")
-    cancel.add_argument("--channel", type=int, default=0, metavar="N", help="default 0")
-    cancel.add_argument("--key", action="append", default=[], metavar="FILE", help="key file of the payer")
-    add_wait(cancel)
-    add_rpc(cancel)
-    cancel.set_defaults(action=cancel_bundle)
-    why = actions.add_parser("why", help="tell what became of a bundle", description="Tell what became of a bundle.")
-    why.add_argument("id", metavar="ID", help="0x…")
-    add_rpc(why)
-    why.set_defaults(action=tell_why)
+@tx_app.command("send")
+def transfer(
+    sender: Annotated[str, Option("--from", metavar="ACCOUNT", help="Devnet account or key file. Pays the fee.")],
+    to: Annotated[str, Option(metavar="ACCOUNT", help="Devnet account or address (0x...).")],
+    amount: Annotated[int, Option(metavar="N", min=1, help="Amount to transfer.")],
+    asset: Annotated[str, Option(metavar="NAME", help="Asset to transfer.")] = "gold",
+    rollup: Annotated[str, Option(metavar="NAME", help="Rollup to transfer on.")] = "alpha",
+    wait: Wait = True,
+    passphrase_file: PassphraseFile = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Transfer an asset between two accounts."""
+    operation = {"name": "transfer", "arguments": [asset, {"account": to}, str(amount)]}
+    draft = {"payer": sender, "legs": [{"rollup": rollup, "signer": sender, "operations": [operation]}]}
+    print_result(_submit(url, _prepare(url, draft, [sender], passphrase_file), wait), as_json)
 
 
-def _add_draft(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("file", type=Path, metavar="FILE", help="JSON; what is left out is filled in")
-    parser.add_argument("--key", action="append", default=[], metavar="FILE", help="key file of a signer, by its path")
-    add_rpc(parser)
+@bundle_app.command(epilog=f"\b\nExample FILE:\n{EXAMPLE_DRAFT}")
+def send(
+    file: DraftFile,
+    keys: KeyFiles = None,
+    preflight: Annotated[bool, Option("--preflight", help="Reject the bundle if it would abort now.")] = False,
+    wait: Wait = True,
+    passphrase_file: PassphraseFile = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Sign and send a bundle.
+
+    The chain id, sequence number and validity window are filled in if omitted. An abort is a normal outcome and exits
+    with 0.
+    """
+    transaction = _prepare(url, _read_draft(file), keys, passphrase_file)
+    print_result(_submit(url, transaction, wait, preflight), as_json)
 
 
-def run(options: argparse.Namespace) -> int:
-    """Run the action that was asked for."""
-    return int(options.action(options))
+@bundle_app.command()
+def simulate(
+    file: DraftFile,
+    keys: KeyFiles = None,
+    passphrase_file: PassphraseFile = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Predict a bundle's outcome without sending it."""
+    transaction = _prepare(url, _read_draft(file), keys, passphrase_file, sign=False)
+    response = call_node(url, "seq_simulateBundle", {"transaction": transaction})
+    if as_json:
+        print_json(response)
+        return
+    failures = response.pop("failures")
+    print_result(response)
+    for failure in failures:
+        print_line(f"  {format_failure(failure)}")
 
 
-def send_file(options: argparse.Namespace) -> int:
-    """Send the bundle of the file."""
-    return send_draft(options, read_draft(options.file), tuple(options.key))
+@bundle_app.command()
+def trace(bundle_id: BundleId, url: RpcUrl = None, as_json: JsonFlag = False) -> None:
+    """Show how a bundle was ordered and decided."""
+    receipt = call_node(url, "seq_getBundleReceipt", {"id": bundle_id})
+    if receipt["status"] == "unknown":
+        raise CommandError(f"bundle {bundle_id} is unknown to this node", "unknown")
+    steps = format_steps(receipt)
+    if as_json:
+        print_json({**receipt, "explanation": explain(receipt), "steps": steps})
+        return
+    print_result({name: receipt[name] for name in ("id", "status", "reason", "fee", "is_final")})
+    for step in steps:
+        print_line(f"  {step}")
 
 
-def check_file(options: argparse.Namespace) -> int:
-    """Print what the bundle of the file would come to, with each condition that fails."""
+@bundle_app.command()
+def cancel(
+    bundle_id: Annotated[str | None, Argument(metavar="ID", help="Id of a bundle in this node's mempool.")] = None,
+    payer: Annotated[str | None, Option(metavar="ACCOUNT", help="The bundle's payer, if ID is omitted.")] = None,
+    sequence: Annotated[int | None, Option(metavar="N", help="Its sequence number, if ID is omitted.")] = None,
+    channel: Annotated[int, Option(metavar="N", help="Its sequence channel, if ID is omitted.")] = 0,
+    keys: KeyFiles = None,
+    wait: Wait = True,
+    passphrase_file: PassphraseFile = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Cancel a bundle that has not been ordered yet.
+
+    Sends an empty bundle with the same sequence number, which costs the base fee. Only the one that is ordered first
+    takes effect.
+    """
+    if bundle_id is not None:
+        receipt = call_node(url, "seq_getBundleReceipt", {"id": bundle_id})
+        if receipt["status"] != "pending" or receipt["ordered_at"] is not None:
+            message = f"cannot cancel {bundle_id}: it is not waiting to be ordered (status: {receipt['status']})"
+            raise CommandError(message, "not_cancellable")
+        payer, channel, sequence = receipt["payer"], receipt["channel"], receipt["sequence"]
+    if payer is None or sequence is None:
+        raise CommandError("pass a bundle ID, or both --payer and --sequence")
+    # An empty leg on an embedded rollup is decided immediately, without waiting for executors (A18).
+    rollup = min(call_node(url, "seq_rollups", {}), key=lambda entry: (entry["kind"] != "embedded", entry["id"]))
+    leg = {"rollup": rollup["name"], "signer": payer, "operations": [], "access": []}
+    draft = {"payer": payer, "channel": channel, "sequence": sequence, "legs": [leg]}
+    print_result(_submit(url, _prepare(url, draft, keys, passphrase_file), wait), as_json)
+
+
+def _read_draft(path: Path) -> dict[str, Any]:
+    try:
+        draft = json.loads(read_file(path, MAX_DRAFT_BYTES))
+    except (ValueError, RecursionError) as error:
+        raise CommandError(f"{path}: invalid JSON: {error}", "invalid_json") from None
+    if not isinstance(draft, dict):
+        raise CommandError(f"{path}: expected a JSON object", "invalid_file")
+    return draft
+
+
+def _prepare(
+    url: str | None,
+    draft: Mapping[str, Any],
+    keys: Sequence[str] | None,
+    passphrase_file: Path | None,
+    sign: bool = True,
+) -> Mapping[str, Any]:
+    """Turn a draft into the RPC's `transaction` parameter. A transaction that is already signed is left unchanged."""
     import trio
 
-    answer: dict[str, Any] = trio.run(check_draft, options, read_draft(options.file), tuple(options.key))
-    if options.json:
-        print_json(answer)
-        return ExitCode.OK
-    failures = answer.pop("failures")
-    print_result(answer, is_json=False)
-    for failure in failures:
-        print(f"  {format_failure(failure)}")
-    return ExitCode.OK
+    from sequencer.cli.wallet import open_wallet
+    from sequencer.sdk.client import Client
+
+    async def prepare() -> Mapping[str, Any]:
+        async with Client(resolve_url(url)) as client:
+            wallet = await open_wallet(client, keys or (), read_passphrase(passphrase_file))
+            bundle = await wallet.complete(draft)
+        return {"item": "0x" + wallet.sign(bundle).item_bytes.hex()} if sign else bundle
+
+    return draft if "signatures" in draft or "item" in draft else trio.run(prepare)
 
 
-def cancel_bundle(options: argparse.Namespace) -> int:
-    """Send the smallest bundle that consumes the sequence: no operation, on no key. # A18"""
-    payer, channel, sequence = options.payer, options.channel, options.sequence
-    if options.id is not None:
-        answer = ask(options, "seq_getBundleReceipt", {"id": options.id})
-        if answer["status"] != "pending" or answer["ordered_at"] is not None:
-            text = f"{options.id} is {answer['status']}: only what is not ordered yet can be cancelled"
-            raise CommandError(text, "not-held")
-        payer, channel, sequence = answer["payer"], answer["channel"], answer["sequence"]
-    if payer is None or sequence is None:
-        raise CommandError("give the ID of a bundle, or --payer and --sequence", "usage")
-    return send_draft(options, make_cancellation(options, payer, channel, sequence), tuple(options.key))
-
-
-def make_cancellation(options: argparse.Namespace, payer: str, channel: int, sequence: int) -> dict[str, Any]:
-    """Return the draft; on a native rollup if there is one, for then it is decided where it is ordered."""
-    rollups = sorted(ask(options, "seq_rollups", {}), key=lambda rollup: (rollup["kind"] != "embedded", rollup["id"]))
-    leg = {"rollup": rollups[0]["name"], "signer": payer, "operations": [], "access": []}
-    return {"payer": payer, "channel": channel, "sequence": sequence, "legs": [leg]}
-
-
-def tell_why(options: argparse.Namespace) -> int:
-    """Print the decision path; exit 2 for an unknown id."""
-    answer = ask(options, "seq_getBundleReceipt", {"id": options.id})
-    if answer["status"] == "unknown":
-        raise CommandError(f"{options.id} is unknown to this node", "unknown")
-    path = format_steps(answer)
-    if options.json:
-        print_json({**answer, "because": explain(answer), "path": path})
-        return ExitCode.OK
-    print_result({name: answer[name] for name in ("id", "status", "reason", "fee", "is_final")}, is_json=False)
-    for step in path:
-        print(f"  {step}")
-    return ExitCode.OK
-
-
-def read_draft(path: Path) -> dict[str, Any]:
-    """Read a JSON object; raises `CommandError` if the file holds none."""
-    try:
-        with path.open("rb") as file:
-            draft = json.loads(file.read(MAX_FILE_BYTES))
-    except OSError as error:
-        raise CommandError(f"{path} cannot be read: {error.strerror}") from None
-    except (ValueError, RecursionError) as error:
-        raise CommandError(f"{path} holds no JSON of at most {MAX_FILE_BYTES} bytes: {error}") from None
-    if not isinstance(draft, dict):
-        raise CommandError(f"{path} holds no JSON object")
-    return draft
+def _submit(url: str | None, transaction: Mapping[str, Any], wait: bool, preflight: bool = False) -> dict[str, object]:
+    """Send a signed transaction and return the response fields to display."""
+    parameters: dict[str, object] = {"transaction": transaction, "preflight": preflight}
+    if wait:
+        parameters["wait_ms"] = WAIT_MS
+    response = call_node(url, "seq_sendTransaction", parameters)
+    return {name: response[name] for name in ("id", "status", "height", "index", "reason", "fee") if name in response}

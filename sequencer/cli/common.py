@@ -1,68 +1,100 @@
-"""Name what commands share: exit statuses, common options, and how an error is told.
-
-0 all is well, 1 a promise was broken (safety, atomicity, a failed check), 2 it could not run.
-"""
+"""Options, exit codes, error handling and RPC access shared by the commands."""
 
 from __future__ import annotations
 
-import argparse
 import enum
-from collections.abc import Mapping
+import os
+import sys
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Annotated, Any
 
+import typer
+from typer import Option
+
+from sequencer.cli.output import print_diagnostic, print_json
+from sequencer.devnet.ready import read_published
 from sequencer.errors import InvariantViolation, LocalError, SequencerError, VerificationError
 
 DEFAULT_RPC_URL = "http://127.0.0.1:8600"
-"""Where `devnet` puts its first node's RPC if the port is free."""
+
+JsonFlag = Annotated[bool, Option("--json", help="Print JSON lines. The last line is the result.")]
+RpcUrl = Annotated[
+    str | None,
+    Option("--rpc", metavar="URL", help=f"Node to use. Defaults to the latest devnet, or {DEFAULT_RPC_URL}."),
+]
+PassphraseFile = Annotated[
+    Path | None, Option(metavar="FILE", help="File with the passphrase for key files. Overrides $SEQUENCER_PASSPHRASE.")
+]
+Rollups = Annotated[
+    str,
+    Option(
+        metavar="LIST",
+        help="Comma-separated NAME[:VM][:executors=N] entries. VM is transfer, amm or key_value. "
+        "With executors=N, N dedicated nodes execute the rollup instead of the validators.",
+    ),
+]
+BundleId = Annotated[str, typer.Argument(metavar="ID", help="Transaction or bundle id (0x...).")]
 
 
 class ExitCode(enum.IntEnum):
-    """What the shell is told."""
+    """Process exit codes."""
 
     OK = 0
     CHECK_FAILED = 1
+    """The command found an invalid proof, a violated invariant or an unexpected outcome."""
     ERROR = 2
+    """The command could not run."""
 
 
 class CommandError(LocalError):
-    """A command could not run; `reason` is a fixed word for programs, the text is for people."""
+    """A command cannot run. `reason` is the stable code that `--json` reports as `error`."""
 
-    def __init__(self, text: str, reason: str = "failed") -> None:
-        super().__init__(text)
+    def __init__(self, message: str, reason: str = "usage") -> None:
+        super().__init__(message)
         self.reason = reason
 
 
-def add_json(parser: argparse.ArgumentParser) -> None:
-    """Add --json."""
-    parser.add_argument(
-        "--json", action="store_true", help="one JSON object per line on stdout, the last is the result"
-    )
-
-
-def add_rpc(parser: argparse.ArgumentParser) -> None:
-    """Add --rpc URL and --json, as every command that asks a node has them."""
-    parser.add_argument("--rpc", metavar="URL", help=f"node to ask; default: the newest devnet, else {DEFAULT_RPC_URL}")
-    add_json(parser)
+def run_guarded(command: Callable[[], None], *, as_json: bool) -> int:
+    """Run a command and return its exit code. Print expected errors without a traceback, and let bugs propagate."""
+    try:
+        command()
+    except typer.Exit as request:
+        return request.exit_code
+    except (Exception, BaseExceptionGroup, KeyboardInterrupt) as error:
+        cause = find_cause(error)
+        if isinstance(cause, BrokenPipeError):
+            # The reader has exited. Redirect stdout so that the final flush cannot fail too.
+            os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+            return ExitCode.ERROR
+        if isinstance(cause, typer.TyperException):
+            cause = CommandError(f"{' '.join(cause.format_message().split())} (see --help)")
+        if not isinstance(cause, SequencerError | OSError | KeyboardInterrupt):
+            raise
+        message = _format_error(cause)
+        print_diagnostic(f"error: {message}", style="red")
+        if as_json:
+            print_json({"error": get_reason(cause), "message": message})
+        return ExitCode.CHECK_FAILED if isinstance(cause, VerificationError | InvariantViolation) else ExitCode.ERROR
+    return ExitCode.OK
 
 
 def find_cause(error: BaseException) -> BaseException:
-    """Return the first error inside nested exception groups: what a person is told."""
+    """Unwrap the exception groups that trio nurseries raise, and return the first error."""
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
     return error
 
 
-def get_status(error: BaseException) -> ExitCode | None:
-    """Return the exit status of an error that we expect, or None for a bug of ours."""
-    match error:
-        case VerificationError() | InvariantViolation():
-            return ExitCode.CHECK_FAILED
-        case SequencerError() | OSError() | KeyboardInterrupt():
-            return ExitCode.ERROR
-    return None
+def get_reason(error: BaseException) -> str:
+    """Return the reason of a local error or an RPC error response, or `failed` if it has none."""
+    reason = getattr(error, "reason", None)
+    if reason is None and isinstance(data := getattr(error, "data", None), Mapping):
+        reason = data.get("reason")
+    return str(reason or "failed")
 
 
-def get_text(error: BaseException) -> str:
-    """Return what a person reads instead of a traceback; one line, but for a failed child's log."""
+def _format_error(error: BaseException) -> str:
     if isinstance(error, KeyboardInterrupt):
         return "interrupted"
     if isinstance(error, OSError) and error.filename and error.strerror:
@@ -70,9 +102,35 @@ def get_text(error: BaseException) -> str:
     return str(error).strip() or type(error).__name__
 
 
-def get_reason(error: BaseException) -> str:
-    """Return the fixed word by which a program knows the error: ours, or the one that a node gave."""
-    reason = getattr(error, "reason", None)
-    if reason is None and isinstance(data := getattr(error, "data", None), Mapping):
-        reason = data.get("reason")
-    return str(reason or "failed")
+def reject_options(explanation: str, **options: object) -> None:
+    """Raise `CommandError` if any of these options is not None, rather than silently ignoring it."""
+    for name, value in options.items():
+        if value is not None:
+            raise CommandError(f"--{name.replace('_', '-')} {explanation}")
+
+
+def read_file(path: Path, max_bytes: int) -> bytes:
+    """Read a whole file. Raise `CommandError` if it is larger than `max_bytes`."""
+    with path.open("rb") as file:
+        data = file.read(max_bytes + 1)
+    if len(data) > max_bytes:
+        raise CommandError(f"{path}: file exceeds {max_bytes} bytes", "invalid_file")
+    return data
+
+
+def resolve_url(url: str | None) -> str:
+    """Return the `--rpc` value, falling back to the user's latest devnet and then to the default URL."""
+    return str(url or (read_published() or {}).get("rpc") or DEFAULT_RPC_URL)
+
+
+def call_node(url: str | None, method: str, parameters: Mapping[str, object]) -> Any:
+    """Make one blocking JSON-RPC call and return its result. SDK errors propagate."""
+    import trio
+
+    from sequencer.sdk.transport import Endpoint
+
+    async def call() -> Any:
+        async with Endpoint(resolve_url(url)) as node:
+            return await node.call(method, parameters)
+
+    return trio.run(call)

@@ -1,56 +1,56 @@
-"""Write for people and for programs: text on stderr, one JSON object per line on stdout.
+"""Print results to stdout and diagnostics to stderr.
 
-The last JSON line of a command is its result. Colour appears only on a terminal and never under NO_COLOR.
+rich adds colour on terminals and honours NO_COLOR. Output is never wrapped, truncated or parsed as markup, so ids, paths
+and commands can be copied or piped intact.
 """
 
 from __future__ import annotations
 
-import enum
 import json
-import os
 import sys
 from collections.abc import Mapping
-from typing import TextIO
+from typing import TYPE_CHECKING, TextIO
+
+if TYPE_CHECKING:
+    from rich.text import Text
 
 
-class Colour(str, enum.Enum):
-    """Escape sequences of the few colours in use."""
+def print_line(text: str | Text = "", style: str | None = None, stream: TextIO | None = None) -> None:
+    """Print and flush text in a rich style such as `bold red`, to stdout by default."""
+    from rich.console import Console
 
-    BOLD = "\x1b[1m"
-    DIM = "\x1b[2m"
-    RED = "\x1b[31m"
-    GREEN = "\x1b[32m"
-    YELLOW = "\x1b[33m"
-
-
-_RESET = "\x1b[0m"
+    console = Console(file=stream, soft_wrap=True, markup=False, highlight=False, emoji=False)
+    # If rich wrote directly, a broken pipe would exit with code 1, which means a failed check.
+    with console.capture() as capture:
+        console.print(text, style=style)
+    print(capture.get(), end="", file=stream, flush=True)
 
 
-def is_coloured(stream: TextIO) -> bool:
-    """Tell whether `stream` is a terminal whose user has not asked for plain text."""
-    return stream.isatty() and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
+def print_diagnostic(text: str, style: str | None = None) -> None:
+    """Print progress or an error to stderr."""
+    print_line(text, style, sys.stderr)
 
 
-def paint(text: str, colour: Colour, stream: TextIO) -> str:
-    """Return `text` in `colour` if `stream` shows colours, else as it is."""
-    return f"{colour.value}{text}{_RESET}" if is_coloured(stream) else text
-
-
-def print_json(value: Mapping[str, object]) -> None:
-    """Write one object as one line on stdout, at once."""
+def print_json(value: object) -> None:
+    """Print and flush one line of JSON."""
     print(json.dumps(value, separators=(",", ":")), flush=True)
 
 
-def print_text(text: str, stream: TextIO | None = None) -> None:
-    """Write one line for people, on stderr unless told otherwise, at once."""
-    print(text, file=stream or sys.stderr, flush=True)
-
-
-def print_result(result: Mapping[str, object], is_json: bool) -> None:
-    """Write a command's result: the JSON line, or `name  value` lines on stdout for people."""
-    if is_json:
+def print_result(result: Mapping[str, object], as_json: bool = False, indent: str = "") -> None:
+    """Print a result as one JSON line, or as aligned names and values."""
+    if as_json:
         print_json(result)
         return
-    width = max((len(name) for name in result), default=0)
+    from rich.text import Text
+
+    width = max(map(len, result), default=0)
     for name, value in result.items():
-        print(f"{name:<{width}}  {value if isinstance(value, str | int | float) else json.dumps(value)}")
+        print_line(Text.assemble(indent, (name.ljust(width), "bold"), "  ", _format_value(value)))
+
+
+def _format_value(value: object) -> str:
+    if value in (None, "", []):
+        return "-"
+    if isinstance(value, list):
+        return ", ".join(map(_format_value, value))
+    return value if isinstance(value, str) else json.dumps(value)

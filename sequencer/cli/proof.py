@@ -1,15 +1,17 @@
-"""Save a proof file about an item, a rollup's list, a value or a verdict: what `sequencer verify` accepts."""
+"""The commands that download proofs (`receipt`, `proof`) and check them offline (`verify`)."""
 
 from __future__ import annotations
 
-import argparse
 from pathlib import Path
+from typing import Annotated
 
-from sequencer.cli.ask import ask
-from sequencer.cli.common import CommandError, ExitCode, add_rpc
-from sequencer.cli.output import print_result
+from typer import Argument, Exit, Option
 
-QUESTIONS: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
+from sequencer.cli.common import BundleId, CommandError, ExitCode, JsonFlag, RpcUrl, call_node, read_file
+from sequencer.cli.output import print_json, print_line, print_result
+from sequencer.errors import DecodeError
+
+PROOF_OPTIONS: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
     "outcome": (("id",), ()),
     "inclusion": (("id",), ()),
     "list": (("rollup",), ("height",)),
@@ -19,41 +21,98 @@ QUESTIONS: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
     "message": (("rollup", "id"), ()),
     "verdict": (("rollup", "id"), ()),
 }
-"""Kind → what it must and may be told."""
+"""The required and the optional parameters of each kind of proof."""
+
+OutputFile = Annotated[Path, Option(metavar="FILE", help="File to write.")]
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the options of `proof`."""
-    parser.add_argument("kind", choices=QUESTIONS, metavar="KIND", help=", ".join(QUESTIONS))
-    parser.add_argument("--out", type=Path, required=True, metavar="F", help="file to write")
-    parser.add_argument("--id", metavar="ID", help="bundle, item or message: 0x…")
-    parser.add_argument("--rollup", metavar="NAME", help="rollup; `system` lists every item of a height")
-    parser.add_argument("--key", metavar="KEY", help="state key; its absence is proven too")
-    parser.add_argument("--address", metavar="A", help="payer: 0x…")
-    parser.add_argument("--channel", type=int, metavar="N", help="0..15")
-    parser.add_argument("--height", type=int, metavar="H", help="by default the newest certified one")
-    add_rpc(parser)
+def receipt(bundle_id: BundleId, out: OutputFile, url: RpcUrl = None, as_json: JsonFlag = False) -> None:
+    """Save a proof that a transaction committed or aborted."""
+    response = call_node(url, "seq_getTransactionReceipt", {"id": bundle_id})
+    if response["proof"] is None:
+        raise CommandError(
+            f"no receipt is available for {bundle_id} (status: {response['status']})", response["status"]
+        )
+    fields = {name: response[name] for name in ("id", "status", "height", "index", "reason")}
+    print_result(fields | _save(response["proof"], out), as_json)
 
 
-def run(options: argparse.Namespace) -> int:
-    """Ask for the proof and write its bytes; exit 2 while there is none."""
-    answer = ask(options, "seq_getProof", {"kind": options.kind, **read_question(options)})
-    data = bytes.fromhex(answer["proof"][2:])
-    options.out.write_bytes(data)
-    fields = {name: value for name, value in answer.items() if name != "proof"}
-    print_result({"kind": options.kind, **fields, "file": str(options.out), "bytes": len(data)}, options.json)
-    return ExitCode.OK
+def proof(
+    kind: Annotated[str, Argument(metavar="KIND", help="One of the kinds above.")],
+    out: OutputFile,
+    item_id: Annotated[str | None, Option("--id", metavar="ID", help="Bundle, item or message id (0x...).")] = None,
+    rollup: Annotated[str | None, Option(metavar="NAME", help="Rollup name, or `system` to list all items.")] = None,
+    key: Annotated[str | None, Option("--key", metavar="KEY", help="State key.")] = None,
+    address: Annotated[str | None, Option(metavar="HEX", help="Account address (0x...).")] = None,
+    channel: Annotated[int | None, Option(metavar="N", help="Sequence channel (0..15).")] = None,
+    height: Annotated[int | None, Option(metavar="N", help="Height. Defaults to the latest certified block.")] = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Save a proof about a block, a state value or a verdict.
+
+    \b
+    outcome      A bundle committed or aborted      --id
+    inclusion    A block contains an item           --id
+    list         All items of a rollup in a block   --rollup
+    state        A key's value or absence           --rollup --key
+    sequence     An account's next sequence number  --address --channel
+    fee_balance  An account's fee balance           --address
+    message      A rollup sent a message            --rollup --id
+    verdict      Executors signed a verdict         --rollup --id
+    """
+    if kind not in PROOF_OPTIONS:
+        raise CommandError(f"unknown proof kind {kind!r}; choose from {', '.join(PROOF_OPTIONS)}")
+    required, optional = PROOF_OPTIONS[kind]
+    options = {"id": item_id, "rollup": rollup, "key": key, "address": address, "channel": channel, "height": height}
+    for name, value in options.items():
+        if value is None and name in required:
+            raise CommandError(f"`proof {kind}` requires --{name}")
+        if value is not None and name not in required + optional:
+            raise CommandError(f"`proof {kind}` does not accept --{name}")
+    parameters = {name: value for name, value in options.items() if value is not None}
+    response = call_node(url, "seq_getProof", {"kind": kind, **parameters})
+    saved = _save(response.pop("proof"), out)
+    print_result({"kind": kind, **response, **saved}, as_json)
 
 
-def read_question(options: argparse.Namespace) -> dict[str, object]:
-    """Return the parameters of the kind; raises `CommandError` for one that is missing or does not belong to it."""
-    needed, allowed = QUESTIONS[options.kind]
-    names = {name for question in QUESTIONS.values() for group in question for name in group}
-    given = {name: getattr(options, name) for name in sorted(names) if getattr(options, name) is not None}
-    for name in needed:
-        if name not in given:
-            raise CommandError(f"a proof of {options.kind} needs --{name}", "usage")
-    for name in given:
-        if name not in needed + allowed:
-            raise CommandError(f"a proof of {options.kind} takes no --{name}", "usage")
-    return given
+def _save(hex_proof: str, path: Path) -> dict[str, object]:
+    size = path.write_bytes(bytes.fromhex(hex_proof[2:]))
+    return {"file": str(path), "bytes": size}
+
+
+def verify(
+    files: Annotated[list[Path], Argument(metavar="FILE...", help="Receipts, proofs or evidence of misbehaviour.")],
+    genesis_file: Annotated[Path, Option("--genesis", metavar="FILE", help="The trusted genesis.")],
+    absent: Annotated[str | None, Option(metavar="ID", help="Require list proofs that exclude this id.")] = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Verify receipts, proofs and evidence offline.
+
+    Evidence may be binary or the JSON from seq_getEvidence. Exits with 1 if any file is invalid.
+    """
+    from sequencer.api.encoding import read_hex
+    from sequencer.cli.verification import verify_path
+    from sequencer.types.genesis import MAX_GENESIS_BYTES, Genesis
+
+    try:
+        genesis = Genesis.from_bytes(read_file(genesis_file, MAX_GENESIS_BYTES))
+    except DecodeError as error:
+        raise CommandError(f"{genesis_file}: invalid genesis: {error}", "invalid_genesis") from None
+    try:
+        absent_id = None if absent is None else read_hex(absent, "--absent", 32, 32)
+    except DecodeError as error:
+        raise CommandError(str(error)) from None
+    results = [result for path in files for result in verify_path(path, genesis, absent_id)]
+    rejected = sum(not result["valid"] for result in results)
+    for result in results:
+        if as_json:
+            print_json(result)
+        else:
+            label, style = ("VALID", "bold green") if result.pop("valid") else ("INVALID", "bold red")
+            print_line(f"{label}  {result.pop('file')}", style)
+            print_result(result, indent="  ")
+    if as_json:
+        print_json({"verified": len(results) - rejected, "rejected": rejected})
+    if rejected:
+        raise Exit(ExitCode.CHECK_FAILED)

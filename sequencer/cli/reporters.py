@@ -1,108 +1,114 @@
-"""Tell what happens in a devnet: a page and lines for people, JSON lines for programs."""
+"""The output of `sequencer devnet`: a startup banner and a block log, or JSON events.
+
+The devnet supervisor calls these reporters. `ready` is the content of the ready file, which lists the network's rollups,
+nodes and accounts.
+"""
 
 from __future__ import annotations
 
 import os
-import sys
 import time
-from collections.abc import Mapping
-from dataclasses import dataclass, field
-from typing import Any, Protocol
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+from typing import Any
 
 from sequencer import __version__
-from sequencer.cli.banner import format_banner
-from sequencer.cli.output import Colour, paint, print_json
+from sequencer.cli.output import print_json, print_line, print_result
+from sequencer.devnet.accounts import USER_ACCOUNTS, USER_BALANCE
 from sequencer.devnet.blocks import BlockLog, BlockSummary
+from sequencer.devnet.supervisor import Totals
+
+MAX_VALIDATORS_SHOWN = 8
+VMS_WITH_BALANCES = ("transfer", "amm")
 
 
-@dataclass(slots=True)
-class Totals:
-    """What the network did while it was watched."""
-
-    height: int = 0
-    committed: int = 0
-    aborted: int = 0
-    inadmissible: int = 0
-
-    def add(self, summary: BlockSummary) -> None:
-        """Count one block."""
-        self.height = summary.height
-        self.committed += summary.committed
-        self.aborted += summary.aborted
-        self.inadmissible += summary.inadmissible
-
-
-class Reporter(Protocol):
-    """Says what happens, in one manner."""
+class JsonReporter:
+    """Prints `ready`, `block`, `node_exited` and `stopped` events as JSON lines. Empty blocks are omitted."""
 
     def on_ready(self, ready: Mapping[str, Any], seconds: float) -> None:
-        """Every node answers; `seconds` after the start."""
+        print_json({"event": "ready", "ready_ms": round(seconds * 1000), **ready})
 
-    def on_block(self, summary: BlockSummary) -> None: ...
+    def on_block(self, summary: BlockSummary) -> None:
+        if not summary.is_empty:
+            print_json(summary.to_json())
 
-    def on_fault(self, name: str, text: str) -> None:
-        """A node is gone without having been asked to go."""
+    def on_node_exited(self, name: str, message: str, has_quorum: bool) -> None:
+        print_json({"event": "node_exited", "name": name, "message": message, "has_quorum": has_quorum})
 
-    def on_stopped(self, totals: Totals) -> None: ...
+    def on_stopped(self, totals: Totals) -> None:
+        print_json({"event": "stopped", **asdict(totals)})
 
 
 @dataclass(slots=True)
 class TextReporter:
-    """Writes the page and one line per block with content, bundle or fault, on stdout."""
+    """Prints the banner, followed by a line for each non-empty block and each node exit."""
 
-    directory: str
-    origin: str
-    """Where the keys come from: `seed 42`, `fresh keys`, `resumed`."""
-    _lines: BlockLog = field(default_factory=BlockLog)
-
-    def on_ready(self, ready: Mapping[str, Any], seconds: float) -> None:
-        """Write the page; its first line is the bold one."""
-        prefix = "uv run " if "UV" in os.environ else ""  # uv tells its children so
-        first, *others = format_banner(__version__, ready, seconds, self.origin, self.directory, prefix)
-        print("\n".join([paint(first, Colour.BOLD, sys.stdout), *others]), flush=True)
-
-    def on_block(self, summary: BlockSummary) -> None:
-        """Write the lines that are due."""
-        for line in self._lines.on_block(summary, time.monotonic(), _get_clock()):
-            print(paint(line, Colour.YELLOW, sys.stdout) if summary.aborted else line, flush=True)
-
-    def on_fault(self, name: str, text: str) -> None:
-        """Write a line that is seen."""
-        print(paint(f" {_get_clock()}  !       {name} {text}", Colour.RED, sys.stdout), flush=True)
-
-    def on_stopped(self, totals: Totals) -> None:
-        """Write the last line."""
-        print(f"stopped: {totals.height} blocks, {totals.committed} committed, {totals.aborted} aborted", flush=True)
-
-
-class JsonReporter:
-    """Writes one JSON object per line: `ready`, `block` (with content), `fault`, and at the end `stopped`."""
+    key_source: str
+    """Shown in the banner, for example `seed 42` or `resumed`."""
+    _log: BlockLog = field(default_factory=BlockLog)
 
     def on_ready(self, ready: Mapping[str, Any], seconds: float) -> None:
-        """Write the members of the ready file, and how long it took."""
-        print_json({"event": "ready", "ready_ms": round(seconds * 1000), **ready})
+        print_line(f"sequencer {__version__} devnet ({self.key_source}), ready in {seconds:.1f} s", "bold")
+        for title, fields in _make_banner_sections(ready):
+            if fields:
+                print_line(f"\n{title}", "bold cyan")
+                print_result(fields, indent="  ")
+        print_line("\nPress Ctrl-C to stop.\n")
 
     def on_block(self, summary: BlockSummary) -> None:
-        """Write a block that ordered something."""
-        if not summary.is_empty:
-            print_json(summary.to_json())
+        for line in self._log.on_block(summary, time.monotonic(), time.strftime("%H:%M:%S")):
+            print_line(line, "yellow" if summary.aborted else None)
 
-    def on_fault(self, name: str, text: str) -> None:
-        """Write who is gone."""
-        print_json({"event": "fault", "name": name, "text": text})
+    def on_node_exited(self, name: str, message: str, has_quorum: bool) -> None:
+        print_line(f" {time.strftime('%H:%M:%S')}  {name} {message}", "yellow" if has_quorum else "red")
 
     def on_stopped(self, totals: Totals) -> None:
-        """Write the result."""
-        print_json(
-            {
-                "event": "stopped",
-                "height": totals.height,
-                "committed": totals.committed,
-                "aborted": totals.aborted,
-                "inadmissible": totals.inadmissible,
-            }
-        )
+        print_line(f"Stopped at height {totals.height}: {totals.committed} committed, {totals.aborted} aborted")
 
 
-def _get_clock() -> str:
-    return time.strftime("%H:%M:%S")
+def _make_banner_sections(ready: Mapping[str, Any]) -> Iterator[tuple[str, Mapping[str, str]]]:
+    directory = Path(ready["genesis"]).parent
+    network = {
+        "JSON-RPC": ready["rpc"],
+        "Chain id": ready["chain_id"],
+        "Genesis": ready["genesis"],
+        "Keys": str(Path(ready["accounts"][0]["key_file"]).parent),
+        "Logs": f"{directory}/*/node.log",
+    }
+    yield "Network", network
+    yield "Rollups", {rollup["name"]: f"{rollup['vm']} VM, {rollup['kind']}" for rollup in ready["rollups"]}
+    count = len(ready["validators"])
+    validators = _describe_nodes(ready["validators"][:MAX_VALIDATORS_SHOWN])
+    if count > MAX_VALIDATORS_SHOWN:
+        validators["..."] = f"{count - MAX_VALIDATORS_SHOWN} more (see `sequencer validators`)"
+    yield f"Validators (tolerates {(count - 1) // 3} faulty)", validators
+    yield "Executors", _describe_nodes(ready["executors"])
+    yield "Full nodes", _describe_nodes(ready["full_nodes"])
+    users = {account["name"]: account["address"] for account in ready["accounts"] if account["name"] in USER_ACCOUNTS}
+    yield f"Accounts ({USER_BALANCE:,} of each asset; never use these keys for real funds)", users
+    yield "Try in another terminal", dict(suggest_commands(ready))
+
+
+def _describe_nodes(nodes: Sequence[Mapping[str, Any]]) -> dict[str, str]:
+    return {node["name"]: f"{node['rpc']}  {node['p2p']['open']}  pid {node['pid']}" for node in nodes}
+
+
+def suggest_commands(ready: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    """Yield commands that work with this network's rollups, each with a description."""
+    program = "uv run sequencer" if "UV" in os.environ else "sequencer"
+    embedded = {rollup["name"]: rollup["vm"] for rollup in ready["rollups"] if rollup["kind"] == "embedded"}
+    external_vms = [rollup["vm"] for rollup in ready["rollups"] if rollup["kind"] == "external"]
+    if embedded.get("alpha") in VMS_WITH_BALANCES and embedded.get("beta") in VMS_WITH_BALANCES:
+        yield f"{program} example swap", "Swap assets atomically across two rollups"
+    if embedded.get("beta") == "amm" and any(vm in VMS_WITH_BALANCES for vm in external_vms):
+        yield f"{program} example external_swap", "Swap with a payout on an external rollup"
+    if external_vms:
+        yield f"{program} bundle trace ID", "Show how a bundle was decided"
+    yield f"{program} status", "Show the height, peers and rollups"
+    yield f"{program} load --rate 50", "Send traffic and check every outcome"
+    yield f"kill -9 {ready['validators'][-1]['pid']}", "Crash a validator"
+    if ready["executors"]:
+        rollup = ready["executors"][0]["rollup"]
+        pids = " ".join(str(node["pid"]) for node in ready["executors"] if node["rollup"] == rollup)
+        yield f"kill -STOP {pids}", f"Pause {rollup}'s executors so that its bundles time out"

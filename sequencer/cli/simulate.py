@@ -1,294 +1,296 @@
-"""Run many replicas in one thread under one seed, and check what they promise.
+"""The `simulate` command, a front end to the deterministic network simulator.
 
-Exit status 1 if a promise was broken, or if a kind of fault was on in many seeds and was hardly
-ever felt; 2 if it could not run. Of a broken promise the first broken rule, the fewest faults
-that break it, the last actions and the command that replays it are told.
+A seed determines a whole run, including its faults, and a campaign runs a range of seeds. A mutant is a deliberate bug
+that the invariant checkers should detect. A replay file records a failing seed and its trace hash, a digest of the run.
 """
 
 from __future__ import annotations
 
-import argparse
 import os
 import subprocess
+import sys
+from collections.abc import Collection
 from contextlib import nullcontext
+from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Annotated, Literal
 
-from sequencer.cli.common import CommandError, ExitCode, add_json
-from sequencer.cli.output import print_result, print_text
-from sequencer.cli.simulate_latency import add_latency_arguments, run_latency
-from sequencer.cli.simulate_progress import Progress
+from typer import Exit, Option
+
+from sequencer.cli.common import CommandError, ExitCode, JsonFlag, reject_options
+from sequencer.cli.output import print_diagnostic, print_result
 
 if TYPE_CHECKING:
     from sequencer.simulation.mutants.runner import Mutant
     from sequencer.simulation.options import SimulationOptions
-    from sequencer.simulation.replay import Replay
-    from sequencer.simulation.runner import CampaignResult
+    from sequencer.simulation.runner import Campaign, CampaignResult
     from sequencer.simulation.simulator import SeedResult
 
-SEEDS_DEFAULT = "0:20"
-VALIDATORS_DEFAULT = 4
-NETWORK = ("validators", "powers", "faults", "byzantine", "behaviours")
-"""Options that say what a seed consists of."""
+DEFAULT_VALIDATORS = 4
 MAX_FAILURES_SHOWN = 3
-"""Failed seeds that are told in full."""
-REPLAY_FOLDER = Path(".sequencer") / "replays"
-"""Where replays of failed seeds are written, below the current directory."""
+SEEDS_PER_PROGRESS_LINE = 100
+REPLAY_DIRECTORY = Path(".sequencer") / "replays"
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the options."""
-    parser.add_argument("--seeds", metavar="A:B", help=f"seeds A..B-1 (default {SEEDS_DEFAULT})")
-    parser.add_argument("--validators", metavar="N", type=int, help="size of the committee (default 4)")
-    parser.add_argument("--powers", metavar="P,P,…", help="voting power of each validator (default 1 each)")
-    parser.add_argument("--faults", metavar="all|none|LIST", help="fault kinds that seeds may suffer (default all)")
-    parser.add_argument("--byzantine", metavar="K", type=int, help="Byzantine validators (default 0)")
-    parser.add_argument("--behaviours", metavar="all|LIST", help="what Byzantine validators may do (default all)")
-    parser.add_argument("--workers", metavar="N", type=int, help="processes (default: one per core)")
-    parser.add_argument("--replay", metavar="FILE", type=Path, help="run the seed of a replay file again")
-    parser.add_argument("--planted", metavar="NAME", help="with one bug of the test harness in")
-    add_latency_arguments(parser)
-    add_json(parser)
+def simulate(
+    seeds: Annotated[str | None, Option(metavar="A:B", help="Run seeds A to B-1 (default 0:20).")] = None,
+    validators: Annotated[int | None, Option(metavar="N", help="Number of validators (default 4).")] = None,
+    powers: Annotated[str | None, Option(metavar="LIST", help="Voting power of each validator (default 1).")] = None,
+    faults: Annotated[str | None, Option(metavar="all|none|LIST", help="Faults to inject (default all).")] = None,
+    byzantine: Annotated[int | None, Option(metavar="N", help="Number of Byzantine validators (default 0).")] = None,
+    behaviours: Annotated[str | None, Option(metavar="all|LIST", help="Byzantine behaviours (default all).")] = None,
+    workers: Annotated[int | None, Option(metavar="N", min=1, help="Worker processes (default one per core).")] = None,
+    replay: Annotated[Path | None, Option(metavar="FILE", help="Rerun the seed in a replay file.")] = None,
+    mutant: Annotated[str | None, Option(metavar="NAME", help="Inject a known bug to test the checkers.")] = None,
+    latency: Annotated[bool, Option("--latency", help="Measure latency without faults or block pacing.")] = False,
+    delay_ms: Annotated[
+        str | None, Option(metavar="N|regions", help="With --latency: fixed (default 100) or geographic message delay.")
+    ] = None,
+    tips: Annotated[
+        Literal["optimistic", "supported"] | None,
+        Option(help="With --latency: propose batches on receipt (default), or once a weak quorum has them."),
+    ] = None,
+    seconds: Annotated[int | None, Option(metavar="N", help="With --latency: simulated time (default 30).")] = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Run deterministic simulations with injected faults.
+
+    Exits with 1 if an invariant is violated or an enabled fault almost never has an effect. The first failing seed is
+    minimized, and replay files are written to .sequencer/replays.
+    """
+    network = NetworkFlags(validators, powers, faults, byzantine, behaviours)
+    campaign_flags = {"seeds": seeds, "workers": workers, **asdict(network)}
+    if latency:
+        unused = {name: value for name, value in campaign_flags.items() if name not in ("seeds", "validators")}
+        reject_options("cannot be used with --latency", replay=replay, mutant=mutant, **unused)
+        print_result(_measure_latency(seeds, validators, delay_ms, tips, seconds), as_json)
+        return
+    reject_options("requires --latency", delay_ms=delay_ms, tips=tips, seconds=seconds)
+    bug = None if mutant is None else _find_mutant(mutant)
+    if replay is not None:
+        reject_options("cannot be used with --replay", mutant=mutant, **campaign_flags)
+        passed = _run_replay(replay, as_json)
+    elif bug is not None and bug.scenario_only:
+        reject_options(f"cannot be used with mutant {mutant}, which runs a fixed scenario", **campaign_flags)
+        passed = _run_scenario(bug, as_json)
+    else:
+        options = network.to_options(None if bug is None else bug.options)
+        with nullcontext() if bug is None else bug.apply():
+            passed = _run_campaign(_parse_seeds("0:20" if seeds is None else seeds), options, workers, mutant, as_json)
+    if not passed:
+        raise Exit(ExitCode.CHECK_FAILED)
 
 
-def run(arguments: argparse.Namespace) -> int:
-    """Run the seeds, or the replay, and report."""
-    if arguments.latency:
-        refuse_unused(arguments, "--latency has no use for it", *NETWORK[1:], "workers", "replay", "planted")
-        return run_latency(arguments, parse_single_seed(arguments.seeds))
-    refuse_unused(arguments, "belongs to --latency", "delay_ms", "tips", "seconds")
-    if arguments.replay is not None:
-        refuse_unused(arguments, "the replay file says what to run", "seeds", *NETWORK, "workers", "planted")
-        return _run_replay(arguments.replay, arguments.json)
-    bug = None if arguments.planted is None else find_planted(arguments.planted)
-    if bug is not None and bug.scenario_only:
-        refuse_unused(arguments, f"{bug.name} shows in one play, not in seeds", "seeds", *NETWORK, "workers")
-        return _run_play(bug, arguments.json)
-    with nullcontext() if bug is None else bug.apply():
-        return _run_campaign(arguments, bug)
+@dataclass(frozen=True, slots=True)
+class NetworkFlags:
+    """The unparsed options that describe the simulated network. None means that an option was omitted."""
+
+    validators: int | None
+    powers: str | None
+    faults: str | None
+    byzantine: int | None
+    behaviours: str | None
+
+    def to_options(self, defaults: SimulationOptions | None) -> SimulationOptions:
+        """Apply the flags on top of a mutant's options, or the standard ones, and validate the result."""
+        from sequencer.simulation.byzantine.registry import BEHAVIOURS
+        from sequencer.simulation.faults.disk import DAMAGES
+        from sequencer.simulation.faults.plan import ALL_FAULTS
+        from sequencer.simulation.options import SimulationOptions
+
+        base = defaults or SimulationOptions(DEFAULT_VALIDATORS)
+        powers = () if self.powers is None else tuple(_parse_int(power, "--powers") for power in self.powers.split(","))
+        faults, behaviours = base.faults, base.behaviours
+        if self.faults == "none":
+            faults = ()
+        elif self.faults is not None:
+            faults = ALL_FAULTS if self.faults == "all" else _parse_names(self.faults, ALL_FAULTS, "--faults")
+        if self.behaviours is not None:
+            # The simulator treats an empty tuple as all behaviours.
+            behaviours = () if self.behaviours == "all" else _parse_names(self.behaviours, BEHAVIOURS, "--behaviours")
+        options = SimulationOptions(
+            validators=(len(powers) or base.validators) if self.validators is None else self.validators,
+            powers=powers or (base.powers if self.validators is None else ()),
+            faults=faults,
+            plan=base.plan if faults == base.faults else None,
+            parameters=base.parameters,
+            byzantine=base.byzantine if self.byzantine is None else self.byzantine,
+            behaviours=behaviours,
+        )
+        options.verify()
+        if self.behaviours is not None and not options.byzantine:
+            raise CommandError("--behaviours requires --byzantine")
+        corrupting = [name for name in faults if name in DAMAGES]
+        if corrupting and self.faults not in (None, "all") and not options.allows_unreliable():
+            raise CommandError(
+                f"--faults: {corrupting[0]} would make more validators faulty than the network tolerates; "
+                "raise --validators or lower --byzantine"
+            )
+        return options
 
 
-def refuse_unused(arguments: argparse.Namespace, reason: str, *names: str) -> None:
-    """Refuse an option that would be ignored; raises `CommandError`."""
-    for name in names:
-        if getattr(arguments, name) is not None:
-            raise CommandError(f"--{name.replace('_', '-')}: {reason}", "usage")
+def _run_campaign(
+    seeds: range, options: SimulationOptions, workers: int | None, mutant: str | None, as_json: bool
+) -> bool:
+    """Run the seeds, report any failures and return whether the campaign passed."""
+    from sequencer.simulation.runner import Campaign
+
+    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    result = _run_with_progress(Campaign(seeds.start, seeds.stop, options, workers or cores), len(seeds))
+    for index, failure in enumerate(result.failures[:MAX_FAILURES_SHOWN]):
+        _report_failure(failure, options, mutant, shrink=index == 0)
+    for kind in result.get_ineffective():
+        print_diagnostic(
+            f"{kind} had an effect in only {result.seeds_fired[kind]} of {result.seeds_enabled[kind]} seeds"
+        )
+    print_result(result.to_json(), as_json)
+    return not result.violations and not result.get_ineffective()
 
 
-def _run_campaign(arguments: argparse.Namespace, bug: Mutant | None) -> int:
-    from sequencer.simulation.runner import Campaign, simulate
+def _run_with_progress(campaign: Campaign, total: int) -> CampaignResult:
+    """Run a campaign with a progress bar on a terminal, or with occasional progress lines otherwise."""
+    from rich.console import Console
+    from rich.progress import Progress
 
-    first, end = parse_seeds(arguments.seeds)
-    options = read_options(arguments, None if bug is None else bug.options)
-    progress = Progress(end - first)
-    result = simulate(Campaign(first, end, options, read_workers(arguments.workers)), progress.on_seed)
-    progress.close()
-    for place, failure in enumerate(result.failures[:MAX_FAILURES_SHOWN]):
-        _tell_failure(failure, options, arguments.planted, is_minimised=place == 0)
-    _tell_dead(result)
-    print_result(result.to_json(), arguments.json)
-    return ExitCode.CHECK_FAILED if result.violations or result.get_ineffective() else ExitCode.OK
+    from sequencer.simulation import runner
+
+    # Automatic refresh would start a thread, which is unsafe when the workers fork.
+    progress = Progress(console=Console(stderr=True), auto_refresh=False, redirect_stdout=False)
+    task = progress.add_task("Simulating", total=total)
+    is_terminal = sys.stderr.isatty()
+    done = failed = 0
+
+    def on_seed(result: SeedResult) -> None:
+        nonlocal done, failed
+        done += 1
+        failed += bool(result.violations)
+        text = f"{done}/{total} seeds, {failed} failed"
+        if is_terminal:
+            progress.update(task, completed=done, description=text, refresh=True)
+        elif done % SEEDS_PER_PROGRESS_LINE == 0:
+            print_diagnostic(text)
+
+    with progress if is_terminal else nullcontext():
+        return runner.simulate(campaign, on_seed)
 
 
-def _run_play(bug: Mutant, is_json: bool) -> int:
-    """Perform the directed play that shows the bug: no seed does."""
-    from sequencer.simulation.scenarios import run_scenario
-
-    assert bug.scenario is not None
-    outcome = run_scenario(bug.scenario, bug.apply)
-    rule = outcome.rules[0] if outcome.rules else None
-    print_text(f"{bug.scenario.__name__}: {outcome.detail or 'the protocol does not come through'}")
-    print_result({"play": bug.scenario.__name__, "rule": rule, "is_through": outcome.completed}, is_json)
-    return ExitCode.OK if rule is None and outcome.completed else ExitCode.CHECK_FAILED
-
-
-def _tell_failure(failure: SeedResult, options: SimulationOptions, planted: str | None, *, is_minimised: bool) -> None:
-    """Print the failure, with the fewest faults if asked, and write the replay."""
+def _report_failure(failure: SeedResult, options: SimulationOptions, mutant: str | None, *, shrink: bool) -> None:
+    """Print a failing seed and write its replay file. With `shrink`, first remove the faults that it does not need."""
     from sequencer.simulation.minimiser import minimise
     from sequencer.simulation.replay import make_replay, write_replay
     from sequencer.simulation.report import format_command, format_failure, format_violations
     from sequencer.simulation.runner import run_seed
 
-    commit = get_commit()
-    for line in format_violations(failure):
-        print_text(line)
-    print_text(f"commit {commit}; again with all faults: {format_command(failure.seed, options, planted)}")
-    if is_minimised:
-        print_text(f"looking for the fewest of {len(failure.faults)} faults …")
-        found = minimise(failure, options, run_seed)
-        state = "without any one of them that rule holds" if found.is_minimal else "there may be fewer"
-        print_text(f"{len(found.result.faults)} faults after {found.runs} runs; {state}:")
-        failure = found.result
-    for line in format_failure(failure, options):
-        print_text(line)
-    path = REPLAY_FOLDER / f"seed{failure.seed}-n{options.validators}.json"
-    write_replay(make_replay(failure, options, commit, planted), path)
-    print_text(f"replay: sequencer simulate --replay {path}")
+    commit = _get_commit()
+    print_diagnostic("\n".join(format_violations(failure)), "red")
+    print_diagnostic(f"Reproduce at commit {commit}: {format_command(failure.seed, options, mutant)}")
+    if shrink:
+        print_diagnostic(f"Minimizing {len(failure.faults)} faults...")
+        reduced = minimise(failure, options, run_seed)
+        failure = reduced.result
+        quality = "minimal" if reduced.is_minimal else "possibly not minimal"
+        print_diagnostic(f"Reduced to {len(failure.faults)} faults in {reduced.runs} runs ({quality}):")
+    print_diagnostic("\n".join(format_failure(failure, options)))
+    path = REPLAY_DIRECTORY / f"seed{failure.seed}-n{options.validators}.json"
+    write_replay(make_replay(failure, options, commit, mutant), path)
+    print_diagnostic(f"Replay: sequencer simulate --replay {path}")
 
 
-def _tell_dead(result: CampaignResult) -> None:
-    for kind in result.get_ineffective():
-        felt, seeds = result.seeds_fired[kind], result.seeds_enabled[kind]
-        print_text(f"{kind} was on in {seeds} seeds and felt in {felt} only: it tests too little")
-
-
-def _run_replay(path: Path, is_json: bool) -> int:
-    """Run one seed as the file says, and compare."""
+def _run_replay(path: Path, as_json: bool) -> bool:
+    """Rerun a recorded seed, compare it with the recording and return whether it now passes."""
     from sequencer.simulation.replay import read_replay
     from sequencer.simulation.report import format_failure
     from sequencer.simulation.runner import run_seed
 
     replay = read_replay(path)
-    with nullcontext() if replay.mutant is None else find_planted(replay.mutant).apply():
+    with nullcontext() if replay.mutant is None else _find_mutant(replay.mutant).apply():
         result = run_seed(replay.seed, replay.options)
-    for line in format_failure(result, replay.options) if result.violations else ():
-        print_text(line)
-    for line in compare_replay(replay, result):
-        print_text(line)
-    value = {
+    if result.violations:
+        print_diagnostic("\n".join(format_failure(result, replay.options)))
+    if result.trace_hash != replay.trace_hash:
+        print_diagnostic(
+            f"This run at commit {_get_commit()} differs from trace {replay.trace_hash}, recorded at {replay.commit}."
+        )
+    summary = {
         "seed": replay.seed,
         "rule": result.violations[0].rule if result.violations else None,
         "expected_rule": replay.rule,
         "trace_hash": result.trace_hash,
         "is_same_trace": result.trace_hash == replay.trace_hash,
     }
-    print_result(value, is_json)
-    return ExitCode.CHECK_FAILED if result.violations else ExitCode.OK
+    print_result(summary, as_json)
+    return not result.violations
 
 
-def compare_replay(replay: Replay, result: SeedResult) -> list[str]:
-    """Return what differs from what the replay expects, or that nothing does."""
-    rule = result.violations[0].rule if result.violations else ""
-    if result.trace_hash == replay.trace_hash and rule == replay.rule:
-        return [f"the same run: it breaks {rule}, trace hash {result.trace_hash}"]
-    lines = []
-    if rule != replay.rule:
-        lines.append(f"it breaks {rule or 'nothing'}, and broke {replay.rule or 'nothing'} when it was written")
-    if result.trace_hash != replay.trace_hash:
-        here = get_commit()
-        lines.append(f"another trace hash: {result.trace_hash} at {here}, {replay.trace_hash} at {replay.commit}")
-    return lines
+def _run_scenario(mutant: Mutant, as_json: bool) -> bool:
+    """Run the scripted scenario of a mutant that random seeds do not expose, and return whether it passed."""
+    from sequencer.simulation.directed import perform
+
+    assert mutant.scenario is not None
+    outcome = perform(mutant.scenario, mutant.apply)
+    rule = outcome.rules[0] if outcome.rules else None
+    if outcome.detail:
+        print_diagnostic(outcome.detail, "red")
+    print_result({"scenario": mutant.scenario.__name__, "rule": rule, "completed": outcome.is_through}, as_json)
+    return rule is None and outcome.is_through
 
 
-def read_options(arguments: argparse.Namespace, planted: SimulationOptions | None) -> SimulationOptions:
-    """Return the options of the command line over those of a planted bug; raises `CommandError`."""
-    from sequencer.simulation.options import SimulationOptions
+def _measure_latency(
+    seeds: str | None, validators: int | None, delay_ms: str | None, tips: str | None, seconds: int | None
+) -> dict[str, object]:
+    from sequencer.simulation.latency import LatencyOptions, measure_latency
 
-    base = planted or SimulationOptions(VALIDATORS_DEFAULT)
-    powers = () if arguments.powers is None else parse_powers(arguments.powers)
-    size = arguments.validators
-    if size is None:
-        size = len(powers) or base.validators
-    faults = base.faults if arguments.faults is None else parse_faults(arguments.faults)
-    options = SimulationOptions(
-        validators=size,
-        powers=powers or (base.powers if arguments.validators is None else ()),
-        faults=faults,
-        plan=base.plan if faults == base.faults else None,
-        parameters=base.parameters,
-        byzantine=base.byzantine if arguments.byzantine is None else arguments.byzantine,
-        behaviours=base.behaviours if arguments.behaviours is None else parse_behaviours(arguments.behaviours),
+    seed_range = _parse_seeds("0:1" if seeds is None else seeds)
+    if len(seed_range) != 1:
+        raise CommandError(f"--seeds: --latency runs a single seed, such as 0:1; got {seeds}")
+    options = LatencyOptions(
+        validators=DEFAULT_VALIDATORS if validators is None else validators,
+        delay_ms=None if delay_ms == "regions" else _parse_int("100" if delay_ms is None else delay_ms, "--delay-ms"),
+        is_optimistic=tips != "supported",
+        seconds=30 if seconds is None else seconds,
+        seed=seed_range.start,
     )
-    options.verify()
-    if arguments.behaviours is not None and not options.byzantine:
-        raise CommandError("--behaviours: nobody is Byzantine without --byzantine K", "usage")
-    if arguments.faults not in (None, "all"):
-        refuse_idle_faults(options)
-    return options
+    return measure_latency(options).to_json()
 
 
-def refuse_idle_faults(options: SimulationOptions) -> None:
-    """Refuse a kind that was asked for by name and can hit nobody; raises `CommandError`."""
-    from sequencer.simulation.faults.disk import DAMAGES
-
-    idle = [name for name in options.faults if name in DAMAGES]
-    if idle and not options.allows_unreliable():
-        reason = "hits only validators whose power fits into F beside the Byzantine ones, and there is none"
-        raise CommandError(f"--faults: {idle[0]} {reason}", "usage")
-
-
-def read_workers(workers: int | None) -> int:
-    """Return the number of processes; raises `CommandError`."""
-    if workers is None:
-        return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
-    if workers < 1:
-        raise CommandError(f"--workers must be at least 1, is {workers}", "usage")
-    return workers
-
-
-def parse_seeds(text: str | None) -> tuple[int, int]:
-    """Read A:B, half open; raises `CommandError`."""
-    text = SEEDS_DEFAULT if text is None else text
-    first, colon, end = text.partition(":")
-    bounds = (_parse_integer(first, "--seeds"), _parse_integer(end, "--seeds")) if colon else (0, 0)
-    if not 0 <= bounds[0] < bounds[1]:
-        raise CommandError(f"--seeds: must be A:B with 0 <= A < B, is {text!r}", "usage")
-    return bounds
-
-
-def parse_single_seed(text: str | None) -> int:
-    """Read A:A+1, by default the first seed there is; raises `CommandError`."""
-    first, end = parse_seeds(text)
-    if text is not None and end != first + 1:
-        raise CommandError(f"--seeds: --latency runs a single one, {first}:{first + 1} say, not {text}", "usage")
-    return first
-
-
-def parse_powers(text: str) -> tuple[int, ...]:
-    """Read the powers; raises `CommandError`."""
-    return tuple(_parse_integer(power, "--powers") for power in text.split(","))
-
-
-def parse_faults(text: str) -> tuple[str, ...]:
-    """Read all, none or a list of kinds; raises `CommandError`."""
-    from sequencer.simulation.faults.plan import ALL_FAULTS
-
-    if text in ("all", "none"):
-        return ALL_FAULTS if text == "all" else ()
-    for name in text.split(","):
-        if name not in ALL_FAULTS:
-            raise CommandError(f"--faults: {name!r} is not one of {', '.join(ALL_FAULTS)}", "usage")
-    return tuple(text.split(","))
-
-
-def parse_behaviours(text: str) -> tuple[str, ...]:
-    """Read all (which gives none by name) or a list of behaviours; raises `CommandError`."""
-    from sequencer.simulation.byzantine.registry import BEHAVIOURS
-
-    names = () if text == "all" else tuple(text.split(","))
-    for name in names:
-        if name not in BEHAVIOURS:
-            raise CommandError(f"--behaviours: {name!r} is not one of {', '.join(BEHAVIOURS)}", "usage")
-    return names
-
-
-def find_planted(name: str) -> Mutant:
-    """Return a mutant that a simulation can show.
-
-    Raises `CommandError`.
-    """
+def _find_mutant(name: str) -> Mutant:
     from sequencer.simulation.mutants.catalogue import MUTANTS
 
     if name not in MUTANTS:
-        raise CommandError(f"--planted: {name!r} is not one of {', '.join(MUTANTS)}", "usage")
+        raise CommandError(f"--mutant: unknown name {name!r}; choose from {', '.join(MUTANTS)}")
     if MUTANTS[name].external:
-        hunt = f"hunt it with python scripts/mutants.py --only {name}"
-        raise CommandError(f"--planted: {name} shows in cases over split rollups only; {hunt}", "usage")
+        raise CommandError(
+            f"--mutant: {name} needs external rollups, which the simulator lacks; "
+            f"run python scripts/mutants.py --only {name}"
+        )
     return MUTANTS[name]
 
 
-def get_commit() -> str:
-    """Return the commit of the running code, or "unknown"."""
+def _get_commit() -> str:
     command = ["git", "-C", str(Path(__file__).parent), "describe", "--always", "--dirty"]
     try:
-        done = subprocess.run(command, capture_output=True, text=True, check=True, timeout=10)
+        return subprocess.run(command, capture_output=True, text=True, check=True, timeout=10).stdout.strip()
     except (OSError, subprocess.SubprocessError):
         return "unknown"
-    return done.stdout.strip()
 
 
-def _parse_integer(text: str, option: str) -> int:
+def _parse_seeds(text: str) -> range:
+    start, _, stop = text.partition(":")
+    if not (start.isdecimal() and stop.isdecimal() and int(start) < int(stop)):
+        raise CommandError(f"--seeds: expected A:B with 0 <= A < B, got {text!r}")
+    return range(int(start), int(stop))
+
+
+def _parse_names(text: str, known: Collection[str], option: str) -> tuple[str, ...]:
+    names = tuple(text.split(","))
+    for name in names:
+        if name not in known:
+            raise CommandError(f"{option}: unknown name {name!r}; choose from {', '.join(known)}")
+    return names
+
+
+def _parse_int(text: str, option: str) -> int:
     try:
         return int(text)
     except ValueError:
-        raise CommandError(f"{option}: {text!r} is not a number", "usage") from None
+        raise CommandError(f"{option}: expected an integer, got {text!r}") from None

@@ -1,158 +1,203 @@
-"""Show what a verified file proves, as the members of one JSON object."""
+"""Verify proof files with the light client and describe the results, for `sequencer verify`.
+
+Each result is a JSON object with `file` and `valid`. An invalid file has a `reason`. A valid file has `proves`, which
+names the kind of proof, followed by the proven facts.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from pathlib import Path
 
-if TYPE_CHECKING:
-    from sequencer.light import (
-        EvidenceSummary,
-        VerifiedCertificate,
-        VerifiedFile,
-        VerifiedInclusion,
-        VerifiedList,
-        VerifiedMessage,
-        VerifiedReceipt,
-        VerifiedState,
-    )
-    from sequencer.types.genesis import Genesis
-    from sequencer.types.primitives import RollupId, ValidatorIndex
+from sequencer.api.encoding import from_json, parse_json
+from sequencer.api.results import EncodedObject
+from sequencer.cli.common import read_file
+from sequencer.crypto.signatures import verify_ed25519
+from sequencer.errors import DecodeError, VerificationError
+from sequencer.light import (
+    EvidenceSummary,
+    VerifiedAbsence,
+    VerifiedCertificate,
+    VerifiedFile,
+    VerifiedInclusion,
+    VerifiedList,
+    VerifiedMessage,
+    VerifiedReceipt,
+    VerifiedState,
+    verify_file,
+    verify_not_listed,
+)
+from sequencer.types.attestation import RootAttestation, VerdictAttestation
+from sequencer.types.genesis import Genesis
+from sequencer.types.primitives import Digest, RollupId, ValidatorIndex
+
+MAX_FILE_BYTES = 16 << 20
+MAX_EVIDENCE_PER_FILE = 4_096
 
 
-def view_to_json(view: VerifiedFile, genesis: Genesis) -> dict[str, object]:
-    """Return the facts that a verified file proves; `proves` says of what kind they are."""
-    from sequencer.light import (
-        EvidenceSummary,
-        VerifiedAbsence,
-        VerifiedCertificate,
-        VerifiedInclusion,
-        VerifiedList,
-        VerifiedMessage,
-        VerifiedReceipt,
-    )
+def verify_path(path: Path, genesis: Genesis, absent: Digest | None) -> list[dict[str, object]]:
+    """Return one result for a binary file, or one per entry for JSON evidence.
 
-    if isinstance(view, EvidenceSummary):
-        return {"proves": "evidence", **_show_evidence(view)}
-    if isinstance(view, VerifiedCertificate):
-        return {"proves": "certificate", **_show_certificate(view, genesis)}
+    If `absent` is given, the file must also prove that a rollup's items in a block exclude that id.
+    """
+    data = read_file(path, MAX_FILE_BYTES)
+    try:
+        entries = _read_json_evidence(data) if data.lstrip()[:1] in (b"[", b"{") else {"": data}
+    except DecodeError as error:
+        return [{"file": str(path), "valid": False, "reason": f"invalid JSON evidence: {error}"}]
+    return [{"file": f"{path}{suffix}", **_verify(entry, genesis, absent)} for suffix, entry in entries.items()]
+
+
+def _read_json_evidence(data: bytes) -> dict[str, bytes]:
+    """Extract the encoded evidence from a `seq_getEvidence` response, its result list or a single entry.
+
+    The keys are index suffixes such as `[0]`. Fields other than `bytes` are unauthenticated and are ignored.
+    """
+    value = parse_json(data, "file")
+    if isinstance(value, dict) and "result" in value:
+        value = value["result"]
+    if isinstance(value, dict):
+        return {"": from_json(value, EncodedObject, "file").bytes}
+    if not isinstance(value, list) or not 1 <= len(value) <= MAX_EVIDENCE_PER_FILE:
+        raise DecodeError("file", f"expected an object or a list of 1..{MAX_EVIDENCE_PER_FILE} entries")
+    return {f"[{index}]": from_json(entry, EncodedObject, f"file[{index}]").bytes for index, entry in enumerate(value)}
+
+
+def _verify(data: bytes, genesis: Genesis, absent: Digest | None) -> dict[str, object]:
+    try:
+        proof = verify_file(data, genesis, verify_ed25519)
+        if absent is not None and not isinstance(proof, VerifiedAbsence):
+            if not isinstance(proof, VerifiedList):
+                return {"valid": False, "reason": "--absent requires a list proof"}
+            verify_not_listed(proof, absent)
+    except VerificationError as error:
+        return {"valid": False, "reason": str(error)}
+    return {"valid": True, **_describe(proof, genesis)}
+
+
+def _describe(proof: VerifiedFile, genesis: Genesis) -> dict[str, object]:
+    if isinstance(proof, EvidenceSummary):
+        return {"proves": "evidence", **_describe_evidence(proof)}
+    if isinstance(proof, VerifiedCertificate):
+        return {"proves": "certificate", **_describe_certificate(proof, genesis)}
     certified = {
-        "certified_height": view.certified_height,
-        "signers": _name_validators(view.signers, genesis),
+        "certified_height": proof.certified_height,
+        "signers": _validator_names(proof.signers, genesis),
     }
-    if isinstance(view, VerifiedReceipt):
-        return {"proves": "outcome", **_show_receipt(view, genesis), **certified}
-    if isinstance(view, VerifiedInclusion):
-        return {"proves": "inclusion", **_show_inclusion(view, genesis), **certified}
-    if isinstance(view, VerifiedList):
-        return {"proves": "list", **_show_list(view, genesis), **certified}
-    if isinstance(view, VerifiedAbsence):
-        rollups = [_name_rollup(namespace, genesis) for namespace in view.namespaces]
-        return {"proves": "absence", "rollups": rollups, "height": view.height, **certified}
-    if isinstance(view, VerifiedMessage):
-        return {"proves": "message", **_show_message(view, genesis), **certified}
-    return {"proves": "state", **_show_state(view, genesis), **certified}
+    if isinstance(proof, VerifiedReceipt):
+        return {"proves": "outcome", **_describe_receipt(proof, genesis), **certified}
+    if isinstance(proof, VerifiedInclusion):
+        return {"proves": "inclusion", **_describe_inclusion(proof, genesis), **certified}
+    if isinstance(proof, VerifiedList):
+        return {"proves": "list", **_describe_list(proof, genesis), **certified}
+    if isinstance(proof, VerifiedAbsence):
+        rollups = [_rollup_name(namespace, genesis) for namespace in proof.namespaces]
+        return {"proves": "absence", "rollups": rollups, "height": proof.height, **certified}
+    if isinstance(proof, VerifiedMessage):
+        return {"proves": "message", **_describe_message(proof, genesis), **certified}
+    return {"proves": "state", **_describe_state(proof, genesis), **certified}
 
 
-def _show_receipt(view: VerifiedReceipt, genesis: Genesis) -> dict[str, object]:
+def _describe_receipt(proof: VerifiedReceipt, genesis: Genesis) -> dict[str, object]:
     return {
-        "id": "0x" + view.bundle_id.hex(),
-        "outcome": view.status.name,
-        "reason": view.reason,
-        "height": view.height,
-        "index": view.index,
-        "time_ms": view.time_ms,
-        "decided_height": view.decided_height,
-        "rollups": _name_rollups(view.rollups, genesis),
+        "id": "0x" + proof.bundle_id.hex(),
+        "outcome": proof.status.name,
+        "reason": proof.reason,
+        "height": proof.height,
+        "index": proof.index,
+        "time_ms": proof.time_ms,
+        "decided_height": proof.decided_height,
+        "rollups": _rollup_names(proof.rollups, genesis),
     }
 
 
-def _show_inclusion(view: VerifiedInclusion, genesis: Genesis) -> dict[str, object]:
+def _describe_inclusion(proof: VerifiedInclusion, genesis: Genesis) -> dict[str, object]:
     return {
-        "id": "0x" + view.item_id.hex(),
-        "kind": view.kind,
-        "height": view.height,
-        "index": view.index,
-        "time_ms": view.time_ms,
-        "rollups": _name_rollups(view.rollups, genesis),
-        "leg_positions": list(view.leg_positions),
+        "id": "0x" + proof.item_id.hex(),
+        "kind": proof.kind,
+        "height": proof.height,
+        "index": proof.index,
+        "time_ms": proof.time_ms,
+        "rollups": _rollup_names(proof.rollups, genesis),
+        "leg_positions": list(proof.leg_positions),
     }
 
 
-def _show_list(view: VerifiedList, genesis: Genesis) -> dict[str, object]:
+def _describe_list(proof: VerifiedList, genesis: Genesis) -> dict[str, object]:
     return {
-        "rollup": _name_rollup(view.namespace, genesis),
-        "height": view.height,
-        "count": len(view.item_ids),
-        "ids": ["0x" + item_id.hex() for item_id in view.item_ids],
+        "rollup": _rollup_name(proof.namespace, genesis),
+        "height": proof.height,
+        "count": len(proof.item_ids),
+        "ids": ["0x" + item_id.hex() for item_id in proof.item_ids],
     }
 
 
-def _show_state(view: VerifiedState, genesis: Genesis) -> dict[str, object]:
+def _describe_state(proof: VerifiedState, genesis: Genesis) -> dict[str, object]:
     return {
-        "rollup": _name_rollup(view.namespace, genesis),
-        "key": view.key,
-        "value": f"0x{view.value.hex()}" if isinstance(view.value, bytes) else view.value and str(view.value),
-        "height": view.height,
-        "resolved_height": view.resolved_height,
+        "rollup": _rollup_name(proof.namespace, genesis),
+        "key": proof.key,
+        "value": f"0x{proof.value.hex()}" if isinstance(proof.value, bytes) else proof.value and str(proof.value),
+        "height": proof.height,
+        "resolved_height": proof.resolved_height,
     }
 
 
-def _show_message(view: VerifiedMessage, genesis: Genesis) -> dict[str, object]:
-    message = view.message
+def _describe_message(proof: VerifiedMessage, genesis: Genesis) -> dict[str, object]:
+    message = proof.message
     return {
         "id": "0x" + message.id.hex(),
         "bundle": "0x" + message.bundle_id.hex(),
-        "source": _name_rollup(message.source, genesis),
-        "destination": _name_rollup(message.destination, genesis),
+        "source": _rollup_name(message.source, genesis),
+        "destination": _rollup_name(message.destination, genesis),
         "asset": message.asset,
         "sender": "0x" + message.sender.hex(),
         "to": "0x" + message.to.hex(),
         "amount": str(message.amount),
-        "height": view.height,
-        "resolved_height": view.resolved_height,
+        "height": proof.height,
+        "resolved_height": proof.resolved_height,
     }
 
 
-def _show_certificate(view: VerifiedCertificate, genesis: Genesis) -> dict[str, object]:
-    from sequencer.types.attestation import RootAttestation, VerdictAttestation
-
-    statement = view.attestation
-    shown: dict[str, object] = {"states": statement.KIND.name, "rollup": _name_rollup(statement.rollup, genesis)}
-    if isinstance(statement, VerdictAttestation):
-        shown |= {
-            "id": "0x" + statement.bundle_id.hex(),
-            "verdict": statement.verdict.name,
-            "reason": statement.reason,
-            "outputs": [f"legs[{leg}].{name} = {amount}" for leg, name, amount in statement.outputs],
-            "assumption": "0x" + statement.assumption.hex(),
+def _describe_certificate(proof: VerifiedCertificate, genesis: Genesis) -> dict[str, object]:
+    attestation = proof.attestation
+    fields: dict[str, object] = {
+        "attestation": attestation.KIND.name,
+        "rollup": _rollup_name(attestation.rollup, genesis),
+    }
+    if isinstance(attestation, VerdictAttestation):
+        fields |= {
+            "id": "0x" + attestation.bundle_id.hex(),
+            "verdict": attestation.verdict.name,
+            "reason": attestation.reason,
+            "outputs": [f"legs[{leg}].{name} = {amount}" for leg, name, amount in attestation.outputs],
+            "assumption": "0x" + attestation.assumption.hex(),
         }
     else:
-        shown["height"] = statement.height
-    if isinstance(statement, RootAttestation):
-        shown |= {"resolved_height": statement.resolved_height, "state_root": "0x" + statement.state_root.hex()}
-    return {**shown, "executors": list(view.executors)}
+        fields["height"] = attestation.height
+    if isinstance(attestation, RootAttestation):
+        fields |= {"resolved_height": attestation.resolved_height, "state_root": "0x" + attestation.state_root.hex()}
+    return {**fields, "executors": list(proof.executors)}
 
 
-def _show_evidence(view: EvidenceSummary) -> dict[str, object]:
+def _describe_evidence(proof: EvidenceSummary) -> dict[str, object]:
     return {
-        "id": "0x" + view.evidence_id.hex(),
-        "rule": view.rule,
-        "offence": view.offence,
-        "validator": view.name,
-        "epoch": view.epoch,
-        view.number_kind: view.number,
-        "digests": ["0x" + digest.hex() for digest in view.digests],
+        "id": "0x" + proof.evidence_id.hex(),
+        "rule": proof.rule,
+        "offence": proof.offence,
+        "validator": proof.name,
+        "epoch": proof.epoch,
+        proof.number_kind: proof.number,
+        "digests": ["0x" + digest.hex() for digest in proof.digests],
     }
 
 
-def _name_rollup(namespace: RollupId, genesis: Genesis) -> str:
+def _rollup_name(namespace: RollupId, genesis: Genesis) -> str:
     return "system" if namespace == 0 else genesis.get_rollup(namespace).name
 
 
-def _name_rollups(namespaces: Sequence[RollupId], genesis: Genesis) -> list[str]:
-    return [_name_rollup(namespace, genesis) for namespace in namespaces]
+def _rollup_names(namespaces: Sequence[RollupId], genesis: Genesis) -> list[str]:
+    return [_rollup_name(namespace, genesis) for namespace in namespaces]
 
 
-def _name_validators(signers: Sequence[ValidatorIndex], genesis: Genesis) -> list[str]:
+def _validator_names(signers: Sequence[ValidatorIndex], genesis: Genesis) -> list[str]:
     return [genesis.validators[index].name for index in signers]

@@ -1,8 +1,7 @@
-"""Say who exists at height 0 of a devnet and what they own.
+"""The funded accounts and initial rollup state of a generated genesis.
 
-Every account has a fee deposit, and on every rollup whose machine keeps balances an
-amount of each asset; pools of an `amm` are funded. Keys are public by intention:
-whoever runs a devnet can spend from all of them.
+Every account gets a fee balance, and a balance of each asset on every rollup that supports transfers. Rollups that
+support swaps also get funded pools.
 """
 
 from __future__ import annotations
@@ -17,32 +16,32 @@ from sequencer.execution.vm.builtin.transfer import make_balance_key
 from sequencer.types.primitives import Address, StateValue
 
 USER_ACCOUNTS = ("alice", "bob", "carol", "dave")
-"""Accounts for people and examples."""
+"""Accounts for interactive use and the examples."""
 LOAD_ACCOUNTS = 16
-"""Accounts `load0`… for `sequencer load`, each with 16 channels."""
+"""Number of accounts (`load0`, `load1`, ...) reserved for `sequencer load`."""
 HOT_ACCOUNT = "hot"
-"""The account that a share of the load's bundles draws on."""
+"""An account that many load test bundles spend from, to create contention."""
 ASSETS = ("copper", "gold", "silver")
 POOLS = (("gold", "silver"), ("copper", "silver"))
 
 USER_FEE_BALANCE = 1_000_000_000
-"""Fee deposit: about a million transactions."""
+"""Enough for about a million transactions."""
 USER_BALANCE = 1_000_000
 LOAD_FEE_BALANCE = 1_000_000_000_000
 LOAD_BALANCE = 1_000_000_000_000
 POOL_RESERVE = 100_000_000
-"""Of each asset in a pool."""
+"""Initial amount of each asset in a pool."""
 
 
 def make_accounts(derive_seed: Callable[[str], bytes]) -> tuple[DevAccount, ...]:
-    """Return all accounts of a devnet; `derive_seed` gives 32 bytes for a label."""
+    """Create the accounts. `derive_seed` maps a label to a 32-byte private key seed."""
     names = (*USER_ACCOUNTS, HOT_ACCOUNT, *(f"load{number}" for number in range(LOAD_ACCOUNTS)))
     seeds = {name: derive_seed(f"account {name}") for name in names}
     return tuple(DevAccount(name, Ed25519Signer(seed).public_key, seed) for name, seed in seeds.items())
 
 
 def make_fee_balances(accounts: Sequence[DevAccount]) -> tuple[tuple[Address, int], ...]:
-    """Return the fee deposits, ascending by address as the genesis wants them."""
+    """Return (address, fee balance) pairs, sorted as the genesis requires."""
     return tuple(
         sorted(
             (account.address, USER_FEE_BALANCE if is_user_account(account) else LOAD_FEE_BALANCE)
@@ -51,9 +50,9 @@ def make_fee_balances(accounts: Sequence[DevAccount]) -> tuple[tuple[Address, in
     )
 
 
-def make_rollup_state(machine: str, accounts: Sequence[DevAccount]) -> tuple[tuple[str, StateValue], ...]:
-    """Return a rollup's initial state, ascending by key; raises `LocalError` for an unknown machine."""
-    operations = get_operations(machine)
+def make_rollup_state(vm: str, accounts: Sequence[DevAccount]) -> tuple[tuple[str, StateValue], ...]:
+    """Return a rollup's initial state, sorted by key. Raise `LocalError` if the VM is unknown."""
+    operations = get_operations(vm)
     state: dict[str, StateValue] = {}
     if "transfer" in operations:
         state.update(_make_balances(accounts))
@@ -63,7 +62,7 @@ def make_rollup_state(machine: str, accounts: Sequence[DevAccount]) -> tuple[tup
 
 
 def is_user_account(account: DevAccount) -> bool:
-    """Tell whether the account is meant for people, not for load."""
+    """Return whether the account is for interactive use rather than load tests."""
     return account.name in USER_ACCOUNTS
 
 

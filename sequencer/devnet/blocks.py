@@ -1,6 +1,7 @@
-"""Tell in one line what a block brought; idle blocks and floods are summed up.
+"""Summarize blocks for the devnet's live output.
 
-At most `LINES_PER_SECOND` block lines a second are written; what comes beyond is told as "+12 blocks".
+`BlockSummarizer` reduces each block from the RPC API to a few counts. `BlockLog` formats the summaries and limits the
+output rate, so that neither a busy nor an idle network floods the terminal.
 """
 
 from __future__ import annotations
@@ -14,39 +15,38 @@ from sequencer.types.attestation import AttestationKind
 from sequencer.types.leaves import decode_leg_leaf, get_envelope_kind
 from sequencer.types.primitives import SYSTEM_NAMESPACE
 
-LINES_PER_SECOND = 4
+MAX_LINES_PER_SECOND = 4
 IDLE_SECONDS = 10.0
-"""Empty blocks are summed up in one line after this long."""
-BUNDLES_SHOWN = 1
-"""Bundles that one line tells of."""
-REASON_LENGTH = 60
+"""Interval between log lines while all blocks are empty."""
+MAX_BUNDLES_SHOWN = 1
+"""Number of bundles described individually in a log line."""
+MAX_REASON_LENGTH = 60
 MAX_PENDING_BUNDLES = 4_096
-"""Bundles that were ordered and not decided whose rollups are remembered."""
 CERTIFICATE_KINDS = frozenset(AttestationKind)
-"""Kinds of items that executors sign: not what a person counts."""
+"""Item kinds that executors submit. They are counted separately from transactions."""
 
 
 @dataclass(frozen=True, slots=True)
 class BlockSummary:
-    """What one line says of a block."""
+    """Counts of the items that one block ordered or decided."""
 
     height: int
     items_by_rollup: tuple[tuple[str, int], ...]
     committed: int
-    """Bundles and deliveries that committed here, wherever they were ordered."""
+    """Bundles and message deliveries committed in this block, including those ordered earlier."""
     aborted: int
     inadmissible: int
-    """Bundles and deliveries; a certificate that came too late counts as nothing."""
+    """Bundles and message deliveries that were ordered but failed the admission checks."""
     pending: int
-    """Bundles that were ordered here and wait for executors."""
+    """Bundles ordered in this block that await an external rollup's verdict."""
     certificates: int
-    """Verdicts, roots and beats of executors that took effect."""
+    """Executor certificates (verdicts, roots and heartbeats) that took effect."""
     bundles: tuple[str, ...]
-    """One phrase for each decided bundle with more than one leg."""
+    """A short description of each multi-leg bundle decided in this block."""
 
     @property
     def is_empty(self) -> bool:
-        """Whether the block ordered and decided nothing that a client sent."""
+        """Whether the block has no activity apart from executor certificates."""
         return self.committed + self.aborted + self.inadmissible + self.pending == 0
 
     def to_json(self) -> dict[str, object]:
@@ -58,37 +58,37 @@ class BlockSummary:
             "committed": self.committed,
             "aborted": self.aborted,
             "inadmissible": self.inadmissible,
-            "waiting": self.pending,
+            "pending": self.pending,
             "certificates": self.certificates,
             "bundles": list(self.bundles),
         }
 
 
 class BlockSummarizer:
-    """Summarises blocks in their order; remembers where bundles reached that are decided later."""
+    """Summarizes consecutive blocks, tracking bundles that are ordered in one block and decided in a later one."""
 
     def __init__(self) -> None:
-        self._waiting: OrderedDict[str, str] = OrderedDict()
-        """Id of a bundle of more than one leg → its rollups, joined; at most `MAX_WAITING`, the oldest go first."""
+        self._pending: OrderedDict[str, str] = OrderedDict()
+        """Rollup names (`alpha+beta`) of undecided multi-leg bundles, by bundle id, oldest first."""
 
     def summarize(self, block: Mapping[str, Any]) -> BlockSummary:
-        """Return the summary of a block as `seq_getBlocks` gives it."""
-        sent, certificates = _partition_statuses(block)
+        """Summarize one block of a `seq_getBlocks` response."""
+        transactions, certificates = _partition_statuses(block)
         entries = [entry for entry in block["rollups"] if entry["id"] != SYSTEM_NAMESPACE and entry["leaves"]]
-        self._remember(entries)
+        self._track_bundles(entries)
         outcomes = [outcome["outcome"] for outcome in block["outcomes"]]
         return BlockSummary(
             block["height"],
             tuple((entry["rollup"], len(entry["leaves"])) for entry in entries),
             outcomes.count("COMMIT"),
             outcomes.count("ABORT"),
-            sent.count("inadmissible"),
-            sent.count("pending"),
+            transactions.count("inadmissible"),
+            transactions.count("pending"),
             certificates.count("committed"),
             tuple(self._describe_bundles(block["outcomes"])),
         )
 
-    def _remember(self, entries: Sequence[Mapping[str, Any]]) -> None:
+    def _track_bundles(self, entries: Sequence[Mapping[str, Any]]) -> None:
         rollups: dict[str, list[str]] = {}
         for entry in entries:
             for leaf in entry["leaves"]:
@@ -96,84 +96,84 @@ class BlockSummarizer:
                 if leg_count > 1:
                     rollups.setdefault(f"0x{bundle_id.hex()}", []).append(entry["rollup"])
         for bundle, names in rollups.items():
-            self._waiting.setdefault(bundle, "+".join(dict.fromkeys(names)))
-        while len(self._waiting) > MAX_PENDING_BUNDLES:
-            self._waiting.popitem(last=False)
+            self._pending.setdefault(bundle, "+".join(dict.fromkeys(names)))
+        while len(self._pending) > MAX_PENDING_BUNDLES:
+            self._pending.popitem(last=False)
 
     def _describe_bundles(self, outcomes: Sequence[Mapping[str, Any]]) -> Iterator[str]:
-        """Yield `9a31c2… alpha+beta committed` for each decided bundle of more than one leg."""
+        """Yield text such as `9a31c2… alpha+beta committed` for each decided multi-leg bundle."""
         for outcome in outcomes:
-            names = self._waiting.pop(outcome["id"], None)
+            names = self._pending.pop(outcome["id"], None)
             if names is not None:
-                word = "committed" if outcome["outcome"] == "COMMIT" else "aborted"
-                reason = f": {outcome['reason'][:REASON_LENGTH]}" if outcome["reason"] else ""
-                yield f"{outcome['id'][2:8]}… {names} {word}{reason}"
+                label = "committed" if outcome["outcome"] == "COMMIT" else "aborted"
+                reason = f": {outcome['reason'][:MAX_REASON_LENGTH]}" if outcome["reason"] else ""
+                yield f"{outcome['id'][2:8]}… {names} {label}{reason}"
 
 
 def _partition_statuses(block: Mapping[str, Any]) -> tuple[list[str], list[str]]:
-    """Return the statuses of what clients sent, and those of executors' certificates."""
+    """Return the statuses of the block's transactions and of its executor certificates."""
     envelopes = [leaf for entry in block["rollups"] if entry["id"] == SYSTEM_NAMESPACE for leaf in entry["leaves"]]
-    sent: list[str] = []
+    transactions: list[str] = []
     certificates: list[str] = []
     for leaf, result in zip(envelopes, block["results"], strict=True):
         is_certificate = get_envelope_kind(bytes.fromhex(leaf[2:])) in CERTIFICATE_KINDS
-        (certificates if is_certificate else sent).append(result["status"])
-    return sent, certificates
+        (certificates if is_certificate else transactions).append(result["status"])
+    return transactions, certificates
 
 
-def format_block(clock: str, summary: BlockSummary) -> str:
-    """Return the line of a block with content."""
+def format_block(timestamp: str, summary: BlockSummary) -> str:
+    """Format the log line of a non-empty block."""
     items = "  ".join(f"{name}:{count}" for name, count in summary.items_by_rollup)
     counts = ", ".join(
-        f"{count} {word}"
-        for count, word in (
+        f"{count} {label}"
+        for count, label in (
             (summary.committed, "committed"),
             (summary.aborted, "aborted"),
             (summary.inadmissible, "inadmissible"),
-            (summary.pending, "waiting"),
+            (summary.pending, "pending"),
         )
         if count
     )
-    shown = "".join(f"   bundle {text}" for text in summary.bundles[:BUNDLES_SHOWN])
-    more = len(summary.bundles) - BUNDLES_SHOWN
-    return f" {clock}  #{summary.height:<6} {items}   {counts}{shown}{f'   +{more} bundles' if more > 0 else ''}"
+    shown = "".join(f"   bundle {text}" for text in summary.bundles[:MAX_BUNDLES_SHOWN])
+    more = len(summary.bundles) - MAX_BUNDLES_SHOWN
+    return f" {timestamp}  #{summary.height:<6} {items}   {counts}{shown}{f'   +{more} bundles' if more > 0 else ''}"
 
 
 @dataclass(slots=True)
 class BlockLog:
-    """Decides which lines appear; time is given by the caller, in seconds of a monotonic clock."""
+    """Formats at most `MAX_LINES_PER_SECOND` blocks per second and reports the rest as a count."""
 
     _window_start: float = float("-inf")
     _lines_in_window: int = 0
     _idle: int = 0
     _idle_since: float = 0.0
-    _held_back: int = 0
+    _suppressed: int = 0
 
-    def on_block(self, summary: BlockSummary, now: float, clock: str) -> list[str]:
-        """Count one block; return the lines to write now."""
-        lines = self._open_window(now, clock)
+    def on_block(self, summary: BlockSummary, now: float, timestamp: str) -> list[str]:
+        """Return the lines to print for a block. `now` is monotonic time in seconds; `timestamp` is for display."""
+        lines = self._open_window(now, timestamp)
         if summary.is_empty:
-            return lines + self._on_empty(summary, now, clock)
-        self._idle = 0  # the number of the next line shows how many empty blocks there were
-        if self._lines_in_window >= LINES_PER_SECOND:
-            self._held_back += 1
+            return lines + self._on_empty(summary, now, timestamp)
+        self._idle = 0
+        if self._lines_in_window >= MAX_LINES_PER_SECOND:
+            self._suppressed += 1
             return lines
         self._lines_in_window += 1
-        return [*lines, format_block(clock, summary)]
+        return [*lines, format_block(timestamp, summary)]
 
-    def _open_window(self, now: float, clock: str) -> list[str]:
-        """Start the next second if the last one is over, and tell what it held back."""
+    def _open_window(self, now: float, timestamp: str) -> list[str]:
+        """Start a new one-second window if one is due, and report the blocks suppressed in the previous window."""
         if now - self._window_start < 1.0:
             return []
-        count, self._held_back = self._held_back, 0
+        count, self._suppressed = self._suppressed, 0
         self._window_start, self._lines_in_window = now, 1 if count else 0
-        return [f" {clock}  +{count} blocks"] if count else []
+        return [f" {timestamp}  +{count} blocks"] if count else []
 
-    def _on_empty(self, summary: BlockSummary, now: float, clock: str) -> list[str]:
+    def _on_empty(self, summary: BlockSummary, now: float, timestamp: str) -> list[str]:
         if self._idle == 0:
             self._idle_since = now
         self._idle += 1
         if now - self._idle_since < IDLE_SECONDS:
             return []
         idle, self._idle = self._idle, 0
-        return [f" {clock}  #{summary.height:<6} idle: {idle} empty blocks"]
+        return [f" {timestamp}  #{summary.height:<6} idle: {idle} empty blocks"]

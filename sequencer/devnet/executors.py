@@ -1,6 +1,7 @@
-"""Seat the executors of split rollups: what they are called, where they listen, and which keys are theirs.
+"""Generate names and keys for the executors of a new network.
 
-An executor is a full node with one more key, whose public half the genesis lists under its rollup.
+An executor is a full node that also executes one external rollup and signs attestations about it. The genesis lists
+each executor's public key under its rollup.
 """
 
 from __future__ import annotations
@@ -18,61 +19,60 @@ from sequencer.types.genesis import NAME_PATTERN, Genesis, GenesisExecutor
 
 @dataclass(frozen=True, slots=True)
 class ExecutorConfig:
-    """One executor before it has keys."""
+    """The requested rollup, name and address of an executor."""
 
     rollup: str
     name: str
     open: str = f"{HOST}:0"
-    """HOST:PORT where its open host listens."""
+    """HOST:PORT of the executor's public p2p listener."""
 
 
 @dataclass(frozen=True, slots=True)
 class ExecutorSpec:
-    """One executor on paper."""
+    """An executor together with its generated keys."""
 
     config: ExecutorConfig
     keys: NodeKeys
 
     @property
     def genesis_entry(self) -> GenesisExecutor:
-        """What the genesis says of it."""
         assert self.keys.executor is not None
         return GenesisExecutor(self.config.name, Ed25519Signer(self.keys.executor).public_key)
 
 
 def make_default_executors(rollup: RollupConfig) -> tuple[ExecutorConfig, ...]:
-    """Return seats `gamma-0`, `gamma-1`, …; no validator or full node bears a name with a hyphen and a number."""
-    seats = tuple(ExecutorConfig(rollup.name, f"{rollup.name}-{number}") for number in range(rollup.executors))
-    for seat in seats:
-        if not NAME_PATTERN.match(seat.name):
-            raise LocalError(f"--rollups {rollup.name}: too long for the names of its executors ({seat.name})")
-    return seats
+    """Name a rollup's executors `ROLLUP-0`, `ROLLUP-1`, ..., which cannot clash with other devnet node names."""
+    configs = tuple(ExecutorConfig(rollup.name, f"{rollup.name}-{number}") for number in range(rollup.executors))
+    for config in configs:
+        if not NAME_PATTERN.match(config.name):
+            raise LocalError(f"--rollups: executor name {config.name!r} is too long; shorten the rollup name")
+    return configs
 
 
-def generate_executors(seats: Sequence[ExecutorConfig], derive: Callable[[str], bytes]) -> tuple[ExecutorSpec, ...]:
-    """Give every seat its keys, ascending by name as the genesis wants them; `derive` gives 32 bytes for a label."""
+def generate_executors(configs: Sequence[ExecutorConfig], derive: Callable[[str], bytes]) -> tuple[ExecutorSpec, ...]:
+    """Return the executors sorted by name, as the genesis requires. `derive` maps a label to a 32-byte key seed."""
     return tuple(
         ExecutorSpec(
-            seat,
-            NodeKeys(None, None, None, derive(f"{seat.name} open"), derive(f"{seat.name} executor")),
+            config,
+            NodeKeys(None, None, None, derive(f"{config.name} open"), derive(f"{config.name} executor")),
         )
-        for seat in sorted(seats, key=lambda seat: seat.name)
+        for config in sorted(configs, key=lambda config: config.name)
     )
 
 
 def get_executor_rollups(genesis: Genesis) -> dict[str, str]:
-    """Return the rollup of every executor that the genesis names, in its order."""
+    """Map each executor's name to the name of its rollup."""
     return {executor.name: rollup.name for rollup in genesis.rollups for executor in rollup.executors}
 
 
 def parse_behaviours(entries: Sequence[str], executors: Sequence[str]) -> dict[str, str]:
-    """Read `NAME=BEHAVIOUR`; raises `LocalError` naming the entry that cannot be met."""
+    """Parse `--misbehave NAME=BEHAVIOUR` entries. Raise `LocalError` for an unknown executor or behaviour."""
     behaviours = {}
     for entry in entries:
         name, _, behaviour = entry.partition("=")
         if behaviour not in BEHAVIOURS:
-            raise LocalError(f"--behave {entry}: must be NAME=BEHAVIOUR with one of {', '.join(BEHAVIOURS)}")
+            raise LocalError(f"--misbehave {entry}: expected NAME=BEHAVIOUR with one of {', '.join(BEHAVIOURS)}")
         if name not in executors:
-            raise LocalError(f"--behave {entry}: there is no such executor ({', '.join(executors) or 'none at all'})")
+            raise LocalError(f"--misbehave {entry}: unknown executor (available: {', '.join(executors) or 'none'})")
         behaviours[name] = behaviour
     return behaviours

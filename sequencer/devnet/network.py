@@ -1,8 +1,7 @@
-"""Draw one network on paper: keys from a seed, ports, genesis, and the home of every node.
+"""Generate the keys and genesis of a new network, for `sequencer devnet` and `sequencer init`.
 
-With a seed all keys follow from it, the genesis time is fixed and the search for ports starts
-at a fixed place: the chain id is the same again as long as the same ports are free. Without
-a seed everything is fresh.
+Keys are random unless a seed is given. A seed also fixes the genesis time and the start of the port search, so it
+reproduces the chain id as long as the same ports are free.
 """
 
 from __future__ import annotations
@@ -26,30 +25,31 @@ from sequencer.types.genesis import Genesis, GenesisValidator, HostAddress, Roll
 from sequencer.types.parameters import Parameters
 
 MAX_LOCAL_VALIDATORS = 32
-"""Processes that one machine is asked to run."""
 SEEDED_GENESIS_TIME_MS = 1_767_225_600_000
-"""Genesis time of a seeded network: 2026-01-01, 00:00 UTC."""
+"""2026-01-01 00:00 UTC."""
 SNAPSHOTS_PER_RETAIN = 2
-"""Snapshots in the heights that `--retain` keeps: blocks go only when a snapshot stands above them."""
+"""Snapshots per retention period. Nodes can only prune blocks below a snapshot."""
 HOST_ROLES = ("votes", "data", "open")
+"""A validator's three libp2p listeners: for consensus votes, for bulk data, and for public peers."""
 DEVNET_PARAMETERS = Parameters(
     view_timeout_base_ms=200,
     pace_ms=80,
     max_batch_delay_ms=50,
     have_interval_ms=25,
 )
-"""Times for several validators on one machine: they share its cores, so fewer and fuller messages
-are quicker. Measured at 200 tx/s with four validators on two cores: a sixth less CPU time and
-a shorter median latency than with the protocol's defaults, which suit one machine each."""
+"""Timing for validators that share one machine, where fewer and larger messages are faster.
+
+With four validators on two cores at 200 tx/s, these values used a sixth less CPU than the protocol defaults.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class DevnetConfig:
-    """What the user asked for."""
+    """The options that determine a network's genesis."""
 
     validators: int
     rollups: str
-    """`name[:machine][:split=N]`, separated by commas."""
+    """Comma-separated `NAME[:VM][:executors=N]` entries."""
     seed: int | None
     retain_heights: int | None
     name: str = "devnet"
@@ -57,55 +57,62 @@ class DevnetConfig:
 
 @dataclass(frozen=True, slots=True)
 class Endpoints:
-    """Where one validator listens."""
+    """A validator's name and listening addresses."""
 
     name: str
     host: str
     """IPv4 address."""
     ports: tuple[int, int, int]
-    """Of the hosts votes, data and open."""
+    """One port for each of `HOST_ROLES`."""
 
 
 @dataclass(frozen=True, slots=True)
 class NetworkSpec:
-    """A network that exists on paper only."""
+    """A generated genesis and all private keys that belong to it."""
 
     genesis: Genesis
     keys: tuple[NodeKeys, ...]
-    """By validator index."""
+    """Validator keys, in genesis order."""
     accounts: tuple[DevAccount, ...]
     executors: tuple[ExecutorSpec, ...] = ()
-    """Of all split rollups, ascending by name."""
+    """Executors of all external rollups, sorted by name."""
 
 
 def generate_network(
-    wish: DevnetConfig, seats: Sequence[Endpoints] | None = None, executor_seats: Sequence[ExecutorConfig] | None = None
+    config: DevnetConfig,
+    validators: Sequence[Endpoints] | None = None,
+    executor_configs: Sequence[ExecutorConfig] | None = None,
 ) -> NetworkSpec:
-    """Return the network that the user wished for; without `seats`, on loopback ports that are free now."""
-    if not 1 <= wish.validators <= MAX_LOCAL_VALIDATORS:
-        raise LocalError(f"--validators must be 1..{MAX_LOCAL_VALIDATORS}, is {wish.validators}")
-    root = secrets.token_bytes(32) if wish.seed is None else derive_secret(b"", f"seed {wish.seed}")
-    seats = choose_endpoints(wish.validators, root) if seats is None else seats
-    keys = tuple(_make_keys(root, seat.name) for seat in seats)
+    """Generate a network in memory. Raise `LocalError` if the configuration is invalid.
+
+    By default, validators listen on free loopback ports and executors are named after their rollups.
+    """
+    if not 1 <= config.validators <= MAX_LOCAL_VALIDATORS:
+        raise LocalError(f"--validators: expected 1..{MAX_LOCAL_VALIDATORS}, got {config.validators}")
+    root = secrets.token_bytes(32) if config.seed is None else derive_secret(b"", f"seed {config.seed}")
+    validators = choose_endpoints(config.validators, root) if validators is None else validators
+    keys = tuple(_make_keys(root, validator.name) for validator in validators)
     accounts = make_accounts(lambda label: derive_secret(root, label))
-    if executor_seats is None:
-        executor_seats = [seat for rollup in parse_rollups(wish.rollups) for seat in make_default_executors(rollup)]
-    executors = generate_executors(executor_seats, lambda label: derive_secret(root, label))
+    if executor_configs is None:
+        executor_configs = [
+            entry for rollup in parse_rollups(config.rollups) for entry in make_default_executors(rollup)
+        ]
+    executors = generate_executors(executor_configs, lambda label: derive_secret(root, label))
     genesis = Genesis(
-        name=wish.name,
-        time_ms=SEEDED_GENESIS_TIME_MS if wish.seed is not None else time.time_ns() // 1_000_000,
+        name=config.name,
+        time_ms=SEEDED_GENESIS_TIME_MS if config.seed is not None else time.time_ns() // 1_000_000,
         scheme=SCHEME,
-        validators=tuple(_make_validator(seat, key) for seat, key in zip(seats, keys, strict=True)),
-        rollups=_make_rollups(wish.rollups, accounts, executors),
+        validators=tuple(_make_validator(validator, key) for validator, key in zip(validators, keys, strict=True)),
+        rollups=_make_rollups(config.rollups, accounts, executors),
         fee_balances=make_fee_balances(accounts),
-        parameters=_make_parameters(wish.retain_heights),
+        parameters=_make_parameters(config.retain_heights),
     )
     genesis.verify()
     return NetworkSpec(genesis, keys, accounts, executors)
 
 
 def choose_endpoints(count: int, root: bytes) -> tuple[Endpoints, ...]:
-    """Return seats `val0`… on free loopback ports; where the search starts depends on `root`."""
+    """Assign free loopback ports to `val0`, `val1`, ... The root secret determines where the search starts."""
     ports = find_free_ports(3 * count, int.from_bytes(derive_secret(root, "ports")[:4], "big"))
     return tuple(
         Endpoints(f"val{index}", HOST, (ports[3 * index], ports[3 * index + 1], ports[3 * index + 2]))
@@ -114,22 +121,29 @@ def choose_endpoints(count: int, root: bytes) -> tuple[Endpoints, ...]:
 
 
 def derive_secret(root: bytes, label: str) -> bytes:
-    """Return the 32 bytes that belong to `label` under `root`."""
+    """Derive a 32-byte secret from a root secret and a label."""
     return hashlib.sha256(b"sequencer devnet\0" + root + label.encode()).digest()
 
 
 def write_homes(
-    blueprint: NetworkSpec, directory: Path, settings: Sequence[NodeSettings], is_devnet: bool = True
+    network: NetworkSpec,
+    directory: Path,
+    settings: Sequence[NodeSettings],
+    is_devnet: bool = True,
+    passphrase: bytes | None = None,
 ) -> None:
-    """Write a home per setting below `directory`: validators, then executors; only a devnet's know the accounts."""
-    accounts = blueprint.accounts if is_devnet else None
-    all_keys = (*blueprint.keys, *(executor.keys for executor in blueprint.executors))
+    """Write each node's home directory. `settings` lists the validators, followed by the executors.
+
+    Devnet homes also contain the account keys, which the nodes serve over RPC. A passphrase encrypts the node keys.
+    """
+    accounts = network.accounts if is_devnet else None
+    all_keys = (*network.keys, *(executor.keys for executor in network.executors))
     for keys, setting in zip(all_keys, settings, strict=True):
-        write_home(directory / setting.name, setting, keys, blueprint.genesis, accounts)
+        write_home(directory / setting.name, setting, keys, network.genesis, accounts, passphrase=passphrase)
 
 
 def make_full_node_keys(seed: int | None, name: str) -> NodeKeys:
-    """Return the only key of a full node: the identity of its open host."""
+    """Generate a full node's only key, its libp2p identity."""
     root = secrets.token_bytes(32) if seed is None else derive_secret(b"", f"seed {seed}")
     return NodeKeys(None, None, None, derive_secret(root, f"{name} open"))
 
@@ -138,25 +152,27 @@ def _make_keys(root: bytes, name: str) -> NodeKeys:
     return NodeKeys(*(derive_secret(root, f"{name} {role}") for role in ("vote", *HOST_ROLES)))
 
 
-def _make_validator(seat: Endpoints, keys: NodeKeys) -> GenesisValidator:
-    assert keys.consensus is not None
+def _make_validator(validator: Endpoints, keys: NodeKeys) -> GenesisValidator:
+    assert keys.vote is not None
     peer_ids = compute_peer_ids(keys)
     hosts = [
-        HostAddress(peer_ids[role], f"/ip4/{seat.host}/tcp/{port}")
-        for role, port in zip(HOST_ROLES, seat.ports, strict=True)
+        HostAddress(peer_ids[role], f"/ip4/{validator.host}/tcp/{port}")
+        for role, port in zip(HOST_ROLES, validator.ports, strict=True)
     ]
-    return GenesisValidator(seat.name, Ed25519Signer(keys.consensus).public_key, 1, *hosts)
+    return GenesisValidator(validator.name, Ed25519Signer(keys.vote).public_key, 1, *hosts)
 
 
 def _make_rollups(text: str, accounts: Sequence[DevAccount], executors: Sequence[ExecutorSpec]) -> tuple[Rollup, ...]:
     rollups = []
-    for number, wish in enumerate(parse_rollups(text), 1):
-        members = tuple(executor.genesis_entry for executor in executors if executor.config.rollup == wish.name)
-        if len(members) != wish.executors:
-            raise LocalError(f"--executors: {wish.name} has {wish.executors} executors, {len(members)} are named")
+    for number, config in enumerate(parse_rollups(text), 1):
+        members = tuple(executor.genesis_entry for executor in executors if executor.config.rollup == config.name)
+        if len(members) != config.executors:
+            raise LocalError(
+                f"--executors: rollup {config.name!r} needs {config.executors} executors, got {len(members)}"
+            )
         kind = RollupKind.EXTERNAL if members else RollupKind.EMBEDDED
-        state = make_rollup_state(wish.vm, accounts)
-        rollups.append(Rollup(number, wish.name, wish.vm, kind, state, members))
+        state = make_rollup_state(config.vm, accounts)
+        rollups.append(Rollup(number, config.name, config.vm, kind, state, members))
     return tuple(rollups)
 
 

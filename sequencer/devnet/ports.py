@@ -1,7 +1,7 @@
-"""Find free TCP ports below the ephemeral range, so that no outgoing connection takes them between two starts.
+"""Find free loopback TCP ports for devnet nodes.
 
-A port counts as free when it can be bound now. Somebody else may take it before its node does;
-the node then says so and the caller chooses again.
+Ports lie below the ephemeral range, so outgoing connections cannot occupy them while a node is stopped. They are not
+reserved, and callers must handle another process binding one first.
 """
 
 from __future__ import annotations
@@ -13,12 +13,12 @@ from sequencer.errors import LocalError
 
 MIN_PORT = 10_000
 MAX_PORT = 32_767
-"""Linux hands out ports from 32,768 to clients."""
+"""Linux allocates ephemeral ports from 32768 upward."""
 HOST = "127.0.0.1"
 
 
 def is_port_free(port: int) -> bool:
-    """Tell whether `port` can be bound on the loopback address now."""
+    """Return whether `port` can currently be bound on the loopback address."""
     with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
@@ -29,10 +29,9 @@ def is_port_free(port: int) -> bool:
 
 
 def find_free_ports(count: int, start: int) -> tuple[int, ...]:
-    """Return `count` distinct free ports, searching upward from `start` and around.
+    """Return `count` free ports, or raise `LocalError` if there are too few.
 
-    `start` is any number: two networks that start at different places rarely meet.
-    Raises `LocalError` when there are not enough.
+    The search begins at offset `start` in the port range and wraps around, so any integer is valid.
     """
     found: list[int] = []
     for port in _iterate_from(start):
@@ -40,7 +39,7 @@ def find_free_ports(count: int, start: int) -> tuple[int, ...]:
             return tuple(found)
         if is_port_free(port):
             found.append(port)
-    raise LocalError(f"fewer than {count} TCP ports of {MIN_PORT}..{MAX_PORT} are free")
+    raise LocalError(f"cannot find {count} free TCP ports in {MIN_PORT}..{MAX_PORT}")
 
 
 def _iterate_from(start: int) -> Iterator[int]:
@@ -50,7 +49,7 @@ def _iterate_from(start: int) -> Iterator[int]:
 
 
 def describe_owner(port: int) -> str:
-    """Return ` by pid 4711 (python)` for the process that listens on `port`, or nothing if it cannot be seen."""
+    """Return a message suffix such as ` by pid 4711 (python)`, or an empty string if the listener is unknown."""
     import psutil
 
     try:

@@ -1,10 +1,8 @@
-"""Run one node as an operating-system process of its own, and never leave it behind.
+"""Run each devnet node in a child process that stops when its parent does.
 
-A child is forked from a parent that has imported everything already (libp2p takes seconds of
-processor time, which four children would spend four times). It lives in a session of its
-own, so Ctrl-C in the terminal reaches only the parent. It stops at SIGTERM, and by itself when the pipe
-on its stdin closes: that happens even when the parent is killed. What it prints for people
-goes to `node.log` in its home; its stdout carries one JSON line when it listens, or says why it cannot.
+Children are forked so that libp2p, which takes seconds to import, is loaded only once. Each child has its own session,
+so Ctrl-C reaches only the parent. A child stops on SIGTERM or when its stdin pipe closes, which also happens if the
+parent is killed. It prints one JSON startup report to stdout, and its stderr goes to `node.log` in its home directory.
 """
 
 from __future__ import annotations
@@ -14,6 +12,7 @@ import os
 import signal
 import sys
 import traceback
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -21,125 +20,120 @@ from typing import NoReturn
 
 import trio
 
-from sequencer.cli.common import CommandError, ExitCode
+from sequencer.devnet.errors import DevnetError
 from sequencer.devnet.signals import STOP_SIGNALS
 
 LISTEN_TIMEOUT_SECONDS = 60
-"""A child that has not said by then that it listens is given up."""
 STOP_TIMEOUT_SECONDS = 5
-"""From SIGTERM until a child that still runs is killed."""
+"""Grace period between SIGTERM and SIGKILL."""
 POLL_SECONDS = 0.05
-"""Between two looks whether a child has ended."""
 MAX_REPORT_BYTES = 65_536
-"""Of a child's first line."""
 MAX_DESCRIPTORS = 65_536
-"""Descriptors that a new child closes, but for its own three."""
+"""A child closes inherited file descriptors below this number."""
 LOG_FILE = "node.log"
 LOG_TAIL_LINES = 10
-"""Last lines of a log that are shown when a child fails."""
+CRASH_EXIT_CODE = 2
 
 
 @dataclass(slots=True)
 class NodeProcess:
-    """One node's process."""
+    """The parent's handle to a forked node."""
 
     name: str
     home: Path
     pid: int
-    """The process that owns the node's sockets."""
-    _lifeline: int
-    """Write end of its stdin; when it closes the child stops."""
-    _reports: int
-    """Read end of its stdout."""
+    _stdin_writer: int
+    """Write end of the child's stdin pipe. Closing it stops the child."""
+    _stdout_reader: int
+    """Read end of the child's stdout pipe."""
     rpc: str = ""
-    """URL, known once the child listens."""
-    _code: int | None = None
+    """The RPC URL, set by `wait_until_listening`."""
+    _exit_code: int | None = None
 
     @property
     def is_running(self) -> bool:
-        """Whether the process has not ended yet."""
-        if self._code is None:
+        """Whether the process is still running. Reaps it if it has exited."""
+        if self._exit_code is None:
             pid, status = os.waitpid(self.pid, os.WNOHANG)
             if pid:
-                self._code = os.waitstatus_to_exitcode(status)
-        return self._code is None
+                self._exit_code = os.waitstatus_to_exitcode(status)
+        return self._exit_code is None
 
     async def wait(self) -> None:
-        """Return when the process has ended."""
-        while self.is_running:  # noqa: ASYNC110 # nobody tells: the system must be asked
+        """Wait for the process to exit."""
+        while self.is_running:  # noqa: ASYNC110 # trio cannot await a raw fork.
             await trio.sleep(POLL_SECONDS)
 
     def describe_exit(self) -> str:
-        """Say how the process ended."""
-        if self.is_running or self._code is None:
-            return "still runs"
-        if self._code < 0:
-            return f"was killed by {signal.Signals(-self._code).name}"
-        return f"ended with status {self._code}; see {self.home / LOG_FILE}"
+        """Describe the exit status as a phrase that follows the node's name."""
+        if self.is_running or self._exit_code is None:
+            return "is still running"
+        if self._exit_code < 0:
+            return f"was killed by {signal.Signals(-self._exit_code).name}"
+        return f"exited with code {self._exit_code}; see {self.home / LOG_FILE}"
 
     def kill(self) -> None:
-        """End the process now, by its own id."""
+        """Send SIGKILL if the process is still running."""
         if self.is_running:
             os.kill(self.pid, signal.SIGKILL)
 
     async def read_startup_report(self) -> dict[str, str]:
-        """Return the members of its first line; nothing if it ended before, or wrote no JSON object."""
+        """Read the child's first output line. Return an empty dict if it is missing or invalid."""
         line = b""
         while b"\n" not in line and len(line) < MAX_REPORT_BYTES:
-            await trio.lowlevel.wait_readable(self._reports)
-            chunk = os.read(self._reports, MAX_REPORT_BYTES)
+            await trio.lowlevel.wait_readable(self._stdout_reader)
+            chunk = os.read(self._stdout_reader, MAX_REPORT_BYTES)
             if not chunk:
                 break
             line += chunk
         return parse_report(line)
 
     async def stop(self) -> None:
-        """Ask the process to stop, kill it after `MAX_STOP_SECONDS`, and return when it is gone."""
+        """Send SIGTERM, escalate to SIGKILL after the grace period, and wait for the process to exit."""
         if self.is_running:
             os.kill(self.pid, signal.SIGTERM)
         with trio.move_on_after(STOP_TIMEOUT_SECONDS):
             await self.wait()
         self.kill()
         await self.wait()
-        for descriptor in (self._lifeline, self._reports):
+        for descriptor in (self._stdin_writer, self._stdout_reader):
             with suppress(OSError):
                 os.close(descriptor)
 
 
-def fork_node(name: str, home: Path) -> NodeProcess:
-    """Start `sequencer node` on `home`; it has not said yet whether it listens.
+def fork_node(name: str, home: Path, run_node: Callable[[Path], int]) -> NodeProcess:
+    """Fork a child that exits with the result of `run_node(home)`.
 
-    Must be called outside `trio.run`, in a process with one thread.
+    `run_node` must print the startup report (`rpc` on success, otherwise `error` and `message`) and must return when
+    stdin closes. Call this function outside `trio.run`, in a single-threaded process.
     """
-    stdin, lifeline = os.pipe()
-    reports, stdout = os.pipe()
+    stdin, stdin_writer = os.pipe()
+    stdout_reader, stdout = os.pipe()
     sys.stdout.flush()
     sys.stderr.flush()
     pid = os.fork()
     if pid == 0:
-        _become_node(home, stdin, stdout)
+        _run_child(home, run_node, stdin, stdout)
     os.close(stdin)
     os.close(stdout)
-    return NodeProcess(name, home, pid, lifeline, reports)
+    return NodeProcess(name, home, pid, stdin_writer, stdout_reader)
 
 
-def _become_node(home: Path, stdin: int, stdout: int) -> NoReturn:
-    """Leave the parent's terminal and descriptors behind and run the node; never return into the parent's code."""
-    status: int = ExitCode.ERROR
+def _run_child(home: Path, run_node: Callable[[Path], int], stdin: int, stdout: int) -> NoReturn:
+    """Detach from the parent's terminal and file descriptors, run the node and exit."""
+    status = CRASH_EXIT_CODE
     try:
         os.setsid()
         for number in STOP_SIGNALS:
-            signal.signal(number, signal.SIG_DFL)  # the parent's handlers only remember
+            signal.signal(number, signal.SIG_DFL)  # The inherited handlers only set a flag.
         with suppress(OSError):
-            Path("/proc/self/comm").write_text(f"seq-{home.name}")  # what `top` shows, where there is such a file
+            Path("/proc/self/comm").write_text(f"seq-{home.name}")  # Names the process in `top` on Linux.
         log = os.open(home / LOG_FILE, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
         for descriptor, standard in ((stdin, 0), (stdout, 1), (log, 2)):
             os.dup2(descriptor, standard)
-        os.closerange(3, MAX_DESCRIPTORS)  # other children's lifelines among them: only the parent may hold those
-        from sequencer.cli.main import main
-
-        status = main(["node", "--home", str(home), "--stop-when-stdin-closes", "--json"])
-    except BaseException:  # noqa: BLE001 # the edge of the process: whatever it is goes to its log
+        os.closerange(3, MAX_DESCRIPTORS)  # Holding a sibling's stdin pipe would stop it from seeing EOF.
+        status = run_node(home)
+    except BaseException:  # noqa: BLE001 # The child must never unwind into the parent's code.
         traceback.print_exc()
     finally:
         with suppress(OSError, ValueError):
@@ -148,20 +142,20 @@ def _become_node(home: Path, stdin: int, stdout: int) -> NoReturn:
 
 
 async def wait_until_listening(child: NodeProcess) -> None:
-    """Return when the child listens on all its ports; raises `CommandError` with its own reason if it cannot."""
+    """Wait for the startup report and set `child.rpc`. Raise `DevnetError` if the node fails to start."""
     report: dict[str, str] = {}
     with trio.move_on_after(LISTEN_TIMEOUT_SECONDS):
         report = await child.read_startup_report()
     if "rpc" not in report:
-        raise CommandError(
-            f"{child.name} does not listen: {report.get('message') or read_log_tail(child.home)}",
+        raise DevnetError(
+            f"{child.name} failed to start: {report.get('message') or read_log_tail(child.home)}",
             report.get("error", "node_failed"),
         )
     child.rpc = report["rpc"]
 
 
 def parse_report(line: bytes) -> dict[str, str]:
-    """Return the members of a child's first line; nothing if it is no JSON object."""
+    """Parse a startup report. Return an empty dict unless it is a JSON object."""
     try:
         report = json.loads(line)
     except ValueError:
@@ -170,7 +164,7 @@ def parse_report(line: bytes) -> dict[str, str]:
 
 
 def read_log_tail(home: Path) -> str:
-    """Return the end of a node's log, for people."""
+    """Format the last lines of a node's log for an error message."""
     log = home / LOG_FILE
     lines = log.read_text(errors="replace").splitlines()[-LOG_TAIL_LINES:] if log.exists() else []
-    return "\n".join(["its log ends with", *lines]) if lines else "its log is empty"
+    return "\n".join(["last log lines:", *lines]) if lines else "its log is empty"

@@ -1,8 +1,8 @@
-"""Tell programs that a devnet is ready: the ready file, and where the newest devnet is found.
+"""Write and find the ready file, a JSON description of a running devnet.
 
-The ready file appears by rename when every node answers and height is at least 1. A second copy
-lies at a place known to all commands of this user, so `sequencer example swap` needs no URL:
-`$XDG_RUNTIME_DIR/sequencer/devnet.json`, or `sequencer-<uid>/devnet.json` in the system's temporary folder.
+The supervisor writes the file once every node has executed a block. It also publishes a copy at a per-user discovery
+path, where CLI commands look for their default RPC URL. Those commands import this module, so it imports node code
+lazily.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 def make_ready(directory: Path, homes: Sequence[Home], children: Sequence[NodeProcess]) -> dict[str, object]:
-    """Return the members of the ready file; validators come first among the homes."""
+    """Build the contents of the ready file. The first node provides the default RPC URL."""
     from sequencer.devnet.directory import ACCOUNTS_DIRECTORY, GENESIS_FILE
 
     genesis = homes[0].genesis
@@ -30,8 +30,8 @@ def make_ready(directory: Path, homes: Sequence[Home], children: Sequence[NodePr
         "rpc": children[0].rpc,
         "chain_id": "0x" + genesis.chain_id.hex(),
         "genesis": str(directory / GENESIS_FILE),
-        "rollups": [{"name": r.name, "machine": r.vm, "kind": r.kind.value} for r in genesis.rollups],
-        "validators": [node for home, node in nodes if home.keys.consensus is not None],
+        "rollups": [{"name": r.name, "vm": r.vm, "kind": r.kind.value} for r in genesis.rollups],
+        "validators": [node for home, node in nodes if home.keys.vote is not None],
         "executors": [{**node, "rollup": home.settings.executes} for home, node in nodes if home.settings.executes],
         "full_nodes": [node for home, node in nodes if home.keys.consensus is None and not home.settings.executes],
         "accounts": [
@@ -59,21 +59,21 @@ def _describe(home: Home, child: NodeProcess) -> dict[str, object]:
 
 
 def write_ready(path: Path, ready: Mapping[str, object]) -> None:
-    """Write the file whole or not at all."""
+    """Write the ready file atomically."""
     partial = path.with_name(f"{path.name}.{os.getpid()}.partial")
     partial.write_text(json.dumps(ready, indent=1) + "\n")
     partial.replace(path)
 
 
 def get_discovery_path() -> Path:
-    """Return where the newest devnet of this user is described."""
+    """Return the path that describes the current user's most recently started devnet."""
     runtime = os.environ.get("XDG_RUNTIME_DIR")
-    folder = Path(runtime) / "sequencer" if runtime else Path(tempfile.gettempdir()) / f"sequencer-{os.getuid()}"
-    return folder / "devnet.json"
+    directory = Path(runtime) / "sequencer" if runtime else Path(tempfile.gettempdir()) / f"sequencer-{os.getuid()}"
+    return directory / "devnet.json"
 
 
 def publish(ready: Mapping[str, object]) -> None:
-    """Write the copy at the known place; where that folder is not ours nothing is written, and commands need --rpc."""
+    """Write the discovery file, unless its directory is unwritable or belongs to another user."""
     path = get_discovery_path()
     with suppress(OSError):
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -82,13 +82,13 @@ def publish(ready: Mapping[str, object]) -> None:
 
 
 def unpublish(ready: Mapping[str, object]) -> None:
-    """Remove the copy if it still describes this devnet."""
+    """Remove the discovery file unless a newer devnet has replaced it."""
     if read_published() == json.loads(json.dumps(ready)):
         get_discovery_path().unlink(missing_ok=True)
 
 
 def read_published() -> dict[str, object] | None:
-    """Return the newest devnet of this user, or None; one of another user is not looked at."""
+    """Read the discovery file. Return None if it is missing, invalid or owned by another user."""
     path = get_discovery_path()
     try:
         if path.stat().st_uid != os.getuid():

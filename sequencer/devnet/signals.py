@@ -1,8 +1,7 @@
-"""Stop on Ctrl-C, SIGTERM or a closed terminal, without a traceback; a second signal stops at once.
+"""Shut a devnet down gracefully on SIGINT, SIGTERM or SIGHUP, and forcibly on a second signal.
 
-A signal may come at any moment, also before the event loop listens and after it has ended. Until
-then it is only remembered: an exception out of a handler could be lost in foreign code, or
-leave half of a clean-up undone.
+Outside the event loop, a signal only sets a flag. An exception raised by the handler could be swallowed by library code
+or interrupt cleanup.
 """
 
 from __future__ import annotations
@@ -18,49 +17,47 @@ STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 @dataclass(slots=True)
 class StopFlag:
-    """Whether a stop signal came while nobody listened."""
+    """Records a stop signal that arrived outside the event loop."""
 
     is_set: bool = False
 
 
 @contextmanager
 def defer_signals() -> Iterator[StopFlag]:
-    """Remember stop signals during the block instead of dying from them; main thread only."""
-    remembered = StopFlag()
+    """Make stop signals set the yielded flag instead of terminating the process. Use on the main thread only."""
+    stop = StopFlag()
 
-    def remember(number: int, frame: FrameType | None) -> None:
-        remembered.is_set = True
+    def on_signal(number: int, frame: FrameType | None) -> None:
+        stop.is_set = True
 
-    previous = {number: signal.signal(number, remember) for number in STOP_SIGNALS}
+    previous = {number: signal.signal(number, on_signal) for number in STOP_SIGNALS}
     try:
-        yield remembered
+        yield stop
     finally:
         for number, handler in previous.items():
             signal.signal(number, handler)
 
 
-async def run_until_signal(
-    work: Callable[[], Awaitable[None]], hurry: Callable[[], None], remembered: StopFlag
-) -> None:
-    """Run `work` until it ends or a signal cancels it; one that came before counts too.
+async def run_until_signal(work: Callable[[], Awaitable[None]], force_stop: Callable[[], None], stop: StopFlag) -> None:
+    """Run `work` until it returns or a signal cancels it. A signal already recorded in `stop` also counts.
 
-    `work` may clean up in a shielded scope; `hurry` is called on every further signal and must not block.
+    `work` may clean up in a shielded scope. Each further signal calls `force_stop`, which must not block.
     """
     import trio
 
     with trio.open_signal_receiver(*STOP_SIGNALS) as signals:
         async with trio.open_nursery() as nursery:
-            running = trio.CancelScope()
+            scope = trio.CancelScope()
 
             async def listen() -> None:
                 async for _ in signals:
-                    if running.cancel_called:
-                        hurry()
-                    running.cancel()
+                    if scope.cancel_called:
+                        force_stop()
+                    scope.cancel()
 
             nursery.start_soon(listen)
-            if remembered.is_set:
-                running.cancel()
-            with running:
+            if stop.is_set:
+                scope.cancel()
+            with scope:
                 await work()
             nursery.cancel_scope.cancel()

@@ -1,25 +1,24 @@
-"""Watch the nodes of a devnet: say when it is ready, follow its blocks, and stop all of it.
+"""Monitor the node processes of a devnet from startup to shutdown.
 
-A dead node is never restarted: it gets a line. Whatever ends this program, no process
-stays behind: children stop at SIGTERM, or when the pipe from here closes.
+The supervisor waits for the first block, writes the ready file that describes the network, and passes blocks and node
+exits to a `Reporter` supplied by the CLI. It never restarts a node, so that users can observe failures.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
 import trio
 
 from sequencer.api.encoding import from_json
 from sequencer.api.results import StatusResponse
-from sequencer.cli.common import CommandError
-from sequencer.cli.reporters import Reporter, Totals
 from sequencer.devnet import ready
 from sequencer.devnet.blocks import BlockSummarizer, BlockSummary
+from sequencer.devnet.errors import DevnetError
 from sequencer.devnet.process import NodeProcess, read_log_tail, wait_until_listening
 from sequencer.errors import SequencerError
 from sequencer.node.home import Home
@@ -27,38 +26,67 @@ from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.transport import Endpoint
 
 READY_TIMEOUT_SECONDS = 60
-"""A network without a block for this long after its nodes listen is given up."""
+"""Time allowed for the first block once all nodes are listening."""
 POLL_SECONDS = 0.1
-"""Pause between two questions to a node."""
 BLOCKS_PER_REQUEST = 50
 
 
 @dataclass(slots=True)
+class Totals:
+    """The latest height, and the transaction outcomes observed since the supervisor started."""
+
+    height: int = 0
+    committed: int = 0
+    aborted: int = 0
+    inadmissible: int = 0
+
+    def add(self, summary: BlockSummary) -> None:
+        self.height = summary.height
+        self.committed += summary.committed
+        self.aborted += summary.aborted
+        self.inadmissible += summary.inadmissible
+
+
+class Reporter(Protocol):
+    """Presents devnet events to the user."""
+
+    def on_ready(self, ready: Mapping[str, Any], seconds: float) -> None:
+        """Report the contents of the ready file and the startup time."""
+
+    def on_block(self, summary: BlockSummary) -> None: ...
+
+    def on_node_exited(self, name: str, message: str, has_quorum: bool) -> None:
+        """Report an unexpected exit, and whether enough validators (or executors of its rollup) remain."""
+
+    def on_stopped(self, totals: Totals) -> None: ...
+
+
+@dataclass(slots=True)
 class Supervisor:
-    """The nodes of one local network while they run."""
+    """Owns the forked nodes of one devnet."""
 
     directory: Path
     homes: Sequence[Home]
     children: Sequence[NodeProcess]
-    """One per home: validators, executors, full nodes. `run` waits until they listen, and stops them."""
+    """One process per home, with the validators first."""
     reporter: Reporter
     ready_file: Path | None
     started_at: float
-    """Of the monotonic clock: what `ready in` counts from."""
+    """The value of `time.monotonic()` when the command started."""
     is_resumed: bool
-    """Whether the network has run before; then only new blocks are told."""
+    """Whether the devnet has run before, in which case its existing blocks are not reported."""
     _ready: dict[str, Any] = field(default_factory=dict)
-    """Members of the ready file; empty until then."""
+    """Contents of the ready file, once it has been written."""
     _totals: Totals = field(default_factory=Totals)
-    _summaries: BlockSummarizer = field(default_factory=BlockSummarizer)
+    _summarizer: BlockSummarizer = field(default_factory=BlockSummarizer)
     _height: int = 0
-    """Height up to which blocks were told."""
+    """Height of the last reported block."""
 
     async def run(self) -> None:
-        """Run until cancelled, then stop every child; raises `CommandError` if a node cannot start."""
+        """Run until cancelled, then stop every node. Raise `DevnetError` if the network fails to start."""
         try:
-            await self._listen()
-            await self._become_ready()
+            await self._wait_until_listening()
+            await self._wait_until_ready()
             async with trio.open_nursery() as nursery:
                 for child in self.children:
                     nursery.start_soon(self._watch, child)
@@ -68,22 +96,22 @@ class Supervisor:
                 await self._stop()
 
     def kill(self) -> None:
-        """End every child at once."""
+        """Kill every node immediately."""
         for child in self.children:
             child.kill()
 
-    async def _listen(self) -> None:
+    async def _wait_until_listening(self) -> None:
         async with trio.open_nursery() as nursery:
             for child in self.children:
                 nursery.start_soon(wait_until_listening, child)
 
-    async def _become_ready(self) -> None:
-        with trio.move_on_after(READY_TIMEOUT_SECONDS) as waiting:
+    async def _wait_until_ready(self) -> None:
+        with trio.move_on_after(READY_TIMEOUT_SECONDS) as timeout:
             async with trio.open_nursery() as nursery:
                 for child in self.children:
                     nursery.start_soon(self._wait_for_first_block, child)
-        if waiting.cancelled_caught:
-            raise CommandError(f"no block within {READY_TIMEOUT_SECONDS} s; see {self.directory}/*/node.log")
+        if timeout.cancelled_caught:
+            raise DevnetError(f"no block within {READY_TIMEOUT_SECONDS} s; see {self.directory}/*/node.log", "timeout")
         self._ready = ready.make_ready(self.directory, self.homes, self.children)
         ready.publish(self._ready)
         if self.ready_file is not None:
@@ -91,16 +119,16 @@ class Supervisor:
         self.reporter.on_ready(self._ready, time.monotonic() - self.started_at)
 
     async def _wait_for_first_block(self, child: NodeProcess) -> None:
-        """Return when the node answers and has at least one block; raises `CommandError` if it ends before."""
+        """Wait until the node has executed a block. Raise `DevnetError` if it exits first."""
         height = 0
         async with Endpoint(child.rpc) as node:
             while height < 1:
                 try:
                     height = from_json(await node.call("seq_status", {}), StatusResponse).height
                 except UnreachableError:
-                    height = 0  # it has just ended, or is too busy to answer; the next line tells
+                    height = 0  # The node is busy or has exited.
                 if not child.is_running:
-                    raise CommandError(
+                    raise DevnetError(
                         f"{child.name} {child.describe_exit()}; {read_log_tail(child.home)}", "node_failed"
                     )
                 await trio.sleep(POLL_SECONDS)
@@ -108,28 +136,27 @@ class Supervisor:
             self._height = max(self._height, height)
 
     async def _watch(self, child: NodeProcess) -> None:
-        """Wait until the child ends and say so; stopping all of them cancels this first."""
+        """Report the node's exit. A normal shutdown cancels this task first."""
         await child.wait()
         rollup = self.homes[self.children.index(child)].settings.executes
-        effect = self._describe_executors(rollup) if rollup else self._describe_validators()
-        self.reporter.on_fault(child.name, f"{child.describe_exit()}; {effect}")
+        remaining, has_quorum = self._check_executors(rollup) if rollup else self._check_validators()
+        message = f"{child.describe_exit()}; {remaining} running, quorum {'intact' if has_quorum else 'lost'}"
+        self.reporter.on_node_exited(child.name, message, has_quorum)
 
-    def _describe_validators(self) -> str:
+    def _check_validators(self) -> tuple[str, bool]:
         genesis = self.homes[0].genesis
         committee = genesis.get_committee(genesis.header.epoch)
         running = [index for index, other in enumerate(self.children[: committee.size]) if other.is_running]
-        effect = "the others go on" if committee.is_quorum(running) else "too few: nothing new becomes final"
-        return f"{len(running)} of {committee.size} validators run, {effect}"
+        return f"{len(running)} of {committee.size} validators", committee.is_quorum(running)
 
-    def _describe_executors(self, name: str) -> str:
+    def _check_executors(self, name: str) -> tuple[str, bool]:
         rollup = self.homes[0].genesis.get_rollup_by_name(name)
-        own = [child for home, child in zip(self.homes, self.children, strict=True) if home.settings.executes == name]
-        count = sum(child.is_running for child in own)
-        effect = "the others go on" if count >= rollup.executor_threshold else f"too few: nothing settles on {name}"
-        return f"{count} of {len(own)} executors of {name} run, {effect}"
+        nodes = zip(self.homes, self.children, strict=True)
+        count = sum(child.is_running for home, child in nodes if home.settings.executes == name)
+        return f"{count} of {len(rollup.executors)} {name} executors", count >= rollup.executor_threshold
 
     async def _follow(self) -> None:
-        """Tell every block once, asking the first node that runs."""
+        """Report each block once, switching to another node when a request fails."""
         while True:
             for child in self.children:
                 if child.is_running:
@@ -137,22 +164,22 @@ class Supervisor:
             await trio.sleep(POLL_SECONDS)
 
     async def _follow_one(self, child: NodeProcess) -> None:
-        """Tell blocks as long as this node answers; when it stops, is dead or lags behind, another one is asked."""
+        """Poll one node for blocks until it exits or a request fails."""
         try:
             async with Endpoint(child.rpc) as node:
                 while child.is_running:
-                    question = {"from": self._height + 1, "until": self._height + 1 + BLOCKS_PER_REQUEST}
-                    answer: Any = await node.call("seq_getBlocks", question)
-                    for block in answer["blocks"]:
-                        self._tell(self._summaries.summarize(block))
+                    request = {"from": self._height + 1, "until": self._height + 1 + BLOCKS_PER_REQUEST}
+                    response: Any = await node.call("seq_getBlocks", request)
+                    for block in response["blocks"]:
+                        self._report_block(self._summarizer.summarize(block))
                     await trio.sleep(POLL_SECONDS)
         except ResponseError as error:
-            oldest = error.data.get("oldest_height")  # told when the block is pruned
+            oldest = error.data.get("oldest_height")  # Present if the requested block was pruned.
             self._height = max(self._height, oldest - 1) if isinstance(oldest, int) else self._height
         except SequencerError:
             return
 
-    def _tell(self, summary: BlockSummary) -> None:
+    def _report_block(self, summary: BlockSummary) -> None:
         self._height = summary.height
         self._totals.add(summary)
         self.reporter.on_block(summary)

@@ -1,7 +1,7 @@
-"""Lend a directory that goes with the devnet that uses it: at its end, or, if it was killed, when the next one starts.
+"""Provide the temporary directory of a devnet started without `--home`.
 
-The directory's name carries the process id of its user, who also holds a lock on it; the system lets go of
-the lock however a process ends. Only a directory whose user is gone and whose lock is free is removed.
+A killed devnet cannot remove its directory, so the next devnet does. The owner puts its pid in the directory's name and
+holds a lock on it. A directory is abandoned only if that process is gone and the lock is free.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from pathlib import Path
 
 PREFIX = "sequencer-devnet-"
 MAX_REMOVALS_PER_START = 16
-"""Directories that one start removes; the next goes on."""
+"""Bounds the startup delay caused by cleanup."""
 _NAME = re.compile(rf"{PREFIX}(\d{{1,10}})-\w{{8}}")
 
 
 @contextmanager
 def temporary_directory() -> Iterator[Path]:
-    """Give a new empty directory and remove it afterwards; also removes what killed devnets of this user left."""
+    """Remove abandoned directories, then yield a new one that is deleted on exit."""
     remove_abandoned(Path(tempfile.gettempdir()))
     prefix = f"{PREFIX}{os.getpid()}-"
     with tempfile.TemporaryDirectory(prefix=prefix, ignore_cleanup_errors=True) as name:
@@ -35,21 +35,21 @@ def temporary_directory() -> Iterator[Path]:
             os.close(descriptor)
 
 
-def remove_abandoned(folder: Path) -> None:
-    """Remove at most `MAX_ABANDONED_REMOVED` directories in `folder` that a killed devnet of this user left."""
-    abandoned = [path for path in sorted(folder.glob(f"{PREFIX}*")) if _is_abandoned(path)]
+def remove_abandoned(parent: Path) -> None:
+    """Remove directories in `parent` that were left by the current user's killed devnets."""
+    abandoned = [path for path in sorted(parent.glob(f"{PREFIX}*")) if _is_abandoned(path)]
     for path in abandoned[:MAX_REMOVALS_PER_START]:
         shutil.rmtree(path, ignore_errors=True)
 
 
 def _is_abandoned(path: Path) -> bool:
-    found = _NAME.fullmatch(path.name)
-    if found is None or _is_running(int(found[1])):
+    match = _NAME.fullmatch(path.name)
+    if match is None or _is_running(int(match[1])):
         return False
     with suppress(OSError):
         descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
         try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)  # its user may live where we cannot see its id
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)  # The owner may be in another pid namespace.
             return os.fstat(descriptor).st_uid == os.getuid()
         finally:
             os.close(descriptor)
@@ -62,5 +62,5 @@ def _is_running(pid: int) -> bool:
     except ProcessLookupError:
         return False
     except (OSError, OverflowError):
-        pass  # it runs as somebody else, or is no process id at all: leave it
+        pass  # The pid is invalid or belongs to another user, so leave its directory alone.
     return True

@@ -1,8 +1,4 @@
-"""Send traffic at a fixed rate and check what became of every transaction.
+"""The load test behind `sequencer load`, which sends traffic at a fixed rate and checks every outcome.
 
-schedule    what is sent when, and what must become of it
-traffic     the signed bundles, one channel of one account each
-flights     what is on its way, and what became of it
-report      the counts that `load` ends with
-run         send, follow finality, compare
+`schedule` plans the transactions, `traffic` signs them, `runner` sends them and `tracker` counts the results.
 """

@@ -1,4 +1,8 @@
-"""Send a schedule over several RPC ends, follow finality by proofs, and compare with what had to become of it."""
+"""Run a load test against one or more RPC endpoints.
+
+The runner submits transactions on schedule and follows verified final blocks to learn their outcomes. It then checks
+atomicity by reading each bundle's markers: state keys that are written by exactly one leg.
+"""
 
 from __future__ import annotations
 
@@ -21,49 +25,49 @@ from sequencer.types.genesis import Genesis
 from sequencer.types.outcome import Status
 
 TICK_SECONDS = 0.01
-"""How often the sender looks what is due."""
+"""Interval between checks for due transactions."""
 PROBE_SECONDS = 1.0
-"""How often an end is asked whether it answers."""
+"""Interval between health checks of an endpoint."""
 SENDERS_PER_ENDPOINT = 3
-"""Submissions to one end that are on their way at once."""
+"""Concurrent submission requests per endpoint."""
 MAX_TRANSACTIONS_PER_CALL = 100
 MAX_QUEUED_TRANSACTIONS = 100_000
-"""Transactions that wait for one end; an open loop never waits itself."""
+"""Queue capacity per endpoint. Overflow counts as a rejection, so that the schedule never blocks."""
 DRAIN_TIMEOUT_SECONDS = 10.0
-"""After the last sending the run waits so long for finality."""
+"""Time to wait for outstanding transactions after the schedule ends."""
 CONCURRENT_CHECKS = 8
-"""Bundles whose marks are read at the same time."""
+"""Number of bundles whose markers are read concurrently."""
 
 
 @dataclass(slots=True)
 class LoadTest:
-    """One run against one network."""
+    """Sends `rate` transactions per second for `seconds`, of which the fraction `bundle_share` have several legs."""
 
     urls: Sequence[str]
     rate: float
     seconds: float
     bundle_share: float
     on_second: Callable[[int, LoadReport], None]
-    """Called once a second while sending, with the second and the counts so far."""
+    """Progress callback, which receives the elapsed seconds and the current counts."""
 
     async def run(self) -> LoadReport:
-        """Send everything, wait for stragglers, check the marks, and return the counts."""
+        """Send the transactions, wait for their outcomes and check each bundle for partial effects."""
         async with Client(self.urls) as client:
             genesis = await client.fetch_genesis()
             await require_one_network(self.urls, genesis)
             traffic = await make_traffic(client, genesis, len(self.urls))
             schedule = LoadSchedule(self.rate, self.seconds, self.bundle_share, len(traffic.senders))
             height = (await client.get_status()).height
-            flights = TxTracker(len(self.urls))
-            run = _Run(self, schedule, traffic, flights, genesis, height)
+            tracker = TxTracker(len(self.urls))
+            run = _Run(self, schedule, traffic, tracker, genesis, height)
             await run.run()
-            flights.close()
-        await check_markers(self.urls, flights)
-        return flights.report
+            tracker.close()
+        await check_markers(self.urls, tracker)
+        return tracker.report
 
 
 async def require_one_network(urls: Sequence[str], genesis: Genesis) -> None:
-    """Raise `LocalError` if an end that answers belongs to another network; one that is dead may come back."""
+    """Raise `LocalError` if a reachable endpoint has a different chain id."""
     for url in urls:
         try:
             async with Client((url,)) as client:
@@ -71,52 +75,52 @@ async def require_one_network(urls: Sequence[str], genesis: Genesis) -> None:
         except UnreachableError:
             continue
         if status.chain_id != genesis.chain_id:
-            raise LocalError(f"{url} is of another network: its chain id is 0x{status.chain_id.hex()}")
+            raise LocalError(f"{url} belongs to a different network (chain id 0x{status.chain_id.hex()})")
 
 
-async def make_traffic(client: Client, genesis: Genesis, ends: int) -> TrafficGenerator:
-    """Return the traffic of the devnet's load accounts, continuing their sequences."""
+async def make_traffic(client: Client, genesis: Genesis, endpoint_count: int) -> TrafficGenerator:
+    """Create a generator that continues from the load accounts' current sequence numbers."""
     try:
-        listed = await client.get_dev_accounts()
+        dev_accounts = await client.get_dev_accounts()
     except ResponseError:
-        listed = ()
-    accounts = {entry.name: Account(entry.seed, entry.name) for entry in listed}
+        dev_accounts = ()
+    accounts = {entry.name: Account(entry.seed, entry.name) for entry in dev_accounts}
     sequences = {
         name: (await client.get_account(account.address)).sequences
         for name, account in accounts.items()
         if name.startswith("load")
     }
-    return TrafficGenerator(genesis, accounts, sequences, ends)
+    return TrafficGenerator(genesis, accounts, sequences, endpoint_count)
 
 
 class _Run:
-    """The tasks of one run: one that keeps the schedule, some that send, one that follows finality."""
+    """The concurrent tasks of a load test: scheduling, submitting, health checks and following finality."""
 
     def __init__(
         self,
         load: LoadTest,
         schedule: LoadSchedule,
         traffic: TrafficGenerator,
-        flights: TxTracker,
+        tracker: TxTracker,
         genesis: Genesis,
         height: int,
     ) -> None:
-        self._load, self._schedule, self._traffic, self._flights = load, schedule, traffic, flights
+        self._load, self._schedule, self._traffic, self._tracker = load, schedule, traffic, tracker
         self._genesis, self._height = genesis, height
         self._started_at = trio.current_time()
         self._queues = [trio.open_memory_channel[TrackedTx](MAX_QUEUED_TRANSACTIONS) for _ in load.urls]
 
     async def run(self) -> None:
-        """Run until everything is final or refused, or stragglers took too long."""
+        """Run until every transaction is final or rejected, or the drain timeout expires."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._follow)
-            for end, (_, receive) in enumerate(self._queues):
-                nursery.start_soon(self._probe, end)
+            for endpoint, (_, receive) in enumerate(self._queues):
+                nursery.start_soon(self._probe, endpoint)
                 for _ in range(SENDERS_PER_ENDPOINT):
-                    nursery.start_soon(self._send, end, receive)
-            await self._keep_schedule()
+                    nursery.start_soon(self._send, endpoint, receive)
+            await self._run_schedule()
             with trio.move_on_after(DRAIN_TIMEOUT_SECONDS):
-                while not self._flights.is_done:
+                while not self._tracker.is_done:
                     self._resend()
                     await trio.sleep(TICK_SECONDS)
             nursery.cancel_scope.cancel()
@@ -124,135 +128,137 @@ class _Run:
     def _now(self) -> float:
         return trio.current_time() - self._started_at
 
-    async def _keep_schedule(self) -> None:
-        """Put every transaction into its end's queue when it is due, whatever became of those before."""
+    async def _run_schedule(self) -> None:
+        """Queue each transaction when it is due, without waiting for earlier ones."""
         number = second = 0
         self._started_at = trio.current_time()
         while number < self._schedule.count:
             now = self._now()
             while number < self._schedule.count and number / self._schedule.rate <= now:
-                shipment = self._traffic.make(self._schedule.get(number), self._height)
-                self._enqueue(self._flights.add(shipment))
+                tx = self._traffic.make(self._schedule.get(number), self._height)
+                self._enqueue(self._tracker.add(tx))
                 number += 1
             if now >= second + 1:
                 second = math.floor(now)
                 self._resend()
-                self._load.on_second(second, self._flights.report)
+                self._load.on_second(second, self._tracker.report)
             await trio.sleep(TICK_SECONDS)
 
-    def _enqueue(self, flight: TrackedTx) -> None:
-        self._flights.on_sent(flight, self._now())
+    def _enqueue(self, tracked: TrackedTx) -> None:
+        self._tracker.on_sent(tracked, self._now())
         try:
-            self._queues[flight.endpoint][0].send_nowait(flight)
+            self._queues[tracked.endpoint][0].send_nowait(tracked)
         except trio.WouldBlock:
-            self._flights.on_rejected(flight, "NOT_SENT")
+            self._tracker.on_rejected(tracked, "NOT_SENT")
 
     def _resend(self) -> None:
-        for flight in self._flights.reassign_overdue(self._now()):
-            self._enqueue(flight)
+        for tracked in self._tracker.reassign_overdue(self._now()):
+            self._enqueue(tracked)
 
-    async def _send(self, end: int, receive: trio.MemoryReceiveChannel[TrackedTx]) -> None:
-        """Hand what waits for one end in, up to a call's worth at a time."""
-        async with Client(self._load.urls[end]) as client:
-            async for flight in receive:
-                flights = [flight]
-                while len(flights) < MAX_TRANSACTIONS_PER_CALL:
+    async def _send(self, endpoint: int, receive: trio.MemoryReceiveChannel[TrackedTx]) -> None:
+        """Submit one endpoint's queued transactions in batches."""
+        async with Client(self._load.urls[endpoint]) as client:
+            async for tracked in receive:
+                batch = [tracked]
+                while len(batch) < MAX_TRANSACTIONS_PER_CALL:
                     try:
-                        flights.append(receive.receive_nowait())
+                        batch.append(receive.receive_nowait())
                     except trio.WouldBlock:
                         break
-                await self._send_some(client, flights)
+                await self._send_batch(client, batch)
 
-    async def _send_some(self, client: Client, flights: Sequence[TrackedTx]) -> None:
-        """Hand them in; an end that does not answer leaves them to be sent again elsewhere."""
+    async def _send_batch(self, client: Client, batch: Sequence[TrackedTx]) -> None:
         try:
-            answers = await client.send_many([flight.tx.signed for flight in flights])
+            responses = await client.send_many([tracked.tx.signed for tracked in batch])
         except (UnreachableError, ResponseError):
-            return
-        for flight, answer in zip(flights, answers, strict=True):
-            if answer.status == "rejected":
-                self._flights.on_rejected(flight, answer.reason)
+            return  # `_resend` retries the batch on another endpoint.
+        for tracked, response in zip(batch, responses, strict=True):
+            if response.status == "rejected":
+                self._tracker.on_rejected(tracked, response.reason)
             else:
-                self._flights.on_accepted(flight)
+                self._tracker.on_accepted(tracked)
 
-    async def _probe(self, end: int) -> None:
-        """Note once a second whether the end answers."""
-        async with Client(self._load.urls[end]) as client:
+    async def _probe(self, endpoint: int) -> None:
+        """Periodically record whether the endpoint is reachable."""
+        async with Client(self._load.urls[endpoint]) as client:
             while True:
                 try:
                     await client.get_status()
-                    self._flights.on_probe(end, is_answering=True)
+                    self._tracker.on_probe(endpoint, is_reachable=True)
                 except (UnreachableError, ResponseError):
-                    self._flights.on_probe(end, is_answering=False)
+                    self._tracker.on_probe(endpoint, is_reachable=False)
                 await trio.sleep(PROBE_SECONDS)
 
     async def _follow(self) -> None:
-        """Note what is proven final; heights only grow, so new transactions are valid from here on."""
+        """Feed verified final blocks to the tracker. New transactions are valid from the latest such block."""
         async with (
             Client(self._load.urls, self._genesis) as client,
             aclosing(client.follow_final(self._height + 1)) as final,
         ):
             async for block in final:
                 self._height = block.height
-                self._flights.on_final_block(block, self._now())
+                self._tracker.on_final_block(block, self._now())
 
 
-async def check_markers(urls: Sequence[str], flights: TxTracker) -> None:
-    """Read the marks of every bundle, and count those that took effect in part or against their outcome."""
-    queue = iter(flights.get_bundles())
+async def check_markers(urls: Sequence[str], tracker: TxTracker) -> None:
+    """Check every bundle's markers and record atomicity violations in the tracker's report."""
+    queue = iter(tracker.get_bundles())
 
     async def check() -> None:
         async with Client(urls) as client:
-            for flight in queue:
-                await check_bundle(client, flight, flights.report)
+            for tracked in queue:
+                await check_bundle(client, tracked, tracker.report)
 
     async with trio.open_nursery() as nursery:
         for _ in range(CONCURRENT_CHECKS):
             nursery.start_soon(check)
 
 
-async def check_bundle(client: Client, flight: TrackedTx, report: LoadReport) -> None:
-    """Read the marks of one bundle; if no node tells them, that is a mismatch too."""
+async def check_bundle(client: Client, tracked: TrackedTx, report: LoadReport) -> None:
+    """Check one bundle's markers. A failure to read them counts as a mismatch."""
     try:
-        present = await read_markers(client, flight.tx.markers, flight.height)
+        present = await read_markers(client, tracked.tx.markers, tracked.height)
     except (UnreachableError, ResponseError) as error:
-        report.mismatches.append(f"marks of {flight.tx.signed.id.hex()[:12]}: {error}")
+        report.mismatches.append(f"cannot read the markers of {tracked.tx.signed.id.hex()[:12]}: {error}")
         return
-    report.bundles_partial += is_partial(present, flight.status)
+    report.bundles_partial += is_partial(present, tracked.status)
 
 
-async def read_markers(client: Client, marks: Sequence[LegMarker], min_height: int) -> list[bool]:
-    """Return for each leg whether its mark is in the state, all after one height, at least `min_height`.
+async def read_markers(client: Client, markers: Sequence[LegMarker], min_height: int) -> list[bool]:
+    """Return whether each marker exists, reading all of them at one height of at least `min_height`.
 
-    Legs on rollups that the node does not execute are left out. Raises `AnswerError` or
-    `UnreachableError`, also when the node stays behind that height.
+    Markers on rollups that the node does not execute are omitted.
+
+    Raises:
+        ResponseError: The node rejected a request.
+        UnreachableError: The node is unreachable or does not reach `min_height` in time.
     """
     present: list[bool] = []
     parameters: dict[str, object] = {}
     await wait_for_height(client, min_height)
-    for mark in marks:
+    for marker in markers:
         try:
-            answer = await client.call("seq_getState", {"rollup": mark.rollup, "key": mark.key, **parameters})
+            response = await client.call("seq_getState", {"rollup": marker.rollup, "key": marker.key, **parameters})
         except ResponseError as error:
             if error.code == ErrorCode.NOT_EXECUTED:
                 continue
             raise
-        parameters = {"height": answer["height"]}
-        present.append(answer["value"] is not None)
+        parameters = {"height": response["height"]}
+        present.append(response["value"] is not None)
     return present
 
 
 async def wait_for_height(client: Client, height: int) -> None:
-    """Return when the node has executed `height`; finality was proven by another one, which may be ahead."""
+    """Wait until the node has executed `height`. It may lag behind the node that proved finality."""
     with trio.move_on_after(DRAIN_TIMEOUT_SECONDS):
-        while (await client.get_status()).height < height:  # noqa: ASYNC110 # the state is another process's
+        while (await client.get_status()).height < height:  # noqa: ASYNC110 # Polls a remote node.
             await trio.sleep(TICK_SECONDS * 10)
         return
-    raise UnreachableError(f"the node asked has not reached height {height}")
+    raise UnreachableError(f"timed out waiting for the node to reach height {height}")
 
 
 def is_partial(present: Sequence[bool], status: Status | None) -> bool:
-    """Tell whether some legs took effect and others did not, or all of them against the outcome."""
+    """Return whether a bundle's markers disagree with each other or with its outcome."""
     if any(present) != all(present):
         return True
     return bool(present) and status is not None and any(present) != (status is Status.COMMIT)

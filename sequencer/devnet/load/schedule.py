@@ -1,7 +1,7 @@
-"""Decide what is sent when: an open loop, fixed before the first transaction leaves.
+"""The timing and mix of a load test's transactions.
 
-A slow network does not slow the schedule down, so latency is counted from the time
-at which a transaction was due, not from when the sender came round to it.
+The schedule is open-loop: a slow network does not delay it. Latency is measured from the scheduled time, which avoids
+coordinated omission.
 """
 
 from __future__ import annotations
@@ -12,35 +12,33 @@ from dataclasses import dataclass
 from sequencer.errors import LocalError
 
 HOT_EVERY = 10
-"""Of the bundles, one in so many draws on the hot account."""
+"""Every Nth bundle spends from one shared account, to create contention."""
 ABORTING_EVERY = 10
-"""Of the bundles, one in so many carries a false condition."""
+"""Every Nth bundle has a false condition."""
 MAX_RATE = 10_000
-"""Transactions per second that one sender is asked for at most."""
+"""In transactions per second."""
 MAX_TRANSACTIONS = 2_000_000
-"""Transactions of one run at most."""
 
 
 class TxKind(enum.Enum):
-    """What a scheduled transaction is, and thereby what must become of it."""
+    """The shape of a transaction, which determines its expected outcome."""
 
     PLAIN = "plain"
-    """One leg; must commit."""
+    """A transaction with one leg."""
     BUNDLE = "bundle"
-    """Two or three legs; must commit."""
+    """A bundle with two or three legs."""
     HOT = "hot"
-    """A bundle of which one leg draws on the account that all such bundles share; must commit."""
-    ABORTING = "false"
-    """A bundle of which one leg has a condition that does not hold; must abort."""
+    """A bundle whose first leg spends from the shared account."""
+    ABORTING = "aborting"
+    """A bundle with a false condition. This is the only kind that is expected to abort."""
 
     @property
     def is_bundle(self) -> bool:
-        """Whether it touches more than one rollup."""
+        """Whether the transaction has several legs."""
         return self is not TxKind.PLAIN
 
     @property
     def must_commit(self) -> bool:
-        """Whether COMMIT is the right outcome."""
         return self is not TxKind.ABORTING
 
 
@@ -49,17 +47,17 @@ class ScheduledTx:
     """One transaction of the schedule."""
 
     number: int
-    """From 0; unique in the run."""
+    """Zero-based position in the schedule."""
     at_seconds: float
-    """When it is due, from the start of the run."""
+    """Send time, relative to the start of the run."""
     kind: TxKind
     sender: int
-    """Which sequence it belongs to: an index over account x channel."""
+    """Index of the (account, channel) pair that sends the transaction."""
 
 
 @dataclass(frozen=True, slots=True)
 class LoadSchedule:
-    """A whole run: `rate` transactions per second for `seconds`, `bundle_share` of them bundles."""
+    """Spreads `rate` transactions per second evenly over `seconds`, rotating through `senders` senders."""
 
     rate: float
     seconds: float
@@ -68,24 +66,25 @@ class LoadSchedule:
 
     def __post_init__(self) -> None:
         if not 0 < self.rate <= MAX_RATE:
-            raise LocalError(f"--rate must be above 0 and at most {MAX_RATE}, is {self.rate:g}")
+            raise LocalError(f"--rate: must be positive and at most {MAX_RATE}, got {self.rate:g}")
         if not 0 < self.seconds * self.rate <= MAX_TRANSACTIONS:
             raise LocalError(
-                f"--seconds must be above 0 and give at most {MAX_TRANSACTIONS} transactions, is {self.seconds:g}"
+                f"--seconds: must be positive and yield at most {MAX_TRANSACTIONS} transactions, got {self.seconds:g}"
             )
         if not 0 <= self.bundle_share <= 1:
-            raise LocalError(f"--bundles must be a share from 0 to 1, is {self.bundle_share:g}")
+            raise LocalError(f"--bundles: expected a fraction between 0 and 1, got {self.bundle_share:g}")
 
     @property
     def count(self) -> int:
-        """Transactions of the run."""
+        """Total number of transactions."""
         return max(1, round(self.rate * self.seconds))
 
     def get(self, number: int) -> ScheduledTx:
-        """Return the transaction `number`; a pure function, so nothing is stored."""
+        """Compute the transaction at position `number`."""
         return ScheduledTx(number, number / self.rate, self._get_kind(number), number % self.senders)
 
     def _get_kind(self, number: int) -> TxKind:
+        # A bundle is due whenever the running total of `bundle_share` reaches a new integer.
         bundle = int((number + 1) * self.bundle_share)
         if bundle == int(number * self.bundle_share):
             return TxKind.PLAIN

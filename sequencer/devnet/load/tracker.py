@@ -1,6 +1,7 @@
-"""Keep track of what is on its way: sent, sent again, refused, final.
+"""Track a load test's transactions from submission to finality.
 
-Count what became of a run, and say whether every promise was kept.
+The runner reports submissions, responses and final blocks to `TxTracker`, which chooses the transactions to retry and
+accumulates a `LoadReport`. This module performs no I/O.
 """
 
 from __future__ import annotations
@@ -12,45 +13,47 @@ from sequencer.devnet.load.traffic import LoadTx
 from sequencer.sdk.finality import FinalBlock
 from sequencer.types.outcome import Status
 
+RESEND_SECONDS = 3.0
+MAX_ATTEMPTS = 4
+
 
 @dataclass(slots=True)
 class LoadReport:
-    """The counts that `load` ends with; `final + rejected + unknown = sent`."""
+    """The results of a load test. `final + rejected + unknown` equals `sent`."""
 
     sent: int = 0
     final: int = 0
-    """Proven final to this client, with any outcome."""
+    """Transactions with a verified outcome, whether commit or abort."""
     rejected: int = 0
-    """Refused at admission, with a reason, and not final afterwards."""
+    """Transactions that were rejected and that no endpoint accepted."""
     bundles_committed: int = 0
     bundles_aborted: int = 0
     bundles_partial: int = 0
-    """Bundles of which one rollup shows an effect and another does not, or that contradict their outcome."""
+    """Bundles whose effects differ between rollups or contradict their outcome."""
     ordered: int = 0
-    """Items of this run found in blocks, copies included."""
+    """Occurrences of this run's transactions in blocks, including duplicates."""
     ordered_distinct: int = 0
-    """Distinct items of this run found in blocks."""
     latencies_ms: list[float] = field(default_factory=list)
     mismatches: list[str] = field(default_factory=list)
-    """One sentence for each transaction that did not become what it had to."""
+    """Descriptions of transactions whose outcome was unexpected or could not be checked."""
 
     @property
     def unknown(self) -> int:
-        """Sent, neither final nor refused when the client stopped waiting."""
+        """Transactions that were neither final nor rejected when the run ended."""
         return self.sent - self.final - self.rejected
 
     @property
     def duplicates_pct(self) -> float:
-        """Ordered copies beyond the first, in percent of what was ordered."""
+        """Percentage of the ordered transactions that were duplicates."""
         return 100 * (self.ordered - self.ordered_distinct) / self.ordered if self.ordered else 0.0
 
     @property
     def is_clean(self) -> bool:
-        """Whether nothing is unknown, partial or other than it had to be."""
+        """Whether the run had no unknown transactions, partial bundles or unexpected outcomes."""
         return self.unknown == 0 and self.bundles_partial == 0 and not self.mismatches
 
     def to_json(self) -> dict[str, object]:
-        """Return the frozen fields of `load --json`."""
+        """Return the result object of `load --json`."""
         return {
             "sent": self.sent,
             "final": self.final,
@@ -66,142 +69,135 @@ class LoadReport:
 
 
 def compute_percentile(values: Sequence[float], percent: int) -> float | None:
-    """Return the smallest value that `percent` of the values do not exceed, to 0.1; None without values."""
+    """Return the nearest-rank percentile rounded to one decimal, or None if there are no values."""
     if not values:
         return None
     ordered = sorted(values)
     return round(ordered[max(0, -(-len(ordered) * percent // 100) - 1)], 1)
 
 
-RESEND_SECONDS = 3.0
-"""What is not final so long after it was sent, and rests with no end that answers, goes to the next one.
-
-What a living end holds is not sent again: a crowded network would only be crowded more.
-"""
-MAX_ATTEMPTS = 4
-"""Times that one transaction is sent; then only waited for."""
-
-
 @dataclass(slots=True)
 class TrackedTx:
-    """One transaction from the moment it is due."""
+    """The submission state of one transaction."""
 
     tx: LoadTx
     endpoint: int
-    """Where it goes next."""
+    """Index of the endpoint for the current attempt."""
     sent_at: float = 0.0
-    """Of the run's clock, in seconds; the last time."""
+    """Time of the latest attempt."""
     attempts: int = 0
     was_accepted: bool = False
-    """Whether an end has ever taken it in; then it may still become final, however long it takes."""
+    """Whether any endpoint ever accepted the transaction, in which case it can still become final."""
     is_held_by_endpoint: bool = False
-    """Whether the end that it was sent to last holds it."""
+    """Whether the latest attempt was accepted."""
     rejection: str = ""
-    """Reason of the newest refusal; empty if none."""
+    """Reason code of the latest rejection, if any."""
     status: Status | None = None
-    """Proven outcome; None until it is final."""
+    """The verified outcome, once the transaction is final."""
     height: int = 0
-    """Height of the proven outcome; 0 until then."""
+    """Height at which the outcome was decided, or 0 before then."""
 
 
 @dataclass(slots=True)
 class TxTracker:
-    """All transactions of one run, by id; time is given by the caller, in seconds from its start."""
+    """Tracks transactions by id. All times are seconds since the start of the run."""
 
     endpoint_count: int
     report: LoadReport = field(default_factory=LoadReport)
-    _flights: dict[bytes, TrackedTx] = field(default_factory=dict)
-    _open: dict[bytes, TrackedTx] = field(default_factory=dict)
-    """Those that are not final yet."""
+    _transactions: dict[bytes, TrackedTx] = field(default_factory=dict)
+    _outstanding: dict[bytes, TrackedTx] = field(default_factory=dict)
+    """Transactions that are not final yet."""
     _ordered: set[bytes] = field(default_factory=set)
-    _silent_ends: set[int] = field(default_factory=set)
-    """Ends that did not answer the last time they were asked."""
+    _unreachable: set[int] = field(default_factory=set)
 
-    def add(self, shipment: LoadTx) -> TrackedTx:
-        """Count a new transaction as sent."""
-        flight = TrackedTx(shipment, shipment.endpoint)
-        self._flights[shipment.signed.id] = self._open[shipment.signed.id] = flight
+    def add(self, tx: LoadTx) -> TrackedTx:
+        """Start tracking a transaction and count it as sent."""
+        tracked = TrackedTx(tx, tx.endpoint)
+        self._transactions[tx.signed.id] = self._outstanding[tx.signed.id] = tracked
         self.report.sent += 1
-        return flight
+        return tracked
 
-    def on_sent(self, flight: TrackedTx, now: float) -> None:
-        """Note that it leaves now."""
-        flight.sent_at = now
-        flight.attempts += 1
-        flight.is_held_by_endpoint = False
+    def on_sent(self, tracked: TrackedTx, now: float) -> None:
+        tracked.sent_at = now
+        tracked.attempts += 1
+        tracked.is_held_by_endpoint = False
 
-    def on_rejected(self, flight: TrackedTx, reason: str) -> None:
-        """Note why an end did not take it; what was sent before and is there already counts as taken."""
-        is_there = reason == "DUPLICATE" or (reason == "SEQUENCE_USED" and flight.attempts > 1)
-        if is_there:
-            self.on_accepted(flight)
-        flight.rejection = "" if is_there else reason
+    def on_rejected(self, tracked: TrackedTx, reason: str) -> None:
+        """Record a rejection, unless its reason shows that the network already has the transaction."""
+        is_known = reason == "DUPLICATE" or (reason == "SEQUENCE_USED" and tracked.attempts > 1)
+        if is_known:
+            self.on_accepted(tracked)
+        tracked.rejection = "" if is_known else reason
 
-    def on_accepted(self, flight: TrackedTx) -> None:
-        """Note that its end holds it."""
-        flight.was_accepted = flight.is_held_by_endpoint = True
+    def on_accepted(self, tracked: TrackedTx) -> None:
+        tracked.was_accepted = tracked.is_held_by_endpoint = True
 
-    def on_probe(self, end: int, *, is_answering: bool) -> None:
-        """Note whether an end answers."""
-        if is_answering:
-            self._silent_ends.discard(end)
+    def on_probe(self, endpoint: int, *, is_reachable: bool) -> None:
+        """Record the result of an endpoint's health check."""
+        if is_reachable:
+            self._unreachable.discard(endpoint)
         else:
-            self._silent_ends.add(end)
+            self._unreachable.add(endpoint)
 
     def on_final_block(self, block: FinalBlock, now: float) -> None:
-        """Count the transactions of this run that the block makes final, and copies of them."""
+        """Record the outcomes and duplicates of this run's transactions in a final block."""
         for transaction in block.transactions:
-            flight = self._flights.get(transaction.item_id)
-            if flight is None:
+            tracked = self._transactions.get(transaction.item_id)
+            if tracked is None:
                 continue
             self.report.ordered += transaction.index is not None
             self._ordered.add(transaction.item_id)
             self.report.ordered_distinct = len(self._ordered)
-            if transaction.status in (Status.COMMIT, Status.ABORT) and flight.status is None:
-                flight.height = block.height
-                self._on_final(flight, transaction.status, transaction.reason, now)
+            if transaction.status in (Status.COMMIT, Status.ABORT) and tracked.status is None:
+                tracked.height = block.height
+                self._on_final(tracked, transaction.status, transaction.reason, now)
 
-    def _on_final(self, flight: TrackedTx, status: Status, reason: str, now: float) -> None:
-        due = flight.tx.scheduled
-        flight.status = status
-        del self._open[flight.tx.signed.id]
+    def _on_final(self, tracked: TrackedTx, status: Status, reason: str, now: float) -> None:
+        scheduled = tracked.tx.scheduled
+        tracked.status = status
+        del self._outstanding[tracked.tx.signed.id]
         self.report.final += 1
-        self.report.latencies_ms.append((now - due.at_seconds) * 1000)
+        self.report.latencies_ms.append((now - scheduled.at_seconds) * 1000)
         is_committed = status is Status.COMMIT
-        if due.kind.is_bundle:
+        if scheduled.kind.is_bundle:
             self.report.bundles_committed += is_committed
             self.report.bundles_aborted += not is_committed
-        if is_committed != due.kind.must_commit:
+        if is_committed != scheduled.kind.must_commit:
             self.report.mismatches.append(
-                f"{due.kind.value} {flight.tx.signed.id.hex()[:12]} became {status.name} {reason}".rstrip()
+                f"{scheduled.kind.value} {tracked.tx.signed.id.hex()[:12]} became {status.name} {reason}".rstrip()
             )
 
     def reassign_overdue(self, now: float) -> list[TrackedTx]:
-        """Return those that shall be sent again now, each to its next end."""
+        """Assign overdue transactions to their next endpoint and return them for resending.
+
+        A transaction held by a reachable endpoint is not resent, because duplicates would worsen congestion.
+        """
         overdue = [
-            flight
-            for flight in self._open.values()
-            if 0 < flight.attempts < MAX_ATTEMPTS
-            and now - flight.sent_at > RESEND_SECONDS
-            and not (flight.is_held_by_endpoint and flight.endpoint not in self._silent_ends)
+            tracked
+            for tracked in self._outstanding.values()
+            if 0 < tracked.attempts < MAX_ATTEMPTS
+            and now - tracked.sent_at > RESEND_SECONDS
+            and not (tracked.is_held_by_endpoint and tracked.endpoint not in self._unreachable)
         ]
-        for flight in overdue:
-            flight.endpoint = (flight.endpoint + 1) % self.endpoint_count
+        for tracked in overdue:
+            tracked.endpoint = (tracked.endpoint + 1) % self.endpoint_count
         return overdue
 
     def close(self) -> None:
-        """Count as rejected what no end took and every answer refused."""
-        self.report.rejected = sum(1 for flight in self._open.values() if _is_rejected(flight))
+        """Count the rejected transactions at the end of the run."""
+        self.report.rejected = sum(1 for tracked in self._outstanding.values() if _is_rejected(tracked))
 
     @property
     def is_done(self) -> bool:
-        """Whether nothing is on its way that may still become final."""
-        return all(_is_rejected(flight) and flight.rejection != "QUEUE_FULL" for flight in self._open.values())
+        """Whether every transaction is final or was rejected for a reason other than a full queue."""
+        return all(
+            _is_rejected(tracked) and tracked.rejection != "QUEUE_FULL" for tracked in self._outstanding.values()
+        )
 
     def get_bundles(self) -> Iterable[TrackedTx]:
-        """Return every bundle sent, whatever became of it."""
-        return [flight for flight in self._flights.values() if flight.tx.scheduled.kind.is_bundle]
+        """Return all multi-leg transactions, including those without an outcome."""
+        return [tracked for tracked in self._transactions.values() if tracked.tx.scheduled.kind.is_bundle]
 
 
-def _is_rejected(flight: TrackedTx) -> bool:
-    return bool(flight.rejection) and not flight.was_accepted
+def _is_rejected(tracked: TrackedTx) -> bool:
+    return bool(tracked.rejection) and not tracked.was_accepted

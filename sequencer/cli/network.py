@@ -1,0 +1,142 @@
+"""The commands that run nodes: `devnet` for a whole local network and `node` for a single node."""
+
+from __future__ import annotations
+
+import shutil
+import time
+from collections.abc import Callable
+from contextlib import nullcontext
+from pathlib import Path
+from typing import Annotated, Literal
+
+from typer import Exit, Option
+
+from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, Rollups, find_cause, get_reason, run_guarded
+from sequencer.cli.output import print_diagnostic, print_json
+from sequencer.devnet.signals import defer_signals, run_until_signal
+from sequencer.devnet.temporary import temporary_directory
+from sequencer.errors import LocalError
+from sequencer.keys import read_passphrase
+
+MAX_START_ATTEMPTS = 3
+
+
+def devnet(
+    validators: Annotated[int, Option(metavar="N", help="Number of validators.")] = 4,
+    rollups: Rollups = "alpha,beta,gamma",
+    full_nodes: Annotated[int, Option(metavar="N", help="Number of non-voting full nodes.")] = 0,
+    home: Annotated[Path | None, Option(metavar="DIR", help="Store the network here, or resume it.")] = None,
+    port: Annotated[int | None, Option(metavar="N", help="First RPC port (default 8600); 0 picks free ports.")] = None,
+    seed: Annotated[int | None, Option(metavar="N", help="Derive all keys from this seed.")] = None,
+    retain: Annotated[int | None, Option(metavar="N", help="Number of blocks to retain before pruning.")] = None,
+    ready_file: Annotated[Path | None, Option(metavar="FILE", help="Describe the network here once it is up.")] = None,
+    durability: Annotated[Literal["fsync", "os"], Option(help="Sync writes, or leave them to the OS.")] = "fsync",
+    gossip: Annotated[bool, Option(help="Gossip transactions between nodes.")] = True,
+    allow_peer: Annotated[list[str] | None, Option(metavar="ID", help="Always accept this peer. Repeatable.")] = None,
+    disable_lane: Annotated[
+        list[str] | None, Option(metavar="NAME", help="Stop this validator from batching transactions. Repeatable.")
+    ] = None,
+    misbehave: Annotated[
+        list[str] | None,
+        Option(metavar="NAME=lying-executor", help="Make an executor sign false verdicts. Repeatable."),
+    ] = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Start a local network with funded accounts.
+
+    Each node runs in its own process until you press Ctrl-C. Without --home, all data is deleted on exit. A resumed
+    network keeps its original --validators, --rollups, --seed and --retain.
+    """
+    started_at = time.monotonic()
+    with defer_signals() as stop, nullcontext(home.absolute()) if home else temporary_directory() as directory:
+        import trio
+
+        from sequencer.cli.reporters import JsonReporter, TextReporter
+        from sequencer.devnet.directory import RunOptions, create, is_devnet, resume
+        from sequencer.devnet.network import DevnetConfig
+        from sequencer.devnet.process import fork_node
+        from sequencer.devnet.supervisor import Supervisor
+        from sequencer.node.process import preload
+
+        config = DevnetConfig(validators, rollups, seed, retain)
+        options = RunOptions(
+            port=port,
+            durability=durability,
+            is_gossip_enabled=gossip,
+            disabled_lanes=tuple(disable_lane or ()),
+            allowed_peer_ids=tuple(allow_peer or ()),
+            full_nodes=full_nodes,
+            behaviours=tuple(misbehave or ()),
+        )
+        is_resumed = is_devnet(directory)
+        key_source = "resumed" if is_resumed else "random keys" if seed is None else f"seed {seed}"
+        reporter = JsonReporter() if as_json else TextReporter(key_source)
+
+        def start() -> None:
+            homes = resume(directory, options) if is_resumed else create(directory, config, options)
+            preload()  # Import libp2p before forking, so that the children share the cost.
+            if not stop.is_set:
+                children = [fork_node(entry.settings.name, entry.path, _run_child) for entry in homes]
+                supervisor = Supervisor(directory, homes, children, reporter, ready_file, started_at, is_resumed)
+                trio.run(run_until_signal, supervisor.run, supervisor.kill, stop)
+
+        start_with_retries(start, directory, port)
+
+
+def start_with_retries(start: Callable[[], None], directory: Path, requested_port: int | None) -> None:
+    """Call `start`, and retry if another process binds one of the chosen ports before the node does.
+
+    The genesis contains the ports, so a retry empties the directory. Resumed networks are therefore never retried.
+    """
+    from sequencer.devnet.directory import is_devnet
+
+    attempts = 1 if requested_port or is_devnet(directory) else MAX_START_ATTEMPTS
+    for attempt in range(1, attempts + 1):
+        try:
+            start()
+            return
+        except (LocalError, ExceptionGroup) as error:
+            if attempt == attempts or get_reason(find_cause(error)) != "port_busy":
+                raise
+        for entry in directory.iterdir():
+            if entry.is_dir():
+                shutil.rmtree(entry)
+            else:
+                entry.unlink()
+
+
+def _run_child(home: Path) -> int:
+    return run_guarded(lambda: node(home, stop_when_stdin_closes=True, as_json=True), as_json=True)
+
+
+def node(
+    home: Annotated[Path, Option(metavar="DIR", help="The node's home directory, created by `init` or `devnet`.")],
+    passphrase_file: PassphraseFile = None,
+    stop_when_stdin_closes: Annotated[
+        bool, Option("--stop-when-stdin-closes", help="Exit when standard input closes.")
+    ] = False,
+    as_json: JsonFlag = False,
+) -> None:
+    """Run a validator, full node or executor.
+
+    The node runs until Ctrl-C or SIGTERM. Its settings are in node.json in the home directory.
+    """
+    from sequencer.devnet.ports import describe_owner, is_port_free
+    from sequencer.node.home import read_home
+    from sequencer.node.node import NodeAddresses
+    from sequencer.node.process import run_process
+
+    node_home = read_home(home, read_passphrase(passphrase_file))
+    name, port = node_home.settings.name, int(node_home.settings.rpc.rpartition(":")[2])
+    if port and not is_port_free(port):
+        raise CommandError(f"RPC port {port} is in use{describe_owner(port)}", "port_busy")
+
+    def announce(addresses: NodeAddresses) -> None:
+        if as_json:
+            print_json({"event": "listening", "rpc": addresses.rpc, "p2p": dict(addresses.hosts)})
+        else:
+            print_diagnostic(f"{name} is listening: RPC {addresses.rpc}, p2p {', '.join(addresses.hosts.values())}")
+        if addresses.observer_reason is not None:
+            print_diagnostic(f"warning: {name} is an observer and will not sign: {addresses.observer_reason}", "yellow")
+
+    raise Exit(run_process(node_home, announce, is_stdin_watched=stop_when_stdin_closes))

@@ -1,0 +1,79 @@
+"""The commands that print a node's RPC responses: `status`, `validators` and `rpc`."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from typing import Annotated, Any
+
+from typer import Argument, Option
+
+from sequencer.cli.common import CommandError, JsonFlag, RpcUrl, call_node
+from sequencer.cli.output import print_json, print_line, print_result
+
+
+def status(
+    height: Annotated[int | None, Option(metavar="N", help="Show only this block's execution commitment.")] = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Show a node's height, peers and rollups."""
+    if height is None:
+        response = call_node(url, "seq_status", {})
+        print_result(response if as_json else describe_status(response), as_json)
+    else:
+        block = call_node(url, "seq_getBlock", {"height": height})
+        print_result({"height": block["height"], "commitment": block["commitment"]["digest"]}, as_json)
+
+
+def describe_status(response: Mapping[str, Any]) -> dict[str, object]:
+    """Replace the rollup list of a `seq_status` response with one readable field per rollup."""
+    rollups = {f"rollup {rollup['name']}": describe_rollup(rollup) for rollup in response["rollups"]}
+    return {name: value for name, value in response.items() if name != "rollups"} | rollups
+
+
+def describe_rollup(rollup: Mapping[str, Any]) -> str:
+    """Summarize a rollup's status. All of its bundles up to the resolved height are decided."""
+    if rollup["is_frozen"]:
+        progress = "frozen (the chain committed a bundle that this executor rejected)"
+    elif rollup["is_executed"]:
+        progress = f"resolved height {rollup['resolved_height']}"
+    else:
+        progress = f"not executed by this node, certified resolved height {rollup['certified_resolved_height']}"
+    return f"{rollup['kind']}, {progress}{', suspended' if rollup['is_suspended'] else ''}"
+
+
+def validators(url: RpcUrl = None, as_json: JsonFlag = False) -> None:
+    """List the validators with their voting power and addresses."""
+    committee = call_node(url, "seq_validators", {})
+    if as_json:
+        print_json(committee)
+        return
+    for entry in committee["validators"]:
+        print_line(entry["name"], "bold cyan")
+        hosts = {role: f"{entry[role]['address']}/p2p/{entry[role]['peer_id']}" for role in ("votes", "data", "open")}
+        print_result({"power": entry["power"], "public_key": entry["public_key"], **hosts}, indent="  ")
+    print_line(f"Total power {committee['total_power']}, quorum {committee['quorum_power']}")
+
+
+def rpc(
+    method: Annotated[str, Argument(metavar="METHOD", help="Method name.")],
+    params: Annotated[str, Argument(metavar="PARAMS", help="JSON object or array.")] = "{}",
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Call a JSON-RPC method.
+
+    Example: sequencer rpc seq_getBlock '{"height": 3}'
+    """
+    try:
+        parameters: Any = json.loads(params)
+    except (ValueError, RecursionError) as error:
+        raise CommandError(f"PARAMS: invalid JSON: {error}", "invalid_json") from None
+    if type(parameters) not in (dict, list):
+        raise CommandError("PARAMS: expected a JSON object or array")
+    result = call_node(url, method, parameters)
+    if as_json:
+        print_json(result)
+    else:
+        print(json.dumps(result, indent=2))
