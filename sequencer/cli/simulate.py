@@ -224,15 +224,15 @@ def _run_replay(path: Path, as_json: bool) -> bool:
 
 def _run_scenario(mutant: Mutant, as_json: bool) -> bool:
     """Run the scripted scenario of a mutant that random seeds do not expose, and return whether it passed."""
-    from sequencer.simulation.directed import perform
+    from sequencer.simulation.scenarios import run_scenario
 
     assert mutant.scenario is not None
-    outcome = perform(mutant.scenario, mutant.apply)
+    outcome = run_scenario(mutant.scenario, mutant.apply)
     rule = outcome.rules[0] if outcome.rules else None
     if outcome.detail:
         print_diagnostic(outcome.detail, "red")
-    print_result({"scenario": mutant.scenario.__name__, "rule": rule, "completed": outcome.is_through}, as_json)
-    return rule is None and outcome.is_through
+    print_result({"scenario": mutant.scenario.__name__, "rule": rule, "completed": outcome.completed}, as_json)
+    return rule is None and outcome.completed
 
 
 def _measure_latency(

@@ -153,13 +153,13 @@ def _make_keys(root: bytes, name: str) -> NodeKeys:
 
 
 def _make_validator(validator: Endpoints, keys: NodeKeys) -> GenesisValidator:
-    assert keys.vote is not None
+    assert keys.consensus is not None
     peer_ids = compute_peer_ids(keys)
     hosts = [
         HostAddress(peer_ids[role], f"/ip4/{validator.host}/tcp/{port}")
         for role, port in zip(HOST_ROLES, validator.ports, strict=True)
     ]
-    return GenesisValidator(validator.name, Ed25519Signer(keys.vote).public_key, 1, *hosts)
+    return GenesisValidator(validator.name, Ed25519Signer(keys.consensus).public_key, 1, *hosts)
 
 
 def _make_rollups(text: str, accounts: Sequence[DevAccount], executors: Sequence[ExecutorSpec]) -> tuple[Rollup, ...]:

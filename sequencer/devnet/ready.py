@@ -31,7 +31,7 @@ def make_ready(directory: Path, homes: Sequence[Home], children: Sequence[NodePr
         "chain_id": "0x" + genesis.chain_id.hex(),
         "genesis": str(directory / GENESIS_FILE),
         "rollups": [{"name": r.name, "vm": r.vm, "kind": r.kind.value} for r in genesis.rollups],
-        "validators": [node for home, node in nodes if home.keys.vote is not None],
+        "validators": [node for home, node in nodes if home.keys.consensus is not None],
         "executors": [{**node, "rollup": home.settings.executes} for home, node in nodes if home.settings.executes],
         "full_nodes": [node for home, node in nodes if home.keys.consensus is None and not home.settings.executes],
         "accounts": [

@@ -22,7 +22,7 @@ DRAWN = generate_network(DevnetConfig(4, DEFAULT_ROLLUPS, 5, None))
 
 def make_evidence(drawn: NetworkSpec, signer: int = 2, view: int = 9) -> bytes:
     """Return evidence X3 against a validator whose key is used twice."""
-    key = drawn.keys[signer].vote
+    key = drawn.keys[signer].consensus
     assert key is not None
     statements = []
     for kind, digest in ((SignatureKind.NULLIFY, ZERO_DIGEST), (SignatureKind.FINALIZE, bytes(31) + b"1")):

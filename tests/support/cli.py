@@ -1,0 +1,31 @@
+"""Inspect the real command-line interface without running a command."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from typer.core import TyperGroup
+from typer.main import get_command
+
+from sequencer.cli.main import app
+
+ROOT_COMMAND = get_command(app)
+
+
+def list_commands(command: object = ROOT_COMMAND, path: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
+    """Yield the path of every command and group, starting with the empty path of the root."""
+    yield path
+    if isinstance(command, TyperGroup):
+        for name, child in command.commands.items():
+            yield from list_commands(child, (*path, name))
+
+
+def parse_arguments(arguments: Sequence[str]) -> dict[str, Any]:
+    """Return a command line's parameters. Raise `typer.TyperException` if it is invalid, or `typer.Exit` for help."""
+    command, rest = ROOT_COMMAND, list(arguments)
+    while isinstance(command, TyperGroup) and rest and not rest[0].startswith("-"):
+        _, child, rest = command.resolve_command(command.context_class(command), rest)
+        assert child is not None
+        command = child
+    return command.make_context("sequencer", rest).params
