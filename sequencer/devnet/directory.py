@@ -20,6 +20,7 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 from p2p.addresses import is_peer_id
+from sequencer.api.results import DevAccount
 from sequencer.devnet.errors import DevnetError
 from sequencer.devnet.executors import get_executor_rollups, parse_behaviours
 from sequencer.devnet.network import DevnetConfig, NetworkSpec, generate_network, make_full_node_keys, write_homes

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import fields
 import json
+from dataclasses import fields
 from pathlib import Path
 
 import pytest
@@ -103,7 +103,12 @@ def test_replay_reports_a_run_that_differs_from_the_recording(
     status = main(["simulate", "--replay", "replay.json", "--json"])
     captured = capsys.readouterr()
     result = json.loads(captured.out)
-    assert (status, result["is_same_trace"], result["rule"], result["expected_rule"]) == (ExitCode.OK, False, None, "I1")
+    assert (status, result["is_same_trace"], result["rule"], result["expected_rule"]) == (
+        ExitCode.OK,
+        False,
+        None,
+        "I1",
+    )
     assert "00" * 32 in captured.err
 
 

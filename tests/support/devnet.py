@@ -1,4 +1,4 @@
-"""Start a devnet as a person does, read what it tells, and never leave it behind."""
+"""Run `sequencer devnet` as a subprocess for end-to-end tests."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ COMMAND_TIMEOUT_SECONDS = 90
 
 
 class DevnetProcess:
-    """One `sequencer devnet --json` process; reading its lines waits for them."""
+    """A `sequencer devnet --json` process. The constructor blocks until the network is ready."""
 
-    def __init__(self, folder: Path, *words: str) -> None:
-        self.environment = {**os.environ, "XDG_RUNTIME_DIR": str(folder), "NO_COLOR": "1"}
-        self.ready_file = folder / "ready.json"
-        self.errors = (folder / "stderr.txt").open("w+")
-        options = ("--json", "--port", "0", "--durability", "os", "--ready-file", str(self.ready_file), *words)
+    def __init__(self, directory: Path, *arguments: str) -> None:
+        self.environment = {**os.environ, "XDG_RUNTIME_DIR": str(directory), "NO_COLOR": "1"}
+        self.ready_file = directory / "ready.json"
+        self.errors = (directory / "stderr.txt").open("w+")
+        options = ("--json", "--port", "0", "--durability", "os", "--ready-file", str(self.ready_file), *arguments)
         self.process = subprocess.Popen(
             [sys.executable, "-m", "sequencer", "devnet", *options],
             stdout=subprocess.PIPE,
@@ -41,7 +41,7 @@ class DevnetProcess:
         self.nodes = [psutil.Process(entry["pid"]) for entry in entries]
 
     def wait_for_event(self, name: str) -> dict[str, Any]:
-        """Read lines until one has this event."""
+        """Read output until an event with this name arrives, and return it."""
         assert self.process.stdout is not None
         for line in self.process.stdout:
             event = dict(json.loads(line))
@@ -50,24 +50,24 @@ class DevnetProcess:
         raise AssertionError(f"ended without {name!r}: {self.read_errors()}")
 
     def read_errors(self) -> str:
-        """Return all that was written for people."""
+        """Return the devnet's stderr so far."""
         self.errors.flush()
         return Path(self.errors.name).read_text()
 
     def stop(self, number: signal.Signals) -> int:
-        """Send a signal to the parent only; return its exit status once it is gone."""
+        """Signal only the parent process and return its exit code."""
         self.process.send_signal(number)
         return self.process.wait(STOP_TIMEOUT_SECONDS)
 
     def wait_for_orphans(self) -> list[psutil.Process]:
-        """Return the nodes that still run after a while; empty at once if none does."""
+        """Wait for the nodes to exit and return any that outlive the timeout."""
         _, alive = psutil.wait_procs(self.nodes, timeout=STOP_TIMEOUT_SECONDS)
         return list(alive)
 
-    def run(self, *words: str) -> subprocess.CompletedProcess[str]:
-        """Run another command; without --rpc it finds this devnet."""
+    def run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
+        """Run a CLI command, which connects to this devnet by default."""
         return subprocess.run(
-            [sys.executable, "-m", "sequencer", *words],
+            [sys.executable, "-m", "sequencer", *arguments],
             env=self.environment,
             capture_output=True,
             text=True,
@@ -75,22 +75,22 @@ class DevnetProcess:
             check=False,
         )
 
-    def run_json(self, *words: str) -> dict[str, Any]:
+    def run_json(self, *arguments: str) -> dict[str, Any]:
         """Run a command with --json and return its result."""
-        done = self.run(*words, "--json")
-        assert done.returncode == 0, done.stderr + done.stdout
-        return dict(json.loads(done.stdout.splitlines()[-1]))
+        result = self.run(*arguments, "--json")
+        assert result.returncode == 0, result.stderr + result.stdout
+        return dict(json.loads(result.stdout.splitlines()[-1]))
 
     @staticmethod
     def call(url: str, method: str, **parameters: object) -> Any:
         """Return the result of one RPC method, without the SDK."""
         body = json.dumps({"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters}).encode()
         request = urllib.request.Request(url, body, {"content-type": "application/json"})
-        with urllib.request.urlopen(request, timeout=COMMAND_TIMEOUT_SECONDS) as answer:
-            return json.load(answer)["result"]
+        with urllib.request.urlopen(request, timeout=COMMAND_TIMEOUT_SECONDS) as response:
+            return json.load(response)["result"]
 
     def close(self) -> None:
-        """End whatever still runs, by the ids that this devnet told."""
+        """Kill the devnet and any remaining nodes."""
         self.process.kill()
         self.process.wait()
         for node in getattr(self, "nodes", []):
@@ -102,9 +102,9 @@ class DevnetProcess:
 
 
 @contextmanager
-def start_devnet(folder: Path, *words: str) -> Iterator[DevnetProcess]:
-    """Start a devnet and end it with the block, however that ends."""
-    devnet = DevnetProcess(folder, *words)
+def start_devnet(directory: Path, *arguments: str) -> Iterator[DevnetProcess]:
+    """Start a devnet and kill it when the block exits."""
+    devnet = DevnetProcess(directory, *arguments)
     try:
         yield devnet
     finally:

@@ -83,7 +83,7 @@ async def make_traffic(client: Client, genesis: Genesis, endpoint_count: int) ->
     try:
         dev_accounts = await client.get_dev_accounts()
     except ResponseError:
-        dev_accounts = ()
+        dev_accounts = []
     accounts = {entry.name: Account(entry.seed, entry.name) for entry in dev_accounts}
     sequences = {
         name: (await client.get_account(account.address)).sequences

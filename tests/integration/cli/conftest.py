@@ -1,4 +1,4 @@
-"""Serve a devnet without consensus: every submission becomes a certified block at once."""
+"""Fixtures that run CLI commands against a real RPC server with an in-memory chain."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ from tests.support.rpc_backend import InMemoryBackend
 
 
 class InstantNode(InMemoryBackend):
-    """A node of a drawn devnet that orders, executes and certifies what it gets, at once."""
+    """A backend that immediately orders, executes and certifies each submission, unless `is_ordering` is false."""
 
-    def __init__(self, drawn: NetworkSpec) -> None:
-        super().__init__(drawn.genesis)
-        self.network = drawn
+    def __init__(self, network: NetworkSpec) -> None:
+        super().__init__(network.genesis)
+        self.network = network
         self.is_ordering = True
         self.advance()
 
@@ -59,7 +59,7 @@ class InstantNode(InMemoryBackend):
 
 @dataclass(frozen=True)
 class CommandResult:
-    """What one command did."""
+    """The exit code and captured output of a command."""
 
     status: int
     out: str
@@ -73,27 +73,27 @@ class CommandResult:
 
 @dataclass(frozen=True)
 class Shell:
-    """Types commands against one node."""
+    """Runs CLI commands against one node."""
 
     node: InstantNode
     url: str
     directory: Path
 
-    async def run(self, *words: str) -> CommandResult:
-        """Run a command in a thread, where it has an event loop of its own."""
+    async def run(self, *arguments: str) -> CommandResult:
+        """Run a command in a worker thread, because it starts its own trio event loop."""
         out, err = StringIO(), StringIO()
 
         def run() -> int:
             with redirect_stdout(out), redirect_stderr(err):
-                return main(words)
+                return main(arguments)
 
         with trio.fail_after(60):
             status = await trio.to_thread.run_sync(run)
         return CommandResult(status, out.getvalue(), err.getvalue())
 
-    async def run_json(self, *words: str) -> CommandResult:
+    async def run_json(self, *arguments: str) -> CommandResult:
         """Run a command with --rpc and --json."""
-        return await self.run(*words, "--rpc", self.url, "--json")
+        return await self.run(*arguments, "--rpc", self.url, "--json")
 
     def write_genesis(self) -> str:
         """Write the genesis file and return its path."""

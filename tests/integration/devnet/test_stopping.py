@@ -1,7 +1,8 @@
-"""However a devnet ends, nothing of it stays behind; a home can be resumed."""
+"""Shutdown, node crashes and resumption of a devnet."""
 
 from __future__ import annotations
 
+import os
 import signal
 import socket
 import subprocess
@@ -11,11 +12,9 @@ from pathlib import Path
 from tests.support.devnet import start_devnet
 
 SMALL = ("--validators", "2")
-"""Two validators stop like four, and start in half the time."""
 
 
-def test_sigterm_stops_all_of_it_clean(tmp_path: Path) -> None:
-    """Status 0, the result as last line, no traceback, no process left; Ctrl-C is tested beside."""
+def test_sigterm_exits_0_and_stops_every_node(tmp_path: Path) -> None:
     with start_devnet(tmp_path, *SMALL) as devnet:
         assert devnet.stop(signal.SIGTERM) == 0
         assert devnet.wait_for_event("stopped").keys() >= {"height", "committed", "aborted"}
@@ -24,25 +23,21 @@ def test_sigterm_stops_all_of_it_clean(tmp_path: Path) -> None:
 
 
 def test_killed_parent_leaves_no_orphan(tmp_path: Path) -> None:
-    """Nodes stop by themselves when the pipe from the parent closes."""
     with start_devnet(tmp_path, *SMALL) as devnet:
         devnet.stop(signal.SIGKILL)
         assert devnet.wait_for_orphans() == []
 
 
-def test_killed_node_is_told_and_not_restarted(tmp_path: Path) -> None:
-    """A dead node gets a line that says what that means."""
+def test_killed_validator_is_reported_with_the_loss_of_quorum(tmp_path: Path) -> None:
     with start_devnet(tmp_path, *SMALL) as devnet:
         devnet.nodes[1].kill()
-        fault = devnet.wait_for_event("fault")
-        assert fault["name"] == "val1"
-        assert "killed by SIGKILL" in fault["text"]
-        assert "nothing new becomes final" in fault["text"]
+        event = devnet.wait_for_event("node_exited")
+        assert (event["name"], event["has_quorum"]) == ("val1", False)
+        assert "SIGKILL" in event["message"]
         assert devnet.stop(signal.SIGINT) == 0
 
 
 def test_home_is_resumed_with_the_same_chain_and_ports(tmp_path: Path) -> None:
-    """Stopping keeps everything: the chain goes on where it was."""
     home = ("--home", str(tmp_path / "net"))
     with start_devnet(tmp_path, *SMALL, *home) as first:
         height = first.run_json("status")["height"]
@@ -55,17 +50,17 @@ def test_home_is_resumed_with_the_same_chain_and_ports(tmp_path: Path) -> None:
         second.stop(signal.SIGINT)
 
 
-def test_busy_port_that_was_asked_for_is_named_with_its_owner(tmp_path: Path) -> None:
-    """A person reads who holds the port and what to try."""
-    with socket.create_server(("127.0.0.1", 0)) as taken:
-        port = taken.getsockname()[1]
-        done = subprocess.run(
+def test_busy_requested_port_exits_2_and_names_its_owner(tmp_path: Path) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        port = listener.getsockname()[1]
+        result = subprocess.run(
             [sys.executable, "-m", "sequencer", "devnet", "--port", str(port), "--home", str(tmp_path / "net")],
             capture_output=True,
             text=True,
             timeout=60,
             check=False,
         )
-    assert done.returncode == 2
-    assert f"port {port} is used by pid" in done.stderr
-    assert "Traceback" not in done.stderr
+    assert result.returncode == 2
+    assert f"port {port}" in result.stderr
+    assert f"pid {os.getpid()}" in result.stderr
+    assert "Traceback" not in result.stderr

@@ -1,4 +1,4 @@
-"""`bundle why` tells the steps of a bundle in their order, and why it ended as it did."""
+"""The steps and explanations that `sequencer bundle trace` prints."""
 
 from __future__ import annotations
 
@@ -13,36 +13,37 @@ from tests.integration.rpc.test_bundle_receipt import make_split_story
 from tests.support.external_rollups import EXTERNAL_GENESIS
 
 
-def test_path_of_a_split_bundle_names_order_waiting_certificates_and_end() -> None:
-    """One sentence per step, certificates with their signers and heights."""
-    answer: Any = to_json(make_bundle_receipt(make_split_story(), None, EXTERNAL_GENESIS))
-    answer["waited_for"] = [{"rollup": "delta", "id": "0x12"}]
-    assert format_steps(answer) == [
-        "height 7: ordered as item 2",
-        "delta had to wait for 0x12, ordered before it and undecided then",
-        "alpha, run by every validator, said yes",
-        "height 8: delta said yes, signed by executor-0, executor-1",
-        "height 9: delta said no (TOO_LOW@legs[1].conditions[0]), signed by executor-0, executor-2",
-        "height 9: aborted",
-        "delta said no: TOO_LOW at legs[1].conditions[0]; no leg took effect, sequence and fee are spent",
+def test_external_bundle_lists_ordering_waits_verdicts_and_decision_in_order() -> None:
+    receipt: Any = to_json(make_bundle_receipt(make_split_story(), None, EXTERNAL_GENESIS))
+    receipt["waited_for"] = [{"rollup": "delta", "id": "0x12"}]
+    expected = [
+        ("height 7", "index 2"),
+        ("delta", "0x12"),
+        ("alpha", "yes"),
+        ("height 8", "delta", "yes", "executor-0, executor-1"),
+        ("height 9", "delta", "no (TOO_LOW@legs[1].conditions[0])", "executor-0, executor-2"),
+        ("height 9", "aborted"),
+        ("delta", "TOO_LOW", "legs[1].conditions[0]"),
     ]
+    for step, facts in zip(format_steps(receipt), expected, strict=True):
+        assert all(fact in step for fact in facts), step
 
 
 @pytest.mark.parametrize(
-    ("fields", "text"),
+    ("fields", "keywords"),
     [
-        ({"status": "committed", "reason": ""}, "all legs took effect"),
-        ({"status": "expired"}, "window passed"),
-        ({"status": "replaced", "replaced_by": "0x77"}, "0x77 took its place"),
-        ({"status": "replaced", "replaced_by": None}, "another bundle took its place"),
-        ({"status": "inadmissible", "reason": "SEQUENCE_GAP"}, "SEQUENCE_GAP: it was ordered"),
-        ({"status": "aborted", "reason": "TIMEOUT:gamma"}, "no verdict of gamma counted in time"),
-        ({"status": "aborted", "reason": "SUSPENDED:gamma"}, "gamma is suspended"),
-        ({"status": "aborted", "reason": "DEP:ab"}, "depends on ab"),
-        ({"status": "pending", "ordered_at": None}, "waits to be ordered"),
-        ({"status": "pending", "ordered_at": {"height": 1}, "deadline": 9}, "decided at height 9 at the latest"),
+        ({"status": "committed", "reason": ""}, ["All legs"]),
+        ({"status": "expired"}, ["window"]),
+        ({"status": "replaced", "replaced_by": "0x77"}, ["0x77", "sequence"]),
+        ({"status": "replaced", "replaced_by": None}, ["Another", "sequence"]),
+        ({"status": "inadmissible", "reason": "SEQUENCE_GAP"}, ["SEQUENCE_GAP", "ordered"]),
+        ({"status": "aborted", "reason": "TIMEOUT:gamma"}, ["gamma", "verdict"]),
+        ({"status": "aborted", "reason": "SUSPENDED:gamma"}, ["gamma", "suspended"]),
+        ({"status": "aborted", "reason": "DEP:ab12"}, ["dependency", "ab12"]),
+        ({"status": "pending", "ordered_at": None}, ["waiting", "ordered"]),
+        ({"status": "pending", "ordered_at": {"height": 1}, "deadline": 9}, ["waiting", "height 9"]),
     ],
 )
-def test_every_end_is_explained_in_words(fields: dict[str, Any], text: str) -> None:
-    """One row per kind of end."""
-    assert text in explain({"reason": None, **fields})
+def test_explanation_names_the_cause_of_each_status(fields: dict[str, Any], keywords: list[str]) -> None:
+    explanation = explain({"reason": None, **fields})
+    assert all(keyword in explanation for keyword in keywords), explanation

@@ -1,115 +1,112 @@
-"""The command line finds commands, tells errors in one line, and its help is instant."""
+"""Help, exit codes, error reporting and output formatting common to all commands."""
 
 from __future__ import annotations
 
-import argparse
+import json
+import os
 import subprocess
 import sys
-from types import ModuleType
 
 import pytest
 
-from sequencer.cli import main as command_line
+from sequencer import __version__
+from sequencer.cli.common import run_guarded
+from sequencer.cli.main import main
+from sequencer.cli.output import print_result
 from sequencer.errors import LocalError, SequencerError, StoreError, VerificationError
+from tests.support.cli import list_commands
 
-HEAVY = ("trio", "libp2p", "httpx", "starlette", "hypercorn", "nacl", "cryptography", "pyrsistent", "psutil")
-"""Modules that cost more than a person waits for before reading help."""
-
-
-def run_help_and_list_modules(*arguments: str) -> set[str]:
-    """Run the help of a fresh process; return the top-level modules that it had imported at exit."""
-    program = (
-        "import atexit, sys\n"
-        "names = lambda: ' '.join(sorted({name.split('.')[0] for name in sys.modules}))\n"
-        "atexit.register(lambda: print(names(), file=sys.stderr))\n"
-        "from sequencer.cli.main import main\n"
-        "main(sys.argv[1:])\n"
-    )
-    done = subprocess.run(
-        [sys.executable, "-c", program, *arguments, "--help"], capture_output=True, text=True, timeout=60, check=False
-    )
-    assert done.returncode == 0, done.stderr
-    assert "usage: sequencer" in done.stdout
-    return set(done.stderr.split())
+SLOW_IMPORTS = {"trio", "libp2p", "httpx", "starlette", "hypercorn", "nacl", "cryptography", "pyrsistent", "psutil"}
 
 
-@pytest.mark.parametrize(
-    "command", [(), *((name,) for name in command_line.COMMANDS)], ids=lambda words: "-".join(words)
-)
-def test_help_imports_nothing_heavy(command: tuple[str, ...]) -> None:
-    """Help is instant because nothing heavy is imported for it."""
-    assert run_help_and_list_modules(*command).isdisjoint(HEAVY)
+def find_slow_imports(commands: list[list[str]]) -> set[str]:
+    """Run commands in a fresh interpreter and return the slow modules that they loaded."""
+    program = f"import sys; from sequencer.cli.main import main; list(map(main, {commands!r})); print(*sys.modules)"
+    result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=True)
+    return SLOW_IMPORTS.intersection(result.stdout.splitlines()[-1].split())
 
 
-def test_list_of_modules_shows_a_heavy_import() -> None:
-    """Control: the measurement sees a heavy module when there is one."""
-    program = "import atexit, sys, trio\nprint('trio' in sys.modules)"
-    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=True)
-    assert done.stdout.strip() == "True"
+def test_help_loads_no_slow_modules() -> None:
+    assert find_slow_imports([[*path, "--help"] for path in list_commands()]) == set()
 
 
-def test_no_command_is_a_usage_error(capsys: pytest.CaptureFixture[str]) -> None:
-    """Without a command the help goes to stderr and the status is 2."""
-    assert command_line.main([]) == 2
-    assert "usage: sequencer" in capsys.readouterr().err
+def test_slow_import_by_a_real_command_is_detected() -> None:
+    assert "trio" in find_slow_imports([["status", "--rpc", "http://127.0.0.1:1"]])
+
+
+@pytest.mark.parametrize("path", list(list_commands()), ids=" ".join)
+def test_every_command_has_help(path: tuple[str, ...], capsys: pytest.CaptureFixture[str]) -> None:
+    assert main([*path, "--help"]) == 0
+    assert capsys.readouterr().out.startswith(" ".join(["Usage: sequencer", *path]))
+
+
+def test_version_is_printed(capsys: pytest.CaptureFixture[str]) -> None:
+    assert (main(["--version"]), capsys.readouterr().out) == (0, f"{__version__}\n")
+
+
+def test_missing_command_prints_help_to_stderr_and_exits_2(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main([]) == 2
+    assert "Usage: sequencer" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(
-    "arguments",
-    [["dance"], ["--dance"], ["node"], ["status", "extra"], ["tx"], ["tx", "dance"], ["devnet", "--validators", "x"]],
+    "line", ["dance", "--dance", "node", "status extra", "tx", "tx dance", "devnet --validators x", "example"]
 )
-def test_wrong_usage_is_one_line_and_status_2(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> None:
-    """What the parser refuses is told as every other error, without the usage before it."""
-    assert command_line.main(arguments) == 2
-    told = capsys.readouterr().err
-    assert (told.count("\n"), told.startswith("sequencer: ")) == (1, True)
+def test_usage_error_prints_one_line_and_exits_2(line: str, capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(line.split()) == 2
+    stderr = capsys.readouterr().err
+    assert (stderr.count("\n"), stderr.startswith("error: ")) == (1, True)
+    assert main([*line.split(), "--json"]) == 2
+    assert json.loads(capsys.readouterr().out)["error"] == "usage"
 
 
-def make_failing_command(error: BaseException) -> ModuleType:
-    def add_arguments(parser: argparse.ArgumentParser) -> None:
-        parser.add_argument("--json", action="store_true")
-
-    def run(_: argparse.Namespace) -> int:
+def run_failing(error: BaseException, as_json: bool = False) -> int:
+    def command() -> None:
         raise error
 
-    module = ModuleType("failing")
-    module.__dict__.update(add_arguments=add_arguments, run=run)
-    return module
+    return run_guarded(command, as_json=as_json)
 
 
 @pytest.mark.parametrize(
-    ("error", "status"),
+    ("error", "exit_code"),
     [
-        (LocalError("port 1 is used"), 2),
-        (StoreError("disk is full"), 2),
-        (SequencerError("peer is wrong"), 2),
-        (ConnectionRefusedError("nobody listens"), 2),
+        (LocalError("port in use"), 2),
+        (StoreError("disk full"), 2),
+        (SequencerError("invalid response"), 2),
+        (ConnectionRefusedError("connection refused"), 2),
         (KeyboardInterrupt(), 2),
-        (VerificationError("signature 3 is wrong"), 1),
+        (VerificationError("invalid signature"), 1),
         (BaseExceptionGroup("nursery", [KeyboardInterrupt()]), 2),
-        (BaseExceptionGroup("nursery", [ExceptionGroup("inner", [LocalError("port 1 is used")])]), 2),
+        (BaseExceptionGroup("nursery", [ExceptionGroup("inner", [LocalError("port in use")])]), 2),
     ],
 )
-def test_expected_error_is_one_line_and_a_status(
-    error: BaseException, status: int, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+def test_expected_error_prints_one_line(
+    error: BaseException, exit_code: int, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """An expected error, even inside a nursery's group, is told in one line without a traceback."""
-    monkeypatch.setattr(command_line, "load_command", lambda _: make_failing_command(error))
-    assert command_line.main(["status"]) == status
+    assert run_failing(error) == exit_code
     assert capsys.readouterr().err.count("\n") == 1
 
 
-def test_bug_of_ours_is_not_hidden(monkeypatch: pytest.MonkeyPatch) -> None:
-    """An error that nobody expects keeps its traceback."""
-    monkeypatch.setattr(command_line, "load_command", lambda _: make_failing_command(ZeroDivisionError()))
+def test_unexpected_error_propagates() -> None:
     with pytest.raises(ZeroDivisionError):
-        command_line.main(["status"])
+        run_failing(ZeroDivisionError())
 
 
-def test_error_under_json_is_also_an_object_on_stdout(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    """Programs read the reason from the last line of stdout."""
-    monkeypatch.setattr(command_line, "load_command", lambda _: make_failing_command(LocalError("no home")))
-    command_line.main(["status", "--json"])
+def test_json_mode_also_prints_the_error_to_stdout(capsys: pytest.CaptureFixture[str]) -> None:
+    run_failing(LocalError("no home"), as_json=True)
     assert capsys.readouterr().out == '{"error":"failed","message":"no home"}\n'
+
+
+def test_piped_output_is_not_wrapped_styled_or_parsed_as_markup(capsys: pytest.CaptureFixture[str]) -> None:
+    value = "[bold] legs[1] :smile: " * 100 + "end"
+    print_result({"reason": value})
+    assert capsys.readouterr().out == f"reason  {value}\n"
+
+
+def test_closed_stdout_exits_2_without_a_traceback() -> None:
+    reader, writer = os.pipe()
+    os.close(reader)
+    with open(writer, "wb") as stdout:
+        command = [sys.executable, "-m", "sequencer", "--help"]
+        result = subprocess.run(command, stdout=stdout, stderr=subprocess.PIPE, timeout=60, check=False)
+    assert (result.returncode, result.stderr) == (2, b"")

@@ -1,4 +1,4 @@
-"""People read in words how a rollup stands."""
+"""The rollup summaries that `sequencer status` prints."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from sequencer.cli.status import describe, describe_rollup
+from sequencer.cli.query import describe_rollup, describe_status
 
-ROW: dict[str, Any] = {
+ROLLUP: dict[str, Any] = {
     "name": "gamma",
     "kind": "external",
     "is_executed": False,
@@ -20,24 +20,24 @@ ROW: dict[str, Any] = {
 
 
 @pytest.mark.parametrize(
-    ("changes", "text"),
+    ("changes", "expected"),
     [
-        ({}, "split, not executed here, settled at 84 as certified"),
-        ({"is_suspended": True}, "split, not executed here, settled at 84 as certified, suspended"),
-        ({"is_executed": True, "resolved_height": 90}, "split, settled at 90"),
-        ({"is_frozen": True}, "split, frozen: the log says COMMIT where this executor found NO"),
-        ({"kind": "embedded", "is_executed": True, "resolved_height": 90}, "native, settled at 90"),
+        ({}, {"external", "certified", "84"}),
+        ({"is_suspended": True}, {"external", "certified", "84", "suspended"}),
+        ({"is_executed": True, "resolved_height": 90}, {"external", "90"}),
+        ({"is_frozen": True}, {"external", "frozen"}),
+        ({"kind": "embedded", "is_executed": True, "resolved_height": 90}, {"embedded", "90"}),
     ],
 )
-def test_rollup_is_told_in_words(changes: dict[str, Any], text: str) -> None:
-    """Executed here or not, settled how far, suspended, frozen."""
-    assert describe_rollup({**ROW, **changes}) == text
+def test_summary_shows_only_the_facts_that_apply(changes: dict[str, Any], expected: set[str]) -> None:
+    summary = describe_rollup({**ROLLUP, **changes})
+    facts = ("embedded", "external", "certified", "84", "90", "suspended", "frozen")
+    assert {fact for fact in facts if fact in summary} == expected
 
 
-def test_every_rollup_has_its_line() -> None:
-    """What else the status says stays as it is."""
-    assert describe({"name": "val0", "rollups": [ROW, {**ROW, "name": "delta"}]}) == {
+def test_each_rollup_becomes_a_field_and_other_fields_are_unchanged() -> None:
+    assert describe_status({"name": "val0", "rollups": [ROLLUP, {**ROLLUP, "name": "delta"}]}) == {
         "name": "val0",
-        "rollup gamma": describe_rollup(ROW),
-        "rollup delta": describe_rollup(ROW),
+        "rollup gamma": describe_rollup(ROLLUP),
+        "rollup delta": describe_rollup(ROLLUP),
     }

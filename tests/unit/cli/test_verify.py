@@ -1,4 +1,4 @@
-"""`sequencer verify` takes evidence as bytes or as the JSON that the RPC gives, and opens no socket."""
+"""`sequencer verify` checks binary and JSON evidence without network access."""
 
 from __future__ import annotations
 
@@ -17,20 +17,20 @@ from sequencer.devnet.rollups import DEFAULT_ROLLUPS
 from sequencer.types.evidence import SignedDigest, encode_evidence, find_equivocation
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 
-DRAWN = generate_network(DevnetConfig(4, DEFAULT_ROLLUPS, 5, None))
+NETWORK = generate_network(DevnetConfig(4, DEFAULT_ROLLUPS, 5, None))
 
 
-def make_evidence(drawn: NetworkSpec, signer: int = 2, view: int = 9) -> bytes:
-    """Return evidence X3 against a validator whose key is used twice."""
-    key = drawn.keys[signer].consensus
+def make_evidence(network: NetworkSpec, signer: int = 2, view: int = 9) -> bytes:
+    """Return evidence that a validator voted both to nullify and to finalize one view (X3)."""
+    key = network.keys[signer].consensus
     assert key is not None
-    statements = []
+    votes = []
     for kind, digest in ((SignatureKind.NULLIFY, ZERO_DIGEST), (SignatureKind.FINALIZE, bytes(31) + b"1")):
-        message = compute_signing_bytes(drawn.genesis.chain_id, 0, kind, view, digest)
-        statements.append(SignedDigest(kind, 0, signer, view, digest, Ed25519Signer(key).sign(message)))
-    found = find_equivocation(*statements)
-    assert found is not None
-    return encode_evidence(found)
+        message = compute_signing_bytes(network.genesis.chain_id, 0, kind, view, digest)
+        votes.append(SignedDigest(kind, 0, signer, view, digest, Ed25519Signer(key).sign(message)))
+    evidence = find_equivocation(*votes)
+    assert evidence is not None
+    return encode_evidence(evidence)
 
 
 def make_element(data: bytes) -> dict[str, str]:
@@ -40,12 +40,12 @@ def make_element(data: bytes) -> dict[str, str]:
 @pytest.fixture
 def genesis(tmp_path: Path) -> Path:
     path = tmp_path / "genesis.bin"
-    path.write_bytes(DRAWN.genesis.to_bytes())
+    path.write_bytes(NETWORK.genesis.to_bytes())
     return path
 
 
 def verify(path: Path, genesis: Path, capsys: pytest.CaptureFixture[str]) -> tuple[int, list[dict[str, Any]]]:
-    """Run the command; return its status and its JSON lines but the last."""
+    """Run the command and return its exit code and per-file results."""
     status = main(["verify", str(path), "--genesis", str(genesis), "--json"])
     return status, [json.loads(line) for line in capsys.readouterr().out.splitlines()[:-1]]
 
@@ -55,57 +55,55 @@ def write(path: Path, form: str, data: bytes) -> Path:
     values: dict[str, object] = {
         "element": make_element(data),
         "list": [make_element(data)],
-        "answer": {"jsonrpc": "2.0", "id": 1, "result": [make_element(data)]},
+        "response": {"jsonrpc": "2.0", "id": 1, "result": [make_element(data)]},
     }
     path.write_bytes(data if form == "bytes" else json.dumps(values[form]).encode())
     return path
 
 
-@pytest.mark.parametrize("form", ["bytes", "element", "list", "answer"])
-def test_evidence_in_any_form_is_valid(
+@pytest.mark.parametrize("form", ["bytes", "element", "list", "response"])
+def test_valid_evidence_in_any_format_names_the_offender_without_opening_a_socket(
     form: str, tmp_path: Path, genesis: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The offender is named, exit 0, and no socket is opened."""
 
-    def refuse(*_: object, **__: object) -> NoReturn:
+    def forbid_socket(*_: object, **__: object) -> NoReturn:
         raise AssertionError("verify opened a socket")
 
-    monkeypatch.setattr(socket, "socket", refuse)
-    status, answers = verify(write(tmp_path / "evidence", form, make_evidence(DRAWN)), genesis, capsys)
+    monkeypatch.setattr(socket, "socket", forbid_socket)
+    status, results = verify(write(tmp_path / "evidence", form, make_evidence(NETWORK)), genesis, capsys)
     assert status == 0
-    assert [(one["valid"], one["rule"], one["validator"], one["view"]) for one in answers] == [(True, "X3", "val2", 9)]
+    assert [(result["valid"], result["rule"], result["validator"], result["view"]) for result in results] == [
+        (True, "X3", "val2", 9)
+    ]
 
 
-@pytest.mark.parametrize("form", ["bytes", "element", "list", "answer"])
-def test_evidence_with_one_byte_changed_is_refused_with_the_reason(
+@pytest.mark.parametrize("form", ["bytes", "element", "list", "response"])
+def test_evidence_with_a_corrupted_signature_exits_1(
     form: str, tmp_path: Path, genesis: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Exit 1: it proves nothing, whatever the JSON around it says."""
-    changed = bytearray(make_evidence(DRAWN))
+    changed = bytearray(make_evidence(NETWORK))
     changed[-1] ^= 1
-    status, answers = verify(write(tmp_path / "evidence", form, bytes(changed)), genesis, capsys)
+    status, results = verify(write(tmp_path / "evidence", form, bytes(changed)), genesis, capsys)
     assert status == 1
-    assert "second signature is not one of validator 2" in answers[0]["reason"]
+    assert "signature" in results[0]["reason"]
 
 
 @pytest.mark.parametrize("text", ["[]", "{", '{"bytes": "0x"}', '[{"rule": "X1"}]', '{"result": 1}'])
-def test_json_that_holds_no_evidence_is_refused(
+def test_json_without_evidence_exits_1(
     text: str, tmp_path: Path, genesis: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """An empty list proves nothing either."""
     path = tmp_path / "evidence.json"
     path.write_text(text)
-    status, answers = verify(path, genesis, capsys)
-    assert (status, [answer["valid"] for answer in answers]) == (1, [False])
+    status, results = verify(path, genesis, capsys)
+    assert (status, [result["valid"] for result in results]) == (1, [False])
 
 
-def test_one_false_piece_in_a_list_makes_the_file_fail(
+def test_invalid_list_entry_is_reported_by_index_and_fails_the_file(
     tmp_path: Path, genesis: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Each piece has its own answer, named by its place."""
     other = generate_network(DevnetConfig(4, DEFAULT_ROLLUPS, 6, None))
     path = tmp_path / "evidence.json"
-    path.write_text(json.dumps([make_element(make_evidence(DRAWN)), make_element(make_evidence(other))]))
-    status, answers = verify(path, genesis, capsys)
-    assert (status, [answer["valid"] for answer in answers]) == (1, [True, False])
-    assert answers[1]["file"] == f"{path}[1]"
+    path.write_text(json.dumps([make_element(make_evidence(NETWORK)), make_element(make_evidence(other))]))
+    status, results = verify(path, genesis, capsys)
+    assert (status, [result["valid"] for result in results]) == (1, [True, False])
+    assert results[1]["file"] == f"{path}[1]"

@@ -1,4 +1,4 @@
-"""Programs find a devnet by its ready file; people by the page made from it."""
+"""The ready file that describes a running devnet, and the CLI features that read it."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 
-from sequencer.cli.banner import format_banner
+from sequencer.cli.reporters import TextReporter, suggest_commands
+from sequencer.cli.workloads import find_executors
 from sequencer.devnet import ready
 
 READY: dict[str, Any] = {
@@ -16,14 +17,14 @@ READY: dict[str, Any] = {
     "chain_id": "0x" + "ab" * 32,
     "genesis": "/x/genesis.bin",
     "rollups": [
-        {"name": "alpha", "machine": "transfer", "kind": "embedded"},
-        {"name": "gamma", "machine": "key_value", "kind": "external"},
+        {"name": "alpha", "vm": "transfer", "kind": "embedded"},
+        {"name": "gamma", "vm": "key_value", "kind": "external"},
     ],
     "validators": [
         {
             "name": f"val{index}",
             "peer_ids": {"votes": f"12D3KooWvotes{index}xyz"},
-            "p2p": {"votes": "/ip4/127.0.0.1/tcp/21000"},
+            "p2p": {"open": "/ip4/127.0.0.1/tcp/21000"},
             "rpc": f"http://127.0.0.1:{8600 + index}",
             "pid": 100 + index,
             "home": f"/x/val{index}",
@@ -51,17 +52,16 @@ READY: dict[str, Any] = {
             "home": "/x/full0",
         }
     ],
-    "accounts": [{"name": "alice", "address": "0x" + "cd" * 32, "key_file": "/x/accounts/alice.key"}],
+    "accounts": [{"name": "alice", "address": "0x" + "cd" * 32, "key_file": "/x/accounts/alice.pem"}],
 }
 
 
 @pytest.fixture(autouse=True)
-def _own_runtime_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def _isolated_runtime_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
 
 
-def test_ready_file_appears_whole(tmp_path: Path) -> None:
-    """Nothing but the finished file is left behind."""
+def test_writing_the_ready_file_leaves_no_temporary_file(tmp_path: Path) -> None:
     path = tmp_path / "out" / "ready.json"
     path.parent.mkdir()
     ready.write_ready(path, READY)
@@ -69,56 +69,58 @@ def test_ready_file_appears_whole(tmp_path: Path) -> None:
     assert list(path.parent.iterdir()) == [path]
 
 
-def test_published_devnet_is_found_and_withdrawn() -> None:
-    """Commands without --rpc find the newest devnet, until it ends."""
+def test_devnet_is_discoverable_until_unpublished() -> None:
     ready.publish(READY)
     assert ready.read_published() == READY
     ready.unpublish(READY)
     assert ready.read_published() is None
 
 
-def test_older_devnet_does_not_withdraw_a_newer_one() -> None:
-    """The one that ends removes only what describes itself."""
+def test_older_devnet_does_not_unpublish_a_newer_one() -> None:
     ready.publish({**READY, "rpc": "http://127.0.0.1:9999"})
     ready.unpublish(READY)
     assert ready.read_published() is not None
 
 
-def test_page_names_what_a_person_needs() -> None:
-    """URL, rollups, validators with pids, accounts and a command to try; long lists are cut."""
-    page = "\n".join(format_banner("0.1.0", READY, 1.94, "seed 42", "/x"))
+def test_executors_are_found_only_for_a_node_of_the_same_devnet() -> None:
+    assert find_executors(READY, READY["rpc"]) == {"gamma": "http://127.0.0.1:8611"}
+    assert find_executors(READY, "http://127.0.0.1:3") == {}
+    assert find_executors({}, READY["rpc"]) == {}
+
+
+def test_banner_describes_the_network_and_abridges_the_validator_list(capsys: pytest.CaptureFixture[str]) -> None:
+    TextReporter("seed 42").on_ready(READY, 1.94)
+    banner = capsys.readouterr().out
     for text in (
         "http://127.0.0.1:8600",
         "ready in 1.9 s",
         "seed 42",
-        "alpha (transfer)",
-        "gamma (key_value, split)",
-        "Executors   gamma-0",
+        "alpha  transfer",
+        "gamma  key_value VM, external",
+        "Executors\n  gamma-0",
         "pid 300",
         "pid 107",
-        "Full nodes  full0",
+        "Full nodes\n  full0",
         "pid 200",
         "2 more",
         "alice",
     ):
-        assert text in page
-    assert "pid 108" not in page
+        assert text in banner
+    assert "pid 108" not in banner
 
 
-def list_things_to_try(*rollups: tuple[str, str, str]) -> str:
-    named = [dict(zip(("name", "machine", "kind"), rollup, strict=True)) for rollup in rollups]
+def list_suggestions(*rollups: tuple[str, str, str]) -> str:
+    named = [dict(zip(("name", "vm", "kind"), rollup, strict=True)) for rollup in rollups]
     executors = READY["executors"] if any(rollup[2] == "external" for rollup in rollups) else []
-    page = format_banner("0.1.0", {**READY, "rollups": named, "executors": executors}, 1.0, "seed 42", "/x")
-    return "\n".join(page).partition("Try:")[2]
+    return "\n".join(command for command, _ in suggest_commands({**READY, "rollups": named, "executors": executors}))
 
 
-def test_page_offers_what_its_rollups_allow() -> None:
-    """No command is shown that ends in an error on this network."""
+def test_banner_suggests_only_commands_that_the_rollups_support() -> None:
     alpha, beta = ("alpha", "transfer", "embedded"), ("beta", "amm", "embedded")
-    plain = list_things_to_try(alpha, beta)
-    split = list_things_to_try(alpha, beta, ("delta", "transfer", "external"))
-    neither = list_things_to_try(alpha, ("gamma", "key_value", "external"))
-    assert ["example swap" in text for text in (plain, split, neither)] == [True, True, False]
-    assert ["example external_swap" in text for text in (plain, split, neither)] == [False, True, False]
-    assert ["bundle why" in text for text in (plain, split, neither)] == [False, True, True]
-    assert ["kill -STOP 300" in text for text in (plain, split, neither)] == [False, True, True]
+    embedded = list_suggestions(alpha, beta)
+    external = list_suggestions(alpha, beta, ("delta", "transfer", "external"))
+    neither = list_suggestions(alpha, ("gamma", "key_value", "external"))
+    assert ["example swap" in text for text in (embedded, external, neither)] == [True, True, False]
+    assert ["example external_swap" in text for text in (embedded, external, neither)] == [False, True, False]
+    assert ["bundle why" in text for text in (embedded, external, neither)] == [False, True, True]
+    assert ["kill -STOP 300" in text for text in (embedded, external, neither)] == [False, True, True]

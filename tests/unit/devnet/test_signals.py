@@ -1,4 +1,4 @@
-"""Signals end the work quietly; a second one hurries the cleaning up."""
+"""Graceful and forced shutdown on stop signals."""
 
 from __future__ import annotations
 
@@ -11,8 +11,7 @@ from sequencer.devnet.signals import STOP_SIGNALS, StopFlag, defer_signals, run_
 
 
 @pytest.mark.parametrize("number", STOP_SIGNALS)
-async def test_signal_ends_the_work_without_an_error(number: signal.Signals) -> None:
-    """Ctrl-C, SIGTERM and a closed terminal are the normal end."""
+async def test_signal_cancels_the_work_without_an_error(number: signal.Signals) -> None:
 
     async def work() -> None:
         signal.raise_signal(number)
@@ -22,14 +21,13 @@ async def test_signal_ends_the_work_without_an_error(number: signal.Signals) -> 
         await run_until_signal(work, lambda: None, StopFlag())
 
 
-async def test_second_signal_hurries_the_cleaning_up() -> None:
-    """While the work still cleans up, one more signal calls `hurry`, once."""
-    hurried = trio.Event()
+async def test_second_signal_during_cleanup_forces_the_stop() -> None:
+    forced = trio.Event()
     calls = []
 
-    def hurry() -> None:
+    def force_stop() -> None:
         calls.append(True)
-        hurried.set()
+        forced.set()
 
     async def work() -> None:
         try:
@@ -38,25 +36,23 @@ async def test_second_signal_hurries_the_cleaning_up() -> None:
         finally:
             with trio.CancelScope(shield=True):
                 signal.raise_signal(signal.SIGINT)
-                await hurried.wait()
+                await forced.wait()
 
     with trio.fail_after(5):
-        await run_until_signal(work, hurry, StopFlag())
+        await run_until_signal(work, force_stop, StopFlag())
     assert calls == [True]
 
 
-async def test_work_that_ends_by_itself_needs_no_signal() -> None:
-    """Without a signal the end of the work is the end."""
+async def test_completed_work_returns_without_a_signal() -> None:
     with trio.fail_after(5):
         await run_until_signal(trio.lowlevel.checkpoint, lambda: None, StopFlag())
 
 
 @pytest.mark.parametrize("number", STOP_SIGNALS)
-def test_signal_before_anybody_listens_is_not_lost(number: signal.Signals) -> None:
-    """It is remembered, and cancels the work as soon as that starts; old handlers come back."""
+def test_signal_before_the_event_loop_cancels_the_work_and_handlers_are_restored(number: signal.Signals) -> None:
     before = signal.getsignal(number)
-    with defer_signals() as remembered:
+    with defer_signals() as stop:
         signal.raise_signal(number)
-        trio.run(run_until_signal, trio.sleep_forever, lambda: None, remembered)
-    assert remembered.is_set
+        trio.run(run_until_signal, trio.sleep_forever, lambda: None, stop)
+    assert stop.is_set
     assert signal.getsignal(number) is before

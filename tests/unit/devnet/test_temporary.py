@@ -1,4 +1,4 @@
-"""A devnet's directory goes with it; what a killed one left is removed by the next, and nothing else is."""
+"""Cleanup of temporary devnet directories, including those left by killed processes."""
 
 from __future__ import annotations
 
@@ -21,8 +21,7 @@ def find_dead_pid() -> int:
     return ended.pid
 
 
-def test_lent_directory_is_empty_and_gone_afterwards(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """Nothing of it stays, whatever was written."""
+def test_directory_starts_empty_and_is_removed_on_exit(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     with temporary_directory() as directory:
         assert list(directory.iterdir()) == []
@@ -31,15 +30,13 @@ def test_lent_directory_is_empty_and_gone_afterwards(monkeypatch: pytest.MonkeyP
 
 
 def test_directory_of_a_dead_process_is_removed(tmp_path: Path) -> None:
-    """Also one with files in it."""
-    left = tmp_path / f"sequencer-devnet-{find_dead_pid()}-abcd_123"
-    (left / "val0").mkdir(parents=True)
+    abandoned = tmp_path / f"sequencer-devnet-{find_dead_pid()}-abcd_123"
+    (abandoned / "val0").mkdir(parents=True)
     remove_abandoned(tmp_path)
-    assert not left.exists()
+    assert not abandoned.exists()
 
 
-def test_directory_in_use_or_of_another_name_is_kept(tmp_path: Path) -> None:
-    """Control: the lock alone protects, the living process alone protects, and so does another name."""
+def test_locked_live_unrelated_and_symlinked_directories_are_preserved(tmp_path: Path) -> None:
     dead = find_dead_pid()
     locked, living = f"sequencer-devnet-{dead}-locked12", f"sequencer-devnet-{os.getpid()}-living12"
     other, linked = "sequencer-devnet-abcd_123", f"sequencer-devnet-{dead}-linked12"
