@@ -49,7 +49,7 @@ def use(report: Report) -> None:
         kill_full_node(cluster, wallet, report, figures)
         kill_followed(cluster, wallet, report, figures)
     report.claim(cluster.exit_status == 0, f"the devnet ended with status {cluster.exit_status}")
-    with Cluster("--full-nodes", "1", "--gossip", "off") as cluster:
+    with Cluster("--full-nodes", "1", "--no-gossip") as cluster:
         hold(cluster, report)
     report.claim(cluster.exit_status == 0, f"the devnet ended with status {cluster.exit_status}")
     report.tell(figures)

@@ -27,7 +27,7 @@ from sequencer.types.item import SignedBundle
 from sequencer.types.parameters import Parameters
 
 SPLIT = "gamma"
-ROLLUPS = f"alpha,beta:transfer,{SPLIT}:transfer:split=3"
+ROLLUPS = f"alpha,beta:transfer,{SPLIT}:transfer:executors=3"
 VALID_UNTIL = 100_000
 DECIDE_WITHIN = 64
 LONG = 256

@@ -29,7 +29,7 @@ from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.genesis import Genesis
 
-ROLLUPS = "alpha,beta:transfer,gamma:transfer:split=3"
+ROLLUPS = "alpha,beta:transfer,gamma:transfer:executors=3"
 DECIDE_WITHIN = 32
 ALONE = 12
 """Bundles on alpha alone, so that some height has several of them."""

@@ -28,10 +28,10 @@ def main() -> int:
 
 def silence(report: Report) -> None:
     """Submit the same number of transactions to the silent validator with gossip and without."""
-    with Cluster("--lane-off", VICTIM) as cluster:
+    with Cluster("--disable-lane", VICTIM) as cluster:
         carry(cluster, report)
     report.claim(cluster.exit_status == 0, f"the devnet ended with status {cluster.exit_status}")
-    with Cluster("--lane-off", VICTIM, "--gossip", "off") as cluster:
+    with Cluster("--disable-lane", VICTIM, "--no-gossip") as cluster:
         hold(cluster, report)
     report.claim(cluster.exit_status == 0, f"the devnet ended with status {cluster.exit_status}")
 

@@ -13,7 +13,7 @@ from scripts.fault_injection.markers import Marker, MarkerWallet
 from scripts.fault_injection.report import Report
 
 SPLIT = "gamma"
-ROLLUPS = "alpha,beta:transfer,gamma:transfer:split=3"
+ROLLUPS = "alpha,beta:transfer,gamma:transfer:executors=3"
 DECIDE_WITHIN = 20
 """Heights to the timeout: F + 5 = 6 is the least; an idle network makes two heights a second."""
 MAX_DECIDED_SECONDS = 60.0

@@ -92,7 +92,7 @@ def run_command(folder: Path, files: Sequence[str], genesis: str) -> tuple[int, 
         check=False,
     )
     last = json.loads(done.stdout.splitlines()[-1])
-    return last["verified"], last["refused"], done.returncode
+    return last["verified"], last["rejected"], done.returncode
 
 
 def check_flips(folder: Path, status: str, data: bytes, genesis: Genesis, report: Report) -> None:

@@ -4,7 +4,7 @@ Alice sells gold to beta's pool and gets the silver on a split rollup, to the un
 burns on beta another mints there. The validators execute beta, the split rollup's own executors vouch for theirs, and
 the bundle takes effect on both or on none. Then the same with a minimum that no pool gives: nothing happens on either.
 
-Run: `sequencer example external_swap` on `sequencer devnet --rollups alpha,beta,delta:transfer:split=3`.
+Run: `sequencer example external_swap` on `sequencer devnet --rollups alpha,beta,delta:transfer:executors=3`.
 """
 
 from __future__ import annotations

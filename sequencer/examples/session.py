@@ -27,7 +27,7 @@ from sequencer.types.genesis import RollupKind
 from sequencer.types.primitives import Height
 
 ACCOUNT_NAMES = ("alice", "bob")
-DEVNET_OPTIONS = "--rollups alpha,beta,delta:transfer:split=3"
+DEVNET_OPTIONS = "--rollups alpha,beta,delta:transfer:executors=3"
 """A devnet on which every example can be played."""
 DEFAULT_URL = "http://127.0.0.1:8600"
 MAX_WAIT_SECONDS = 30.0

@@ -113,7 +113,7 @@ class Lanes:
         self.output = self._state.output
         self._have_sent_ms: int | None = None
         self.own: OwnLane | None = None
-        """The own lane; None for followers, observers, `--lane-off`, and after an alarm."""
+        """The own lane; None for followers, observers, `--disable-lane`, and after an alarm."""
         if own_index is not None and signer is not None:
             top = own_top or cut[own_index]
             self.own = OwnLane(chain_id, committee.epoch, own_index, signer, parameters, top)

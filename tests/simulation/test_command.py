@@ -58,12 +58,12 @@ def test_violation_exits_1_and_prints_a_replay_command_that_reproduces_it(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    status = main(["simulate", "--seeds", "0:1", "--planted", "fee_not_burned", "--json"])
+    status = main(["simulate", "--seeds", "0:1", "--mutant", "fee_not_burned", "--json"])
     captured = capsys.readouterr()
     violation = json.loads(captured.out)["violations"][0]
     assert (status, violation["seed"], violation["rule"]) == (ExitCode.CHECK_FAILED, 0, "A17")
     assert "sequencer simulate --seeds 0:1" in captured.err
-    assert "--planted fee_not_burned\n" in captured.err
+    assert "--mutant fee_not_burned\n" in captured.err
     path = captured.err.splitlines()[-1].partition("sequencer simulate --replay ")[2]
     status = main(["simulate", "--replay", path, "--json"])
     captured = capsys.readouterr()
@@ -89,7 +89,7 @@ def test_every_mutant_runs_with_its_catalogue_options() -> None:
 
 
 def test_scenario_only_mutant_runs_its_scenario_and_exits_1(capsys: pytest.CaptureFixture[str]) -> None:
-    status = main(["simulate", "--planted", "old_epoch_wal", "--json"])
+    status = main(["simulate", "--mutant", "old_epoch_wal", "--json"])
     result = json.loads(capsys.readouterr().out)
     assert (status, result["rule"], result["scenario"]) == (ExitCode.CHECK_FAILED, "R1", "log_of_another_epoch")
 
@@ -116,7 +116,7 @@ def test_external_rollup_mutant_is_rejected_with_the_command_that_runs_it(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     name = next(mutant.name for mutant in MUTANTS.values() if mutant.external)
-    status = main(["simulate", "--seeds", "0:1", "--planted", name])
+    status = main(["simulate", "--seeds", "0:1", "--mutant", name])
     assert (status, f"scripts/mutants.py --only {name}\n" in capsys.readouterr().err) == (ExitCode.ERROR, True)
 
 
@@ -128,7 +128,7 @@ def test_external_rollup_mutant_is_rejected_with_the_command_that_runs_it(
         ("--seeds", "a:b"),
         ("--faults", "flood"),
         ("--validators", "1"),
-        ("--planted", "nothing"),
+        ("--mutant", "nothing"),
         ("--powers", "1,,1"),
         ("--behaviours", "twins"),
         ("--tips", "supported"),
@@ -137,7 +137,7 @@ def test_external_rollup_mutant_is_rejected_with_the_command_that_runs_it(
         ("--validators", "0", "--latency"),
         ("--seeds", "3:5", "--latency"),
         ("--byzantine", "1", "--replay", "replay.json"),
-        ("--seeds", "0:1", "--planted", "old_epoch_wal"),
+        ("--seeds", "0:1", "--mutant", "old_epoch_wal"),
         ("--faults", "crash,lost_fsync", "--validators", "3"),
         ("--faults", "bit_rot", "--byzantine", "1"),
     ],

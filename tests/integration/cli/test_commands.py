@@ -116,8 +116,8 @@ async def test_no_wait_returns_once_the_transfer_is_accepted(shell: Shell) -> No
         (("tx", "send", "--from", "alice", "--to", "bob", "--amount", "-1"), "amount"),
         (("tx", "send", "--from", "alice", "--to", "bob", "--amount", "1", "--rollup", "omega"), "omega|rollup"),
         (("bundle", "send", "nowhere.json"), "nowhere.json"),
-        (("bundle", "why", "0x" + "00" * 32), "unknown"),
-        (("bundle", "why", "zzz"), "id"),
+        (("bundle", "trace", "0x" + "00" * 32), "unknown"),
+        (("bundle", "trace", "zzz"), "id"),
         (("rpc", "seq_nothing"), "seq_nothing"),
         (("rpc", "seq_status", "{"), "invalid_json"),
         (("rpc", "seq_status", "7"), "usage: PARAMS"),
@@ -157,7 +157,7 @@ async def test_bundle_simulate_predicts_the_outcome_without_sending(shell: Shell
     for low in ("1", str(2**63)):
         draft["legs"][1]["conditions"][0]["low"] = low
         path.write_text(json.dumps(draft))
-        results.append((await shell.run_json("bundle", "check", str(path))).result)
+        results.append((await shell.run_json("bundle", "simulate", str(path))).result)
     assert [result["predicted_status"] for result in results] == ["commit", "abort"]
     assert results[1]["failures"][0]["expected"] == f"at least {2**63}"
     assert shell.node.submissions == 0
@@ -181,7 +181,7 @@ async def test_cancel_uses_the_sequence_number_and_costs_the_base_fee(shell: She
     path.write_text(EXAMPLE_DRAFT)
     shell.node.is_ordering = False
     held = (await shell.run_json("bundle", "send", str(path), "--no-wait")).result
-    before = (await shell.run_json("bundle", "why", held["id"])).result
+    before = (await shell.run_json("bundle", "trace", held["id"])).result
     shell.node.pending.clear()  # Stands in for the mempool's replacement of the bundle.
     shell.node.is_ordering = True
     arguments = ("--payer", "alice", "--sequence", str(before["sequence"]))
@@ -205,7 +205,7 @@ async def test_example_bundle_in_the_help_commits(shell: Shell) -> None:
 
 async def test_aborted_bundle_exits_0_and_its_trace_names_the_condition(shell: Shell) -> None:
     command = await send_bundle(shell, [FALSE_CONDITION])
-    trace = await shell.run_json("bundle", "why", command.result["id"])
+    trace = await shell.run_json("bundle", "trace", command.result["id"])
     assert (command.status, command.result["status"], trace.status) == (0, "aborted", 0)
     assert all(fact in trace.result["explanation"] for fact in ("beta", "TOO_LOW", "legs[1].conditions[0]"))
     assert trace.result["failures"][0]["expected"] == "at least 1"
@@ -213,7 +213,7 @@ async def test_aborted_bundle_exits_0_and_its_trace_names_the_condition(shell: S
 
 async def test_text_trace_shows_expected_and_actual_values(shell: Shell) -> None:
     sent = await send_bundle(shell, [FALSE_CONDITION])
-    command = await shell.run("bundle", "why", sent.result["id"], "--rpc", shell.url)
+    command = await shell.run("bundle", "trace", sent.result["id"], "--rpc", shell.url)
     assert "expected at least 1, got 0" in command.out
 
 
@@ -305,7 +305,7 @@ async def test_example_guard_aborts_when_the_combined_balance_is_too_low(shell: 
 async def test_example_external_swap_names_the_rollup_that_it_requires(shell: Shell) -> None:
     command = await shell.run("example", "external_swap", "--rpc", shell.url)
     assert command.status != 0
-    assert "delta:transfer:split=3" in command.err
+    assert "delta:transfer:executors=3" in command.err
 
 
 async def test_load_finalizes_every_transaction_with_the_expected_outcome(shell: Shell) -> None:

@@ -9,7 +9,7 @@ from typing import Any
 
 from tests.support.devnet import DevnetProcess, start_devnet
 
-SMALL = ("--validators", "1", "--rollups", "alpha,gamma:key_value:split=1")
+SMALL = ("--validators", "1", "--rollups", "alpha,gamma:key_value:executors=1")
 
 
 def send_marker(devnet: DevnetProcess, directory: Path, key: str) -> dict[str, Any]:
@@ -47,7 +47,7 @@ def test_executor_attests_bundles_and_retains_its_state_across_a_restart(tmp_pat
 
 
 def test_swap_and_guard_examples_pass_with_an_external_rollup(tmp_path: Path) -> None:
-    with start_devnet(tmp_path, "--validators", "1", "--rollups", "alpha,beta,delta:split=1") as devnet:
+    with start_devnet(tmp_path, "--validators", "1", "--rollups", "alpha,beta,delta:executors=1") as devnet:
         executor = devnet.ready["executors"][0]["rpc"]
         swapped = devnet.run_json("example", "external_swap", "--rpc", executor)
         assert (swapped["passed"], swapped["rollup"], swapped["swapped"]) == (True, "delta", "COMMIT")

@@ -16,7 +16,7 @@ from sequencer.types.bundle import AccessMode, Equals
 from sequencer.types.outcome import Status
 from tests.support.node_cluster import NAMES, NodeCluster
 
-ROLLUPS = "alpha,gamma:key_value:split=3"
+ROLLUPS = "alpha,gamma:key_value:executors=3"
 DECIDE_WITHIN = 256
 
 
@@ -162,7 +162,7 @@ async def test_executor_that_was_away_too_long_says_that_nothing_leads_further(
     nursery: trio.Nursery, tmp_path: Path
 ) -> None:
     """Blocks that it missed are pruned, and nobody else's snapshot holds its rollup's state. # A9 L7"""
-    cluster = NodeCluster(tmp_path, nursery, ("val0",), retain_heights=20, rollups="alpha,gamma:key_value:split=1")
+    cluster = NodeCluster(tmp_path, nursery, ("val0",), retain_heights=20, rollups="alpha,gamma:key_value:executors=1")
     await cluster.start("val0", "gamma-0")
     await cluster.wait_for_height(3, "gamma-0")
     await cluster.kill("gamma-0")

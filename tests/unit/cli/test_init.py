@@ -84,7 +84,7 @@ def test_full_node_options_require_the_full_node_flag(tmp_path: Path, capsys: py
 def test_executors_get_homes_genesis_keys_and_allowlist_entries(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    arguments = ["--rollups", "alpha,gamma:key_value:split=2", "--executors", "gamma=zoe@10.0.0.9:21000,gamma=yan"]
+    arguments = ["--rollups", "alpha,gamma:key_value:executors=2", "--executors", "gamma=zoe@10.0.0.9:21000,gamma=yan"]
     validators = ["--validators", "a=10.0.0.1:21500", "--home", str(tmp_path / "net"), "--json"]
     assert main(["init", *arguments, *validators]) == 0
     result = json.loads(capsys.readouterr().out)
@@ -113,7 +113,7 @@ def test_executors_get_homes_genesis_keys_and_allowlist_entries(
 def test_invalid_executor_is_named_and_nothing_is_written(
     executors: str, detail: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    arguments = ["--rollups", "alpha,gamma:key_value:split=2", "--executors", executors]
+    arguments = ["--rollups", "alpha,gamma:key_value:executors=2", "--executors", executors]
     assert main(["init", "--validators", "a=10.0.0.1:21500", "--home", str(tmp_path / "net"), *arguments]) == 2
     assert detail in capsys.readouterr().err
     assert not (tmp_path / "net").exists()

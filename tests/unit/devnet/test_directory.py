@@ -27,15 +27,15 @@ CONFIG = DevnetConfig(2, "alpha", 1, None)
     ("arguments", "text"),
     [
         (["--full-nodes", "-1"], "--full-nodes"),
-        (["--full-nodes", "1", "--lane-off", "full0"], "--lane-off full0"),
-        (["--rollups", "alpha:amm:split=x"], "executors=N"),
-        (["--behave", "gamma-0=lying-executor"], "--behave gamma-0"),
-        (["--rollups", "alpha,gamma:split=3", "--behave", "gamma-3=lying-executor"], "--behave gamma-3"),
-        (["--rollups", "alpha,gamma:split=3", "--behave", "gamma-0=honest"], "NAME=BEHAVIOUR"),
-        (["--rollups", "alpha,gamma:split=3", "--lane-off", "gamma-0"], "--lane-off gamma-0"),
+        (["--full-nodes", "1", "--disable-lane", "full0"], "--disable-lane full0"),
+        (["--rollups", "alpha:amm:executors=x"], "executors=N"),
+        (["--misbehave", "gamma-0=lying-executor"], "--misbehave gamma-0"),
+        (["--rollups", "alpha,gamma:executors=3", "--misbehave", "gamma-3=lying-executor"], "--misbehave gamma-3"),
+        (["--rollups", "alpha,gamma:executors=3", "--misbehave", "gamma-0=honest"], "NAME=BEHAVIOUR"),
+        (["--rollups", "alpha,gamma:executors=3", "--disable-lane", "gamma-0"], "--disable-lane gamma-0"),
         (["--rollups", "alpha:evm"], "'evm'"),
         (["--validators", "0"], "--validators"),
-        (["--lane-off", "val9"], "--lane-off val9"),
+        (["--disable-lane", "val9"], "--disable-lane val9"),
         (["--retain", "0"], "retain_heights"),
     ],
 )
@@ -122,7 +122,7 @@ def test_full_nodes_share_the_genesis_and_have_no_validator_keys(tmp_path: Path)
 
 
 def test_resume_preserves_executors_but_resets_misbehaviour(tmp_path: Path) -> None:
-    config = replace(CONFIG, rollups="alpha,gamma:key_value:split=3")
+    config = replace(CONFIG, rollups="alpha,gamma:key_value:executors=3")
     options = replace(OPTIONS, full_nodes=1, behaviours=("gamma-1=lying-executor",))
     created = create(tmp_path / "net", config, options)
     resumed = resume(tmp_path / "net", RunOptions(None, "os", True, (), ()))
@@ -147,7 +147,7 @@ def test_resume_preserves_executors_but_resets_misbehaviour(tmp_path: Path) -> N
 
 
 def test_mismatched_missing_or_unused_executor_key_is_rejected(tmp_path: Path) -> None:
-    config = replace(CONFIG, rollups="alpha:split=1,gamma:key_value:split=1")
+    config = replace(CONFIG, rollups="alpha:executors=1,gamma:key_value:executors=1")
     alpha_home, gamma_home = create(tmp_path / "net", config, OPTIONS)[2:]
     with pytest.raises(KeyFileError, match=r"executor\.pem.*'gamma'"):
         find_executor_identity(replace(gamma_home, keys=alpha_home.keys))
@@ -159,7 +159,7 @@ def test_mismatched_missing_or_unused_executor_key_is_rejected(tmp_path: Path) -
 
 def test_misbehaviour_is_rejected_outside_a_devnet(tmp_path: Path) -> None:
     options = replace(OPTIONS, behaviours=("gamma-0=lying-executor",))
-    home = create(tmp_path / "net", replace(CONFIG, rollups="gamma:key_value:split=1"), options)[2]
+    home = create(tmp_path / "net", replace(CONFIG, rollups="gamma:key_value:executors=1"), options)[2]
     (home.path / "accounts.json").unlink()
     with pytest.raises(SettingsError, match="behaviour:"):
         read_home(home.path)

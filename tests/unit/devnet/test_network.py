@@ -121,7 +121,7 @@ def test_corrupted_home_is_rejected_with_the_file_or_field_named(tmp_path: Path,
 
 
 def test_rollups_are_parsed_with_default_vms_and_executor_counts() -> None:
-    assert parse_rollups("alpha,beta:split=1,shop:amm,x:amm:split=16") == (
+    assert parse_rollups("alpha,beta:executors=1,shop:amm,x:amm:executors=16") == (
         RollupConfig("alpha", "transfer"),
         RollupConfig("beta", "amm", 1),
         RollupConfig("shop", "amm"),
@@ -136,11 +136,11 @@ def test_rollups_are_parsed_with_default_vms_and_executor_counts() -> None:
         ("", "a-z0-9"),
         ("a,a", "duplicate"),
         ("a:amm:x", ":VM"),
-        ("a:split=3:amm", ":VM"),
+        ("a:executors=3:amm", ":VM"),
         ("a:amm:executors", "1..16"),
-        ("a:amm:split=0", "1..16"),
-        ("a:amm:split=17", "1..16"),
-        ("a:split=16,b:split=16,c:split=1", "32 executors"),
+        ("a:amm:executors=0", "1..16"),
+        ("a:amm:executors=17", "1..16"),
+        ("a:executors=16,b:executors=16,c:executors=1", "32 executors"),
     ],
 )
 def test_invalid_rollup_list_is_rejected(text: str, reason: str) -> None:
@@ -149,7 +149,7 @@ def test_invalid_rollup_list_is_rejected(text: str, reason: str) -> None:
 
 
 def test_genesis_lists_the_executors_of_an_external_rollup() -> None:
-    spec = generate_network(replace(CONFIG, rollups="alpha,gamma:key_value:split=3"))
+    spec = generate_network(replace(CONFIG, rollups="alpha,gamma:key_value:executors=3"))
     alpha, gamma = Genesis.from_bytes(spec.genesis.to_bytes()).rollups
     assert (alpha.kind, alpha.executors) == (RollupKind.EMBEDDED, ())
     assert (gamma.kind, gamma.executor_threshold) == (RollupKind.EXTERNAL, 2)
@@ -159,7 +159,7 @@ def test_genesis_lists_the_executors_of_an_external_rollup() -> None:
 
 def test_rollup_name_too_long_for_executor_names_is_rejected() -> None:
     with pytest.raises(LocalError, match="--rollups.*a-0"):
-        generate_network(replace(CONFIG, rollups="a" * 31 + ":transfer:split=3"))
+        generate_network(replace(CONFIG, rollups="a" * 31 + ":transfer:executors=3"))
 
 
 def test_unknown_vm_is_rejected() -> None:

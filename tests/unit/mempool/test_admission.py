@@ -282,7 +282,7 @@ def test_lane_without_room_is_tried_again_soon() -> None:
 
 
 def test_node_without_a_lane_holds_and_gossips() -> None:
-    """With `--lane-off` or on a full node nothing is accepted, only held."""
+    """With `--disable-lane` or on a full node nothing is accepted, only held."""
     pool = MempoolHarness(index=None, has_lane=False)
     assert [s.status for s in pool.submit(make_bundle())] == [HELD]
 
