@@ -1,11 +1,11 @@
-"""Build the files that prove what a height holds: an item, a whole list, nothing, a message, a certificate.
+"""Builds the proof files that the RPC server returns and that `sequencer.light` verifies offline.
 
-As receipts, they join what execution gave with a certificate of the height or of a later one.
-`later` always means the commitments of the heights after `executed` up to the certified one.
+Validators certify only some commitments. Each builder therefore takes an `executed` block, a `certificate` for that
+height or a later one, and `later`, the commitments after the block up to the certified height. Every builder raises
+`LocalError` if these do not form a chain.
 
-Join what execution gave with a certificate into proofs that a stranger can check offline.
-
-`light` verifies what is built here and shares no code with it but the formats.
+A block's `batch_root` covers one list of leaves per namespace. Namespace 0 has an envelope leaf (kind and id) for
+every item, and each rollup's namespace has a leaf for every leg on that rollup.
 """
 
 from __future__ import annotations
@@ -44,10 +44,12 @@ def build_receipt(
     bundle_id: Digest,
     decided: ExecutedBlock | None = None,
 ) -> bytes:
-    """Return the canonical receipt of a bundle that was admitted in `executed` and decided there or in `decided`.
+    """Return a receipt, which proves a bundle's position and outcome.
 
-    `later` holds the commitments of the heights after `executed` up to the certified one. Raises
-    `LocalError` if the bundle was not admitted or not decided there, or the certificate does not fit.
+    `decided` is the block of the decision if that is later than `executed`.
+
+    Raises:
+        LocalError: The bundle was not admitted or not decided in these blocks.
     """
     index = _find_admitted(executed, bundle_id)
     decided = decided or executed
@@ -65,32 +67,29 @@ def build_receipt(
 
 
 def build_state_proof_file(
-    claim: bytes, commitments: Sequence[Commitment], certificate: CommitmentCertificate
+    key_proof: bytes, commitments: Sequence[Commitment], certificate: CommitmentCertificate
 ) -> bytes:
-    """Return the canonical state proof file of a claim from `Executor.prove_*`.
-
-    `commitments` are those of the claim's height up to the certified one.
-    """
+    """Combine an encoded `KeyProof` with the commitments from its height up to the certified one."""
     chain = make_certified_chain(commitments, certificate)
-    return StateProof(chain, KeyProof.from_bytes(claim)).to_bytes()
+    return StateProof(chain, KeyProof.from_bytes(key_proof)).to_bytes()
 
 
 def make_certified_chain(commitments: Sequence[Commitment], certificate: CommitmentCertificate) -> CertifiedChain:
-    """Return the chain; raises `LocalError` unless it is linked and ends at the certified commitment."""
+    """Return the chain, or raise `LocalError` unless it is linked and ends at the certified commitment."""
     for parent, child in pairwise(commitments):
         if child.parent != parent.digest:
-            raise LocalError(f"commitment of height {child.height} is no child of height {parent.height}")
+            raise LocalError(f"commitment of height {child.height} is not a child of height {parent.height}")
     if not commitments or commitments[-1].digest != certificate.digest:
         raise LocalError(f"the commitments do not end at the certified height {certificate.height}")
     return CertifiedChain(tuple(commitments), certificate)
 
 
 def _find_admitted(executed: ExecutedBlock, bundle_id: Digest) -> int:
-    """Return the index of the item that took the bundle in; other copies of it are inadmissible."""
+    """Return the index of the bundle's admitted copy. The block may also contain rejected copies."""
     for result in executed.results:
         if result.item_id == bundle_id and result.status is not Status.INADMISSIBLE:
             return result.index
-    raise LocalError(f"bundle {bundle_id.hex()} was not taken in at height {executed.header.height}")
+    raise LocalError(f"bundle {bundle_id.hex()} was not admitted at height {executed.header.height}")
 
 
 def _find_outcome(decided: ExecutedBlock, bundle_id: Digest) -> int:
@@ -101,55 +100,60 @@ def _find_outcome(decided: ExecutedBlock, bundle_id: Digest) -> int:
 
 
 def build_inclusions(executed: ExecutedBlock, index: int) -> tuple[NamespaceInclusion, tuple[LegInclusion, ...]]:
-    """Return where the item at `index` of the block stands: among all items, and its legs in their rollups."""
-    rows = MerkleTree(compute_namespace_entries(executed.namespaces))
+    """Return the paths to `batch_root` for the envelope and the legs of the item at `index`."""
+    entries = MerkleTree(compute_namespace_entries(executed.namespaces))
     item_id = executed.results[index].item_id
     copies_before = sum(result.item_id == item_id for result in executed.results[:index])
-    (envelope,) = _include(executed, rows, 0, [index])
-    return envelope, _include_legs(executed, rows, item_id, copies_before)
+    (envelope,) = _prove_leaves(executed, entries, 0, [index])
+    return envelope, _prove_legs(executed, entries, item_id, copies_before)
 
 
-def _include_legs(
-    executed: ExecutedBlock, rows: MerkleTree, bundle_id: Digest, copies_before: int
+def _prove_legs(
+    executed: ExecutedBlock, entries: MerkleTree, bundle_id: Digest, copies_before: int
 ) -> tuple[LegInclusion, ...]:
-    """Find each leg's leaf, skipping those of earlier inadmissible copies of the bundle. # A2"""
+    """Prove each leg's leaf, skipping the leaves of earlier copies of the same bundle (A2)."""
     found: dict[int, LegInclusion] = {}
-    for row, namespace in enumerate(executed.namespaces):
+    for entry_index, namespace in enumerate(executed.namespaces):
         seen: dict[int, int] = {}
         legs: dict[int, tuple[int, Digest]] = {}
-        for place, leaf in enumerate(namespace.leaves if namespace.namespace != SYSTEM_NAMESPACE else ()):
-            if bundle_id not in leaf:  # decoding thousands of leaves costs far more than hashing them
+        for position, leaf in enumerate(namespace.leaves if namespace.namespace != SYSTEM_NAMESPACE else ()):
+            if bundle_id not in leaf:  # A substring test avoids decoding thousands of unrelated leaves.
                 continue
             leaf_bundle, leg_index, _, leg_digest = decode_leg_leaf(leaf)
             if leaf_bundle != bundle_id:
                 continue
             seen[leg_index] = seen.get(leg_index, 0) + 1
             if seen[leg_index] == copies_before + 1:
-                legs[leg_index] = (place, leg_digest)
-        inclusions = _include(executed, rows, row, [place for place, _ in legs.values()])
+                legs[leg_index] = (position, leg_digest)
+        inclusions = _prove_leaves(executed, entries, entry_index, [position for position, _ in legs.values()])
         for (leg_index, (_, leg_digest)), inclusion in zip(legs.items(), inclusions, strict=True):
             found[leg_index] = LegInclusion(leg_digest, inclusion)
     return tuple(found[index] for index in sorted(found))
 
 
-def _include(executed: ExecutedBlock, rows: MerkleTree, row: int, places: Sequence[int]) -> list[NamespaceInclusion]:
-    """Return where leaves of one namespace stand; its list is hashed once for all of them, and not for none."""
-    if not places:
+def _prove_leaves(
+    executed: ExecutedBlock, entries: MerkleTree, entry_index: int, positions: Sequence[int]
+) -> list[NamespaceInclusion]:
+    """Prove several leaves of one namespace, building its Merkle tree at most once."""
+    if not positions:
         return []
-    namespace, leaves = executed.namespaces[row].namespace, executed.namespaces[row].leaves
-    tree, path_of_row = MerkleTree(leaves), MerklePath(row, len(executed.namespaces), rows.get_path(row))
+    namespace, leaves = executed.namespaces[entry_index].namespace, executed.namespaces[entry_index].leaves
+    tree, entry_path = (
+        MerkleTree(leaves),
+        MerklePath(entry_index, len(executed.namespaces), entries.get_path(entry_index)),
+    )
     return [
-        NamespaceInclusion(namespace, MerklePath(place, len(leaves), tree.get_path(place)), path_of_row)
-        for place in places
+        NamespaceInclusion(namespace, MerklePath(position, len(leaves), tree.get_path(position)), entry_path)
+        for position in positions
     ]
 
 
 def build_inclusion_proof(
     executed: ExecutedBlock, later: Sequence[Commitment], certificate: CommitmentCertificate, index: int
 ) -> bytes:
-    """Return the file that the item at `index` stands in the block; raises `LocalError` if there is none."""
+    """Prove that the block contains the item at `index`, or raise `LocalError` if the index is out of range."""
     if not 0 <= index < len(executed.results):
-        raise LocalError(f"height {executed.header.height} has {len(executed.results)} items, none at {index}")
+        raise LocalError(f"index {index} is out of range for the {len(executed.results)} items of the block")
     envelope, legs = build_inclusions(executed, index)
     kind = get_envelope_kind(executed.namespaces[0].leaves[index])
     chain = make_certified_chain((executed.commitment, *later), certificate)
@@ -159,50 +163,58 @@ def build_inclusion_proof(
 def build_list_proof(
     executed: ExecutedBlock, later: Sequence[Commitment], certificate: CommitmentCertificate, namespace: RollupId
 ) -> bytes:
-    """Return the file with all that the block holds for the namespace, or that it holds nothing.
+    """Prove a namespace's complete list of leaves, or its absence by means of the two neighbouring namespaces.
 
-    Raises `LocalError` if the list is too long for a file.
+    Raises:
+        LocalError: The list is too large for a proof file.
     """
     chain = make_certified_chain((executed.commitment, *later), certificate)
-    rows = compute_namespace_entries(executed.namespaces)
+    entries = compute_namespace_entries(executed.namespaces)
     listed = [entry.namespace for entry in executed.namespaces]
     if namespace in listed:
-        place = listed.index(namespace)
-        leaves = executed.namespaces[place].leaves
+        position = listed.index(namespace)
+        leaves = executed.namespaces[position].leaves
         if len(leaves) > MAX_ARRAY_LENGTH:
-            raise LocalError(f"the list has {len(leaves)} leaves, a file at most {MAX_ARRAY_LENGTH}")
-        data = ListProof(chain, namespace, leaves, MerklePath.build(rows, place)).to_bytes()
+            raise LocalError(f"the list has {len(leaves)} leaves, but a proof file holds at most {MAX_ARRAY_LENGTH}")
+        data = ListProof(chain, namespace, leaves, MerklePath.build(entries, position)).to_bytes()
         if len(data) > MAX_PROOF_FILE_BYTES:
-            raise LocalError(f"the list has {len(data)} bytes, a file at most {MAX_PROOF_FILE_BYTES}")
+            raise LocalError(f"the list has {len(data)} bytes, but a proof file holds at most {MAX_PROOF_FILE_BYTES}")
         return data
     after = sum(other < namespace for other in listed)
-    neighbours = (_make_row(rows, place) if 0 <= place < len(rows) else None for place in (after - 1, after))
+    neighbours = (
+        _prove_entry(entries, position) if 0 <= position < len(entries) else None for position in (after - 1, after)
+    )
     return AbsenceProof(chain, *neighbours).to_bytes()
 
 
-def _make_row(rows: tuple[bytes, ...], place: int) -> NamespaceEntryProof:
-    namespace, count, root = decode(rows[place], tuple[RollupId, int, Digest], "entry")
-    return NamespaceEntryProof(namespace, count, root, MerklePath.build(rows, place))
+def _prove_entry(entries: tuple[bytes, ...], position: int) -> NamespaceEntryProof:
+    namespace, count, root = decode(entries[position], tuple[RollupId, int, Digest], "entry")
+    return NamespaceEntryProof(namespace, count, root, MerklePath.build(entries, position))
 
 
 def build_message_proof(
     executed: ExecutedBlock, later: Sequence[Commitment], certificate: CommitmentCertificate, delivery: MessageDelivery
 ) -> bytes:
-    """Return the file that the message is in its source's outbox as the row after `executed` commits to it.
+    """Prove that a message is in its source's outbox as committed by `executed`.
 
-    Raises `LocalError` if the delivery's path does not lead to that row's outbox root.
+    Raises:
+        LocalError: The delivery's path does not lead to that outbox root.
     """
-    message, leaves = delivery.message, tuple(row.to_bytes() for row in executed.exec_entries)
+    message, leaves = delivery.message, tuple(entry.to_bytes() for entry in executed.exec_entries)
     outbox_root = delivery.path.compute_root(message.to_bytes())
-    for place, row in enumerate(executed.exec_entries):
-        if row.namespace == message.source and row.namespace != SYSTEM_NAMESPACE and row.outbox_root == outbox_root:
+    for position, entry in enumerate(executed.exec_entries):
+        if (
+            entry.namespace == message.source
+            and entry.namespace != SYSTEM_NAMESPACE
+            and entry.outbox_root == outbox_root
+        ):
             return MessageProof(
                 make_certified_chain((executed.commitment, *later), certificate),
                 message,
                 delivery.path,
-                row.resolved_height,
-                row.state_root,
-                row.receipt_root,
-                MerklePath.build(leaves, place),
+                entry.resolved_height,
+                entry.state_root,
+                entry.receipt_root,
+                MerklePath.build(leaves, position),
             ).to_bytes()
-    raise LocalError(f"height {executed.header.height} has no row with this outbox root")
+    raise LocalError(f"the message is not under its source's outbox root at height {executed.header.height}")

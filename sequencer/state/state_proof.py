@@ -1,7 +1,8 @@
-"""Claim what one key holds at one height, with all that ties it to that height's commitment.
+"""Proofs of a key's value at a height, built by the execution engine and verified by light clients.
 
-A claim is proven against the commitment; a `StateProof` file adds the certified chain, and so
-needs nothing but the genesis. Namespace 0 is the system state: sequences, deposits, fees.
+A `KeyProof` leads from the key through its namespace's state root to a commitment's `exec_root`. A `StateProof` adds
+the validators' certificate, so that it can be verified with only the genesis. A namespace is a rollup or the system
+state (namespace 0).
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ STATE_PROOF_FORMAT = "ssq-state-1"
 
 
 class KeyProof(WireStruct, frozen=True):
-    """`key` of `namespace` holds `value` (None: is absent)."""
+    """Proves that `key` in `namespace` has `value`, or is absent if `value` is None."""
 
     namespace: RollupId
     key: StateKey
@@ -29,31 +30,31 @@ class KeyProof(WireStruct, frozen=True):
     receipt_root: Digest
     outbox_root: Digest
     entry_path: MerklePath
-    """Place of the namespace's row under the exec root; its state root is what `tree` leads to."""
+    """The path to `exec_root` from the namespace's entry, which is rebuilt from the fields above."""
 
     def to_bytes(self) -> bytes:
-        """Return the canonical bytes."""
         return encode(self)
 
     @classmethod
     def from_bytes(cls, data: bytes) -> KeyProof:
-        """Read a claim; raises `DecodeError` naming the field."""
+        """Decode a proof, or raise `DecodeError`."""
         return decode(data[: MAX_PROOF_FILE_BYTES + 1], cls, "key_proof")
 
     def compute_exec_root(self) -> Digest | None:
-        """Return the exec root under which the claim holds, or None if a path has a wrong length.
+        """Return the `exec_root` that the proof leads to, or None if `entry_path` has the wrong length.
 
-        Raises `VerificationError` if the tree proof says another value than the claim.
+        Raises:
+            VerificationError: The tree proof is malformed or shows a different value.
         """
         if self.tree.get_value(self.key) != self.value:
-            raise VerificationError("state proof: the bucket does not hold the claimed value")
+            raise VerificationError("state proof: the bucket does not hold the claimed value", check="state.value")
         state_root = self.tree.compute_root(self.key)
-        row = ExecutionEntry(self.namespace, self.resolved_height, state_root, self.receipt_root, self.outbox_root)
-        return self.entry_path.compute_root(row.to_bytes())
+        entry = ExecutionEntry(self.namespace, self.resolved_height, state_root, self.receipt_root, self.outbox_root)
+        return self.entry_path.compute_root(entry.to_bytes())
 
 
 class StateProof(ProofFile, frozen=True, tag=STATE_PROOF_FORMAT):
-    """A claim about height h with the commitments h..H and the certificate of H."""
+    """A proof file with a key proof for the first commitment of a certified chain."""
 
     chain: CertifiedChain
     key_proof: KeyProof

@@ -1,8 +1,7 @@
-"""Prove what a key holds, or that it holds nothing, under the root of a state tree.
+"""Membership and absence proofs for a `StateTree`.
 
-A proof is the bucket at the end of the key's path and, for each branch above it, the digests
-of the 15 siblings: a bitmap of those that are not zero, then these. The verifier derives
-the path from the key, so a proof cannot lead elsewhere.
+A proof consists of the whole bucket (leaf) at the end of the key's path and the sibling digests of each branch above
+it. The verifier derives the path from the key's hash, so a bucket without the key proves that the key is absent.
 """
 
 from __future__ import annotations
@@ -31,11 +30,11 @@ from sequencer.types.primitives import Digest, StateValue
 
 
 class TreeLevel(WireStruct, frozen=True):
-    """The siblings at one branch: `bitmap` bit i is set iff child i is a sibling that is not empty."""
+    """The siblings at one branch. Bit i of `bitmap` is set if child i is non-empty and not on the key's path."""
 
     bitmap: U16
     digests: Annotated[tuple[Digest, ...], Meta(max_length=BRANCH_WIDTH - 1)]
-    """One per set bit, ascending."""
+    """One per set bit, in order of child index."""
 
     def validate(self) -> None:
         if self.bitmap.bit_count() != len(self.digests):
@@ -45,10 +44,10 @@ class TreeLevel(WireStruct, frozen=True):
 
 
 class TreeProof(WireStruct, frozen=True):
-    """The bucket that decides about a key, and the way from it up to the root."""
+    """The bucket in which a key belongs and the Merkle path to it."""
 
     entries: Annotated[tuple[tuple[StateKey, StoredValue], ...], Meta(max_length=MAX_ARRAY_LENGTH)]
-    """The whole bucket, ascending by key; the key itself is in it iff it is present."""
+    """All entries of the bucket, sorted by key."""
     levels: Annotated[tuple[TreeLevel, ...], Meta(max_length=MAX_DEPTH)]
     """From the root down."""
 
@@ -57,22 +56,22 @@ class TreeProof(WireStruct, frozen=True):
             raise DecodeError("entries", "must be strictly ascending by key")
 
     def get_value(self, key: str) -> StateValue | None:
-        """Return what the proof says that `key` holds; None is absence."""
+        """Return the key's value according to the proof, or None if it is absent."""
         return next((value for name, value in self.entries if name == key), None)
 
     def compute_root(self, key: str) -> Digest:
-        """Return the root under which this proof decides about `key`; raises `VerificationError` if none can."""
+        """Return the root that the proof leads to along the key's path, or raise `VerificationError` if malformed."""
         path, depth = compute_key_path(key), len(self.levels)
         if len(self.entries) > MAX_BUCKET_ENTRIES and depth < MAX_DEPTH:
-            raise VerificationError("state proof: the bucket is too large for its depth")
+            raise VerificationError("state proof: the bucket is too large for its depth", check="state.bucket")
         digest = compute_bucket_digest(self.entries)
         for level, digit in zip(reversed(self.levels), reversed(path[:depth]), strict=True):
-            digest = _climb(level, DIGIT[digit], digest)
+            digest = _compute_parent_digest(level, DIGIT[digit], digest)
         return digest
 
 
 def prove(tree: StateTree, key: str) -> TreeProof:
-    """Return the proof of what `key` holds in `tree`, present or absent."""
+    """Return a proof of the key's value or absence."""
     path, (_, _, children, entries) = compute_key_path(key), tree.node
     levels: list[TreeLevel] = []
     while children:
@@ -82,15 +81,15 @@ def prove(tree: StateTree, key: str) -> TreeProof:
     return TreeProof(entries, tuple(levels))
 
 
-def _make_level(digests: Sequence[Digest], own: int) -> TreeLevel:
-    present = [index for index, digest in enumerate(digests) if index != own and digest != ZERO_DIGEST]
+def _make_level(digests: Sequence[Digest], child_index: int) -> TreeLevel:
+    present = [index for index, digest in enumerate(digests) if index != child_index and digest != ZERO_DIGEST]
     return TreeLevel(sum(1 << index for index in present), tuple(digests[index] for index in present))
 
 
-def _climb(level: TreeLevel, own: int, digest: Digest) -> Digest:
-    if level.bitmap >> own & 1:
-        raise VerificationError("state proof: a sibling stands in the key's own place")
+def _compute_parent_digest(level: TreeLevel, child_index: int, digest: Digest) -> Digest:
+    if level.bitmap >> child_index & 1:
+        raise VerificationError("state proof: a sibling lies on the key's own path", check="state.sibling")
     siblings = iter(level.digests)
     children = [next(siblings) if level.bitmap >> index & 1 else ZERO_DIGEST for index in range(BRANCH_WIDTH)]
-    children[own] = digest
+    children[child_index] = digest
     return compute_branch_digest(children)

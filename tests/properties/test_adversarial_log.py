@@ -1,12 +1,11 @@
-"""Hostile logs over split rollups: nothing raises, nothing is left over, and a restart changes nothing. # A4 A8
+"""Execution stays total, atomic and deterministic on logs with arbitrary executor certificates.
 
-Write logs over native and split rollups that nobody sensible would write: every kind of item, in any order.
+The generator mixes conflicting bundles with valid, stale, duplicate and false attestations in any order.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from random import Random
 
@@ -15,7 +14,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from sequencer.errors import StoreError
-from sequencer.execution.atomicity import pending_record, system_state
+from sequencer.execution.atomicity import system_state
 from sequencer.execution.atomicity.coordinator import Coordinator
 from sequencer.execution.atomicity.pending_record import ParticipantRecord, PendingRecord
 from sequencer.execution.atomicity.pending_table import PendingTable
@@ -44,11 +43,11 @@ MAX_WITHIN = 9
 
 @dataclass
 class LogGenerator:
-    """Writes the next block from what the chain says is undecided; all draws come from one seed."""
+    """Generates random blocks that target the engine's current pending items."""
 
     random: Random
     bundles: list[Bundle] = field(default_factory=list)
-    """Every bundle written, so that deps, replays and stray certificates find one."""
+    """All bundles so far, as candidates for deps, replays and stale certificates."""
 
     def write(self, chain: ExternalHarness) -> list[Bundle | Attestation]:
         """Return the items of the next block."""
@@ -71,7 +70,7 @@ class LogGenerator:
 
     def _draw_bundle(self, chain: ExternalHarness) -> Bundle:
         random, number = self.random, len(self.bundles)
-        legs = tuple(self._draw_leg(place, number) for place in range(random.choice((1, 1, 2, 2, 3))))
+        legs = tuple(self._draw_leg(index, number) for index in range(random.choice((1, 1, 2, 2, 3))))
         is_external = any(leg.rollup in EXTERNAL for leg in legs)
         bundle = chain.bundle(
             *legs,
@@ -83,12 +82,12 @@ class LogGenerator:
         is_gap = random.random() < 0.02
         return replace(bundle, sequence=bundle.sequence + 1) if is_gap else bundle
 
-    def _draw_leg(self, place: int, number: int) -> Leg:
+    def _draw_leg(self, index: int, number: int) -> Leg:
         random = self.random
         key, marker = random.choice(KEYS), make_marker(number)
         operations = [set_key(marker), Operation("add", (key, random.randrange(3)))]
-        if place and random.random() < 0.4:
-            operations.append(Operation("set", (key, OutputReference(random.randrange(place), "value"))))
+        if index and random.random() < 0.4:
+            operations.append(Operation("set", (key, OutputReference(random.randrange(index), "value"))))
         if random.random() < 0.2:
             operations.append(transfer(BOB, 2**62))
         others = [other for other in KEYS if other != key]
@@ -96,33 +95,35 @@ class LogGenerator:
         return make_leg(random.choice(ROLLUPS), *operations, access=None if random.random() < 0.15 else access)
 
     def _draw_verdict(self, chain: ExternalHarness) -> VerdictAttestation:
-        """Mostly about what is undecided, under an assumption that came true or still may."""
+        """Return a verdict that usually targets a pending bundle with a plausible assumption."""
         random = self.random
         if not chain.engine.pending or random.random() < 0.1:
             bundle = random.choice(self.bundles)
             return VerdictAttestation(random.choice(EXTERNAL), bundle.id, Verdict.YES, "", (), random.randbytes(32))
-        entry = random.choice(chain.engine.pending)
-        place = random.choice(entry.participants)
+        record = random.choice(chain.engine.pending)
+        participant = random.choice(record.participants)
         is_yes = random.random() < 0.8
         reason = "" if is_yes else "TOO_LOW@legs[0].conditions[0]"
         verdict = Verdict.YES if is_yes else Verdict.NO
-        rollup = place.rollup if random.random() < 0.95 else random.choice(EXTERNAL)
-        outputs = self._draw_outputs(entry, rollup) if is_yes else ()
-        return VerdictAttestation(rollup, entry.id, verdict, reason, outputs, self._draw_assumption(entry, place))
+        rollup = participant.rollup if random.random() < 0.95 else random.choice(EXTERNAL)
+        outputs = self._draw_outputs(record, rollup) if is_yes else ()
+        return VerdictAttestation(
+            rollup, record.id, verdict, reason, outputs, self._draw_assumption(record, participant)
+        )
 
-    def _draw_outputs(self, entry: PendingRecord, rollup: RollupId) -> tuple[LegOutput, ...]:
-        """State what others refer to, now and then nothing, or what nobody asked for. # A9"""
+    def _draw_outputs(self, record: PendingRecord, rollup: RollupId) -> tuple[LegOutput, ...]:
+        """Return the referenced outputs, or occasionally none or unreferenced ones."""
         chance = self.random.random()
-        if chance < 0.1 or entry.bundle is None:
+        if chance < 0.1 or record.bundle is None:
             return ()
-        asked = entry.bundle.exports.get(rollup, ()) if chance < 0.95 else [(leg, "value") for leg in range(3)]
-        return tuple((leg, name, 1) for leg, name in asked)
+        names = record.bundle.exports.get(rollup, ()) if chance < 0.95 else [(leg, "value") for leg in range(3)]
+        return tuple((leg, name, 1) for leg, name in names)
 
-    def _draw_assumption(self, entry: PendingRecord, place: ParticipantRecord) -> bytes:
-        links = [(a.id, a.status, a.assumption) for a in place.ancestors if a.status and a.assumption is not None]
+    def _draw_assumption(self, record: PendingRecord, participant: ParticipantRecord) -> bytes:
+        links = [(a.id, a.status, a.assumption) for a in participant.ancestors if a.status and a.assumption is not None]
         inputs: list[LegOutput] = []
-        if entry.bundle is not None and self.random.random() < 0.5:
-            inputs = [(leg, "value", 1) for leg in range(len(entry.bundle.legs) - 1)]
+        if record.bundle is not None and self.random.random() < 0.5:
+            inputs = [(leg, "value", 1) for leg in range(len(record.bundle.legs) - 1)]
         return compute_assumption(links, inputs[: self.random.randrange(3)])
 
 
@@ -137,35 +138,31 @@ BLOCKS = 24
 
 @settings(max_examples=40, derandomize=True, deadline=None)
 @given(SEEDS)
-def test_hostile_log_is_decided_in_time_alike_by_whom_and_how_often_it_is_restarted(seed: int) -> None:
-    """Three nodes agree: one without delta, one that runs it, and one that restarts before every block."""
+def test_A4_A8_validator_executor_and_restarting_node_agree_on_an_adversarial_log(seed: int) -> None:
     check_log(seed)
 
 
-def test_hostile_logs_reach_every_kind_of_outcome() -> None:
-    """Control of the workload: what never happens is not tested."""
+def test_adversarial_logs_cover_every_kind_of_outcome() -> None:
     seen: Counter[str] = Counter()
     for seed in range(30):
         seen += check_log(seed)
     wanted = {"COMMIT", "PENDING", "NO", "DEP", "TIMEOUT", "SUSPENDED", "STALE", "DUPLICATE", "SEQUENCE_USED"}
     assert wanted - set(seen) == set()
-    often = ("COMMIT", "NO", "TIMEOUT", "STALE", "late COMMIT", "late native", "frozen")
+    often = ("COMMIT", "NO", "TIMEOUT", "STALE", "late COMMIT", "late embedded", "frozen")
     assert min(seen[kind] for kind in often) >= 10
 
 
-_OTHER = VerdictAttestation(EXTERNAL[0], bytes(32), Verdict.YES, "", (), bytes(32))
-MUTANTS: dict[str, tuple[object, str, Callable[..., object]]] = {
-    "what was held is kept (A17)": (system_state, "burn", lambda system, payer, fee, held: None),
-    "an undecided bundle shows its writes (A11)": (TentativeRun, "revert", lambda self: None),
-    "deadlines are forgotten (A21)": (PendingTable, "find_due", lambda self, height: None),
-    "who waits is not woken (A8)": (Coordinator, "_wake", lambda self, entry: None),
-    "a restart forgets what is certified (A9)": (pending_record, "_read_certificate", lambda value, path: _OTHER),
+MUTANTS: dict[str, tuple[object, str, object]] = {
+    "held fees are never released (A17)": (system_state, "burn_fee", lambda system, payer, fee, held: None),
+    "an undecided bundle leaves its writes (A11)": (TentativeRun, "revert", lambda self: None),
+    "deadlines are ignored (A21)": (PendingTable, "find_due", lambda self, height: None),
+    "pending items are not re-evaluated (A8)": (Coordinator, "_enqueue", lambda self, entry: None),
+    "a restart loses certificates (A9)": (ParticipantRecord, "certificates", ()),
 }
 
 
 @pytest.mark.parametrize("name", MUTANTS)
-def test_planted_fault_is_noticed(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Control: the logs that pass on the real automaton fail on each mutant."""
+def test_adversarial_logs_detect_the_mutant(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     target, attribute, mutant = MUTANTS[name]
     monkeypatch.setattr(target, attribute, mutant)
     with pytest.raises((AssertionError, StoreError)):
@@ -173,65 +170,65 @@ def test_planted_fault_is_noticed(name: str, monkeypatch: pytest.MonkeyPatch) ->
 
 
 def check_log(seed: int) -> Counter[str]:
-    """Run one log on three nodes; returns how often each kind of result occurred."""
-    plain, runner, restarted = (
+    """Run one log on three nodes, check the invariants and count the results by kind."""
+    validator, executor, restarted = (
         ExternalHarness(),
         ExternalHarness(runs=frozenset(EXTERNAL[:1])),
         ExternalHarness(runs=frozenset(EXTERNAL[:1])),
     )
-    writer, seen = LogGenerator(Random(seed)), Counter[str]()
+    generator, seen = LogGenerator(Random(seed)), Counter[str]()
     for _ in range(BLOCKS):
-        items = [plain.make_item(item) for item in writer.write(plain)]
+        items = [validator.make_item(item) for item in generator.write(validator)]
         restarted.restart()
-        blocks = [chain.execute_items(items, slice_size=3) for chain in (plain, runner, restarted)]
+        blocks = [chain.execute_items(items, step_work=3) for chain in (validator, executor, restarted)]
         assert blocks[0] == blocks[1] == blocks[2], f"nodes differ at height {blocks[0].header.height}, seed {seed}"
-        assert runner.engine.get_local_entry(EXTERNAL[0]) == restarted.engine.get_local_entry(EXTERNAL[0])
-        assert_conserved(plain)
-        assert_in_time(plain)
+        assert executor.engine.get_local_entry(EXTERNAL[0]) == restarted.engine.get_local_entry(EXTERNAL[0])
+        assert_conserved(validator)
+        assert_in_time(validator)
         seen.update(result.reason.split(":")[0] or result.status.name for result in blocks[0].results)
-        seen.update(describe_late(plain))
-    plain.execute_empty(MAX_WITHIN)
-    assert_nothing_is_left(plain)
-    assert_all_or_nothing(plain, writer)
-    seen["frozen"] += runner.engine.is_frozen(EXTERNAL[0])
+        seen.update(describe_late(validator))
+    validator.execute_empty(MAX_WITHIN)
+    assert_nothing_is_left(validator)
+    assert_all_or_nothing(validator, generator)
+    seen["frozen"] += executor.engine.is_frozen(EXTERNAL[0])
     return seen
 
 
 def describe_late(chain: ExternalHarness) -> list[str]:
-    """Name the decisions of the newest block on what was ordered before."""
+    """Classify the latest block's decisions on items from earlier blocks."""
     block = chain.blocks[-1]
     late = [decision for decision in block.decisions if decision.ordered_height < block.header.height]
     kinds = [f"late {decision.status.name}" for decision in late]
-    natives = [not any(verdict.rollup in EXTERNAL for verdict in decision.verdicts) for decision in late]
-    return kinds + ["late native"] * sum(natives) + [d.reason.split(":")[0] for d in late if d.reason]
+    embedded = [not any(verdict.rollup in EXTERNAL for verdict in decision.verdicts) for decision in late]
+    return kinds + ["late embedded"] * sum(embedded) + [d.reason.split(":")[0] for d in late if d.reason]
 
 
 def assert_conserved(chain: ExternalHarness) -> None:
-    """Deposits, what is held and what is burned add up to what the genesis gave. # A17"""
-    deposits = sum(chain.engine.get_fee_balance(account) for account, _ in EXTERNAL_GENESIS.fee_balances)
-    purse = [chain.get(0, key) or 0 for key in ("held", "burned")]
-    assert deposits + sum(int(str(amount)) for amount in purse) == FEE_BALANCE * len(EXTERNAL_GENESIS.fee_balances)
+    """Assert that fee balances, held fees and burned fees add up to the genesis total (A17)."""
+    balances = sum(chain.engine.get_fee_balance(account) for account, _ in EXTERNAL_GENESIS.fee_balances)
+    totals = [chain.get(0, key) or 0 for key in ("held", "burned")]
+    assert balances + sum(int(str(amount)) for amount in totals) == FEE_BALANCE * len(EXTERNAL_GENESIS.fee_balances)
 
 
 def assert_in_time(chain: ExternalHarness) -> None:
-    """Whatever is undecided has its deadline ahead. # A21"""
-    undecided = [entry for entry in chain.engine.pending if entry.status is Status.PENDING]
-    assert all(entry.deadline > chain.engine.height for entry in undecided)
+    """Assert that no undecided item is past its deadline (A21)."""
+    undecided = [record for record in chain.engine.pending if record.status is Status.PENDING]
+    assert all(record.deadline > chain.engine.height for record in undecided)
 
 
 def assert_nothing_is_left(chain: ExternalHarness) -> None:
-    """After the last deadline no table holds anything: not an entry, a key, a deadline or a dep."""
+    """Assert that the pending table and all its indexes are empty."""
     table = chain.engine._coordinator._table
     assert (table.items, dict(table._due), dict(table._dependents), chain.get(0, "held")) == ({}, {}, {}, None)
-    for listed in table.rollups.values():
-        counts = (listed.item_count, listed.joint_count, listed.index.key_count, len(listed.undecided))
+    for backlog in table.rollups.values():
+        counts = (backlog.item_count, backlog.joint_count, backlog.index.key_count, len(backlog.undecided))
         assert counts == (0, 0, 0, 0)
 
 
-def assert_all_or_nothing(chain: ExternalHarness, writer: LogGenerator) -> None:
-    """A marker stands on each native rollup of a bundle iff it committed. # A8"""
+def assert_all_or_nothing(chain: ExternalHarness, generator: LogGenerator) -> None:
+    """Assert that a bundle's marker is on its embedded rollups exactly if it committed (A8)."""
     committed = {d.item_id for block in chain.blocks for d in block.decisions if d.status is Status.COMMIT}
-    for number, bundle in enumerate(writer.bundles):
+    for number, bundle in enumerate(generator.bundles):
         for rollup in bundle.rollups:
             if rollup in ROLLUPS[:3]:
                 assert chain.get(rollup, make_marker(number)) == (1 if bundle.id in committed else None)

@@ -1,4 +1,4 @@
-"""Random logs: what is foretold of a bundle is what the next block makes of it. # A8"""
+"""On random logs, a dry run predicts exactly the result of executing the bundle next."""
 
 from __future__ import annotations
 
@@ -16,47 +16,46 @@ from tests.support.random_log import make_log
 SEEDS = st.integers(0, 2**32 - 1)
 
 
-Told = tuple[Status, str, int, tuple[LegFailure, ...]]
+Result = tuple[Status, str, int, tuple[LegFailure, ...]]
 """Status, reason, fee and failures."""
 
 
 def list_items(seed: int) -> list[tuple[bytes, CheckedItem]]:
-    """Return the items of a random log; each gets a block of its own here."""
+    """Return the items of a random log as a flat list."""
     return [one for block in make_log(seed) for one in block]
 
 
-def foretell(world: EngineHarness, checked: CheckedItem) -> Told | None:
-    """Return what would become of a bundle; None for what is none."""
+def predict(harness: EngineHarness, checked: CheckedItem) -> Result | None:
+    """Return the dry run's result, or None if the item is not a bundle."""
     if not isinstance(checked, SignedBundle):
         return None
-    check = world.engine.dry_run(checked.bundle)
+    check = harness.engine.dry_run(checked.bundle)
     return check.status, check.reason, check.fee, check.failures
 
 
-def execute(world: EngineHarness, item: tuple[bytes, CheckedItem]) -> Told:
-    """Execute one item and return what became of it."""
-    result = world.execute_items([item], step_ms=1).results[0]
-    failures = world.engine.get_failures(result.item_id) if result.status is Status.ABORT else ()
+def execute(harness: EngineHarness, item: tuple[bytes, CheckedItem]) -> Result:
+    """Execute the item in its own block and return its result."""
+    result = harness.execute_items([item], step_ms=1).results[0]
+    failures = harness.engine.get_failures(result.item_id) if result.status is Status.ABORT else ()
     return result.status, result.reason, result.fee, failures
 
 
 @settings(max_examples=12, derandomize=True, deadline=None)
 @given(SEEDS)
-def test_every_bundle_ends_as_foretold(seed: int) -> None:
-    """Status, reason, fee, and each failure with expected and found; admission judges alike."""
-    world = EngineHarness()
+def test_A8_dry_run_equals_execution(seed: int) -> None:
+    harness = EngineHarness()
     for item in list_items(seed):
-        foretold = foretell(world, item[1])
-        assert foretold in (None, execute(world, item)), f"seed {seed}"
+        predicted = predict(harness, item[1])
+        assert predicted in (None, execute(harness, item)), f"seed {seed}"
 
 
-def test_prediction_that_is_a_block_old_can_be_wrong() -> None:
-    """Control: the logs do hold bundles whose end depends on the item before."""
+def test_stale_prediction_can_be_wrong() -> None:
+    """This shows that the logs contain bundles whose results depend on the preceding item."""
     changed = 0
     for seed in range(3):
-        world, items = EngineHarness(), list_items(seed)
+        harness, items = EngineHarness(), list_items(seed)
         for item, following in pairwise(items):
-            early = foretell(world, following[1])
-            execute(world, item)
-            changed += early != foretell(world, following[1])
+            early = predict(harness, following[1])
+            execute(harness, item)
+            changed += early != predict(harness, following[1])
     assert changed > 0

@@ -1,4 +1,4 @@
-"""Random logs: the executor agrees with the reference, and each planted fault is noticed."""
+"""The engine agrees with the reference interpreter on random logs, and the comparison detects mutants."""
 
 from __future__ import annotations
 
@@ -21,18 +21,16 @@ from tests.support.random_log import check_log, make_log
 
 SEEDS = st.integers(0, 2**32 - 1)
 CONTROL_SEEDS = range(25)
-"""A planted fault must show within so many logs."""
+"""Each mutant must be detected by one of these seeds."""
 
 
 @settings(max_examples=80, derandomize=True, deadline=None)
 @given(SEEDS)
-def test_random_log_equals_the_reference_and_keeps_every_invariant(seed: int) -> None:
-    """Results, states, all-or-nothing, conservation, totality, block by block. # A4 A8 A17"""
+def test_A4_A8_A17_random_log_matches_the_reference_and_preserves_all_invariants(seed: int) -> None:
     check_log(seed)
 
 
-def test_random_logs_reach_every_kind_of_result() -> None:
-    """Control of the workload: a reason that never occurs is not tested."""
+def test_random_logs_cover_every_kind_of_result() -> None:
     seen = check_logs(range(60))
     reasons = {"COMMIT", "MALFORMED", "WRONG_CHAIN", "BAD_DECIDE_WITHIN", "BAD_SIGNATURE", "SEQUENCE_USED"}
     reasons |= {"SEQUENCE_GAP", "NOT_YET_VALID", "EXPIRED", "UNFUNDED", "ACCESS", "BAD_ARGUMENT", "BAD_KEY"}
@@ -45,20 +43,18 @@ def test_random_logs_reach_every_kind_of_result() -> None:
 
 @settings(max_examples=15, derandomize=True, deadline=None)
 @given(SEEDS)
-def test_slices_of_any_size_give_the_same_blocks(seed: int) -> None:
-    """Where execution pauses changes nothing, not even a root."""
+def test_step_size_does_not_affect_the_blocks(seed: int) -> None:
     log = make_log(seed)
-    worlds = [EngineHarness(), EngineHarness(), EngineHarness()]
+    harnesses = [EngineHarness(), EngineHarness(), EngineHarness()]
     for items in log:
-        for world, slice_size in zip(worlds, (1, 5, 1_000), strict=True):
-            world.execute_items(items, slice_size)
-    assert worlds[0].blocks == worlds[1].blocks == worlds[2].blocks
+        for harness, step_work in zip(harnesses, (1, 5, 1_000), strict=True):
+            harness.execute_items(items, step_work)
+    assert harnesses[0].blocks == harnesses[1].blocks == harnesses[2].blocks
 
 
 @settings(max_examples=15, derandomize=True, deadline=None)
 @given(SEEDS)
-def test_restore_in_the_middle_of_a_log_gives_the_same_commitments(seed: int) -> None:
-    """A node that restarts computes what it would have computed. # R1"""
+def test_R1_restore_in_the_middle_of_a_log_gives_the_same_commitments(seed: int) -> None:
     log, cut = make_log(seed), Random(seed).randrange(10)
     whole, restarted = EngineHarness(), EngineHarness()
     for height, items in enumerate(log):
@@ -69,26 +65,26 @@ def test_restore_in_the_middle_of_a_log_gives_the_same_commitments(seed: int) ->
     assert restarted.engine.take_snapshot() == whole.engine.take_snapshot()
 
 
-def _keep_everything(journal: Journal, mark: int) -> None:
+def _revert_nothing(journal: Journal, checkpoint: int) -> None:
     """Mutant of Journal.revert."""
 
 
-def _revert_half(journal: Journal, mark: int) -> None:
+def _revert_all_but_one(journal: Journal, checkpoint: int) -> None:
     """Mutant: one write survives."""
-    while journal.checkpoint() > mark + 1:
+    while journal.checkpoint() > checkpoint + 1:
         key, previous = journal._undo.pop()
         journal._writes[key] = None if not isinstance(previous, int | bytes) else previous
 
 
 MUTANTS: dict[str, tuple[object, str, Callable[..., object]]] = {
-    "abort reverts nothing (A8)": (Journal, "revert", _keep_everything),
-    "abort reverts not all (A8)": (Journal, "revert", _revert_half),
+    "abort reverts nothing (A8)": (Journal, "revert", _revert_nothing),
+    "abort leaves one write (A8)": (Journal, "revert", _revert_all_but_one),
     "the highest rollup is named (A8)": (
         Evaluation,
-        "get_refusal",
+        "get_deciding_failure",
         lambda self: self.failures[max(self.failures)] if self.failures else None,
     ),
-    "every verdict is YES (A8)": (Evaluation, "get_refusal", lambda self: None),
+    "every verdict is YES (A8)": (Evaluation, "get_deciding_failure", lambda self: None),
     "unknown deps count as committed (A16)": (
         decisions.OutcomeWindow,
         "get_status",
@@ -98,14 +94,13 @@ MUTANTS: dict[str, tuple[object, str, Callable[..., object]]] = {
     "sequences are not checked (A6)": (system_state, "check_admission", lambda *arguments: None),
     "access is not checked (A7)": (context.LegContext, "get", lambda self, key: self.journal.get(key)),
     "nonces are not consumed (A6)": (conditions, "_consume_nonce", lambda state, account, nonce: None),
-    "pools take no fee": (amm, "compute_out", lambda x, y, amount: y * amount // (x + amount)),
-    "credit is forgotten": (amm, "credit", lambda state, asset, to, amount: None),
+    "pools take no fee": (amm, "compute_amount_out", lambda x, y, amount: y * amount // (x + amount)),
+    "swaps pay nothing out": (amm, "credit", lambda state, asset, to, amount: None),
 }
 
 
 @pytest.mark.parametrize("name", MUTANTS)
-def test_planted_fault_is_noticed(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Control: the same logs that pass on the real executor fail on each mutant."""
+def test_random_logs_detect_the_mutant(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     target, attribute, mutant = MUTANTS[name]
     monkeypatch.setattr(target, attribute, mutant)
     with pytest.raises(AssertionError):
@@ -113,7 +108,7 @@ def test_planted_fault_is_noticed(name: str, monkeypatch: pytest.MonkeyPatch) ->
 
 
 def check_logs(seeds: Iterable[int]) -> Counter[str]:
-    """Check one log per seed; returns how often each kind of result occurred."""
+    """Check one log per seed and count the results by kind."""
     seen: Counter[str] = Counter()
     for seed in seeds:
         seen += check_log(seed)

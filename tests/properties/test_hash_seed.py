@@ -9,12 +9,12 @@ import sys
 from tests.support.repository import ROOT
 
 PROGRAM = """
-from tests.support.execution import World
+from tests.support.execution import EngineHarness
 from tests.support.random_log import make_log
-world = World()
+harness = EngineHarness()
 for items in make_log(7):
-    world.execute_items(items)
-print(world.executor.commitment.digest.hex(), hash(world.executor.take_snapshot()))
+    harness.execute_items(items)
+print(harness.engine.commitment.digest.hex(), hash(harness.engine.take_snapshot()))
 """
 
 
@@ -28,7 +28,6 @@ def run(hash_seed: str) -> tuple[str, str]:
 
 
 def test_commitment_is_the_same_under_every_hash_seed() -> None:
-    """Three processes with three seeds agree; the control shows that the seeds took effect."""
     digests, controls = zip(*(run(seed) for seed in ("0", "1", "12345")), strict=True)
     assert len(set(digests)) == 1
     assert len(set(controls)) == 3

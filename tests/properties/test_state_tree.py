@@ -1,4 +1,4 @@
-"""The state tree over random writes: one content, one root; every key provable."""
+"""Roots and proofs of the state tree under random writes."""
 
 from __future__ import annotations
 
@@ -28,8 +28,9 @@ def apply_all(batches: list[dict[str, StateValue | None]]) -> tuple[StateTree, d
 
 @settings(max_examples=150, derandomize=True, deadline=None)
 @given(WRITES, st.randoms(use_true_random=False))
-def test_root_depends_on_the_content_alone(batches: list[dict[str, StateValue | None]], random: Random) -> None:
-    """Any history, one by one or at once, in any order, ends at the same root."""
+def test_root_is_independent_of_write_order_and_batching(
+    batches: list[dict[str, StateValue | None]], random: Random
+) -> None:
     tree, state = apply_all(batches)
     entries = list(state.items())
     random.shuffle(entries)
@@ -41,8 +42,7 @@ def test_root_depends_on_the_content_alone(batches: list[dict[str, StateValue | 
 
 @settings(max_examples=60, derandomize=True, deadline=None)
 @given(WRITES)
-def test_every_key_is_provable_present_or_absent(batches: list[dict[str, StateValue | None]]) -> None:
-    """Proofs give what the state holds, under the root."""
+def test_every_key_has_a_membership_or_absence_proof(batches: list[dict[str, StateValue | None]]) -> None:
     tree, state = apply_all(batches)
     for key in (f"kv/{number}" for number in range(0, 220, 7)):
         proof = prove(tree, key)
@@ -52,20 +52,21 @@ def test_every_key_is_provable_present_or_absent(batches: list[dict[str, StateVa
 
 @settings(max_examples=60, derandomize=True, deadline=None)
 @given(WRITES, st.integers(0, 219), st.integers(1, 2**64 - 1))
-def test_no_proof_shows_another_value(batches: list[dict[str, StateValue | None]], number: int, lie: int) -> None:
-    """Control: whatever is put into the bucket instead, the root is another."""
+def test_proof_with_a_forged_value_does_not_verify(
+    batches: list[dict[str, StateValue | None]], number: int, forged_value: int
+) -> None:
     tree, state = apply_all(batches)
     key = f"kv/{number}"
-    if state.get(key) == lie:
+    if state.get(key) == forged_value:
         return
     proof = prove(tree, key)
-    entries = dict(proof.entries) | {key: lie}
+    entries = dict(proof.entries) | {key: forged_value}
     forged = replace(proof, entries=tuple(sorted(entries.items())))
     assert try_root(forged, key) != tree.root
 
 
 def try_root(proof: TreeProof, key: str) -> Digest | None:
-    """Return the root, or None if the proof is refused."""
+    """Return the root, or None if the proof is rejected."""
     try:
         return proof.compute_root(key)
     except VerificationError:

@@ -1,4 +1,4 @@
-"""Arbitrary bundles on hostile states: nothing raises, and the reference agrees. # A4"""
+"""Arbitrary items never make execution raise, even on states with extreme or wrongly typed values."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from tests.support.execution import ALICE, ALPHA, BETA, BOB, GAMMA, GENESIS, Eng
 from tests.support.random_log import assert_equal_states
 
 U64 = 2**64 - 1
-STRANGE: dict[str, StateValue] = {
+EDGE_VALUES: dict[str, StateValue] = {
     f"nonce/{ALICE.hex()}": U64 - 1,
     f"nonce/{BOB.hex()}": b"nonce",
     "kv/a": U64,
@@ -38,27 +38,27 @@ RICH: dict[RollupId, dict[str, StateValue]] = {
     BETA: {"pool/ETH-USD/ETH": U64 - 10, "pool/ETH-USD/USD": 1, "pool/DOT-USD/DOT": 3, "pool/DOT-USD/USD": 2},
     GAMMA: {f"balance/ETH/{ALICE.hex()}": 5},
 }
-"""Every asset adds up to u64, the most that a genesis may give."""
+"""The supplies of USD and ETH are at the u64 limit."""
 HOSTILE = replace(
     GENESIS,
     rollups=tuple(
-        replace(rollup, state=tuple(sorted({**STRANGE, **RICH[rollup.id]}.items()))) for rollup in GENESIS.rollups
+        replace(rollup, state=tuple(sorted({**EDGE_VALUES, **RICH[rollup.id]}.items()))) for rollup in GENESIS.rollups
     ),
 )
-"""The same network with states at every bound and of the wrong type."""
+"""A genesis whose values are at their bounds or of an unexpected type."""
 
 SIGNERS = st.sampled_from((ALICE, BOB))
 AMOUNTS = st.sampled_from((0, 1, 2, 1_000, U64 - 1, U64))
-KEYS = st.sampled_from([*sorted({**STRANGE, **RICH[ALPHA], **RICH[BETA]}), "kv/c", "kv/", "outside"])
+KEYS = st.sampled_from([*sorted({**EDGE_VALUES, **RICH[ALPHA], **RICH[BETA]}), "kv/c", "kv/", "outside"])
 TEXTS = st.sampled_from(("USD", "ETH", "DOT", "", "é", "a" * 17, "kv/", "kv/a b")) | KEYS
 BLOBS = st.sampled_from((ALICE, BOB, b"", b"x" * 31, b"y" * 1_024))
 ASSETS = st.sampled_from(("USD", "ETH", "DOT"))
-FREE_KEYS = st.sampled_from(("kv/a", "kv/b", "kv/c"))
+KV_KEYS = st.sampled_from(("kv/a", "kv/b", "kv/c"))
 NAMES = st.sampled_from(("set", "delete", "add", "transfer", "swap", "add_liquidity", "explode"))
 
 
 def make_operations(leg: int) -> st.SearchStrategy[Operation]:
-    """Return operations of leg number `leg`: half of them with arguments of the right types."""
+    """Return a strategy for the operations of leg number `leg`, biased towards well-typed arguments."""
     amounts: st.SearchStrategy[int | OutputReference] = AMOUNTS
     if leg:
         amounts |= st.builds(
@@ -68,8 +68,8 @@ def make_operations(leg: int) -> st.SearchStrategy[Operation]:
         st.builds(Operation, st.just("transfer"), st.tuples(ASSETS, SIGNERS, amounts)),
         st.builds(Operation, st.just("swap"), st.tuples(ASSETS, ASSETS, amounts, AMOUNTS)),
         st.builds(Operation, st.just("add_liquidity"), st.tuples(ASSETS, ASSETS, amounts, amounts)),
-        st.builds(Operation, st.sampled_from(("set", "add")), st.tuples(FREE_KEYS, amounts)),
-        st.builds(Operation, st.just("set"), st.tuples(FREE_KEYS, BLOBS)),
+        st.builds(Operation, st.sampled_from(("set", "add")), st.tuples(KV_KEYS, amounts)),
+        st.builds(Operation, st.just("set"), st.tuples(KV_KEYS, BLOBS)),
     )
     arguments = st.lists(amounts | TEXTS | BLOBS, max_size=5).map(lambda found: tuple(found))
     return st.one_of(*plausible, *plausible, st.builds(Operation, NAMES, arguments))
@@ -94,7 +94,7 @@ ACCESS = (
 
 @st.composite
 def make_legs(draw: st.DrawFn) -> tuple[Leg, ...]:
-    """Draw 1..4 legs with anything that the codec lets through."""
+    """Draw one to four arbitrary legs that the codec accepts."""
     legs = []
     for index in range(draw(st.integers(1, 4))):
         operations = tuple(draw(st.lists(make_operations(index), max_size=2)))
@@ -106,30 +106,27 @@ def make_legs(draw: st.DrawFn) -> tuple[Leg, ...]:
 
 @settings(max_examples=80, derandomize=True, deadline=None)
 @given(st.lists(make_legs(), min_size=1, max_size=6))
-def test_arbitrary_bundles_never_raise_and_equal_the_reference(bundles: list[tuple[Leg, ...]]) -> None:
-    """Wrong types, bounds, references and states only ever give a reason."""
-    world, reference = EngineHarness(HOSTILE), ReferenceInterpreter(HOSTILE)
-    items = [world.check(world.make_bundle(*legs, channel=channel)) for channel, legs in enumerate(bundles)]
-    block = world.execute_items(items)
+def test_A4_arbitrary_bundles_never_raise_and_match_the_reference(bundles: list[tuple[Leg, ...]]) -> None:
+    harness, reference = EngineHarness(HOSTILE), ReferenceInterpreter(HOSTILE)
+    items = [harness.check(harness.make_bundle(*legs, channel=channel)) for channel, legs in enumerate(bundles)]
+    block = harness.execute_items(items)
     assert reference.apply(block.header, items) == block.results
-    assert_equal_states(world, reference)
+    assert_equal_states(harness, reference)
 
 
 @settings(max_examples=50, derandomize=True, deadline=None)
 @given(make_legs())
-def test_checked_item_keeps_bytes_that_encoding_again_would_give(legs: tuple[Leg, ...]) -> None:
-    """One value has one encoding, so the bytes that were read stand for it."""
-    world = EngineHarness(HOSTILE)
-    item, checked = world.check(world.make_bundle(*legs))
+def test_decoded_item_re_encodes_to_the_same_bytes(legs: tuple[Leg, ...]) -> None:
+    harness = EngineHarness(HOSTILE)
+    item, checked = harness.check(harness.make_bundle(*legs))
     assert isinstance(checked, SignedBundle)
     assert checked.item_bytes == item == SignedBundle(checked.bundle, checked.signatures).item_bytes
 
 
 @settings(max_examples=150, derandomize=True, deadline=None)
 @given(st.lists(st.binary(max_size=300), max_size=5))
-def test_arbitrary_bytes_are_inadmissible(items: list[bytes]) -> None:
-    """No bytes make the automaton raise, and each has its place."""
-    world = EngineHarness()
-    block = world.execute_items([(item, check_item(item, GENESIS.item_rules, verify_token)) for item in items])
+def test_A4_arbitrary_bytes_are_inadmissible(items: list[bytes]) -> None:
+    harness = EngineHarness()
+    block = harness.execute_items([(item, check_item(item, GENESIS.item_rules, verify_token)) for item in items])
     assert [result.index for result in block.results] == list(range(len(items)))
     assert block.outcomes == ()

@@ -1,4 +1,4 @@
-"""A small network for tests of execution: three rollups, eight funded accounts, four validators."""
+"""An execution engine harness on a genesis with three embedded rollups, eight accounts and four validators."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from sequencer.types.primitives import Address, Digest, Signature, StateValue
 from sequencer.types.signing import SignatureKind, compute_signing_bytes, encode_signers
 
 ALPHA, BETA, GAMMA = 1, 2, 3
-"""Rollups with the machines transfer, amm and key_value."""
+"""Rollups with the `transfer`, `amm` and `key_value` VMs."""
 BALANCE = 100_000
 RESERVE = 1_000_000
 FEE_BALANCE = 10**9
@@ -31,11 +31,11 @@ VALIDATORS = SIGNERS[8:12]
 ACCOUNTS: tuple[Address, ...] = tuple(signer.public_key for signer in SIGNERS[:8])
 ALICE, BOB, CAROL = ACCOUNTS[:3]
 UNFUNDED_ACCOUNT: Address = Ed25519Signer(bytes(32)).public_key
-"""Has balances on no rollup and no deposit."""
+"""Has neither assets nor a fee balance."""
 
 
-def make_genesis(accounts: Sequence[Address] = ACCOUNTS, name: str = "test", deposit: int = FEE_BALANCE) -> Genesis:
-    """Return the network; every account holds `BALANCE` of ETH and USD on alpha and beta."""
+def make_genesis(accounts: Sequence[Address] = ACCOUNTS, name: str = "test", fee_balance: int = FEE_BALANCE) -> Genesis:
+    """Return a genesis in which every account has `BALANCE` of ETH and USD on alpha and beta."""
     host = HostAddress("peer", "/ip4/127.0.0.1/tcp/1")
     balances: list[tuple[str, StateValue]] = [
         (f"balance/{asset}/{account.hex()}", BALANCE) for asset in ("ETH", "USD") for account in accounts
@@ -54,7 +54,7 @@ def make_genesis(accounts: Sequence[Address] = ACCOUNTS, name: str = "test", dep
             Rollup(BETA, "beta", "amm", RollupKind.EMBEDDED, tuple(sorted(balances + pool))),
             Rollup(GAMMA, "gamma", "key_value", RollupKind.EMBEDDED, ()),
         ),
-        fee_balances=tuple(sorted((account, deposit) for account in accounts)),
+        fee_balances=tuple(sorted((account, fee_balance) for account in accounts)),
         parameters=Parameters(),
     )
 
@@ -63,12 +63,12 @@ GENESIS = make_genesis()
 
 
 def sign_token(address: Address, message: bytes) -> Signature:
-    """Return a stand-in for a signature: cheap, and bound to key and message."""
+    """Return a fake signature, which is a hash of the address and message and much faster than Ed25519."""
     return hash_tagged(Tag.RANK, address, message) * 2
 
 
 def verify_token(public_key: bytes, message: bytes, signature: bytes) -> bool:
-    """Verify a stand-in."""
+    """Verify a fake signature from `sign_token`."""
     return signature == sign_token(public_key, message)
 
 
@@ -93,17 +93,15 @@ def make_leg(
     conditions: tuple[Condition, ...] = (),
     access: AccessSet | None = None,
 ) -> Leg:
-    """Return a leg."""
     return Leg(rollup, signer, conditions, operations, access)
 
 
 def transfer(to: Address, amount: int, asset: str = "USD") -> Operation:
-    """Return a transfer."""
     return Operation("transfer", (asset, to, amount))
 
 
 def get_message_id(bundle: Bundle, operation: int = 0) -> Digest:
-    """Return the id of the message that a `send` in the first leg, its arguments constants, puts into the outbox."""
+    """Return the id of the message from a `send` in the first leg. Its arguments must be constants."""
     leg = bundle.legs[0]
     destination, asset, to, amount = leg.operations[operation].arguments
     value = (leg.rollup, destination, asset, leg.signer, to, amount, bundle.id, 0, operation)
@@ -111,14 +109,13 @@ def get_message_id(bundle: Bundle, operation: int = 0) -> Digest:
 
 
 def set_key(key: str, value: int | bytes = 1) -> Operation:
-    """Return a set under kv/."""
     return Operation("set", (key, value))
 
 
 def sign_certificate(
     commitment: Commitment, signers: Sequence[int] = (0, 1, 2), genesis: Genesis = GENESIS
 ) -> CommitmentCertificate:
-    """Return the certificate that these validators sign, with real Ed25519 signatures."""
+    """Return a certificate with real Ed25519 signatures from these validators."""
     message = compute_signing_bytes(genesis.chain_id, 0, SignatureKind.COMMITMENT, commitment.height, commitment.digest)
     signatures = tuple(VALIDATORS[index].sign(message) for index in signers)
     return CommitmentCertificate(0, commitment.height, commitment.digest, encode_signers(signers), signatures)
@@ -126,7 +123,7 @@ def sign_certificate(
 
 @dataclass
 class EngineHarness:
-    """An executor with the blocks it executed, and the next sequence of each payer."""
+    """Drives an engine without consensus, records its blocks and assigns sequence numbers."""
 
     genesis: Genesis = GENESIS
     engine: ExecutionEngine = field(init=False)
@@ -146,14 +143,14 @@ class EngineHarness:
         valid_until: int = 2**40,
         deps: tuple[Digest, ...] = (),
     ) -> Bundle:
-        """Return a bundle, by default with the payer's next sequence, which is then used."""
+        """Return a bundle. Unless `sequence` is given, it takes the payer's next sequence number."""
         if sequence is None:
             sequence = self.sequences.get((payer, channel), 0)
             self.sequences[payer, channel] = sequence + 1
         return Bundle(self.genesis.chain_id, payer, channel, sequence, valid_from, valid_until, 0, deps, legs)
 
     def check(self, bundle: Bundle) -> tuple[bytes, CheckedItem]:
-        """Return the bundle's item with what the stateless checks make of it."""
+        """Sign the bundle and return its bytes with the result of the stateless checks."""
         message = bundle.signing_bytes
         signed = SignedBundle(bundle, tuple(sign_token(signer, message) for signer in bundle.signers))
         return signed.item_bytes, check_item(signed.item_bytes, self.genesis.item_rules, verify_token)
@@ -163,38 +160,35 @@ class EngineHarness:
         return self.execute_items([self.check(bundle) for bundle in bundles], step_ms=step_ms)
 
     def execute_items(
-        self, items: Sequence[tuple[bytes, CheckedItem]], slice_size: int = 256, step_ms: int = 40
+        self, items: Sequence[tuple[bytes, CheckedItem]], step_work: int = 256, step_ms: int = 40
     ) -> ExecutedBlock:
         """Execute one block of checked items."""
         self.engine.begin(make_child(self.engine.header, step_ms), items)
-        while not self.engine.step(slice_size):
+        while not self.engine.step(step_work):
             pass
         self.blocks.append(self.engine.finish())
         return self.blocks[-1]
 
     def get(self, rollup: int, key: str) -> StateValue | None:
-        """Return what a key holds now."""
         return self.engine.get_state_value(rollup, key)
 
     def get_balance(self, rollup: int, account: Address, asset: str = "USD") -> StateValue | None:
-        """Return an account's balance now."""
         return self.get(rollup, f"balance/{asset}/{account.hex()}")
 
     def get_commitments(self, height: int) -> tuple[Commitment, ...]:
-        """Return the commitments from `height` to the newest."""
+        """Return the commitments from `height` onwards."""
         return tuple(block.commitment for block in self.blocks if block.header.height >= height)
 
     def execute_empty(self, count: int) -> None:
-        """Execute so many empty blocks."""
         for _ in range(count):
             self.execute()
 
 
-def get_reason(world: EngineHarness, *legs: Leg) -> str:
-    """Execute one bundle of ALICE's alone and return its reason; empty means that it committed."""
-    return world.execute(world.make_bundle(*legs)).results[0].reason
+def get_reason(harness: EngineHarness, *legs: Leg) -> str:
+    """Execute a block with one bundle and return its abort reason, which is empty if it committed."""
+    return harness.execute(harness.make_bundle(*legs)).results[0].reason
 
 
 def get_root(block: ExecutedBlock, namespace: int) -> Digest:
     """Return a namespace's state root after a block."""
-    return next(row.state_root for row in block.exec_entries if row.namespace == namespace)
+    return next(entry.state_root for entry in block.exec_entries if entry.namespace == namespace)

@@ -1,6 +1,6 @@
-"""A chain with native and split rollups whose certificates the test writes itself: no executors, no network.
+"""An engine harness whose genesis adds two external rollups to that of `tests.support.execution`.
 
-The small network of `tests.support.execution` with a fourth rollup that three executors run.
+No executors run. Tests write the attestations themselves, and the harness wraps them in certificates.
 """
 
 from __future__ import annotations
@@ -11,11 +11,13 @@ from dataclasses import dataclass, replace
 from sequencer.crypto.signatures import Ed25519Signer, Verifier, verify_ed25519
 from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.vm.builtin.transfer import make_balance_key
 from sequencer.types.attestation import (
     Attestation,
     ExecutorCertificate,
     ExecutorVote,
     LegOutput,
+    RootAttestation,
     Verdict,
     VerdictAttestation,
     compute_assumption,
@@ -29,12 +31,22 @@ from sequencer.types.genesis import Genesis, GenesisExecutor, Rollup, RollupKind
 from sequencer.types.item import CheckedItem, SignedBundle, check_item
 from sequencer.types.outcome import Status
 from sequencer.types.primitives import Address, Digest
-from tests.support.execution import ALICE, GENESIS, EngineHarness, make_leg, sign_token, verify_token
+from tests.support.execution import (
+    ALICE,
+    BOB,
+    GENESIS,
+    EngineHarness,
+    get_message_id,
+    make_leg,
+    sign_token,
+    transfer,
+    verify_token,
+)
 
 DELTA, EPSILON = 4, 5
-"""Split rollups with the machine transfer; delta has three executors, epsilon one."""
+"""External rollups with the `transfer` VM."""
 EXECUTOR_SIGNERS = tuple(Ed25519Signer(bytes([number]) * 32) for number in range(50, 54))
-"""Three of delta, then the one of epsilon."""
+"""The three executors of delta, followed by the single executor of epsilon."""
 _EXECUTORS = tuple(GenesisExecutor(f"executor-{i}", signer.public_key) for i, signer in enumerate(EXECUTOR_SIGNERS))
 EXTERNAL_GENESIS = replace(
     GENESIS,
@@ -46,45 +58,43 @@ EXTERNAL_GENESIS = replace(
 )
 
 
-def sign_attestation(statement: Attestation, signers: Sequence[int] = (0, 1)) -> ExecutorCertificate:
-    """Return delta's certificate of a statement."""
-    message = compute_attestation_signing_bytes(EXTERNAL_GENESIS.chain_id, statement)
-    return make_executor_certificate(ExecutorVote(statement, i, EXECUTOR_SIGNERS[i].sign(message)) for i in signers)
+def sign_attestation(attestation: Attestation, signers: Sequence[int] = (0, 1)) -> ExecutorCertificate:
+    """Return a certificate with real signatures from these executors of delta."""
+    message = compute_attestation_signing_bytes(EXTERNAL_GENESIS.chain_id, attestation)
+    return make_executor_certificate(ExecutorVote(attestation, i, EXECUTOR_SIGNERS[i].sign(message)) for i in signers)
 
 
 def check(item: bytes, verifier: Verifier = verify_ed25519) -> CheckedItem:
-    """Apply the stateless checks of the split network."""
+    """Apply the stateless checks under `EXTERNAL_GENESIS`."""
     return check_item(item, EXTERNAL_GENESIS.item_rules, verifier)
 
 
 def check_legs(*legs: Leg, decide_within: int = 0) -> CheckedItem:
-    """Apply the stateless checks to a bundle of ALICE's with these legs."""
+    """Apply the stateless checks to a bundle with these legs."""
     bundle = Bundle(EXTERNAL_GENESIS.chain_id, ALICE, 0, 0, 0, 9, decide_within, (), legs)
     signatures = tuple(sign_token(signer, bundle.signing_bytes) for signer in bundle.signers)
     return check(SignedBundle(bundle, signatures).item_bytes, verify_token)
 
 
 def burn(amount: int | OutputReference, asset: str = "USD") -> Operation:
-    """Return a burn."""
     return Operation("burn", (asset, amount))
 
 
 def mint(amount: int | OutputReference, asset: str = "USD") -> Operation:
-    """Return a mint to ALICE."""
     return Operation("mint", (asset, ALICE, amount))
 
 
 EMPTY_ASSUMPTION = compute_assumption((), ())
-"""What a verdict rests on that rests on nothing."""
+"""The assumption of a verdict with no ancestors and no inputs from other rollups."""
 DECIDE_WITHIN = 10
-"""Heights that the bundles here grant, unless said otherwise."""
+"""The default deadline of a bundle on an external rollup, in heights."""
 
 Item = Bundle | Attestation | MessageDelivery
 
 
-def certify(statement: Attestation) -> ExecutorCertificate:
-    """Return a certificate as the stateless checks let it pass; they are not what is tested here."""
-    return ExecutorCertificate(statement, (0, 1), (bytes(64), bytes(64)))
+def certify(attestation: Attestation) -> ExecutorCertificate:
+    """Return a certificate with dummy signatures, for tests that bypass the stateless checks."""
+    return ExecutorCertificate(attestation, (0, 1), (bytes(64), bytes(64)))
 
 
 def declare(*, read: Iterable[str] = (), write: Iterable[str] = ()) -> AccessSet:
@@ -95,7 +105,7 @@ def declare(*, read: Iterable[str] = (), write: Iterable[str] = ()) -> AccessSet
 def write_leg(
     rollup: int, *keys: str, value: int = 1, signer: Address = ALICE, read: Iterable[str] = (), add: bool = False
 ) -> Leg:
-    """Return a leg that declares and writes these keys below kv/, and reads others."""
+    """Return a leg that writes `keys` under `kv/` and also declares the keys in `read`."""
     names = [f"kv/{key}" for key in keys]
     operations = [Operation("add" if add else "set", (name, value)) for name in names]
     access = declare(read=[f"kv/{key}" for key in read], write=names)
@@ -104,10 +114,11 @@ def write_leg(
 
 @dataclass
 class ExternalHarness(EngineHarness):
-    """Executes items; what is undecided is certified by hand."""
+    """Executes bundles, attestations and deliveries without the stateless checks."""
 
     genesis: Genesis = EXTERNAL_GENESIS
     runs: frozenset[int] = frozenset()
+    """The external rollups that this node executes."""
 
     def __post_init__(self) -> None:
         self.engine = ExecutionEngine(self.genesis, self.runs)
@@ -120,17 +131,17 @@ class ExternalHarness(EngineHarness):
         channel: int = 0,
         deps: tuple[Digest, ...] = (),
     ) -> Bundle:
-        """Return a bundle with the payer's next sequence; `within` is `WITHIN` iff a leg is split."""
+        """Return a bundle with the payer's next sequence number and a deadline of `within` heights."""
         is_external = any(leg.rollup in (DELTA, EPSILON) for leg in legs)
         bundle = self.make_bundle(*legs, payer=payer, channel=channel, deps=deps)
         return replace(bundle, decide_within=(DECIDE_WITHIN if is_external else 0) if within is None else within)
 
     def run(self, *items: Item) -> ExecutedBlock:
-        """Execute one block of bundles, certified statements and deliveries."""
+        """Execute one block."""
         return self.execute_items([self.make_item(item) for item in items])
 
     def make_item(self, item: Item) -> tuple[bytes, CheckedItem]:
-        """Return an item as ordering hands it over."""
+        """Return the item's bytes and decoded form, as the engine receives them."""
         if isinstance(item, Bundle):
             signed = SignedBundle(item, tuple(sign_token(signer, item.signing_bytes) for signer in item.signers))
             return signed.item_bytes, signed
@@ -146,17 +157,17 @@ class ExternalHarness(EngineHarness):
         return self.blocks[-1]
 
     def get_pending(self, bundle: Bundle) -> PendingRecord:
-        """Return what the table says of an undecided bundle."""
+        """Return the record of a bundle that must be undecided."""
         pending = self.engine.get_pending(bundle.id)
         assert pending is not None
         return pending
 
     def get_reasons(self) -> list[str]:
-        """Return the reasons of the newest block's decisions, COMMIT for none, in order of decision."""
+        """Return the abort reason, or COMMIT, of each decision in the latest block."""
         return [decision.reason or "COMMIT" for decision in self.blocks[-1].decisions]
 
     def restart(self) -> None:
-        """Go on from a snapshot of the newest block."""
+        """Replace the engine with one restored from its snapshot."""
         snapshot = self.engine.take_snapshot()
         self.engine = ExecutionEngine.restore(self.genesis, snapshot, self.engine.header, self.runs)
         assert self.engine.take_snapshot() == snapshot
@@ -166,7 +177,7 @@ Link = tuple[Digest, Status, Digest]
 
 
 def link(bundle: Bundle, status: Status = Status.COMMIT, assumption: Digest = EMPTY_ASSUMPTION) -> Link:
-    """Return what stands for an ancestor in an assumption."""
+    """Return the outcome that a verdict assumes for an ancestor."""
     return (bundle.id, status, assumption)
 
 
@@ -177,7 +188,7 @@ def yes_verdict(
     inputs: Sequence[LegOutput] = (),
     outputs: tuple[LegOutput, ...] = (),
 ) -> VerdictAttestation:
-    """Return the verdict YES under this assumption."""
+    """Return a YES that assumes the ancestor outcomes `links` and the cross-rollup values `inputs`."""
     assumption = compute_assumption(links, inputs)
     return VerdictAttestation(rollup, bundle.id, Verdict.YES, "", outputs, assumption)
 
@@ -185,5 +196,49 @@ def yes_verdict(
 def no_verdict(
     bundle: Bundle, rollup: int = DELTA, links: Sequence[Link] = (), reason: str = "TOO_LOW@legs[0].conditions[0]"
 ) -> VerdictAttestation:
-    """Return the verdict NO under this assumption."""
+    """Return a NO that assumes the ancestor outcomes `links`."""
     return VerdictAttestation(rollup, bundle.id, Verdict.NO, reason, (), compute_assumption(links, ()))
+
+
+class NodePair:
+    """An executor of delta and a validator that process the same log."""
+
+    def __init__(self) -> None:
+        self.executor, self.validator = ExternalHarness(runs=frozenset({DELTA})), ExternalHarness()
+
+    def run(self, *items: Item) -> None:
+        """Execute a block on both nodes and assert that their results are equal."""
+        assert self.executor.run(*items) == self.validator.run(*items)
+
+    def bundle(self, destination: int, source: int) -> Bundle:
+        """Return a bundle that sends 5 USD from Alice to Bob."""
+        bundle = self.executor.bundle(make_leg(source, Operation("send", (destination, "USD", BOB, 5))))
+        self.validator.sequences = dict(self.executor.sequences)
+        return bundle
+
+    def get_results(self) -> list[str]:
+        """Return the reason, or else the status, of each item in the latest block."""
+        return [result.reason or result.status.name for result in self.validator.blocks[-1].results]
+
+    def attest_roots(self) -> RootAttestation:
+        """Return the attestation of delta's roots at the latest height."""
+        entry = self.executor.engine.get_local_entry(DELTA)
+        assert entry is not None
+        height = self.executor.engine.height
+        return RootAttestation(
+            DELTA, height, entry.resolved_height, entry.state_root, entry.receipt_root, entry.outbox_root
+        )
+
+    def prove(self, source: int, bundle: Bundle) -> MessageDelivery:
+        """Return the delivery of the bundle's message, as built by the executor."""
+        delivery = self.executor.engine.outboxes.prove_message(source, get_message_id(bundle))
+        assert delivery is not None
+        return delivery
+
+
+def make_blocker(pair: NodePair) -> Bundle:
+    """Return a bundle that waits for delta and writes Bob's balance there."""
+    access = declare(write=[make_balance_key("USD", ALICE), make_balance_key("USD", BOB)])
+    blocker = pair.executor.bundle(make_leg(DELTA, transfer(BOB, 1), access=access))
+    pair.validator.sequences = dict(pair.executor.sequences)
+    return blocker

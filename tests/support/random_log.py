@@ -1,4 +1,4 @@
-"""Run one random log through executor and reference, and assert all that must hold after each block."""
+"""Differential testing of the engine against the independent reference interpreter on random logs."""
 
 from __future__ import annotations
 
@@ -32,22 +32,22 @@ def make_log(seed: int, genesis: Genesis = GENESIS, mix: Mix | None = None) -> l
 
 
 def check_log(seed: int) -> Counter[str]:
-    """Execute a random log in random slices; returns how often each kind of result occurred."""
-    world, reference, random = EngineHarness(), ReferenceInterpreter(GENESIS), Random(seed)
+    """Execute a random log, check all invariants after each block and count the results by kind."""
+    harness, reference, random = EngineHarness(), ReferenceInterpreter(GENESIS), Random(seed)
     seen: Counter[str] = Counter()
     for items in make_log(seed):
-        block = world.execute_items(items, slice_size=random.randint(1, 6))
+        block = harness.execute_items(items, step_work=random.randint(1, 6))
         assert reference.apply(block.header, items) == block.results, f"results differ from the reference, seed {seed}"
-        assert_equal_states(world, reference)
-        assert_all_or_nothing(world, block, items)
-        assert_conserved(world)
+        assert_equal_states(harness, reference)
+        assert_all_or_nothing(harness, block, items)
+        assert_conserved(harness)
         seen.update(result.reason.split("@")[0].split(":")[-1] or "COMMIT" for result in block.results)
     return seen
 
 
-def assert_equal_states(world: EngineHarness, reference: ReferenceInterpreter) -> None:
-    """Every key of every rollup, every deposit and sequence."""
-    snapshot = {row.namespace: get_state(world, row.namespace) for row in world.blocks[-1].exec_entries}
+def assert_equal_states(harness: EngineHarness, reference: ReferenceInterpreter) -> None:
+    """Assert that the engine and the reference have the same rollup states and system state."""
+    snapshot = {entry.namespace: get_state(harness, entry.namespace) for entry in harness.blocks[-1].exec_entries}
     for rollup, state in reference.states.items():
         assert snapshot[rollup] == state, f"state of rollup {rollup} differs from the reference"
     system = {f"deposit/{payer.hex()}": amount for payer, amount in reference.fee_balances.items()}
@@ -56,30 +56,29 @@ def assert_equal_states(world: EngineHarness, reference: ReferenceInterpreter) -
     assert snapshot[0] == {key: amount for key, amount in system.items() if amount}, "the system state differs"
 
 
-def get_state(world: EngineHarness, namespace: int) -> dict[str, object]:
-    """Return a namespace's whole state, read through the tree that the commitment covers."""
-    return dict(world.engine._history.latest.get_state(namespace).get_entries())
+def get_state(harness: EngineHarness, namespace: int) -> dict[str, object]:
+    return dict(harness.engine.get_state(namespace).get_entries())
 
 
-def assert_all_or_nothing(world: EngineHarness, block: ExecutedBlock, items: Items) -> None:
-    """A bundle's marker stands on all its rollups iff it committed, and on none otherwise. # A8"""
+def assert_all_or_nothing(harness: EngineHarness, block: ExecutedBlock, items: Items) -> None:
+    """Assert that a bundle's marker key is on all its rollups if it committed, and on none otherwise (A8)."""
     for result, (_, checked) in zip(block.results, items, strict=True):
         if isinstance(checked, SignedBundle) and result.status is not Status.INADMISSIBLE:
-            markers = get_markers(world, checked.bundle)
+            markers = get_markers(harness, checked.bundle)
             assert markers == {1 if result.status is Status.COMMIT else None}, f"partial effect of {result}"
 
 
-def get_markers(world: EngineHarness, bundle: Bundle) -> set[object]:
-    """Return what the bundle's marker key holds on the rollups it touches."""
-    return {world.get(rollup, make_marker_key(bundle)) for rollup in bundle.rollups}
+def get_markers(harness: EngineHarness, bundle: Bundle) -> set[object]:
+    """Return the distinct values of the bundle's marker key across its rollups."""
+    return {harness.get(rollup, make_marker_key(bundle)) for rollup in bundle.rollups}
 
 
-def assert_conserved(world: EngineHarness) -> None:
-    """Every asset on every rollup, and deposits with what was burned, sum to what the genesis gave. # A17"""
+def assert_conserved(harness: EngineHarness) -> None:
+    """Assert that each rollup's assets, and fee balances plus burned fees, equal their genesis totals (A17)."""
     for rollup in GENESIS.rollups:
-        assert sum_assets(get_state(world, rollup.id)) == sum_assets(dict(rollup.state)), "an asset was made or lost"
-    total = sum(int(str(value)) for key, value in get_state(world, 0).items() if not key.startswith("sequence/"))
-    assert total == sum(amount for _, amount in GENESIS.fee_balances), "deposits and burned fees do not add up"
+        assert sum_assets(get_state(harness, rollup.id)) == sum_assets(dict(rollup.state)), "an asset's supply changed"
+    total = sum(int(str(value)) for key, value in get_state(harness, 0).items() if not key.startswith("sequence/"))
+    assert total == sum(amount for _, amount in GENESIS.fee_balances), "fee balances and burned fees do not add up"
 
 
 def sum_assets(state: dict[str, object]) -> Counter[str]:

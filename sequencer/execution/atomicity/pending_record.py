@@ -1,7 +1,8 @@
-"""Describe an item that waits: where it stands, what it rests on, and what has been certified of it. # A8 A9
+"""Immutable records of unresolved items, as hashed into `pending_root` and stored in snapshots (A8, A9).
 
-Such descriptions are immutable and a function of the log, so they stand under the pending root, are
-what a snapshot carries, and are all that a node needs to go on deciding.
+An item is unresolved while it or any of its ancestors, the earlier items with conflicting keys, is undecided. Records
+depend only on the log, so all nodes have the same ones, and they suffice to rebuild the pending table. An assumption is
+a hash of the ancestor outcomes and cross-rollup inputs that an executor's verdict relies on.
 """
 
 from __future__ import annotations
@@ -32,20 +33,20 @@ from sequencer.types.parameters import MAX_ITEM_BYTES, MAX_LEGS
 from sequencer.types.primitives import Digest, Height, RollupId
 
 MAX_CERTIFICATES_PER_PARTICIPANT = 8
-"""Certificates with different assumptions that are kept of one rollup's verdict on one bundle."""
+"""The number of verdicts stored per bundle and rollup while the final assumption is unknown."""
 
-_HEAD = encode((None,) * 7)[:1]
-"""How the encoding begins that an entry's digest is over: with the head of its array."""
+_ARRAY_HEADER = encode((None,) * 7)[:1]
+"""The msgpack header of the seven-element array that `PendingRecord.digest` hashes."""
 
 
 class Ancestor(NamedTuple):
-    """An item that another rests on, on one rollup. # A9"""
+    """A direct ancestor of an item on one rollup."""
 
     id: Digest
     status: Status | None
-    """None while it is not settled there: then it stands in the pending table itself."""
+    """None while the ancestor is unresolved, in which case it has a record of its own."""
     assumption: Digest | None
-    """What it rested on itself, on the same rollup; None with the status; zero on a native rollup."""
+    """The ancestor's own assumption. It is None while unresolved, and the zero digest on an embedded rollup."""
 
     def validate(self) -> None:
         if self.status not in (None, Status.COMMIT, Status.ABORT):
@@ -55,15 +56,15 @@ class Ancestor(NamedTuple):
 
 
 class ParticipantRecord(WireStruct, frozen=True, dict=True):
-    """An item on one of the rollups that it touches."""
+    """An item's dependencies and certified verdicts on one rollup."""
 
     rollup: RollupId
     horizon: Height
-    """Latest deadline of the item and all that it rests on here."""
+    """The latest deadline among the item and its ancestors."""
     ancestors: Annotated[tuple[Ancestor, ...], Meta(max_length=MAX_ARRAY_LENGTH)]
-    """Direct ones, in log order."""
+    """In log order."""
     known_height: Height | None
-    """Since when everything that a split rollup's verdict rests on is known. # A13"""
+    """The height at which an external rollup's final assumption became known, which starts its grace period (A13)."""
     certificate_fields: Annotated[tuple[tuple[Any, ...], ...], Meta(max_length=MAX_CERTIFICATES_PER_PARTICIPANT + 1)]
     """The encoded form of `certificates`, which omits their tags."""
 
@@ -79,48 +80,48 @@ class ParticipantRecord(WireStruct, frozen=True, dict=True):
 
 
 class PendingRecord(WireStruct, frozen=True, dict=True):
-    """An undecided item, or an aborted one on which others rest that are not settled."""
+    """An undecided item, or an aborted one that still has unresolved ancestors."""
 
     bundle: Bundle | None
     message: CrossRollupMessage | None
-    """A delivery's; exactly one of the two is set."""
+    """Set instead of `bundle` for a message delivery."""
     height: Height
     index: U32
-    """Place among the items of its block."""
+    """The item's index within its block."""
     time_ms: U64
-    """Time of its block. # A10"""
+    """The timestamp of its block (A10)."""
     deadline: Height
-    """It is decided at the end of this block at the latest."""
+    """The height by whose end the item will be decided."""
     status: Status
-    """PENDING, or ABORT."""
+    """PENDING or ABORT."""
     participants: Annotated[tuple[ParticipantRecord, ...], Meta(min_length=1, max_length=MAX_LEGS)]
-    """Ascending by rollup."""
+    """Sorted by rollup."""
 
     @property
     def id(self) -> Digest:
-        """Of the bundle or message."""
+        """The id of the bundle or message."""
         if self.bundle is not None:
             return self.bundle.id
-        assert self.message is not None  # one of the two is set
+        assert self.message is not None
         return self.message.id
 
     @property
     def position(self) -> tuple[Height, int]:
-        """Place in the log."""
+        """The sort key for log order."""
         return (self.height, self.index)
 
     def is_undecided_on(self, rollup: RollupId) -> bool:
-        """Tell whether the item touches the rollup and has no outcome yet."""
-        return self.status is Status.PENDING and any(place.rollup == rollup for place in self.participants)
+        """Return whether the item is undecided and touches the rollup."""
+        return self.status is Status.PENDING and any(each.rollup == rollup for each in self.participants)
 
     @property
     def leaf_deadline(self) -> Height:
-        """The deadline under the pending root: 0 tells that it is decided and only others rest on it."""
+        """The deadline in the `pending_root` leaf, where 0 marks an item that has already aborted."""
         return self.deadline if self.status is Status.PENDING else 0
 
     @cached_property
     def digest(self) -> Digest:
-        """H(PENDING ‖ entry with a bundle's id in place of the bundle): what the pending root holds of it."""
+        """The hash of the record, with a bundle represented by its id."""
         body = self.id if self.message is None else self.message
         fields = (self.height, self.index, self.time_ms, self.deadline, self.status, self.participants)
         return hash_tagged(Tag.PENDING, encode((body, *fields)))
@@ -132,7 +133,7 @@ class PendingRecord(WireStruct, frozen=True, dict=True):
 
 
 class PendingLeaf(NamedTuple):
-    """What the pending root holds of an entry."""
+    """One leaf of `pending_root`."""
 
     id: Digest
     leaf_deadline: Height
@@ -140,17 +141,17 @@ class PendingLeaf(NamedTuple):
 
 
 def read_pending_leaf(stream: ValueStream) -> PendingLeaf:
-    """Return the leaf of the entry that comes next; its places may be many, and are only hashed."""
+    """Compute the leaf of the next record in an untrusted snapshot, hashing its participants without decoding."""
     stream.enter_array(8)
     bundle, message = stream.read(MAX_ITEM_BYTES), stream.read(MAX_ITEM_BYTES)
     if (bundle is None) == (message is None):
-        raise DecodeError("pending.message", "must be there iff there is no bundle")
+        raise DecodeError("pending.message", "must be present if and only if there is no bundle")
     item = convert(message, CrossRollupMessage, "message") if bundle is None else convert(bundle, Bundle, "bundle")
     fields = [stream.read_raw(MAX_SCALAR_BYTES) for _ in range(5)]
     deadline, status = decode(fields[3], Height, "pending.deadline"), decode(fields[4], Status, "pending.status")
     _check_status(status, "pending.status")
     body = encode(item.id if message is None else message)
-    digest = hash_tagged(Tag.PENDING, _HEAD, body, *fields, stream.read_raw(U32_MAX))
+    digest = hash_tagged(Tag.PENDING, _ARRAY_HEADER, body, *fields, stream.read_raw(U32_MAX))
     return PendingLeaf(item.id, deadline if status is Status.PENDING else 0, digest)
 
 

@@ -26,10 +26,12 @@ HELD_KEY = "held"
 
 
 def make_sequence_key(payer: Address, channel: int) -> str:
+    """Return the key of a channel's next sequence number."""
     return f"sequence/{payer.hex()}/{channel}"
 
 
 def make_fee_balance_key(payer: Address) -> str:
+    """Return the key of the balance from which a payer's fees are taken."""
     return f"deposit/{payer.hex()}"
 
 
@@ -126,6 +128,7 @@ def set_suspension(system: Journal, rollup: RollupId, height: Height) -> None:
 
 
 def make_suspended_key(rollup: RollupId) -> str:
+    """Return the key of a rollup's suspension height."""
     return f"suspended/{rollup}"
 
 
@@ -135,10 +138,12 @@ def get_certified_height(system: Journal, rollup: RollupId) -> Height:
 
 
 def set_certified_height(system: Journal, rollup: RollupId, height: Height) -> None:
+    """Record the height of an accepted root certificate."""
     system.set(make_certified_key(rollup), height)
 
 
 def make_certified_key(rollup: RollupId) -> str:
+    """Return the key of a rollup's latest certified height."""
     return f"certified/{rollup}"
 
 

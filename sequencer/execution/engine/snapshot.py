@@ -1,13 +1,11 @@
-"""Write the executor's whole state as bytes, and believe such bytes only as far as they hash. # R1
+"""The snapshot format from which the engine resumes after a restart or state sync (R1).
 
-A snapshot holds the digest of its newest commitment, the newest 1,024 commitments with their outcomes
-(deps look back so far), every namespace's row with the entries of those that all nodes execute, and what is
-undecided. What is read must be a linked chain up to that digest, each outcome root must come out of its
-outcomes, the last exec root out of the rows and entries, and the last pending root out of what is
-undecided: then nothing in it was changed.
+A snapshot contains the latest 1,024 commitments with their outcomes, the roots of every namespace, the states of the
+system and the embedded rollups, and the unresolved items. `read_snapshot` checks all of these against the commitments.
+A snapshot from a peer must first pass `verify_snapshot`, which ties it to a certified commitment.
 
-The states of split rollups that the node itself executes come last: no root of the log covers them, so they
-are believed only by the node that wrote them.
+An executor's snapshot also contains the state of its external rollup. No commitment covers that state, so only the node
+that wrote it may use it.
 """
 
 from __future__ import annotations
@@ -76,28 +74,28 @@ class _WireSnapshot(WireStruct, frozen=True, tag=SNAPSHOT_FORMAT, tag_field="for
 
 @dataclass(frozen=True, slots=True)
 class NamespaceSnapshot:
-    """One namespace: its row under the exec root, and its whole state."""
+    """A namespace's entry under `exec_root` and its full state."""
 
     entry: ExecutionEntry
     state: StateTree | None
-    """None for a split rollup, whose row may be older than what is settled."""
+    """None for an external rollup, whose certified roots can lag behind its state."""
 
 
 @dataclass(frozen=True, slots=True)
 class EngineSnapshot:
-    """What an executor continues from."""
+    """Everything that the engine needs to continue after a block."""
 
     decided: tuple[DecidedHeight, ...]
-    """The newest heights, consecutive, at most 1,024."""
+    """The recent heights whose outcomes can still satisfy dependencies, oldest first (A16)."""
     namespaces: tuple[NamespaceSnapshot, ...]
-    """Ascending by namespace."""
+    """Sorted by namespace."""
     pending: tuple[PendingRecord, ...] = ()
     """In log order."""
     external_states: tuple[tuple[RollupId, StateTree], ...] = ()
-    """Of split rollups that the writing node executes, ascending."""
+    """The states of the external rollups that the writing node executes, sorted by rollup."""
 
     def to_bytes(self) -> bytes:
-        """Return the canonical bytes; entries are in the order of their tree."""
+        """Return the canonical encoding, with state entries in tree order."""
         wire = _WireSnapshot(
             self.decided[-1].commitment.digest,
             tuple(_WireHeight(height.commitment, split_chunks(height.outcomes)) for height in self.decided),
@@ -109,7 +107,7 @@ class EngineSnapshot:
 
     @classmethod
     def from_bytes(cls, data: bytes) -> EngineSnapshot:
-        """Read a snapshot, computing every root anew; raises `DecodeError` naming the field."""
+        """Decode a snapshot and rebuild its state trees, or raise `DecodeError`."""
         wire = decode(data, _WireSnapshot, "snapshot")
         if wire.decided[-1].commitment.digest != wire.commitment_digest:
             raise DecodeError("snapshot.commitment_digest", "does not match the newest commitment")
@@ -128,7 +126,7 @@ class EngineSnapshot:
 
 
 def read_snapshot(data: bytes, header: BlockHeader, genesis: Genesis) -> EngineSnapshot:
-    """Read the state after `header`; raises `StoreError` if the bytes do not hash to what they claim."""
+    """Decode the snapshot taken after `header`. Raise `StoreError` if it is corrupt or belongs to another block."""
     try:
         snapshot = EngineSnapshot.from_bytes(data)
     except DecodeError as error:
@@ -143,27 +141,23 @@ def _find_problem(snapshot: EngineSnapshot, header: BlockHeader, genesis: Genesi
     commitments = [decided.commitment for decided in snapshot.decided]
     newest = commitments[-1]
     if (newest.chain_id, newest.height, newest.block_digest) != (genesis.chain_id, header.height, header.digest):
-        return "is of another block"
+        return "commitment: belongs to another block or network"
     if len(commitments) != min(header.height + 1, DEPENDENCY_HEIGHTS):
-        return f"holds {len(commitments)} commitments"
+        return f"decided: {len(commitments)} is the wrong number of heights"
     if any(child.parent != parent.digest for parent, child in pairwise(commitments)):
-        return "has a gap between its commitments"
+        return "decided: the commitments do not form a chain"
     if any(compute_outcome_root(decided.outcomes) != decided.commitment.outcome_root for decided in snapshot.decided):
-        return "has outcomes that are not under their root"
+        return "decided: the outcomes do not match outcome_root"
     if compute_exec_root([namespace.entry for namespace in snapshot.namespaces]) != newest.exec_root:
-        return "has a state that is not under its root"
+        return "namespaces: the states do not match exec_root"
     if compute_pending_root(snapshot.pending) != newest.pending_root:
-        return "has open bundles that are not under their root"
+        return "pending: the items do not match pending_root"
     if any(earlier.position >= later.position for earlier, later in pairwise(snapshot.pending)):
-        return "has open bundles that are not in log order"
-    if _list_bare(snapshot) != [rollup.id for rollup in genesis.rollups if rollup.kind is RollupKind.EXTERNAL]:
-        return "has not the state of every native rollup, and of these alone"
+        return "pending.position: the items are not in log order"
+    without_state = [namespace.entry.namespace for namespace in snapshot.namespaces if namespace.state is None]
+    if without_state != [rollup.id for rollup in genesis.rollups if rollup.kind is RollupKind.EXTERNAL]:
+        return "namespaces.state: must be omitted for exactly the external rollups"
     return None
-
-
-def _list_bare(snapshot: EngineSnapshot) -> list[RollupId]:
-    """Return the namespaces that come without their state."""
-    return [namespace.entry.namespace for namespace in snapshot.namespaces if namespace.state is None]
 
 
 def _dump_namespace(namespace: NamespaceSnapshot) -> _WireNamespace:
@@ -190,5 +184,5 @@ def _load_namespace(wire: _WireNamespace, path: str) -> NamespaceSnapshot:
 def _load_state(chunks: _StateEntries, path: str) -> StateTree:
     entries = join_chunks(chunks)
     if len(dict(entries)) != len(entries):
-        raise DecodeError(path, "must name each key once")
+        raise DecodeError(path, "contains a duplicate key")
     return build_tree(entries)

@@ -1,10 +1,10 @@
-"""Hold a stranger's snapshot to the certified commitment before anything is built from it. # R2
+"""Verifies a snapshot from an untrusted peer against a certified commitment before it is decoded (R2).
 
-Promises: whatever the bytes are, this takes no more than a few times their number; what passes is the one
-form of the certified state but for how its arrays are written, so reading it takes what the state takes.
+Decoding arbitrary bytes can take 30 times their size in memory. State sync therefore first calls `verify_snapshot`,
+which streams over the bytes and recomputes every root from one size-limited element at a time. A snapshot that passes
+holds exactly the certified data, so decoding it is safe.
 
-Every root is computed from one element at a time, each as long as one may be. No root covers the states of split
-rollups that a node keeps for itself, so a stranger's snapshot has none.
+The snapshot must not contain states of external rollups, because no commitment covers them.
 """
 
 from __future__ import annotations
@@ -44,31 +44,32 @@ def verify_snapshot(data: bytes, certified: Commitment) -> None:
 def _find_problem(stream: ValueStream, certified: Commitment) -> str | None:
     stream.enter_array(6)
     if [stream.read(MAX_SCALAR_BYTES) for _ in range(2)] != [SNAPSHOT_FORMAT, certified.digest]:
-        return "is of another commitment"
+        return "commitment_digest: differs from the certified commitment, or the format is unknown"
     if _read_newest_digest(stream) != certified.digest:
-        return "has outcomes or commitments that do not lead to the certified one"
-    if compute_exec_root([_read_row(stream) for _ in range(stream.enter_array(MAX_NAMESPACES))]) != certified.exec_root:
-        return "has a state that is not under its root"
-    if compute_pending_root([read_pending_leaf(stream) for _ in _iterate(stream)]) != certified.pending_root:
-        return "has open bundles that are not under their root"
-    return None if stream.remaining == encode(()) else "the right state in other than the one form"
+        return "decided: the outcomes and commitments do not lead to the certified commitment"
+    entries = [_read_namespace_entry(stream) for _ in range(stream.enter_array(MAX_NAMESPACES))]
+    if compute_exec_root(entries) != certified.exec_root:
+        return "namespaces: the states do not match exec_root"
+    if compute_pending_root([read_pending_leaf(stream) for _ in _iterate_chunked(stream)]) != certified.pending_root:
+        return "pending: the items do not match pending_root"
+    return None if stream.remaining == encode(()) else "external_states: must be empty in a canonical snapshot"
 
 
-def _iterate(stream: ValueStream) -> Iterator[None]:
-    """Stop before each element of a list that is split into arrays."""
+def _iterate_chunked(stream: ValueStream) -> Iterator[None]:
+    """Yield once before each element of a chunked list. The caller must consume the element."""
     for _ in range(stream.enter_array(MAX_ARRAY_LENGTH)):
         for _ in range(stream.enter_array(CHUNK_LENGTH)):
             yield
 
 
 def _read_newest_digest(stream: ValueStream) -> Digest | None:
-    """Return the digest of the last commitment, None if one is not linked or has not the outcomes beside it."""
+    """Return the last commitment's digest, or None if a parent link or an outcome root is wrong."""
     newest: Digest | None = None
     for _ in range(stream.enter_array(DEPENDENCY_HEIGHTS)):
         stream.enter_array(2)
         commitment = convert(stream.read(MAX_COMMITMENT_BYTES), Commitment, "commitment")
         outcomes = RootBuilder()
-        for _ in _iterate(stream):
+        for _ in _iterate_chunked(stream):
             outcomes.append(stream.read_raw(MAX_OUTCOME_BYTES))
         if newest not in (None, commitment.parent) or outcomes.compute_root() != commitment.outcome_root:
             return None
@@ -76,34 +77,34 @@ def _read_newest_digest(stream: ValueStream) -> Digest | None:
     return newest
 
 
-def _read_row(stream: ValueStream) -> ExecutionEntry:
+def _read_namespace_entry(stream: ValueStream) -> ExecutionEntry:
     stream.enter_array(5)
     fields = [stream.read(MAX_SCALAR_BYTES) for _ in range(4)]
     root = _compute_state_root(stream) if stream.is_at_array else stream.read(MAX_SCALAR_BYTES)
-    return read_namespace((*fields, root), "row").entry
+    return read_namespace((*fields, root), "namespaces").entry
 
 
 def _compute_state_root(stream: ValueStream) -> Digest:
     root = compute_ordered_root(_iterate_entries(stream))
     if root is None:
-        raise DecodeError("state", "must be in the order of its tree")
+        raise DecodeError("state", "must be in tree order")
     return root
 
 
 def _iterate_entries(stream: ValueStream) -> Iterator[StateEntry]:
-    """Yield the entries of a state; nine of one key would cost a branch at each of 64 levels."""
-    before: str | None = None
-    for _ in _iterate(stream):
+    """Yield a state's entries, rejecting repeated keys because nine copies would force 64 levels of branches."""
+    previous_key: str | None = None
+    for _ in _iterate_chunked(stream):
         entry = _read_entry(stream)
-        if entry[0] == before:
-            raise DecodeError("state", "must name each key once")
-        before = entry[0]
+        if entry[0] == previous_key:
+            raise DecodeError("state.key", "is a duplicate")
+        previous_key = entry[0]
         yield entry
 
 
 def _read_entry(stream: ValueStream) -> StateEntry:
-    """Read as much as its place in the tree needs; an entry that no state may hold is under no certified root."""
+    """Read a key and value. The value needs no validation, since an invalid one cannot match a certified root."""
     entry = stream.read(MAX_ENTRY_BYTES)
     if type(entry) is not tuple or len(entry) != 2 or type(entry[0]) is not str:
-        raise DecodeError("state", "must have keys with values")
+        raise DecodeError("state", "must consist of [key, value] pairs")
     return entry

@@ -37,14 +37,17 @@ SystemReader: TypeAlias = Callable[[str], StateValue | None]
 
 
 def make_inbox_key(message_id: Digest) -> str:
+    """Return the key whose presence marks a message as delivered."""
     return f"inbox/{message_id.hex()}"
 
 
 def make_latest_root_key(rollup: RollupId) -> str:
+    """Return the key of the latest height with a recorded outbox root."""
     return f"outbox_root/{rollup}"
 
 
 def make_root_key(rollup: RollupId, height: Height) -> str:
+    """Return the key of the ring buffer slot for `height`."""
     return f"outbox_root/{rollup}/{height % OUTBOX_ROOT_SLOTS}"
 
 
@@ -142,6 +145,7 @@ def release_sends(system: Journal, sends: Mapping[RollupId, int]) -> None:
 
 
 def make_in_flight_key(rollup: RollupId) -> str:
+    """Return the key of a source rollup's count of undelivered messages."""
     return f"in_flight/{rollup}"
 
 

@@ -1,4 +1,4 @@
-"""Admission: what is taken in pays and uses its sequence; what is not changes nothing. # A3 A4 A6 A17 A18"""
+"""An admitted bundle pays a fee and consumes its sequence number. A rejected item changes nothing."""
 
 from __future__ import annotations
 
@@ -29,32 +29,29 @@ LEG = make_leg(ALPHA, transfer(BOB, 5))
 FAILING = make_leg(ALPHA, transfer(BOB, 2**63))
 
 
-def get_burned(world: EngineHarness) -> int:
-    return int(world.get(0, "burned") or 0)
+def get_burned(harness: EngineHarness) -> int:
+    return int(harness.get(0, "burned") or 0)
 
 
 def test_A17_commit_and_abort_burn_the_same_fee() -> None:
-    """Base 1,000 and one operation; the payer's deposit falls, the burned total rises."""
-    world = EngineHarness()
-    results = world.execute(world.make_bundle(LEG), world.make_bundle(FAILING)).results
+    harness = EngineHarness()
+    results = harness.execute(harness.make_bundle(LEG), harness.make_bundle(FAILING)).results
     assert [result.fee for result in results] == [1_001, 1_001]
-    assert (world.engine.get_fee_balance(ALICE), get_burned(world)) == (FEE_BALANCE - 2_002, 2_002)
+    assert (harness.engine.get_fee_balance(ALICE), get_burned(harness)) == (FEE_BALANCE - 2_002, 2_002)
 
 
-def test_A6_sequence_is_consumed_whatever_the_outcome() -> None:
-    """An aborted bundle cannot be replayed until its condition comes true."""
-    world = EngineHarness()
-    bundle = world.make_bundle(FAILING)
-    results = world.execute(bundle, bundle).results
+def test_A6_aborted_bundle_cannot_be_replayed() -> None:
+    harness = EngineHarness()
+    bundle = harness.make_bundle(FAILING)
+    results = harness.execute(bundle, bundle).results
     assert [result.reason for result in results] == ["NO:alpha:INSUFFICIENT@legs[0].operations[0]", "SEQUENCE_USED"]
-    assert world.engine.get_sequence(ALICE, 0) == 1
+    assert harness.engine.get_sequence(ALICE, 0) == 1
 
 
-def test_A6_channels_count_separately() -> None:
-    """An account can use several validators at once."""
-    world = EngineHarness()
-    world.execute(world.make_bundle(LEG, channel=0), world.make_bundle(LEG, channel=15))
-    assert [world.engine.get_sequence(ALICE, channel) for channel in (0, 1, 15)] == [1, 0, 1]
+def test_A6_each_channel_has_its_own_sequence() -> None:
+    harness = EngineHarness()
+    harness.execute(harness.make_bundle(LEG, channel=0), harness.make_bundle(LEG, channel=15))
+    assert [harness.engine.get_sequence(ALICE, channel) for channel in (0, 1, 15)] == [1, 0, 1]
 
 
 @pytest.mark.parametrize(
@@ -68,60 +65,54 @@ def test_A6_channels_count_separately() -> None:
     ],
     ids=["gap", "not-yet-valid", "expired", "unfunded", "all-wrong"],
 )
-def test_A4_inadmissible_bundle_changes_nothing(
+def test_A3_A4_inadmissible_bundle_reports_the_first_failed_check_and_changes_nothing(
     sequence: int, valid_from: int, valid_until: int, payer: bytes, reason: str
 ) -> None:
-    """Neither sequence nor fee nor any root; the earlier check names the reason. # A3"""
-    world = EngineHarness()
-    before = world.execute()
-    bundle = world.make_bundle(LEG, payer=payer, sequence=sequence, valid_from=valid_from, valid_until=valid_until)
-    after = world.execute(bundle)
+    harness = EngineHarness()
+    before = harness.execute()
+    bundle = harness.make_bundle(LEG, payer=payer, sequence=sequence, valid_from=valid_from, valid_until=valid_until)
+    after = harness.execute(bundle)
     result = after.results[0]
     assert (result.status, result.reason, result.fee) == (Status.INADMISSIBLE, reason, 0)
-    assert [get_root(after, row.namespace) for row in after.exec_entries] == [
-        row.state_root for row in before.exec_entries
+    assert [get_root(after, entry.namespace) for entry in after.exec_entries] == [
+        entry.state_root for entry in before.exec_entries
     ]
     assert after.outcomes == ()
 
 
-def test_A4_window_bounds_are_inclusive() -> None:
-    """The bundle is in time at its first and at its last height."""
-    world = EngineHarness()
-    result = world.execute(world.make_bundle(LEG, valid_from=1, valid_until=1)).results[0]
+def test_A4_validity_window_includes_both_ends() -> None:
+    harness = EngineHarness()
+    result = harness.execute(harness.make_bundle(LEG, valid_from=1, valid_until=1)).results[0]
     assert result.status is Status.COMMIT
 
 
-def test_A4_unreadable_item_is_listed_and_does_nothing() -> None:
-    """Garbage gets a place, an id and a reason."""
-    world = EngineHarness()
+def test_A4_undecodable_item_gets_an_id_and_a_reason() -> None:
+    harness = EngineHarness()
     items = [(item, check_item(item, GENESIS.item_rules, verify_token)) for item in (b"", b"\xff" * 70_000, b"\x93")]
-    block = world.execute_items(items)
+    block = harness.execute_items(items)
     assert [result.reason for result in block.results] == ["MALFORMED", "OVERSIZE", "MALFORMED"]
     assert len({result.item_id for result in block.results}) == 3
 
 
-def test_A18_first_included_bundle_of_a_sequence_wins() -> None:
-    """Another item with the same sequence cancels this one, before inclusion only."""
-    world = EngineHarness()
-    cancel = world.make_bundle(make_leg(GAMMA, set_key("kv/cancelled")), sequence=0)
-    cancelled = world.make_bundle(LEG, sequence=0)
-    results = world.execute(cancel, cancelled).results
+def test_A18_first_ordered_bundle_with_a_sequence_number_wins() -> None:
+    harness = EngineHarness()
+    cancel = harness.make_bundle(make_leg(GAMMA, set_key("kv/cancelled")), sequence=0)
+    cancelled = harness.make_bundle(LEG, sequence=0)
+    results = harness.execute(cancel, cancelled).results
     assert [result.reason for result in results] == ["", "SEQUENCE_USED"]
 
 
-def test_A17_deposit_is_spent_to_the_last_fee() -> None:
-    """Exactly the fee is enough, one less is not."""
-    world = EngineHarness(make_genesis(deposit=2_002 + 1_000))
-    results = world.execute(*(world.make_bundle(LEG) for _ in range(3))).results
+def test_A17_balance_one_below_the_fee_is_unfunded() -> None:
+    harness = EngineHarness(make_genesis(fee_balance=2_002 + 1_000))
+    results = harness.execute(*(harness.make_bundle(LEG) for _ in range(3))).results
     assert [result.reason for result in results] == ["", "", "UNFUNDED"]
-    assert world.engine.get_fee_balance(ALICE) == 1_000
+    assert harness.engine.get_fee_balance(ALICE) == 1_000
 
 
-def test_check_admission_knows_what_is_queued_ahead() -> None:
-    """The courtesy check counts successors and fees that wait already. # A3"""
-    world = EngineHarness()
-    second = world.make_bundle(LEG, sequence=1)
-    check = world.engine.check_admission
+def test_A3_mempool_check_accounts_for_queued_sequences_and_fees() -> None:
+    harness = EngineHarness()
+    second = harness.make_bundle(LEG, sequence=1)
+    check = harness.engine.check_admission
     assert check(second, 1, 1, 1_001) is None
     rejections = [check(second, 1, 0, 0), check(second, 1, 2, 0), check(second, 1, 1, FEE_BALANCE - 1_000)]
     assert [rejection and rejection.reason for rejection in rejections] == [
@@ -136,7 +127,6 @@ def test_check_admission_knows_what_is_queued_ahead() -> None:
     ]
 
 
-def test_deposits_that_could_overflow_the_burned_total_are_refused() -> None:
-    """A network whose totals cannot be counted does not start."""
-    with pytest.raises(LocalError, match=r"genesis\.deposits"):
-        ExecutionEngine(make_genesis(deposit=2**62))
+def test_genesis_whose_fee_balances_overflow_u64_is_rejected() -> None:
+    with pytest.raises(LocalError, match=r"genesis\.fee_balances"):
+        ExecutionEngine(make_genesis(fee_balance=2**62))

@@ -1,4 +1,4 @@
-"""The machines: exact amounts, documented outputs, a reason for every revert."""
+"""The writes, outputs and revert codes of the built-in operations."""
 
 from __future__ import annotations
 
@@ -6,62 +6,57 @@ import pytest
 
 from sequencer.errors import LocalError
 from sequencer.execution.vm.builtin.amm import compute_amount_out
-from sequencer.execution.vm.builtin.context import LegContext, Revert, Value
+from sequencer.execution.vm.builtin.context import LegContext, LegOrigin, Revert, Value
 from sequencer.execution.vm.builtin.interpreter import OPERATION_TABLES, get_operations
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import build_tree
 from sequencer.types.primitives import StateValue
-from tests.support.execution import ALICE, BOB
+from tests.support.execution import ALICE, ALPHA, BOB
 
 USD_ALICE, USD_BOB = f"balance/USD/{ALICE.hex()}", f"balance/USD/{BOB.hex()}"
 U64 = 2**64 - 1
 
 
-def make_state(*entries: tuple[str, StateValue]) -> LegContext:
-    return LegContext(Journal(build_tree(entries)), ALICE, None)
+def make_context(*entries: tuple[str, StateValue]) -> LegContext:
+    return LegContext(Journal(build_tree(entries)), ALICE, None, LegOrigin(ALPHA, bytes(32), 0, ()))
 
 
-def run(machine: str, operation: str, state: LegContext, *arguments: Value) -> None:
-    OPERATION_TABLES[machine][operation](state, arguments)
+def run(vm: str, operation: str, context: LegContext, *arguments: Value) -> None:
+    OPERATION_TABLES[vm][operation](context, arguments)
 
 
-def get_code(machine: str, operation: str, state: LegContext, *arguments: Value) -> str:
+def get_code(vm: str, operation: str, context: LegContext, *arguments: Value) -> str:
     with pytest.raises(Revert) as caught:
-        run(machine, operation, state, *arguments)
+        run(vm, operation, context, *arguments)
     return caught.value.code
 
 
-def test_unknown_machine_is_refused_with_the_known_names() -> None:
-    """A typing error in a genesis is told."""
+def test_unknown_vm_error_lists_the_known_names() -> None:
     with pytest.raises(LocalError, match="amm, key_value, transfer"):
         get_operations("evm")
 
 
-def test_every_machine_understands_key_value_operations() -> None:
-    """Markers can be written on every rollup."""
-    assert all({"set", "delete", "add"} <= set(machine) for machine in OPERATION_TABLES.values())
+def test_every_vm_has_the_key_value_operations() -> None:
+    assert all({"set", "delete", "add"} <= set(vm) for vm in OPERATION_TABLES.values())
 
 
-def test_transfer_moves_the_amount_and_exports_it() -> None:
-    """What one loses the other gains."""
-    state = make_state((USD_ALICE, 10), (USD_BOB, 1))
-    run("transfer", "transfer", state, "USD", BOB, 7)
-    assert dict(state.journal.writes) == {USD_ALICE: 3, USD_BOB: 8}
-    assert state.outputs == {"amount": 7}
+def test_transfer_moves_and_exports_the_amount() -> None:
+    context = make_context((USD_ALICE, 10), (USD_BOB, 1))
+    run("transfer", "transfer", context, "USD", BOB, 7)
+    assert dict(context.journal.writes) == {USD_ALICE: 3, USD_BOB: 8}
+    assert context.outputs == {"amount": 7}
 
 
-def test_transfer_to_oneself_changes_nothing() -> None:
-    """Debit before credit: no money is made."""
-    state = make_state((USD_ALICE, 10))
-    run("transfer", "transfer", state, "USD", ALICE, 10)
-    assert state.get(USD_ALICE) == 10
+def test_transfer_to_self_preserves_the_balance() -> None:
+    context = make_context((USD_ALICE, 10))
+    run("transfer", "transfer", context, "USD", ALICE, 10)
+    assert context.get(USD_ALICE) == 10
 
 
-def test_transfer_of_the_whole_balance_removes_the_key() -> None:
-    """Zero is absent."""
-    state = make_state((USD_ALICE, 10))
-    run("transfer", "transfer", state, "USD", BOB, 10)
-    assert dict(state.journal.writes) == {USD_ALICE: None, USD_BOB: 10}
+def test_transfer_of_the_whole_balance_deletes_the_key() -> None:
+    context = make_context((USD_ALICE, 10))
+    run("transfer", "transfer", context, "USD", BOB, 10)
+    assert dict(context.journal.writes) == {USD_ALICE: None, USD_BOB: 10}
 
 
 @pytest.mark.parametrize(
@@ -81,29 +76,25 @@ def test_transfer_of_the_whole_balance_removes_the_key() -> None:
         ((7, BOB, 1), "BAD_ARGUMENT"),
     ],
 )
-def test_wrong_transfer_reverts_with_its_code(arguments: tuple[Value, ...], code: str) -> None:
-    """Each wrong argument has its reason, none raises anything else."""
-    assert get_code("transfer", "transfer", make_state((USD_ALICE, 10)), *arguments) == code
+def test_invalid_transfer_reverts_with_its_code(arguments: tuple[Value, ...], code: str) -> None:
+    assert get_code("transfer", "transfer", make_context((USD_ALICE, 10)), *arguments) == code
 
 
-def test_transfer_above_u64_overflows() -> None:
-    """Amounts never wrap."""
-    state = make_state((USD_ALICE, 10), (USD_BOB, U64))
-    assert get_code("transfer", "transfer", state, "USD", BOB, 1) == "OVERFLOW"
+def test_credit_above_u64_reverts() -> None:
+    context = make_context((USD_ALICE, 10), (USD_BOB, U64))
+    assert get_code("transfer", "transfer", context, "USD", BOB, 1) == "OVERFLOW"
 
 
-def test_balance_that_holds_bytes_is_no_amount() -> None:
-    """A strange genesis cannot make a machine raise."""
-    assert get_code("transfer", "transfer", make_state((USD_ALICE, b"x")), "USD", BOB, 1) == "NOT_AN_AMOUNT"
+def test_balance_that_holds_bytes_reverts() -> None:
+    assert get_code("transfer", "transfer", make_context((USD_ALICE, b"x")), "USD", BOB, 1) == "NOT_AN_AMOUNT"
 
 
-def test_burn_and_mint_move_what_is_in_circulation() -> None:
-    """A burn takes from the signer and exports what it took; a mint gives to anybody."""
-    state = make_state((USD_ALICE, 10))
-    run("transfer", "burn", state, "USD", 7)
-    run("amm", "mint", state, "USD", BOB, 7)
-    assert dict(state.journal.writes) == {USD_ALICE: 3, USD_BOB: 7}
-    assert state.outputs == {"amount": 7}
+def test_burn_debits_the_signer_and_mint_credits_the_recipient() -> None:
+    context = make_context((USD_ALICE, 10))
+    run("transfer", "burn", context, "USD", 7)
+    run("amm", "mint", context, "USD", BOB, 7)
+    assert dict(context.journal.writes) == {USD_ALICE: 3, USD_BOB: 7}
+    assert context.outputs == {"amount": 7}
 
 
 @pytest.mark.parametrize(
@@ -121,25 +112,25 @@ def test_burn_and_mint_move_what_is_in_circulation() -> None:
         ("read_balance", ("USD", "alice"), "BAD_ARGUMENT"),
     ],
 )
-def test_wrong_burn_mint_or_read_reverts_with_its_code(operation: str, arguments: tuple[Value, ...], code: str) -> None:
-    """Each wrong argument has its reason."""
-    state = make_state((USD_ALICE, 10), (f"balance/ETH/{BOB.hex()}", U64))
-    assert get_code("transfer", operation, state, *arguments) == code
-    assert dict(state.journal.writes) == {}
+def test_invalid_burn_mint_or_read_reverts_with_its_code(
+    operation: str, arguments: tuple[Value, ...], code: str
+) -> None:
+    context = make_context((USD_ALICE, 10), (f"balance/ETH/{BOB.hex()}", U64))
+    assert get_code("transfer", operation, context, *arguments) == code
+    assert dict(context.journal.writes) == {}
 
 
-def test_balances_and_amounts_are_read_without_a_write() -> None:
-    """Absent is 0; any address and any key may be read."""
-    state = make_state((USD_BOB, 10), ("pool/ETH-USD/ETH", 5))
+def test_reads_export_zero_for_absent_keys_and_write_nothing() -> None:
+    context = make_context((USD_BOB, 10), ("pool/ETH-USD/ETH", 5))
     found = []
     for address in (BOB, ALICE):
-        run("transfer", "read_balance", state, "USD", address)
-        found.append(state.outputs["balance"])
+        run("transfer", "read_balance", context, "USD", address)
+        found.append(context.outputs["balance"])
     for key in ("pool/ETH-USD/ETH", "kv/absent"):
-        run("key_value", "read", state, key)
-        found.append(state.outputs["value"])
+        run("key_value", "read", context, key)
+        found.append(context.outputs["value"])
     assert found == [10, 0, 5, 0]
-    assert dict(state.journal.writes) == {}
+    assert dict(context.journal.writes) == {}
 
 
 @pytest.mark.parametrize(
@@ -152,11 +143,10 @@ def test_balances_and_amounts_are_read_without_a_write() -> None:
         ("require_equal", (7, 7)),
     ],
 )
-def test_guard_that_holds_changes_and_exports_nothing(operation: str, arguments: tuple[Value, ...]) -> None:
-    """The bound itself is allowed."""
-    state = make_state()
-    run("key_value", operation, state, *arguments)
-    assert (dict(state.journal.writes), state.outputs) == ({}, {})
+def test_satisfied_requirement_writes_and_exports_nothing(operation: str, arguments: tuple[Value, ...]) -> None:
+    context = make_context()
+    run("key_value", operation, context, *arguments)
+    assert (dict(context.journal.writes), context.outputs) == ({}, {})
 
 
 @pytest.mark.parametrize(
@@ -173,32 +163,30 @@ def test_guard_that_holds_changes_and_exports_nothing(operation: str, arguments:
         ("read", (1,), ("BAD_ARGUMENT", "argument 0 is str", "int")),
     ],
 )
-def test_guard_that_fails_says_what_it_expected_and_found(
+def test_failed_requirement_reports_expected_and_actual_values(
     operation: str, arguments: tuple[Value, ...], expected: tuple[str, str, str]
 ) -> None:
-    """Sums are exact, beyond u64 too."""
     with pytest.raises(Revert) as caught:
-        run("transfer", operation, make_state(("kv/bytes", b"x")), *arguments)
+        run("transfer", operation, make_context(("kv/bytes", b"x")), *arguments)
     assert (caught.value.code, caught.value.expected, caught.value.actual) == expected
 
 
-def test_read_of_what_is_no_key_reverts() -> None:
-    """No text can raise anything else."""
-    assert get_code("amm", "read", make_state(), "kv/ö") == "BAD_KEY"
+def test_read_of_an_invalid_key_reverts() -> None:
+    assert get_code("amm", "read", make_context(), "kv/ö") == "BAD_KEY"
 
 
 def make_pool(balance: int = 10_000) -> LegContext:
     pool: tuple[tuple[str, StateValue], ...] = (("pool/ETH-USD/ETH", 1_000), ("pool/ETH-USD/USD", 4_000_000))
-    return make_state((USD_ALICE, balance), *pool)
+    return make_context((USD_ALICE, balance), *pool)
 
 
-def test_swap_gives_what_the_formula_says() -> None:
-    """fee 30, net 9970, out = 1000 * 9970 // 4009970 = 2."""
-    state = make_pool()
-    run("amm", "swap", state, "USD", "ETH", 10_000, 2)
-    assert state.outputs == {"out": 2}
-    assert (state.get("pool/ETH-USD/USD"), state.get("pool/ETH-USD/ETH")) == (4_010_000, 998)
-    assert (state.get(USD_ALICE), state.get(f"balance/ETH/{ALICE.hex()}")) == (None, 2)
+def test_swap_output_follows_the_constant_product_formula() -> None:
+    """The fee is 30, so the output is 1,000 * 9,970 // 4,009,970 = 2."""
+    context = make_pool()
+    run("amm", "swap", context, "USD", "ETH", 10_000, 2)
+    assert context.outputs == {"out": 2}
+    assert (context.get("pool/ETH-USD/USD"), context.get("pool/ETH-USD/ETH")) == (4_010_000, 998)
+    assert (context.get(USD_ALICE), context.get(f"balance/ETH/{ALICE.hex()}")) == (None, 2)
 
 
 @pytest.mark.parametrize(
@@ -215,27 +203,24 @@ def test_swap_gives_what_the_formula_says() -> None:
         ((1, "ETH", 1, 0), "BAD_ARGUMENT"),
     ],
 )
-def test_wrong_swap_reverts_with_its_code(arguments: tuple[Value, ...], code: str) -> None:
-    """Each reason is its own."""
+def test_invalid_swap_reverts_with_its_code(arguments: tuple[Value, ...], code: str) -> None:
     assert get_code("amm", "swap", make_pool(), *arguments) == code
 
 
 @pytest.mark.parametrize("amount_in", [1, 333, 334, 10**6, U64])
 @pytest.mark.parametrize("reserves", [(1, 1), (1, U64), (U64, 1), (U64, U64), (10**6, 3 * 10**9)])
 def test_swap_never_lowers_the_product_of_the_reserves(reserves: tuple[int, int], amount_in: int) -> None:
-    """Rounding is always in the pool's favour, and the pool is never emptied."""
     reserve_in, reserve_out = reserves
     out = compute_amount_out(reserve_in, reserve_out, amount_in)
     assert 0 <= out < reserve_out
     assert (reserve_in + amount_in) * (reserve_out - out) >= reserve_in * reserve_out
 
 
-def test_add_liquidity_makes_a_pool() -> None:
-    """Both amounts leave the giver and arrive in the reserves."""
+def test_add_liquidity_creates_a_pool() -> None:
     eth = f"balance/ETH/{ALICE.hex()}"
-    state = make_state((USD_ALICE, 5), (eth, 5))
-    run("amm", "add_liquidity", state, "USD", "ETH", 5, 2)
-    assert dict(state.journal.writes) == {
+    context = make_context((USD_ALICE, 5), (eth, 5))
+    run("amm", "add_liquidity", context, "USD", "ETH", 5, 2)
+    assert dict(context.journal.writes) == {
         USD_ALICE: None,
         "pool/ETH-USD/USD": 5,
         eth: 3,
@@ -243,17 +228,16 @@ def test_add_liquidity_makes_a_pool() -> None:
     }
 
 
-def test_set_delete_and_add_work_on_free_keys() -> None:
-    """Amounts and bytes are kept, zero and empty delete, add counts from zero."""
-    state = make_state(("kv/gone", 1), ("kv/zero", 1))
-    run("key_value", "set", state, "kv/text", b"hello")
-    run("key_value", "set", state, "kv/zero", 0)
-    run("key_value", "delete", state, "kv/gone")
-    run("key_value", "delete", state, "kv/never")
-    run("key_value", "add", state, "kv/count", 2)
-    run("key_value", "add", state, "kv/count", 3)
-    assert state.outputs == {"value": 5}
-    assert [state.get(f"kv/{name}") for name in ("text", "zero", "gone", "never", "count")] == [
+def test_set_delete_and_add_update_kv_keys() -> None:
+    context = make_context(("kv/gone", 1), ("kv/zero", 1))
+    run("key_value", "set", context, "kv/text", b"hello")
+    run("key_value", "set", context, "kv/zero", 0)
+    run("key_value", "delete", context, "kv/gone")
+    run("key_value", "delete", context, "kv/never")
+    run("key_value", "add", context, "kv/count", 2)
+    run("key_value", "add", context, "kv/count", 3)
+    assert context.outputs == {"value": 5}
+    assert [context.get(f"kv/{name}") for name in ("text", "zero", "gone", "never", "count")] == [
         b"hello",
         *[None] * 3,
         5,
@@ -277,10 +261,9 @@ def test_set_delete_and_add_work_on_free_keys() -> None:
         ("add", ("kv/full", 1), "OVERFLOW"),
     ],
 )
-def test_wrong_key_value_operation_reverts_with_its_code(
+def test_invalid_key_value_operation_reverts_with_its_code(
     operation: str, arguments: tuple[Value, ...], code: str
 ) -> None:
-    """Nothing outside kv/ can be written, and no argument raises."""
-    state = make_state(("kv/bytes", b"x"), ("kv/full", U64))
-    assert get_code("key_value", operation, state, *arguments) == code
-    assert dict(state.journal.writes) == {}
+    context = make_context(("kv/bytes", b"x"), ("kv/full", U64))
+    assert get_code("key_value", operation, context, *arguments) == code
+    assert dict(context.journal.writes) == {}

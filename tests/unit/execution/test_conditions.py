@@ -1,4 +1,4 @@
-"""Conditions: each of the six kinds holds or fails with its code and path, at the bundle's own position. # A5 A10"""
+"""Each kind of condition is evaluated at the bundle's position and fails with its own code."""
 
 from __future__ import annotations
 
@@ -45,8 +45,7 @@ FIRST_TIME_MS = 1_000_040
         TimeWindow(FIRST_TIME_MS, FIRST_TIME_MS),
     ],
 )
-def test_true_condition_lets_the_bundle_commit(condition: Condition) -> None:
-    """Bounds are inclusive, absent counts as 0."""
+def test_A5_A10_true_condition_lets_the_bundle_commit(condition: Condition) -> None:
     assert get_reason(EngineHarness(), make_leg(ALPHA, set_key("kv/m"), conditions=(condition,))) == ""
 
 
@@ -69,66 +68,58 @@ def test_true_condition_lets_the_bundle_commit(condition: Condition) -> None:
         (TimeWindow(FIRST_TIME_MS + 1, 2**63), "OUTSIDE_TIMES"),
     ],
 )
-def test_false_condition_aborts_with_its_code_and_path(condition: Condition, code: str) -> None:
-    """The second condition of the leg is named."""
+def test_A5_A10_false_condition_aborts_with_its_code_and_path(condition: Condition, code: str) -> None:
     leg = make_leg(ALPHA, set_key("kv/m"), conditions=(Equals("kv/m", None), condition))
-    world = EngineHarness()
-    assert get_reason(world, leg) == f"NO:alpha:{code}@legs[0].conditions[1]"
-    assert world.get(ALPHA, "kv/m") is None
+    harness = EngineHarness()
+    assert get_reason(harness, leg) == f"NO:alpha:{code}@legs[0].conditions[1]"
+    assert harness.get(ALPHA, "kv/m") is None
 
 
-def test_amount_condition_on_bytes_is_not_an_amount() -> None:
-    """Comparing bytes with a number is neither true nor an error of ours."""
-    world = EngineHarness()
-    world.execute(world.make_bundle(make_leg(GAMMA, set_key("kv/b", b"x"))))
+def test_amount_condition_on_bytes_reverts() -> None:
+    harness = EngineHarness()
+    harness.execute(harness.make_bundle(make_leg(GAMMA, set_key("kv/b", b"x"))))
     leg = make_leg(GAMMA, conditions=(AtLeast("kv/b", 0),))
-    assert get_reason(world, leg) == "NO:gamma:NOT_AN_AMOUNT@legs[0].conditions[0]"
+    assert get_reason(harness, leg) == "NO:gamma:NOT_AN_AMOUNT@legs[0].conditions[0]"
 
 
-def test_condition_on_an_undeclared_key_is_refused() -> None:
-    """Conditions count as access. # A7"""
+def test_A7_condition_on_an_undeclared_key_reverts() -> None:
     leg = make_leg(GAMMA, conditions=(Equals("kv/b", None),), access=(("kv/a", AccessMode.WRITE),))
     assert get_reason(EngineHarness(), leg) == "NO:gamma:ACCESS@legs[0].conditions[0]"
 
 
-def test_nonce_condition_needs_write_access() -> None:
-    """It consumes, so reading is not enough. # A6 A7"""
+def test_A6_A7_nonce_condition_needs_write_access() -> None:
     leg = make_leg(GAMMA, conditions=(NonceIs(ALICE, 0),), access=((f"nonce/{ALICE.hex()}", AccessMode.READ),))
     assert get_reason(EngineHarness(), leg) == "NO:gamma:ACCESS@legs[0].conditions[0]"
 
 
-def test_nonce_is_consumed_on_commit_and_untouched_on_abort() -> None:
-    """A rollup's own nonce follows the outcome; the payer's sequence does not. # A6"""
-    world = EngineHarness()
+def test_A6_nonce_is_consumed_on_commit_only() -> None:
+    harness = EngineHarness()
     false = make_leg(GAMMA, conditions=(NonceIs(ALICE, 0), AtLeast("kv/absent", 1)))
     true = make_leg(GAMMA, conditions=(NonceIs(ALICE, 0),))
-    world.execute(world.make_bundle(false))
-    after_abort = world.get(GAMMA, f"nonce/{ALICE.hex()}")
-    world.execute(world.make_bundle(true))
-    assert (after_abort, world.get(GAMMA, f"nonce/{ALICE.hex()}")) == (None, 1)
-    assert world.engine.get_sequence(ALICE, 0) == 2
+    harness.execute(harness.make_bundle(false))
+    after_abort = harness.get(GAMMA, f"nonce/{ALICE.hex()}")
+    harness.execute(harness.make_bundle(true))
+    assert (after_abort, harness.get(GAMMA, f"nonce/{ALICE.hex()}")) == (None, 1)
+    assert harness.engine.get_sequence(ALICE, 0) == 2
 
 
-def test_nonce_is_consumed_at_once_within_the_bundle() -> None:
-    """A second leg on the rollup finds the next nonce."""
+def test_A6_later_leg_sees_the_incremented_nonce() -> None:
     legs = [make_leg(GAMMA, conditions=(NonceIs(ALICE, nonce),)) for nonce in (0, 1)]
-    world = EngineHarness()
-    assert get_reason(world, *legs) == ""
-    assert world.get(GAMMA, f"nonce/{ALICE.hex()}") == 2
+    harness = EngineHarness()
+    assert get_reason(harness, *legs) == ""
+    assert harness.get(GAMMA, f"nonce/{ALICE.hex()}") == 2
 
 
-def test_condition_sees_earlier_items_of_its_own_block() -> None:
-    """It is evaluated at the bundle's position, not on the parent's state. # A8"""
-    world = EngineHarness()
-    spend = world.make_bundle(make_leg(ALPHA, transfer(BOB, 1)))
-    strict = world.make_bundle(make_leg(ALPHA, conditions=(Equals(USD_ALICE, BALANCE),)))
-    assert world.execute(spend, strict).results[1].reason == "NO:alpha:NOT_EQUAL@legs[0].conditions[0]"
+def test_A8_condition_sees_earlier_items_of_its_block() -> None:
+    harness = EngineHarness()
+    spend = harness.make_bundle(make_leg(ALPHA, transfer(BOB, 1)))
+    strict = harness.make_bundle(make_leg(ALPHA, conditions=(Equals(USD_ALICE, BALANCE),)))
+    assert harness.execute(spend, strict).results[1].reason == "NO:alpha:NOT_EQUAL@legs[0].conditions[0]"
 
 
-def test_explanation_cuts_long_values_short() -> None:
-    """4,096 explanations of 1,024-byte values would be a lot of memory."""
-    world = EngineHarness()
-    bundle = world.make_bundle(make_leg(GAMMA, conditions=(Equals("kv/a", b"x" * 1_024),)))
-    world.execute(bundle)
-    (failure,) = world.engine.get_failures(bundle.id)
+def test_explanation_truncates_long_values() -> None:
+    harness = EngineHarness()
+    bundle = harness.make_bundle(make_leg(GAMMA, conditions=(Equals("kv/a", b"x" * 1_024),)))
+    harness.execute(bundle)
+    (failure,) = harness.engine.get_failures(bundle.id)
     assert (failure.expected, failure.actual) == ("0x" + "78" * 32 + "…", "null")

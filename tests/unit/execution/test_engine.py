@@ -1,8 +1,10 @@
-"""The executor's contract: slices, queries on finished blocks only, duties of the caller, commitments."""
+"""The engine's block lifecycle, commitments and queries."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
@@ -12,7 +14,10 @@ from sequencer.errors import LocalError
 from sequencer.execution.engine.commitments import compute_namespace_entries
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.history import PROOF_HEIGHTS
+from sequencer.execution.vm.builtin.interpreter import BuiltinVM, make_builtin_factories
+from sequencer.execution.vm.interface import BlockContext, Outputs
 from sequencer.state.state_proof import KeyProof
+from sequencer.types.bundle import Bundle
 from sequencer.types.leaves import encode_envelope_leaf, encode_leg_leaf
 from sequencer.types.outcome import Status
 from tests.support.execution import (
@@ -35,180 +40,163 @@ LEG = make_leg(ALPHA, transfer(BOB, 5))
 EMPTY_ROOT = compute_root(())
 
 
-def test_genesis_commitment_stands_at_height_0() -> None:
-    """Every node starts from the same commitment, which names the genesis block and no parent."""
+def test_genesis_commitment_has_no_parent_and_empty_roots() -> None:
     commitment = ExecutionEngine(GENESIS).commitment
     assert (commitment.height, commitment.block_digest) == (0, GENESIS.header.digest)
     assert (commitment.parent, commitment.chain_id) == (ZERO_DIGEST, GENESIS.chain_id)
     assert commitment.batch_root == commitment.outcome_root == commitment.pending_root == EMPTY_ROOT
 
 
-def test_commitments_are_chained_and_name_their_block() -> None:
-    """A certificate at H covers every h ≤ H."""
-    world = EngineHarness()
-    first, second = world.execute(), world.execute()
+def test_commitment_links_to_its_parent_block_and_committee() -> None:
+    harness = EngineHarness()
+    first, second = harness.execute(), harness.execute()
     assert second.commitment.parent == first.commitment.digest
     assert second.commitment.block_digest == second.header.digest
     assert second.commitment.validators_hash == GENESIS.committee.digest
 
 
-def test_commitment_is_scheduled_once_per_interval_of_block_time() -> None:
-    """200 ms of block time: every fifth block of 40 ms."""
-    world = EngineHarness()
-    scheduled = [world.execute().is_checkpoint for _ in range(10)]
-    assert scheduled == [False, False, False, False, True] * 2
+def test_one_block_per_commitment_interval_is_a_checkpoint() -> None:
+    """The interval is 200 ms, and the harness makes a block every 40 ms."""
+    harness = EngineHarness()
+    checkpoints = [harness.execute().is_checkpoint for _ in range(10)]
+    assert checkpoints == [False, False, False, False, True] * 2
 
 
-def test_queries_do_not_see_a_block_before_it_is_finished() -> None:
-    """Half a block is nobody's state."""
-    world = EngineHarness()
-    world.engine.begin(make_child(GENESIS.header), [world.check(world.make_bundle(LEG))])
-    world.engine.step(1)
-    during = (world.get_balance(ALPHA, BOB), world.engine.get_sequence(ALICE, 0), world.engine.height)
-    world.engine.finish()
+def test_queries_do_not_see_an_unfinished_block() -> None:
+    harness = EngineHarness()
+    harness.engine.begin(make_child(GENESIS.header), [harness.check(harness.make_bundle(LEG))])
+    harness.engine.step(1)
+    during = (harness.get_balance(ALPHA, BOB), harness.engine.get_sequence(ALICE, 0), harness.engine.height)
+    harness.engine.finish()
     assert during == (BALANCE, 0, 0)
-    assert (world.get_balance(ALPHA, BOB), world.engine.height) == (BALANCE + 5, 1)
+    assert (harness.get_balance(ALPHA, BOB), harness.engine.height) == (BALANCE + 5, 1)
 
 
-def test_step_says_when_all_items_are_applied() -> None:
-    """Five items in slices of two: the third slice is the last."""
-    world = EngineHarness()
-    world.engine.begin(make_child(GENESIS.header), [world.check(world.make_bundle(LEG)) for _ in range(5)])
-    assert [world.engine.step(2) for _ in range(3)] == [False, False, True]
-    assert world.engine.is_busy
+def test_step_returns_true_once_all_items_are_applied() -> None:
+    harness = EngineHarness()
+    harness.engine.begin(make_child(GENESIS.header), [harness.check(harness.make_bundle(LEG)) for _ in range(5)])
+    assert [harness.engine.step(2) for _ in range(3)] == [False, False, True]
+    assert harness.engine.is_busy
 
 
-def test_step_ends_after_a_bundle_of_many_operations() -> None:
-    """Each of three does the work of 256 small ones, so that no vote waits for the next."""
-    world, many = EngineHarness(), replace(LEG, operations=LEG.operations * 64)
-    world.engine.begin(make_child(GENESIS.header), [world.check(world.make_bundle(*[many] * 16)) for _ in range(3)])
-    assert [world.engine.step(256) for _ in range(4)] == [False, False, False, True]
+def test_heavy_bundle_uses_up_a_whole_step() -> None:
+    harness, many = EngineHarness(), replace(LEG, operations=LEG.operations * 64)
+    harness.engine.begin(
+        make_child(GENESIS.header), [harness.check(harness.make_bundle(*[many] * 16)) for _ in range(3)]
+    )
+    assert [harness.engine.step(256) for _ in range(4)] == [False, False, False, True]
 
 
-def test_empty_block_is_finished_after_one_step() -> None:
-    """No item is no exception."""
+def test_empty_block_has_no_results() -> None:
     assert EngineHarness().execute().results == ()
 
 
-def test_slices_of_any_size_give_the_same_block() -> None:
-    """What a slice is, is nobody's business but the event loop's."""
+def test_step_size_does_not_affect_the_block() -> None:
     blocks = []
-    for slice_size in (1, 2, 3, 100):
-        world = EngineHarness()
-        bundles = [world.make_bundle(LEG, make_leg(GAMMA, set_key(f"kv/{n}", n))) for n in range(7)]
-        blocks.append(world.execute_items([world.check(bundle) for bundle in bundles], slice_size))
+    for step_work in (1, 2, 3, 100):
+        harness = EngineHarness()
+        bundles = [harness.make_bundle(LEG, make_leg(GAMMA, set_key(f"kv/{n}", n))) for n in range(7)]
+        blocks.append(harness.execute_items([harness.check(bundle) for bundle in bundles], step_work))
     assert all(block == blocks[0] for block in blocks)
 
 
-def test_dep_within_the_block_is_known_across_slices() -> None:
-    """A slice boundary forgets nothing. # A16"""
-    world = EngineHarness()
-    first = world.make_bundle(LEG)
-    second = world.make_bundle(LEG, deps=(first.id,))
-    block = world.execute_items([world.check(first), world.check(second)], slice_size=1)
+def test_A16_dep_is_visible_across_steps_of_one_block() -> None:
+    harness = EngineHarness()
+    first = harness.make_bundle(LEG)
+    second = harness.make_bundle(LEG, deps=(first.id,))
+    block = harness.execute_items([harness.check(first), harness.check(second)], step_work=1)
     assert block.results[1].status is Status.COMMIT
 
 
-def test_block_that_is_no_child_is_refused() -> None:
-    """Neither a wrong height nor another parent."""
-    executor = ExecutionEngine(GENESIS)
+def test_block_with_the_wrong_height_or_parent_is_rejected() -> None:
+    engine = ExecutionEngine(GENESIS)
     child = make_child(GENESIS.header)
     for wrong in (make_child(child), replace(child, parent_digest=bytes(32)), GENESIS.header):
-        with pytest.raises(LocalError, match="no child"):
-            executor.begin(wrong, [])
+        with pytest.raises(LocalError):
+            engine.begin(wrong, [])
 
 
-def test_begin_step_and_finish_out_of_turn_are_refused() -> None:
-    """The caller's mistakes change nothing."""
-    world = EngineHarness()
-    with pytest.raises(LocalError, match="no block has begun"):
-        world.engine.step(1)
-    world.engine.begin(make_child(GENESIS.header), [world.check(world.make_bundle(LEG))])
-    with pytest.raises(LocalError, match="items left"):
-        world.engine.finish()
-    with pytest.raises(LocalError, match="not finished"):
-        world.engine.begin(make_child(GENESIS.header), [])
+def test_begin_step_and_finish_out_of_order_raise() -> None:
+    harness = EngineHarness()
+    with pytest.raises(LocalError):
+        harness.engine.step(1)
+    harness.engine.begin(make_child(GENESIS.header), [harness.check(harness.make_bundle(LEG))])
+    with pytest.raises(LocalError):
+        harness.engine.finish()
+    with pytest.raises(LocalError):
+        harness.engine.begin(make_child(GENESIS.header), [])
 
 
-def test_executor_of_a_rollup_that_is_not_split_is_refused_at_start() -> None:
-    """Native rollups run everywhere; to ask for one is a mistake in the configuration."""
-    with pytest.raises(LocalError, match=f"rollup {ALPHA} is no split rollup"):
+def test_embedded_rollup_configured_as_external_is_rejected() -> None:
+    with pytest.raises(LocalError, match=f"rollup {ALPHA}"):
         ExecutionEngine(GENESIS, frozenset({ALPHA}))
 
 
-def test_unknown_rollup_is_told() -> None:
-    """A query names what it did not find."""
-    with pytest.raises(LocalError, match="rollup 9 is not executed here"):
+def test_query_for_an_unknown_rollup_raises() -> None:
+    with pytest.raises(LocalError, match="rollup 9"):
         ExecutionEngine(GENESIS).get_state_value(9, "kv/a")
 
 
-def test_batch_root_lists_every_item_in_order() -> None:
-    """Namespace 0 has one leaf per item, inadmissible ones too; a rollup one per leg. # A2"""
-    world = EngineHarness()
-    bundle = world.make_bundle(LEG, make_leg(GAMMA, set_key("kv/m")))
-    garbage = (b"x", world.check(bundle)[1])
-    block = world.execute_items([world.check(bundle), garbage])
+def test_A2_namespace_lists_include_inadmissible_items() -> None:
+    harness = EngineHarness()
+    bundle = harness.make_bundle(LEG, make_leg(GAMMA, set_key("kv/m")))
+    garbage = (b"x", harness.check(bundle)[1])
+    block = harness.execute_items([harness.check(bundle), garbage])
     namespaces = {listed.namespace: listed.leaves for listed in block.namespaces}
     assert list(namespaces) == [0, ALPHA, GAMMA]
     assert namespaces[0] == (encode_envelope_leaf(1, bundle.id),) * 2
     assert namespaces[GAMMA] == (encode_leg_leaf(bundle.id, 1, 2, bundle.legs[1].digest),) * 2
 
 
-def test_batch_root_is_that_of_the_lists() -> None:
-    """What was hashed item by item equals what a stranger computes from the lists."""
-    world = EngineHarness()
-    block = world.execute(*(world.make_bundle(LEG, make_leg(GAMMA, set_key("kv/m"))) for _ in range(7)))
+def test_incremental_batch_root_equals_the_root_recomputed_from_the_lists() -> None:
+    harness = EngineHarness()
+    block = harness.execute(*(harness.make_bundle(LEG, make_leg(GAMMA, set_key("kv/m"))) for _ in range(7)))
     assert block.commitment.batch_root == compute_root(compute_namespace_entries(block.namespaces))
 
 
-def test_outcomes_are_sorted_by_id_and_hold_decided_bundles_only() -> None:
-    """The outcome root has one order."""
-    world = EngineHarness()
-    block = world.execute(*(world.make_bundle(LEG) for _ in range(20)), world.make_bundle(LEG, sequence=99))
+def test_outcomes_are_sorted_by_id_and_exclude_inadmissible_items() -> None:
+    harness = EngineHarness()
+    block = harness.execute(*(harness.make_bundle(LEG) for _ in range(20)), harness.make_bundle(LEG, sequence=99))
     ids = [leaf.bundle_id for leaf in block.outcomes]
     assert ids == sorted(ids)
     assert len(ids) == 20
 
 
-def test_receipt_root_covers_outputs_of_committed_legs() -> None:
-    """The same order of the same bundles with another output has another receipt root."""
+def test_receipt_root_covers_the_committed_legs_of_its_rollup() -> None:
     roots = []
     for amount in (1, 2):
-        world = EngineHarness()
-        block = world.execute(world.make_bundle(make_leg(ALPHA, transfer(BOB, amount))))
-        roots.append([row.receipt_root for row in block.exec_entries])
+        harness = EngineHarness()
+        block = harness.execute(harness.make_bundle(make_leg(ALPHA, transfer(BOB, amount))))
+        roots.append([entry.receipt_root for entry in block.exec_entries])
     assert roots[0][ALPHA] != roots[1][ALPHA]
     assert roots[0][BETA] == roots[1][BETA] == EMPTY_ROOT
 
 
-def test_proofs_are_made_for_the_newest_heights_only() -> None:
-    """256 heights; the claim holds the value of its own height."""
-    world = EngineHarness()
-    world.execute(world.make_bundle(LEG))
-    world.execute_empty(PROOF_HEIGHTS)
-    newest = world.engine.height
+def test_state_proofs_are_available_for_retained_heights_only() -> None:
+    harness = EngineHarness()
+    harness.execute(harness.make_bundle(LEG))
+    harness.execute_empty(PROOF_HEIGHTS)
+    newest = harness.engine.height
     oldest = newest - PROOF_HEIGHTS + 1
-    claim = KeyProof.from_bytes(world.engine.prove_fee_balance(oldest, ALICE))
-    assert claim.value == FEE_BALANCE - 1_001
+    proof = KeyProof.from_bytes(harness.engine.prove_fee_balance(oldest, ALICE))
+    assert proof.value == FEE_BALANCE - 1_001
     for height in (oldest - 1, newest + 1):
-        with pytest.raises(LocalError, match="can be proven"):
-            world.engine.prove_state(height, ALPHA, "kv/a")
+        with pytest.raises(LocalError, match=f"height {height}"):
+            harness.engine.prove_state(height, ALPHA, "kv/a")
 
 
-def test_proof_of_what_is_no_key_is_refused() -> None:
-    """The caller is told, and nothing raises elsewhere."""
-    with pytest.raises(LocalError, match="must be a key"):
+def test_proof_of_an_invalid_key_raises() -> None:
+    with pytest.raises(LocalError, match="key"):
         ExecutionEngine(GENESIS).prove_state(0, ALPHA, "not a key")
 
 
-def test_failures_tell_what_was_expected_and_found() -> None:
-    """Every rollup that said NO, lowest first, with numbers for people."""
-    world = EngineHarness()
-    bundle = world.make_bundle(
+def test_failures_report_expected_and_actual_values_for_each_rollup() -> None:
+    harness = EngineHarness()
+    bundle = harness.make_bundle(
         make_leg(BETA, transfer(BOB, BALANCE + 1)), make_leg(ALPHA, transfer(BOB, BALANCE + 2, "ETH"))
     )
-    world.execute(bundle)
-    failures = world.engine.get_failures(bundle.id)
+    harness.execute(bundle)
+    failures = harness.engine.get_failures(bundle.id)
     key = f"balance/ETH/{ALICE.hex()}"
     assert [failure.rollup for failure in failures] == [ALPHA, BETA]
     assert failures[0][1:] == (
@@ -217,18 +205,45 @@ def test_failures_tell_what_was_expected_and_found() -> None:
         f"{key} at least {BALANCE + 2}",
         str(BALANCE),
     )
-    assert world.engine.get_failures(bytes(32)) == ()
+    assert harness.engine.get_failures(bytes(32)) == ()
 
 
-def test_check_bundle_foretells_and_changes_nothing() -> None:
-    """A dry run of the next block with this bundle alone."""
-    world = EngineHarness()
-    good, bad = world.make_bundle(LEG), world.make_bundle(make_leg(ALPHA, transfer(BOB, 2**63)), sequence=0)
-    gap = world.make_bundle(LEG, sequence=5)
-    before = world.engine.take_snapshot()
-    checks = [world.engine.dry_run(bundle) for bundle in (good, bad, gap)]
+def test_dry_run_predicts_the_result_and_changes_nothing() -> None:
+    harness = EngineHarness()
+    good, bad = harness.make_bundle(LEG), harness.make_bundle(make_leg(ALPHA, transfer(BOB, 2**63)), sequence=0)
+    gap = harness.make_bundle(LEG, sequence=5)
+    before = harness.engine.take_snapshot()
+    checks = [harness.engine.dry_run(bundle) for bundle in (good, bad, gap)]
     assert [check.status for check in checks] == [Status.COMMIT, Status.ABORT, Status.INADMISSIBLE]
     assert [check.fee for check in checks] == [1_001, 1_001, 0]
     assert checks[1].failures[0].code == "INSUFFICIENT"
     assert checks[2].rejection is not None
-    assert world.engine.take_snapshot() == before
+    assert harness.engine.take_snapshot() == before
+
+
+class CustomVM(BuiltinVM):
+    """Ignores operations. It records each leg's bundle and seals each block with a write."""
+
+    def execute_leg(
+        self, bundle: Bundle, index: int, earlier_outputs: Sequence[Outputs | None], block: BlockContext
+    ) -> Outputs:
+        self.apply_writes({"last_bundle": bundle.id})
+        return {}
+
+    def end_block(self, block: BlockContext) -> None:
+        self.apply_writes({"sealed": block.height})
+
+
+def test_A8_custom_vm_commits_aborts_and_restores_together_with_builtin_ones() -> None:
+    factories = {**make_builtin_factories(GENESIS), GAMMA: partial(CustomVM, {}, ())}
+    harness = EngineHarness()
+    harness.engine = ExecutionEngine(GENESIS, vm_factories=factories)
+    committed = harness.make_bundle(make_leg(GAMMA), LEG)
+    aborted = harness.make_bundle(make_leg(GAMMA), make_leg(ALPHA, transfer(BOB, 2**63)))
+    block = harness.execute(committed, aborted)
+    assert (harness.get(GAMMA, "last_bundle"), harness.get(GAMMA, "sealed")) == (committed.id, 1)
+    harness.engine = ExecutionEngine.restore(
+        GENESIS, harness.engine.take_snapshot(), block.header, vm_factories=factories
+    )
+    harness.execute()
+    assert (harness.get(GAMMA, "last_bundle"), harness.get(GAMMA, "sealed")) == (committed.id, 2)

@@ -1,4 +1,4 @@
-"""What a node tells people of split bundles: what it foretells, waits for, expected, found, and what is settled."""
+"""Dry runs, failure details and state queries for bundles that touch an external rollup."""
 
 from __future__ import annotations
 
@@ -12,60 +12,54 @@ from tests.support.execution import ALPHA, BALANCE, BOB, make_child, make_leg, t
 from tests.support.external_rollups import DELTA, ExternalHarness, no_verdict, write_leg, yes_verdict
 
 RUNS = frozenset({DELTA})
-POOR = make_leg(DELTA, conditions=(AtLeast("kv/none", 5),))
+FAILING = make_leg(DELTA, conditions=(AtLeast("kv/none", 5),))
 
 
-def test_check_of_split_bundle_is_open_where_the_rollup_is_not_executed() -> None:
-    """The native leg would commit; nobody here can judge delta, and it is named."""
+def test_dry_run_is_pending_if_the_node_does_not_execute_a_rollup() -> None:
     chain = ExternalHarness()
-    check = chain.engine.dry_run(chain.bundle(write_leg(ALPHA, "m"), write_leg(DELTA, "m")))
-    assert (check.status, check.unevaluated_rollups, check.failures) == (Status.PENDING, (DELTA,), ())
+    result = chain.engine.dry_run(chain.bundle(write_leg(ALPHA, "m"), write_leg(DELTA, "m")))
+    assert (result.status, result.unevaluated_rollups, result.failures) == (Status.PENDING, (DELTA,), ())
 
 
-def test_check_of_split_bundle_says_what_the_others_say() -> None:
-    """A native NO is known without delta."""
+def test_dry_run_predicts_an_embedded_failure_without_the_external_verdict() -> None:
     chain = ExternalHarness()
-    check = chain.engine.dry_run(chain.bundle(make_leg(ALPHA, transfer(BOB, BALANCE + 1)), write_leg(DELTA, "m")))
-    assert (check.status, check.reason) == (Status.ABORT, "NO:alpha:INSUFFICIENT@legs[0].operations[0]")
-    assert [(one.rollup, one.actual) for one in check.failures] == [(ALPHA, str(BALANCE))]
+    result = chain.engine.dry_run(chain.bundle(make_leg(ALPHA, transfer(BOB, BALANCE + 1)), write_leg(DELTA, "m")))
+    assert (result.status, result.reason) == (Status.ABORT, "NO:alpha:INSUFFICIENT@legs[0].operations[0]")
+    assert [(one.rollup, one.actual) for one in result.failures] == [(ALPHA, str(BALANCE))]
 
 
-def test_check_of_split_bundle_is_judged_by_who_executes_it() -> None:
-    """An executor's node foretells commit and abort, with expected and found."""
+def test_dry_run_on_an_executor_evaluates_its_external_rollup() -> None:
     chain = ExternalHarness(runs=RUNS)
-    good, bad = chain.bundle(write_leg(ALPHA, "m"), write_leg(DELTA, "m")), chain.bundle(POOR, channel=1)
-    checks = [chain.engine.dry_run(good), chain.engine.dry_run(bad)]
-    assert [check.unevaluated_rollups for check in checks] == [(), ()]
-    assert checks[0].status is Status.COMMIT
-    assert checks[1].failures[0][1:] == ("TOO_LOW", "legs[0].conditions[0]", "at least 5", "0")
+    good, bad = chain.bundle(write_leg(ALPHA, "m"), write_leg(DELTA, "m")), chain.bundle(FAILING, channel=1)
+    results = [chain.engine.dry_run(good), chain.engine.dry_run(bad)]
+    assert [result.unevaluated_rollups for result in results] == [(), ()]
+    assert results[0].status is Status.COMMIT
+    assert results[1].failures[0][1:] == ("TOO_LOW", "legs[0].conditions[0]", "at least 5", "0")
 
 
-def test_check_is_put_off_while_a_block_is_executed_and_much_waits() -> None:
-    """It would have to take in all of it once more, and hold up what the node does for the network."""
+def test_dry_run_is_unavailable_during_a_block_that_began_with_a_large_backlog() -> None:
     chain = ExternalHarness()
     heavy = [chain.bundle(write_leg(DELTA, f"{n}", read=[f"{m:03}" for m in range(255)])) for n in range(130)]
     chain.run(*heavy)
     assert chain.engine.can_dry_run
     chain.engine.begin(make_child(chain.engine.header), [chain.make_item(no_verdict(bundle)) for bundle in heavy])
     assert chain.engine.step(10**6)
-    assert not chain.engine.can_dry_run, "though nothing waits any more in the block that is not finished"
+    assert not chain.engine.can_dry_run
 
 
-def test_executor_knows_expected_and_found_of_a_certified_no() -> None:
-    """Nobody else does; the reason is everybody's."""
-    told = {}
+def test_only_an_executor_has_the_details_of_a_certified_no() -> None:
+    reported = {}
     for runs in (RUNS, frozenset[int]()):
         chain = ExternalHarness(runs=runs)
-        bundle = chain.bundle(POOR)
+        bundle = chain.bundle(FAILING)
         chain.run(bundle)
         chain.run(no_verdict(bundle))
         assert chain.get_reasons() == ["NO:delta:TOO_LOW@legs[0].conditions[0]"]
-        told[runs] = [(one.expected, one.actual) for one in chain.engine.get_failures(bundle.id)]
-    assert told == {RUNS: [("at least 5", "0")], frozenset(): []}
+        reported[runs] = [(one.expected, one.actual) for one in chain.engine.get_failures(bundle.id)]
+    assert reported == {RUNS: [("at least 5", "0")], frozenset(): []}
 
 
-def test_waits_are_told_while_undecided_and_after() -> None:
-    """The second rests on the first on delta."""
+def test_waits_are_reported_before_and_after_the_decision() -> None:
     chain = ExternalHarness()
     first, second = chain.bundle(write_leg(DELTA, "k")), chain.bundle(write_leg(DELTA, "k"))
     chain.run(first, second)
@@ -77,20 +71,18 @@ def test_waits_are_told_while_undecided_and_after() -> None:
     assert (chain.engine.get_waits(first.id), chain.engine.get_waits(bytes(32))) == ((), ())
 
 
-def test_waits_of_a_bundle_that_rests_on_many_are_told_in_part() -> None:
-    """It may rest on thousands, and 4,096 such bundles are remembered: the first 64 tell people enough."""
+def test_only_the_first_64_waits_are_reported() -> None:
     chain = ExternalHarness()
     readers = [chain.bundle(write_leg(DELTA, f"own{number}", read=["k"])) for number in range(70)]
     writer = chain.bundle(write_leg(DELTA, "k"))
     chain.run(*readers, writer)
-    told = tuple([Wait(DELTA, reader.id) for reader in readers[:64]])
-    assert chain.engine.get_waits(writer.id) == told
+    reported = tuple([Wait(DELTA, reader.id) for reader in readers[:64]])
+    assert chain.engine.get_waits(writer.id) == reported
     chain.run_until(11)
-    assert (chain.engine.pending, chain.engine.get_waits(writer.id)) == ((), told)
+    assert (chain.engine.pending, chain.engine.get_waits(writer.id)) == ((), reported)
 
 
-def test_state_is_settled_below_the_lowest_undecided_item() -> None:
-    """Value and settled height of each height: what is undecided does not show."""
+def test_resolved_height_stays_below_the_oldest_undecided_item() -> None:
     chain = ExternalHarness(runs=RUNS)
     bundle = chain.bundle(write_leg(ALPHA, "m"), write_leg(DELTA, "m"))
     chain.run()
@@ -102,25 +94,23 @@ def test_state_is_settled_below_the_lowest_undecided_item() -> None:
     assert [reading.value for reading in readings] == [None] * 6 + [1, 1]
 
 
-def test_state_of_a_rollup_that_is_not_executed_is_never_told() -> None:
-    """Not even a wrong one."""
+def test_reading_a_rollup_that_the_node_does_not_execute_raises() -> None:
     chain = ExternalHarness()
     with pytest.raises(LocalError):
         chain.engine.read_state(0, DELTA, "kv/m")
 
 
-def test_check_while_a_block_is_under_way_is_about_the_finished_one() -> None:
-    """Half a block shows nowhere, and asking changes nothing of it."""
+def test_dry_run_during_a_block_uses_the_last_finished_block() -> None:
     chain, other = ExternalHarness(), ExternalHarness()
     first = [chain.bundle(write_leg(ALPHA, "m"), write_leg(DELTA, "m")), chain.bundle(write_leg(ALPHA, "n"))]
     for one in (chain, other):
         one.run(first[0])
-    asked = chain.bundle(write_leg(ALPHA, "o"), channel=1)
-    before = chain.engine.dry_run(asked)
+    probe = chain.bundle(write_leg(ALPHA, "o"), channel=1)
+    before = chain.engine.dry_run(probe)
     items = [chain.make_item(first[1]), chain.make_item(yes_verdict(first[0]))]
     chain.engine.begin(make_child(chain.engine.header), items)
     chain.engine.step(1)
-    during = [chain.engine.dry_run(asked) for _ in range(2)]
+    during = [chain.engine.dry_run(probe) for _ in range(2)]
     chain.engine.step(1)
     chain.engine.finish()
     other.execute_items(items)

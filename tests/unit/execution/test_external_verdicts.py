@@ -1,4 +1,8 @@
-"""The one rule with split rollups: what counts, when, and what comes of it. # A8 A9 A16"""
+"""The commit rule for bundles whose verdicts arrive in executor certificates.
+
+Delta and epsilon are external rollups. A verdict's `links` are the outcomes that it assumes for its ancestors, the
+earlier unresolved bundles with conflicting keys.
+"""
 
 from __future__ import annotations
 
@@ -28,12 +32,10 @@ from tests.support.external_rollups import (
     yes_verdict,
 )
 
-ALL_MINE = make_leg(ALPHA, transfer(BOB, 2**63))
-"""A leg that alpha refuses."""
+OVERDRAFT = make_leg(ALPHA, transfer(BOB, 2**63))
 
 
-def test_A8_split_bundle_commits_by_its_certificate() -> None:
-    """It waits, shows nothing, and takes effect on the native rollup when the split one says YES."""
+def test_A8_bundle_has_no_effect_until_its_external_verdict_is_certified() -> None:
     chain = ExternalHarness()
     bundle = chain.bundle(write_leg(ALPHA, "m"), write_leg(DELTA, "m"))
     first = chain.run(bundle)
@@ -50,8 +52,7 @@ def test_A8_split_bundle_commits_by_its_certificate() -> None:
     assert chain.engine.pending == ()
 
 
-def test_A8_certified_no_aborts_everywhere() -> None:
-    """The native leg leaves nothing behind."""
+def test_A8_certified_no_reverts_the_embedded_leg() -> None:
     chain = ExternalHarness()
     bundle = chain.bundle(write_leg(ALPHA, "m"), write_leg(DELTA, "m"))
     chain.run(bundle)
@@ -59,16 +60,14 @@ def test_A8_certified_no_aborts_everywhere() -> None:
     assert (chain.get_reasons(), chain.get(ALPHA, "kv/m")) == (["NO:delta:TOO_LOW@legs[0].conditions[0]"], None)
 
 
-def test_A8_native_no_aborts_at_the_position_without_waiting() -> None:
-    """What one rollup refuses needs no other's word."""
+def test_A8_embedded_failure_aborts_without_waiting_for_a_certificate() -> None:
     chain = ExternalHarness()
-    block = chain.run(chain.bundle(ALL_MINE, write_leg(DELTA, "m")))
+    block = chain.run(chain.bundle(OVERDRAFT, write_leg(DELTA, "m")))
     assert (block.results[0].status, chain.engine.pending) == (Status.ABORT, ())
     assert block.results[0].reason == "NO:alpha:INSUFFICIENT@legs[0].operations[0]"
 
 
-def test_A8_lowest_of_the_rollups_that_said_no_by_now_is_named() -> None:
-    """Epsilon speaks first; delta would have been lower."""
+def test_A8_first_certified_no_decides_even_if_a_lower_rollup_follows() -> None:
     chain = ExternalHarness()
     bundle = chain.bundle(write_leg(DELTA, "m"), write_leg(EPSILON, "m"))
     chain.run(bundle)
@@ -77,8 +76,7 @@ def test_A8_lowest_of_the_rollups_that_said_no_by_now_is_named() -> None:
     assert [result.reason for result in block.results] == ["", "STALE"]
 
 
-def test_A9_verdict_counts_only_under_what_came_true() -> None:
-    """The follower was voted on in case the first commits; it aborts, so that vote is worth nothing."""
+def test_A9_verdict_that_assumes_the_wrong_ancestor_outcome_does_not_count() -> None:
     chain = ExternalHarness()
     first, second = chain.bundle(write_leg(DELTA, "k")), chain.bundle(write_leg(DELTA, "k"))
     chain.run(first, second)
@@ -88,8 +86,7 @@ def test_A9_verdict_counts_only_under_what_came_true() -> None:
     assert chain.get_reasons() == ["COMMIT"]
 
 
-def test_A9_verdict_under_assumption_decides_as_soon_as_it_comes_true() -> None:
-    """Early votes cost no height: both bundles are decided by one item, in log order."""
+def test_A9_early_verdict_takes_effect_as_soon_as_its_assumption_holds() -> None:
     chain = ExternalHarness()
     first, second = chain.bundle(write_leg(DELTA, "k")), chain.bundle(write_leg(DELTA, "k"))
     chain.run(first, second)
@@ -97,36 +94,34 @@ def test_A9_verdict_under_assumption_decides_as_soon_as_it_comes_true() -> None:
     assert [decision.item_id for decision in chain.blocks[-1].decisions] == [first.id, second.id]
 
 
-def test_A9_assumption_binds_the_foreign_values_that_ancestors_read() -> None:
-    """Epsilon's value of the ancestor is not what the follower's executors had heard: their vote does not count."""
+def test_A9_assumption_covers_the_cross_rollup_inputs_of_ancestors() -> None:
     chain = ExternalHarness()
     read = make_leg(DELTA, Operation("set", ("kv/k", OutputReference(0, "value"))), access=declare(write=["kv/k"]))
     first = chain.bundle(make_leg(EPSILON, Operation("add", ("kv/x", 1)), access=declare(write=["kv/x"])), read)
     second = chain.bundle(write_leg(DELTA, "k"))
     chain.run(first, second)
-    heard, told = yes_verdict(first, inputs=[(0, "value", 5)]), yes_verdict(first, inputs=[(0, "value", 7)])
-    early = yes_verdict(second, links=[link(first, assumption=heard.assumption)])
-    chain.run(early, yes_verdict(first, EPSILON, outputs=((0, "value", 7),)), told)
+    predicted, actual = yes_verdict(first, inputs=[(0, "value", 5)]), yes_verdict(first, inputs=[(0, "value", 7)])
+    early = yes_verdict(second, links=[link(first, assumption=predicted.assumption)])
+    chain.run(early, yes_verdict(first, EPSILON, outputs=((0, "value", 7),)), actual)
     assert [decision.item_id for decision in chain.blocks[-1].decisions] == [first.id]
-    chain.run(yes_verdict(second, links=[link(first, assumption=told.assumption)]))
+    chain.run(yes_verdict(second, links=[link(first, assumption=actual.assumption)]))
     assert chain.get_reasons() == ["COMMIT"]
 
 
-def test_A9_aborted_item_is_a_link_until_it_is_settled() -> None:
-    """The middle one aborts on epsilon at once; the last still rests on the first, through it."""
+def test_A9_aborted_item_stays_an_ancestor_until_it_is_resolved() -> None:
     chain = ExternalHarness()
     first = chain.bundle(write_leg(DELTA, "a"))
     middle = chain.bundle(write_leg(DELTA, "a", "b"), write_leg(EPSILON, "x"))
     last = chain.bundle(write_leg(DELTA, "b"))
     chain.run(first, middle, no_verdict(middle, EPSILON), last)
     assert chain.get_reasons() == ["NO:epsilon:TOO_LOW@legs[0].conditions[0]"]
-    assert [(entry.id, entry.status) for entry in chain.engine.pending] == [
+    assert [(item.id, item.status) for item in chain.engine.pending] == [
         (first.id, Status.PENDING),
         (middle.id, Status.ABORT),
         (last.id, Status.PENDING),
     ]
-    rests_on = yes_verdict(middle, links=[link(first)]).assumption
-    verdict = yes_verdict(last, links=[link(middle, Status.ABORT, rests_on)])
+    assumption = yes_verdict(middle, links=[link(first)]).assumption
+    verdict = yes_verdict(last, links=[link(middle, Status.ABORT, assumption)])
     chain.run(verdict)
     assert chain.get_reasons() == []
     chain.run(yes_verdict(first))
@@ -134,8 +129,7 @@ def test_A9_aborted_item_is_a_link_until_it_is_settled() -> None:
     assert chain.engine.pending == ()
 
 
-def test_A9_readers_do_not_wait_for_each_other_but_the_next_writer_does() -> None:
-    """Who rests on whom follows from what is declared."""
+def test_A9_readers_do_not_conflict_but_a_writer_depends_on_all_of_them() -> None:
     chain = ExternalHarness()
     legs = (
         write_leg(DELTA, "a", read=["k"]),
@@ -149,8 +143,7 @@ def test_A9_readers_do_not_wait_for_each_other_but_the_next_writer_does() -> Non
     assert ancestors == [[], [], [bundles[0].id, bundles[1].id], []]
 
 
-def test_A7_leg_without_access_set_rests_on_all_and_all_rest_on_it() -> None:
-    """`*` is the whole rollup."""
+def test_A7_leg_without_an_access_set_conflicts_with_every_item() -> None:
     chain = ExternalHarness()
     legs = (write_leg(DELTA, "a"), write_leg(DELTA, "b"), make_leg(DELTA, set_key("kv/z")), write_leg(DELTA, "q"))
     bundles = [chain.bundle(leg) for leg in legs]
@@ -159,57 +152,52 @@ def test_A7_leg_without_access_set_rests_on_all_and_all_rest_on_it() -> None:
     assert ancestors == [[], [], [bundles[0].id, bundles[1].id], [bundles[2].id]]
 
 
-def test_A8_native_bundle_waits_for_an_undecided_ancestor() -> None:
-    """It never times out, and acts in the order of the log; one that conflicts with nothing goes ahead."""
+def test_A8_embedded_bundle_waits_only_if_it_has_an_undecided_ancestor() -> None:
     chain = ExternalHarness()
-    split = chain.bundle(write_leg(GAMMA, "k", value=5), write_leg(DELTA, "m"))
-    native, other = chain.bundle(write_leg(GAMMA, "k", value=2, add=True)), chain.bundle(write_leg(GAMMA, "other"))
-    block = chain.run(split, native, other)
+    external = chain.bundle(write_leg(GAMMA, "k", value=5), write_leg(DELTA, "m"))
+    embedded, other = chain.bundle(write_leg(GAMMA, "k", value=2, add=True)), chain.bundle(write_leg(GAMMA, "other"))
+    block = chain.run(external, embedded, other)
     assert [result.status for result in block.results] == [Status.PENDING, Status.PENDING, Status.COMMIT]
-    assert chain.get_pending(native).deadline == chain.get_pending(split).deadline == 11
+    assert chain.get_pending(embedded).deadline == chain.get_pending(external).deadline == 11
     assert chain.engine.get_resolved_height(GAMMA) == 0
-    chain.run(yes_verdict(split))
+    chain.run(yes_verdict(external))
     assert (chain.get_reasons(), chain.get(GAMMA, "kv/k")) == (["COMMIT", "COMMIT"], 7)
     assert (chain.engine.get_resolved_height(GAMMA), chain.blocks[-1].exec_entries[GAMMA].resolved_height) == (2, 2)
 
 
-def test_A8_native_bundle_acts_as_if_its_ancestor_had_not_been_when_that_times_out() -> None:
-    """The deadline of the ancestor decides both, in the same block."""
+def test_A8_embedded_bundle_commits_when_its_ancestor_times_out() -> None:
     chain = ExternalHarness()
-    split = chain.bundle(write_leg(GAMMA, "k", value=5), write_leg(DELTA, "m"))
-    chain.run(split, chain.bundle(write_leg(GAMMA, "k", value=2, add=True)))
+    external = chain.bundle(write_leg(GAMMA, "k", value=5), write_leg(DELTA, "m"))
+    chain.run(external, chain.bundle(write_leg(GAMMA, "k", value=2, add=True)))
     chain.run_until(11)
     assert (chain.get_reasons(), chain.get(GAMMA, "kv/k")) == (["TIMEOUT:delta", "COMMIT"], 2)
 
 
-def test_A10_conditions_see_the_block_of_the_position() -> None:
-    """A bundle that is run late is run as of its own height: the second leg would fail by then."""
+def test_A10_delayed_bundle_sees_the_height_of_its_own_block() -> None:
     chain = ExternalHarness()
-    split = chain.bundle(write_leg(GAMMA, "k"), write_leg(DELTA, "m"))
+    external = chain.bundle(write_leg(GAMMA, "k"), write_leg(DELTA, "m"))
     window = replace(write_leg(GAMMA, "k", value=2), conditions=(HeightWindow(1, 1),))
-    chain.run(split, chain.bundle(window))
+    chain.run(external, chain.bundle(window))
     chain.run()
-    chain.run(yes_verdict(split))
+    chain.run(yes_verdict(external))
     assert chain.get_reasons() == ["COMMIT", "COMMIT"]
 
 
-def test_A16_dep_on_an_undecided_bundle_waits_and_follows_it() -> None:
-    """COMMIT lets the dependent go on, ABORT takes it along; native bundles wait too."""
-    for answer, reasons in (
+def test_A16_bundle_waits_for_an_undecided_dep_and_shares_its_outcome() -> None:
+    for make_verdict, reasons in (
         (yes_verdict, ["COMMIT", "COMMIT"]),
         (no_verdict, ["NO:delta:TOO_LOW@legs[0].conditions[0]", ""]),
     ):
         chain = ExternalHarness()
-        split = chain.bundle(write_leg(DELTA, "m"))
-        chain.run(split)
-        native = chain.bundle(write_leg(GAMMA, "free"), deps=(split.id,))
-        assert chain.run(native).results[0].status is Status.PENDING
-        chain.run(answer(split))
-        assert chain.get_reasons() == [reason or f"DEP:{split.id.hex()}" for reason in reasons]
+        external = chain.bundle(write_leg(DELTA, "m"))
+        chain.run(external)
+        embedded = chain.bundle(write_leg(GAMMA, "free"), deps=(external.id,))
+        assert chain.run(embedded).results[0].status is Status.PENDING
+        chain.run(make_verdict(external))
+        assert chain.get_reasons() == [reason or f"DEP:{external.id.hex()}" for reason in reasons]
 
 
-def test_A16_dep_that_does_not_come_in_time_is_the_reason_if_all_say_yes() -> None:
-    """Nobody's silence is to blame, so the payer pays in full."""
+def test_A16_dep_still_undecided_at_the_deadline_is_the_abort_reason() -> None:
     chain = ExternalHarness()
     slow = chain.bundle(write_leg(DELTA, "m"), within=50)
     chain.run(slow)
@@ -219,15 +207,13 @@ def test_A16_dep_that_does_not_come_in_time_is_the_reason_if_all_say_yes() -> No
     assert chain.get_reasons() == [f"DEP:{slow.id.hex()}"]
 
 
-def test_A16_unknown_dep_aborts_at_the_position() -> None:
-    """Only earlier items count, so there is nothing to wait for."""
+def test_A16_unknown_dep_aborts_immediately() -> None:
     chain = ExternalHarness()
     block = chain.run(chain.bundle(write_leg(DELTA, "m"), deps=(bytes(32),)))
     assert block.results[0].reason == f"DEP:{bytes(32).hex()}"
 
 
-def test_A15_native_leg_uses_the_value_that_the_split_rollup_certified() -> None:
-    """It runs when the value is there; the split one states only what is referred to."""
+def test_A15_embedded_leg_uses_the_certified_output_of_an_external_leg() -> None:
     chain = ExternalHarness()
     produce = make_leg(DELTA, Operation("add", ("kv/x", 3)), access=declare(write=["kv/x"]))
     consume = make_leg(GAMMA, Operation("set", ("kv/y", OutputReference(0, "value"))), access=declare(write=["kv/y"]))
@@ -237,8 +223,7 @@ def test_A15_native_leg_uses_the_value_that_the_split_rollup_certified() -> None
     assert (chain.get_reasons(), chain.get(GAMMA, "kv/y")) == (["COMMIT"], 3)
 
 
-def test_A15_split_leg_is_asked_with_the_value_of_the_native_one() -> None:
-    """A verdict on another value does not count."""
+def test_A15_external_verdict_must_assume_the_actual_embedded_output() -> None:
     chain = ExternalHarness()
     produce = make_leg(GAMMA, Operation("add", ("kv/x", 3)), access=declare(write=["kv/x"]))
     consume = make_leg(DELTA, Operation("set", ("kv/y", OutputReference(0, "value"))), access=declare(write=["kv/y"]))
@@ -249,8 +234,8 @@ def test_A15_split_leg_is_asked_with_the_value_of_the_native_one() -> None:
     assert chain.get_reasons() == ["COMMIT"]
 
 
-def test_A9_stale_doubled_and_surplus_certificates_have_no_effect() -> None:
-    """Each has its reason; a ninth assumption is one too many only while nobody knows which one counts."""
+def test_A9_stale_duplicate_and_excess_certificates_are_rejected() -> None:
+    """The limit of eight certificates applies only until the final assumption is known."""
     chain = ExternalHarness()
     first, second = chain.bundle(write_leg(DELTA, "k")), chain.bundle(write_leg(DELTA, "k"))
     chain.run(first, second)
@@ -262,8 +247,8 @@ def test_A9_stale_doubled_and_surplus_certificates_have_no_effect() -> None:
     assert chain.get_reasons() == ["COMMIT", "COMMIT"]
 
 
-def test_A9_outputs_that_nobody_refers_to_are_not_kept() -> None:
-    """Certificates are free: 1,024 made-up outputs in each, eight per open bundle, would fill every node's memory."""
+def test_A9_certificate_with_unreferenced_outputs_is_rejected() -> None:
+    """Certificates are free, so padded ones could exhaust every node's memory."""
     chain = ExternalHarness()
     first, second = (chain.bundle(write_leg(ALPHA, "m"), write_leg(DELTA, "m")) for _ in range(2))
     chain.run(first, second)
@@ -272,8 +257,7 @@ def test_A9_outputs_that_nobody_refers_to_are_not_kept() -> None:
     assert chain.get_reasons() == ["COMMIT"]
 
 
-def test_A9_second_certificate_of_one_assumption_does_not_count() -> None:
-    """The first in the log does, whatever the other says."""
+def test_A9_first_certificate_for_an_assumption_wins() -> None:
     chain = ExternalHarness()
     bundle = chain.bundle(write_leg(DELTA, "k"), write_leg(EPSILON, "k"))
     chain.run(bundle)
@@ -282,8 +266,7 @@ def test_A9_second_certificate_of_one_assumption_does_not_count() -> None:
     assert chain.get_reasons() == ["COMMIT"]
 
 
-def test_A8_outcomes_do_not_depend_on_which_rollups_a_node_runs() -> None:
-    """Commitments are equal on a validator and on an executor; only the executor has delta's state."""
+def test_A8_commitments_do_not_depend_on_which_rollups_a_node_executes() -> None:
     chains = (
         ExternalHarness(),
         ExternalHarness(runs=frozenset({DELTA})),
@@ -299,8 +282,7 @@ def test_A8_outcomes_do_not_depend_on_which_rollups_a_node_runs() -> None:
     assert [chain.engine.local_rollups for chain in chains] == [{1, 2, 3}, {1, 2, 3, DELTA}, {1, 2, 3, DELTA, EPSILON}]
 
 
-def test_A8_bundles_are_decided_alike_when_the_node_restarts_before_each_block() -> None:
-    """The pending table of a snapshot is all that the automaton needs."""
+def test_A8_restart_before_every_block_gives_the_same_commitments() -> None:
     straight, restarted = ExternalHarness(), ExternalHarness()
     for chain in (straight, restarted):
         first, second = chain.bundle(write_leg(DELTA, "k"), write_leg(ALPHA, "k")), chain.bundle(write_leg(DELTA, "k"))
@@ -319,8 +301,7 @@ def test_A8_bundles_are_decided_alike_when_the_node_restarts_before_each_block()
     assert straight.get(ALPHA, "kv/k") == 9
 
 
-def test_A9_control_of_the_helpers_a_verdict_that_assumes_anything_else_does_not_count() -> None:
-    """The tests above would pass with an automaton that believes everything, but for this one."""
+def test_A9_verdict_with_an_arbitrary_assumption_is_stale() -> None:
     chain = ExternalHarness()
     bundle = chain.bundle(write_leg(DELTA, "m"))
     chain.run(bundle)
@@ -328,12 +309,11 @@ def test_A9_control_of_the_helpers_a_verdict_that_assumes_anything_else_does_not
     assert (block.results[0].reason, chain.get_reasons()) == ("STALE", [])
 
 
-def test_A8_what_one_item_sets_free_is_done_in_slices() -> None:
-    """A certificate that decides many bundles delays nobody for longer than as many items would."""
+def test_A8_bundles_released_by_one_certificate_are_decided_in_bounded_steps() -> None:
     chain = ExternalHarness()
     first = chain.bundle(write_leg(DELTA, "k"), write_leg(GAMMA, "k"))
-    followers = [chain.bundle(write_leg(GAMMA, "k", add=True)) for _ in range(20)]
-    chain.run(first, *followers)
+    dependents = [chain.bundle(write_leg(GAMMA, "k", add=True)) for _ in range(20)]
+    chain.run(first, *dependents)
     chain.engine.begin(make_child(chain.engine.header), [chain.make_item(yes_verdict(first))])
     steps = 1
     while not chain.engine.step(4):
@@ -341,8 +321,7 @@ def test_A8_what_one_item_sets_free_is_done_in_slices() -> None:
     assert (steps, len(chain.engine.finish().decisions), chain.get(GAMMA, "kv/k")) == (6, 21, 21)
 
 
-def test_A8_deadlines_of_one_block_are_done_in_slices() -> None:
-    """Twenty bundles are due at once."""
+def test_A8_timeouts_of_one_block_are_processed_in_bounded_steps() -> None:
     chain = ExternalHarness()
     chain.run(*[chain.bundle(write_leg(DELTA, f"k{number}")) for number in range(20)])
     chain.run_until(10)
@@ -353,45 +332,44 @@ def test_A8_deadlines_of_one_block_are_done_in_slices() -> None:
     assert (steps, len(chain.engine.finish().decisions)) == (6, 20)
 
 
-def test_A11_past_heights_keep_what_tells_how_far_they_were_settled() -> None:
-    """Descriptions of thousands that wait are not kept for 256 heights; what was settled at each is."""
+def test_A11_compacted_history_preserves_resolved_heights() -> None:
     chain = ExternalHarness(runs=frozenset({DELTA}))
     chain.run(chain.bundle(write_leg(DELTA, "a")))
     chain.run(*[chain.bundle(write_leg(DELTA, f"b{number}"), write_leg(ALPHA, f"b{number}")) for number in range(20)])
     chain.run()
-    executor = chain.engine
-    settled = [executor.read_state(height, DELTA, "kv/a").resolved_height for height in range(4)]
-    assert settled == [0, 0, 0, 0]
-    assert [executor.read_state(height, ALPHA, "kv/a").resolved_height for height in range(4)] == [0, 1, 1, 1]
-    assert [len(version.pending) for version in executor._history.iterate_back(3)] == [21, 2, 1, 0]
+    engine = chain.engine
+    resolved = [engine.read_state(height, DELTA, "kv/a").resolved_height for height in range(4)]
+    assert resolved == [0, 0, 0, 0]
+    assert [engine.read_state(height, ALPHA, "kv/a").resolved_height for height in range(4)] == [0, 1, 1, 1]
+    assert [len(version.pending) for version in engine._history.iterate_back(3)] == [21, 2, 1, 0]
 
 
-def test_A9_native_legs_run_twice_at_most_however_their_rollups_ripen(monkeypatch: pytest.MonkeyPatch) -> None:
-    """They wait for bundles that are decided one after the other; what has said YES is asked again at the end only."""
-    natives = range(10, 16)
-    more = [Rollup(rollup, f"native {rollup}", "key_value", RollupKind.EMBEDDED, ()) for rollup in natives]
+def test_A9_embedded_legs_run_at_most_twice_when_their_rollups_become_ready_in_turn(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    embedded = range(10, 16)
+    more = [Rollup(rollup, f"embedded {rollup}", "key_value", RollupKind.EMBEDDED, ()) for rollup in embedded]
     chain = ExternalHarness(replace(EXTERNAL_GENESIS, rollups=(*EXTERNAL_GENESIS.rollups, *more)))
-    holders = [chain.bundle(write_leg(DELTA, f"w{rollup}"), write_leg(rollup, "h")) for rollup in natives]
-    waiting = chain.bundle(*[write_leg(rollup, "h") for rollup in natives])
+    blockers = [chain.bundle(write_leg(DELTA, f"w{rollup}"), write_leg(rollup, "h")) for rollup in embedded]
+    waiting = chain.bundle(*[write_leg(rollup, "h") for rollup in embedded])
     runs: list[int] = []
 
     def count(
-        settlement: BundleRunner, entry: PendingItem, bundle: Bundle, places: Iterable[Participant]
+        runner: BundleRunner, item: PendingItem, bundle: Bundle, participants: Iterable[Participant]
     ) -> TentativeRun:
-        found = list(places)
-        runs.extend(place.rollup for place in found if bundle.id == waiting.id)
-        return run(settlement, entry, bundle, found)
+        found = list(participants)
+        runs.extend(participant.rollup for participant in found if bundle.id == waiting.id)
+        return run(runner, item, bundle, found)
 
     run = BundleRunner._run
-    chain.run(*holders, waiting)
+    chain.run(*blockers, waiting)
     monkeypatch.setattr(BundleRunner, "_run", count)
-    chain.run(*[yes_verdict(holder, DELTA) for holder in holders])
+    chain.run(*[yes_verdict(blocker, DELTA) for blocker in blockers])
     assert chain.get_reasons()[-1] == "COMMIT"
-    assert Counter(runs) == {**dict.fromkeys(natives[:-1], 2), natives[-1]: 1}
+    assert Counter(runs) == {**dict.fromkeys(embedded[:-1], 2), embedded[-1]: 1}
 
 
-def test_A9_native_legs_run_again_only_when_more_is_known(monkeypatch: pytest.MonkeyPatch) -> None:
-    """They refer to what delta exports; deps that are decided meanwhile tell them nothing."""
+def test_A9_blocked_embedded_leg_is_not_rerun_when_a_dep_is_decided(monkeypatch: pytest.MonkeyPatch) -> None:
     chain = ExternalHarness()
     deps = [chain.bundle(write_leg(EPSILON, f"d{number}")) for number in range(4)]
     use = make_leg(ALPHA, Operation("set", ("kv/m", OutputReference(0, "value"))))
@@ -399,11 +377,11 @@ def test_A9_native_legs_run_again_only_when_more_is_known(monkeypatch: pytest.Mo
     bundle = chain.bundle(add, use, deps=tuple(dep.id for dep in deps))
     runs = []
 
-    def count(settlement: BundleRunner, entry: PendingItem, tried: Bundle) -> TentativeRun:
+    def count(runner: BundleRunner, item: PendingItem, tried: Bundle) -> TentativeRun:
         runs.append(tried.id)
-        return try_natives(settlement, entry, tried)
+        return run_embedded(runner, item, tried)
 
-    try_natives = BundleRunner.run_embedded
+    run_embedded = BundleRunner.run_embedded
     monkeypatch.setattr(BundleRunner, "run_embedded", count)
     chain.run(*deps, bundle)
     chain.run(*[yes_verdict(dep, EPSILON) for dep in deps])

@@ -1,4 +1,4 @@
-"""Messages between rollups: sent once, provable until delivered, delivered once. # A19"""
+"""The `send` operation, outbox proofs and delivery checks, each tested in isolation."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from sequencer.execution.messaging.deliveries import (
     release_sends,
     reserve_sends,
 )
-from sequencer.execution.messaging.outbox import OutboxBook
+from sequencer.execution.messaging.outbox import Outbox, OutboxTracker
 from sequencer.execution.vm.builtin.assets import sum_assets
 from sequencer.execution.vm.builtin.context import (
     MAX_SENDS_PER_LEG,
@@ -34,7 +34,7 @@ from sequencer.execution.vm.builtin.context import (
     Value,
     make_outbox_key,
 )
-from sequencer.execution.vm.builtin.interpreter import OPERATION_TABLES
+from sequencer.execution.vm.builtin.interpreter import OPERATION_TABLES, make_builtin_factories
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import build_tree
 from sequencer.types.bundle import Operation
@@ -47,40 +47,40 @@ from tests.support.execution import ALICE, ALPHA, BALANCE, BETA, BOB, GAMMA, GEN
 USD_ALICE, USD_BOB = f"balance/USD/{ALICE.hex()}", f"balance/USD/{BOB.hex()}"
 U64 = 2**64 - 1
 BUNDLE_ID = bytes(range(32))
-OPERATIONS = {ALPHA: OPERATION_TABLES["transfer"], BETA: OPERATION_TABLES["amm"], GAMMA: OPERATION_TABLES["key_value"]}
+VM_FACTORIES = make_builtin_factories(GENESIS)
 
 
-def make_state(*entries: tuple[str, StateValue]) -> LegContext:
-    return LegContext(Journal(build_tree(entries)), ALICE, None, LegOrigin(ALPHA, BUNDLE_ID, 3, OPERATIONS))
+def make_context(*entries: tuple[str, StateValue]) -> LegContext:
+    return LegContext(Journal(build_tree(entries)), ALICE, None, LegOrigin(ALPHA, BUNDLE_ID, 3, {ALPHA, BETA}))
 
 
-def send(state: LegContext, *arguments: Value) -> None:
-    OPERATION_TABLES["transfer"]["send"](state, arguments)
+def send(context: LegContext, *arguments: Value) -> None:
+    OPERATION_TABLES["transfer"]["send"](context, arguments)
 
 
 def make_message(number: int = 0, amount: int = 7) -> CrossRollupMessage:
     return CrossRollupMessage(ALPHA, BETA, "USD", ALICE, BOB, amount, BUNDLE_ID, 0, number)
 
 
-def make_book(*messages: CrossRollupMessage) -> OutboxBook:
-    return OutboxBook({ALPHA: build_tree((make_outbox_key(message.id), message.to_bytes()) for message in messages)})
+def make_outbox(*messages: CrossRollupMessage) -> Outbox:
+    return Outbox((message.id, message.to_bytes()) for message in messages)
 
 
-def make_delivery(message: CrossRollupMessage, book: OutboxBook, height: int = 5) -> MessageDelivery:
-    proven = book.prove(ALPHA, message.id, book.get_root(ALPHA))
+def make_delivery(message: CrossRollupMessage, outbox: Outbox, height: int = 5) -> MessageDelivery:
+    proven = outbox.prove(message.id, outbox.root)
     assert proven is not None
     return MessageDelivery(proven[0], height, proven[1])
 
 
-def make_system(book: OutboxBook, height: int = 5) -> Journal:
-    """Return a system state that remembers the book's root, with one message in flight."""
+def make_system(outbox: Outbox, height: int = 5) -> Journal:
+    """Return a system state with the outbox's root recorded and one message in flight."""
     system = Journal(build_tree([(make_in_flight_key(ALPHA), 1)]))
-    record_outbox_root(system, ALPHA, height, book.get_root(ALPHA))
+    record_outbox_root(system, ALPHA, height, outbox.root)
     return system
 
 
 def admit_delivery(system: Journal, delivery: MessageDelivery, height: int) -> Rejection | None:
-    """Do what the automaton does at the delivery's position."""
+    """Check and record a delivery as the coordinator does."""
     rejection = check_delivery(system.get, delivery)
     if rejection is None:
         record_delivery(system, delivery.message, height)
@@ -91,14 +91,13 @@ def get_reason(rejection: Rejection | None) -> Reason | None:
     return None if rejection is None else rejection.reason
 
 
-def test_send_debits_the_sender_and_puts_the_message_into_the_outbox() -> None:
-    """The id is made of bundle, leg and operation; the amount is exported."""
-    state = make_state((USD_ALICE, 10))
-    state.operation_index = 2
-    send(state, BETA, "USD", BOB, 7)
+def test_A19_send_debits_the_signer_and_writes_the_message_to_the_outbox() -> None:
+    context = make_context((USD_ALICE, 10))
+    context.operation_index = 2
+    send(context, BETA, "USD", BOB, 7)
     message = CrossRollupMessage(ALPHA, BETA, "USD", ALICE, BOB, 7, BUNDLE_ID, 3, 2)
-    assert dict(state.journal.writes) == {USD_ALICE: 3, make_outbox_key(message.id): message.to_bytes()}
-    assert state.outputs == {"amount": 7}
+    assert dict(context.journal.writes) == {USD_ALICE: 3, make_outbox_key(message.id): message.to_bytes()}
+    assert context.outputs == {"amount": 7}
 
 
 @pytest.mark.parametrize(
@@ -115,97 +114,91 @@ def test_send_debits_the_sender_and_puts_the_message_into_the_outbox() -> None:
         ((9, "USD", BOB, 1), "BAD_DESTINATION"),
     ],
 )
-def test_wrong_send_reverts_with_its_code_and_sends_nothing(arguments: tuple[Value, ...], code: str) -> None:
-    """Neither to oneself, nor to a rollup without balances, nor to one that does not exist."""
-    state = make_state((USD_ALICE, 10))
+def test_invalid_send_reverts_with_its_code_and_writes_nothing(arguments: tuple[Value, ...], code: str) -> None:
+    context = make_context((USD_ALICE, 10))
     with pytest.raises(Revert) as caught:
-        send(state, *arguments)
-    assert (caught.value.code, dict(state.journal.writes)) == (code, {})
+        send(context, *arguments)
+    assert (caught.value.code, dict(context.journal.writes)) == (code, {})
 
 
-def test_leg_that_sends_too_often_reverts() -> None:
-    """Sixteen are allowed."""
-    state = make_state((USD_ALICE, 100))
+def test_A19_seventeenth_send_of_a_leg_reverts() -> None:
+    context = make_context((USD_ALICE, 100))
     for _ in range(MAX_SENDS_PER_LEG):
-        send(state, BETA, "USD", BOB, 1)
+        send(context, BETA, "USD", BOB, 1)
     with pytest.raises(Revert) as caught:
-        send(state, BETA, "USD", BOB, 1)
+        send(context, BETA, "USD", BOB, 1)
     assert (caught.value.code, caught.value.actual) == ("TOO_MANY_MESSAGES", "17")
 
 
-def test_no_leg_can_look_into_the_outbox() -> None:
-    """Else a delivery would be in conflict with legs that nobody could see from their access sets."""
+def test_A19_leg_cannot_read_the_outbox() -> None:
     with pytest.raises(Revert) as caught:
-        make_state((make_outbox_key(BUNDLE_ID), b"x")).get(make_outbox_key(BUNDLE_ID))
+        make_context((make_outbox_key(BUNDLE_ID), b"x")).get(make_outbox_key(BUNDLE_ID))
     assert caught.value.code == "ACCESS"
 
 
-def test_outbox_root_is_over_the_undelivered_messages_ascending_by_id() -> None:
-    """What is put in and taken out again leaves no trace; the order of sending neither."""
+def test_A19_outbox_root_covers_the_undelivered_messages_sorted_by_id() -> None:
     first, second = sorted((make_message(0), make_message(1)), key=lambda message: message.id)
-    book = make_book()
+    outbox = make_outbox()
     for message in (second, first):
-        book.apply_writes(ALPHA, {make_outbox_key(message.id): message.to_bytes(), USD_ALICE: 1})
-    assert book.close_height() == (ALPHA,)
-    assert book.get_root(ALPHA) == compute_root([first.to_bytes(), second.to_bytes()])
-    book.apply_writes(ALPHA, {make_outbox_key(second.id): None})
-    assert book.close_height() == (ALPHA,)
-    assert book.get_root(ALPHA) == compute_root([first.to_bytes()]) == make_book(first).get_root(ALPHA)
-    assert book.close_height() == ()
+        outbox.put(message.id, message.to_bytes())
+    assert outbox.close()
+    assert outbox.root == compute_root([first.to_bytes(), second.to_bytes()])
+    outbox.put(second.id, None)
+    assert outbox.close()
+    assert outbox.root == compute_root([first.to_bytes()]) == make_outbox(first).root
+    assert not outbox.close()
 
 
-def test_undelivered_message_is_provable_by_every_later_root() -> None:
-    """Others come and go; after a restart too, for the book is read from the state."""
+def test_A19_undelivered_message_is_provable_against_every_later_root() -> None:
     old, system = make_message(0), Journal(build_tree([(make_in_flight_key(ALPHA), 1)]))
-    book = make_book(old)
+    outbox = make_outbox(old)
     for number in range(1, 6):
         message = make_message(number)
-        book.apply_writes(ALPHA, {make_outbox_key(message.id): message.to_bytes()})
+        outbox.put(message.id, message.to_bytes())
         if number > 1:
-            book.apply_writes(ALPHA, {make_outbox_key(make_message(number - 1).id): None})
-        book.close_height()
-        record_outbox_root(system, ALPHA, number, book.get_root(ALPHA))
-        assert check_delivery(system.get, make_delivery(old, book, number)) is None
-    restarted = make_book(old, make_message(5))
+            outbox.put(make_message(number - 1).id, None)
+        outbox.close()
+        record_outbox_root(system, ALPHA, number, outbox.root)
+        assert check_delivery(system.get, make_delivery(old, outbox, number)) is None
+    restarted = make_outbox(old, make_message(5))
     assert check_delivery(system.get, make_delivery(old, restarted, 5)) is None
 
 
-def test_message_is_not_provable_by_a_root_from_before_it() -> None:
-    """Control: a proof is made of what stood there, not of what stands there now."""
-    message, book = make_message(), make_book()
-    before = book.get_root(ALPHA)
-    book.apply_writes(ALPHA, {make_outbox_key(message.id): message.to_bytes()})
-    book.close_height()
-    assert book.prove(ALPHA, message.id, before) is None
-    assert book.prove(BETA, message.id, before) is None
-    assert book.prove(ALPHA, message.id, book.get_root(ALPHA)) is not None
+def test_message_is_not_provable_against_an_earlier_root_or_for_another_rollup() -> None:
+    message, system = make_message(), Journal(build_tree([]))
+    tracker = OutboxTracker({ALPHA: build_tree([])}, {ALPHA: False}, 0, system.get)
+    before = tracker.get_root(ALPHA)
+    tracker.apply_writes(ALPHA, {make_outbox_key(message.id): message.to_bytes(), USD_ALICE: 1})
+    tracker.close_height(1, system)
+    after = compute_root([message.to_bytes()])
+    assert tracker.prove_against_root(ALPHA, message.id, 0, before) is None
+    assert tracker.prove_against_root(BETA, message.id, 1, after) is None
+    assert tracker.prove_against_root(ALPHA, message.id, 1, after) is not None
 
 
-def test_delivery_takes_effect_once() -> None:
-    """The second is DELIVERED whatever proof it brings, and counts nothing down."""
+def test_A19_second_delivery_is_rejected() -> None:
     message = make_message()
-    book = make_book(message)
-    system = make_system(book)
-    assert admit_delivery(system, make_delivery(message, book), 6) is None
-    record_outbox_root(system, ALPHA, 7, book.get_root(ALPHA))
-    again = admit_delivery(system, make_delivery(message, book, 7), 8)
+    outbox = make_outbox(message)
+    system = make_system(outbox)
+    assert admit_delivery(system, make_delivery(message, outbox), 6) is None
+    record_outbox_root(system, ALPHA, 7, outbox.root)
+    again = admit_delivery(system, make_delivery(message, outbox, 7), 8)
     assert get_reason(again) is Reason.DELIVERED
     assert system.get(make_in_flight_key(ALPHA)) is None
 
 
 @pytest.mark.parametrize("change", ["amount", "height", "source", "path", "unsent"])
-def test_delivery_without_proof_has_no_effect(change: str) -> None:
-    """A message that differs in anything, or a root that is not the source's at that height."""
+def test_A19_delivery_with_an_invalid_proof_has_no_effect(change: str) -> None:
     message, other = make_message(0), make_message(1)
-    book = make_book(message, other)
-    system, delivery = make_system(book), make_delivery(message, book)
+    outbox = make_outbox(message, other)
+    system, delivery = make_system(outbox), make_delivery(message, outbox)
     forged = {
         "amount": MessageDelivery(make_message(0, 8), delivery.height, delivery.path),
         "height": MessageDelivery(message, 6, delivery.path),
         "source": MessageDelivery(
             CrossRollupMessage(BETA, ALPHA, "USD", ALICE, BOB, 7, BUNDLE_ID, 0, 0), 5, delivery.path
         ),
-        "path": MessageDelivery(message, 5, make_delivery(other, book).path),
+        "path": MessageDelivery(message, 5, make_delivery(other, outbox).path),
         "unsent": MessageDelivery(make_message(2), 5, delivery.path),
     }[change]
     rejection = admit_delivery(system, forged, 6)
@@ -213,8 +206,7 @@ def test_delivery_without_proof_has_no_effect(change: str) -> None:
     assert admit_delivery(system, delivery, 6) is None
 
 
-def test_root_is_forgotten_when_a_newer_one_takes_its_slot() -> None:
-    """The newest stays for as long as there is none newer; an empty outbox is not remembered."""
+def test_A19_recorded_root_is_overwritten_only_by_a_non_empty_root_in_its_slot() -> None:
     system = Journal(build_tree([]))
     roots = {height: bytes([height % 256]) * 32 for height in (5, 6, 5 + OUTBOX_ROOT_SLOTS)}
     for height, root in roots.items():
@@ -225,29 +217,26 @@ def test_root_is_forgotten_when_a_newer_one_takes_its_slot() -> None:
     assert get_latest_root_height(system.get, ALPHA) == 5 + OUTBOX_ROOT_SLOTS
 
 
-def test_delivery_moves_the_amount_from_the_outbox_to_the_receiver() -> None:
-    """Both at once, and each only where the rollup is run."""
+def test_A19_delivery_updates_only_its_source_and_destination() -> None:
     message = make_message()
     source, destination = (
-        Journal(build_tree([(make_outbox_key(message.id), message.to_bytes())])),
-        Journal(build_tree([(USD_BOB, 1)])),
+        VM_FACTORIES[ALPHA](build_tree([(make_outbox_key(message.id), message.to_bytes())])),
+        VM_FACTORIES[BETA](build_tree([(USD_BOB, 1)])),
     )
     apply_delivery({ALPHA: source, BETA: destination}, message)
-    assert source.get(make_outbox_key(message.id)) is None
-    assert destination.get(USD_BOB) == 8
+    assert source.flush() == {make_outbox_key(message.id): None}
+    assert destination.flush() == {USD_BOB: 8}
     apply_delivery({GAMMA: source}, make_message(1))
-    assert dict(source.writes) == {make_outbox_key(message.id): None}
+    assert source.flush() == {}
 
 
-def test_forged_amount_cannot_stop_a_delivery() -> None:
-    """A lying majority of executors can send what it never had: the balance stays at the largest amount."""
-    destination = Journal(build_tree([(USD_BOB, 2)]))
+def test_A19_forged_amount_saturates_the_balance() -> None:
+    destination = VM_FACTORIES[BETA](build_tree([(USD_BOB, 2)]))
     apply_delivery({BETA: destination}, make_message(amount=U64))
-    assert destination.get(USD_BOB) == U64
+    assert destination.flush() == {USD_BOB: U64}
 
 
-def test_bundle_that_might_send_too_much_is_refused_until_others_arrive() -> None:
-    """The cap counts what is sent or may be, per source; an abort gives back."""
+def test_A19_in_flight_limit_counts_reserved_sends_per_source() -> None:
     sending = make_leg(ALPHA, *[Operation("send", (BETA, "USD", BOB, 1))] * 2)
     sends = count_sends(EngineHarness().make_bundle(sending, make_leg(BETA, Operation("send", (ALPHA, "USD", BOB, 1)))))
     system = Journal(build_tree([(make_in_flight_key(ALPHA), MAX_IN_FLIGHT - 2)]))
@@ -260,7 +249,7 @@ def test_bundle_that_might_send_too_much_is_refused_until_others_arrive() -> Non
 
 
 def make_genesis_with(rollup: int, *entries: tuple[str, StateValue]) -> Genesis:
-    """Return the test network with another state of one rollup."""
+    """Return the test genesis with one rollup's state replaced."""
     rollups = tuple(replace(r, state=tuple(sorted(entries))) if r.id == rollup else r for r in GENESIS.rollups)
     return replace(GENESIS, rollups=rollups)
 
@@ -268,26 +257,29 @@ def make_genesis_with(rollup: int, *entries: tuple[str, StateValue]) -> Genesis:
 @pytest.mark.parametrize(
     ("key", "value", "problem"),
     [
-        (USD_ALICE, U64 - 2 * 8 * BALANCE - RESERVE + 1, "adds up to"),
-        (USD_ALICE, b"x", "must be an amount"),
-        ("pool/A-B/A", b"x", "must be an amount"),
-        (make_outbox_key(BUNDLE_ID), b"x", "nobody sent a message"),
+        (USD_ALICE, U64 - 2 * 8 * BALANCE - RESERVE + 1, "genesis.rollups: .*USD"),
+        (USD_ALICE, b"x", "genesis.rollups.gamma: (balance|pool)/"),
+        ("pool/A-B/A", b"x", "genesis.rollups.gamma: (balance|pool)/"),
+        (make_outbox_key(BUNDLE_ID), b"x", "genesis.rollups.gamma: outbox/"),
     ],
 )
-def test_genesis_in_which_a_delivery_could_fail_is_refused(key: str, value: StateValue, problem: str) -> None:
-    """Every asset fits into one balance, balances are amounts, outboxes are empty."""
+def test_A19_genesis_that_could_make_a_delivery_fail_is_rejected(key: str, value: StateValue, problem: str) -> None:
     with pytest.raises(LocalError, match=problem):
         ExecutionEngine(make_genesis_with(GAMMA, (key, value)))
 
 
-def test_genesis_with_the_largest_total_is_taken() -> None:
-    """Control: one unit less than too much."""
+def test_genesis_with_a_supply_of_exactly_u64_max_is_accepted() -> None:
     rest = U64 - 2 * 8 * BALANCE - RESERVE
     assert ExecutionEngine(make_genesis_with(GAMMA, (USD_ALICE, rest))).height == 0
 
 
-def test_sum_of_assets_counts_balances_reserves_and_messages() -> None:
-    """Anything else, whatever it holds, is no asset."""
+def test_supply_counts_only_balances_reserves_and_messages() -> None:
     message = make_message(amount=5)
     entries = [(USD_ALICE, 1), (USD_BOB, 2), ("pool/ETH-USD/USD", 3), ("pool/ETH-USD/ETH", 4), ("kv/balance/USD", 9)]
     assert sum_assets([*entries, (make_outbox_key(message.id), message.to_bytes())]) == {"USD": 11, "ETH": 4}
+
+
+def test_A19_send_to_a_rollup_whose_vm_has_no_balances_aborts() -> None:
+    harness = EngineHarness()
+    bundle = harness.make_bundle(make_leg(ALPHA, Operation("send", (GAMMA, "USD", BOB, 1))))
+    assert harness.execute(bundle).results[0].reason == "NO:alpha:BAD_DESTINATION@legs[0].operations[0]"

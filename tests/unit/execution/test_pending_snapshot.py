@@ -1,4 +1,4 @@
-"""A snapshot of a chain on which something is open is believed only as far as it hashes. # R1 R2"""
+"""Snapshots with pending items and external rollups restore correctly, and forged ones are rejected."""
 
 from __future__ import annotations
 
@@ -9,14 +9,24 @@ import pytest
 from sequencer.codec import decode_untyped, encode
 from sequencer.errors import StoreError
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.snapshot_verification import verify_snapshot
 from tests.support.execution import ALPHA
-from tests.support.external_rollups import DELTA, EPSILON, ExternalHarness, link, write_leg, yes_verdict
+from tests.support.external_rollups import (
+    DELTA,
+    EPSILON,
+    ExternalHarness,
+    NodePair,
+    link,
+    make_blocker,
+    write_leg,
+    yes_verdict,
+)
 
-FORMAT, DIGEST, DECIDED, NAMESPACES, PENDING, OWN_STATES = range(6)
+FORMAT, DIGEST, DECIDED, NAMESPACES, PENDING, EXTERNAL_STATES = range(6)
 
 
 def make_chain(runs: frozenset[int] = frozenset()) -> ExternalHarness:
-    """Return a chain with two open bundles, one of them voted on early, and a dep that is waited for."""
+    """Return a harness with three pending bundles, including one with an early verdict and one with a dep."""
     chain = ExternalHarness(runs=runs)
     first, second = chain.bundle(write_leg(DELTA, "k"), write_leg(ALPHA, "k")), chain.bundle(write_leg(DELTA, "k"))
     chain.run(first, second, yes_verdict(second, links=[link(first)]))
@@ -24,78 +34,134 @@ def make_chain(runs: frozenset[int] = frozenset()) -> ExternalHarness:
     return chain
 
 
-def read_whole(chain: ExternalHarness) -> list[Any]:
-    """Return the elements of the chain's snapshot."""
-    return list(cast(tuple[Any, ...], decode_untyped(chain.engine.take_snapshot(), "snapshot")))
+def decode_fields(engine: ExecutionEngine) -> list[Any]:
+    """Return the snapshot's top-level fields, for a test to modify."""
+    return list(cast(tuple[Any, ...], decode_untyped(engine.take_snapshot(), "snapshot")))
 
 
 def restore(chain: ExternalHarness, elements: list[Any]) -> ExecutionEngine:
-    """Restore what was changed."""
     return ExecutionEngine.restore(chain.genesis, encode(tuple(elements)), chain.engine.header, chain.runs)
 
 
-def test_R2_open_bundles_come_with_the_snapshot() -> None:
-    """What a stranger's snapshot says is open is the same, and goes on in the same way."""
+def test_R2_pending_bundles_are_restored() -> None:
     chain = make_chain()
-    restored = restore(chain, read_whole(chain))
+    restored = restore(chain, decode_fields(chain.engine))
     assert restored.pending == chain.engine.pending
     assert len(restored.pending) == 3
 
 
-@pytest.mark.parametrize("field", ["height", "index", "time_ms", "deadline", "status", "places"])
-def test_R2_forged_open_bundle_is_refused(field: str) -> None:
-    """Every field of an entry is under the pending root, its certificates too."""
+@pytest.mark.parametrize("field", ["height", "index", "time_ms", "deadline", "status", "participants"])
+def test_R2_pending_bundle_with_a_forged_field_is_rejected(field: str) -> None:
     chain = make_chain()
-    elements = read_whole(chain)
-    place = ["bundle", "message", "height", "index", "time_ms", "deadline", "status", "places"].index(field)
+    elements = decode_fields(chain.engine)
+    index = ["bundle", "message", "height", "index", "time_ms", "deadline", "status", "participants"].index(field)
     entry = list(elements[PENDING][0][1])
-    if field == "places":
-        rollup, horizon, ancestors, known_height, _ = entry[place][0]
-        entry[place] = ((rollup, horizon, ancestors, known_height, ()), *entry[place][1:])
+    if field == "participants":
+        rollup, horizon, ancestors, known_height, _ = entry[index][0]
+        entry[index] = ((rollup, horizon, ancestors, known_height, ()), *entry[index][1:])
     else:
-        entry[place] = 2 if field == "status" else entry[place] + 1
+        entry[index] = 2 if field == "status" else entry[index] + 1
     elements[PENDING] = ((elements[PENDING][0][0], tuple(entry), *elements[PENDING][0][2:]),)
-    with pytest.raises(StoreError, match="open bundles that are not under their root"):
+    with pytest.raises(StoreError, match="pending_root"):
         restore(chain, elements)
 
 
-def test_R2_snapshot_without_one_of_the_open_bundles_is_refused() -> None:
-    """Who forgot one would decide otherwise than all others."""
+def test_R2_snapshot_that_omits_a_pending_bundle_is_rejected() -> None:
     chain = make_chain()
-    elements = read_whole(chain)
+    elements = decode_fields(chain.engine)
     elements[PENDING] = (elements[PENDING][0][1:],)
-    with pytest.raises(StoreError, match="open bundles that are not under their root"):
+    with pytest.raises(StoreError, match="pending_root"):
         restore(chain, elements)
 
 
-def test_R2_stale_root_of_a_split_rollup_is_refused() -> None:
-    """Its row stands under the exec root as any other, though no state comes with it."""
+def test_R2_forged_root_of_an_external_rollup_is_rejected() -> None:
     chain = make_chain()
-    elements = read_whole(chain)
-    rows = list(elements[NAMESPACES])
-    rows[DELTA] = (*rows[DELTA][:-1], bytes(32))
-    elements[NAMESPACES] = tuple(rows)
-    with pytest.raises(StoreError, match="not under its root"):
+    elements = decode_fields(chain.engine)
+    entries = list(elements[NAMESPACES])
+    entries[DELTA] = (*entries[DELTA][:-1], bytes(32))
+    elements[NAMESPACES] = tuple(entries)
+    with pytest.raises(StoreError, match="exec_root"):
         restore(chain, elements)
 
 
-def test_R1_executor_goes_on_with_its_own_state_and_a_stranger_without() -> None:
-    """No root of the log covers it, so who fetches the snapshot does not take it over."""
+def test_R1_external_state_is_restored_only_by_a_node_that_executes_the_rollup() -> None:
     chain = make_chain(frozenset({DELTA}))
     snapshot, header = chain.engine.take_snapshot(), chain.engine.header
-    own = ExecutionEngine.restore(chain.genesis, snapshot, header, frozenset({DELTA}))
-    stranger = ExecutionEngine.restore(chain.genesis, snapshot, header)
-    assert own.get_state(DELTA).root == chain.engine.get_state(DELTA).root
-    assert (DELTA in stranger.local_rollups, stranger.take_snapshot() == snapshot) == (False, False)
+    executor = ExecutionEngine.restore(chain.genesis, snapshot, header, frozenset({DELTA}))
+    validator = ExecutionEngine.restore(chain.genesis, snapshot, header)
+    assert executor.get_state(DELTA).root == chain.engine.get_state(DELTA).root
+    assert (DELTA in validator.local_rollups, validator.take_snapshot() == snapshot) == (False, False)
     other = ExecutionEngine.restore(chain.genesis, snapshot, header, frozenset({EPSILON}))
     assert (other.is_frozen(EPSILON), other.local_rollups) == (True, frozenset({1, 2, 3}))
 
 
-def test_R1_damaged_own_state_is_refused() -> None:
-    """The root beside it tells."""
+def test_R1_corrupt_external_state_is_rejected() -> None:
     chain = make_chain(frozenset({DELTA}))
-    elements = read_whole(chain)
-    rollup, root, chunks = elements[OWN_STATES][0]
-    elements[OWN_STATES] = ((rollup, root, (chunks[0][1:],)),)
-    with pytest.raises(StoreError, match="root: is not that of the entries"):
+    elements = decode_fields(chain.engine)
+    rollup, root, chunks = elements[EXTERNAL_STATES][0]
+    elements[EXTERNAL_STATES] = ((rollup, root, (chunks[0][1:],)),)
+    with pytest.raises(StoreError, match=r"external_states\[0\]\.root"):
         restore(chain, elements)
+
+
+def test_R2_pending_items_out_of_log_order_are_rejected() -> None:
+    """`pending_root` sorts by id, so it does not fix the order."""
+    chain = ExternalHarness()
+    chain.run(
+        chain.bundle(write_leg(DELTA, "k")),
+        chain.bundle(write_leg(DELTA, "other")),
+        chain.bundle(write_leg(DELTA, "k")),
+    )
+    elements = decode_fields(chain.engine)
+    elements[PENDING] = (elements[PENDING][0][::-1],)
+    with pytest.raises(StoreError, match=r"pending\.position"):
+        restore(chain, elements)
+
+
+@pytest.mark.parametrize("namespace", [0, ALPHA])
+def test_R2_embedded_rollup_with_a_root_but_no_state_is_rejected(namespace: int) -> None:
+    chain = ExternalHarness()
+    chain.run()
+    elements = decode_fields(chain.engine)
+    entries = list(elements[NAMESPACES])
+    root = chain.engine.get_state(namespace).root
+    entries[namespace] = (*entries[namespace][:-1], root)
+    elements[NAMESPACES] = tuple(entries)
+    with pytest.raises(StoreError, match=r"namespaces\.state"):
+        restore(chain, elements)
+
+
+def test_R2_repeated_key_is_rejected_before_a_tree_is_built() -> None:
+    """Nine copies of a key create 64 levels of branches, which could stall a syncing node for hours."""
+    engine = ExternalHarness().engine
+    elements = decode_fields(engine)
+    system, *others = elements[NAMESPACES]
+    repeated = tuple(entry for entry in engine.get_state(0).get_entries() for _ in range(9))
+    elements[NAMESPACES] = ((*system[:-1], (repeated,)), *others)
+    with pytest.raises(StoreError, match=r"state\.key"):
+        verify_snapshot(encode(tuple(elements)), engine.commitment)
+
+
+def test_R2_pending_delivery_with_a_forged_amount_is_rejected() -> None:
+    pair = NodePair()
+    bundle, blocker = pair.bundle(DELTA, ALPHA), make_blocker(pair)
+    pair.run(bundle)
+    pair.run(blocker, pair.prove(ALPHA, bundle))
+    elements = decode_fields(pair.validator.engine)
+    entry = list(elements[PENDING][0][1])
+    message = list(entry[1])
+    message[5] += 1
+    entry[1] = tuple(message)
+    elements[PENDING] = ((elements[PENDING][0][0], tuple(entry)),)
+    with pytest.raises(StoreError, match="pending_root"):
+        restore(pair.validator, elements)
+
+
+def test_R2_snapshot_with_a_pending_delivery_verifies() -> None:
+    pair = NodePair()
+    bundle, blocker = pair.bundle(DELTA, ALPHA), make_blocker(pair)
+    pair.run(bundle)
+    pair.run(blocker, pair.prove(ALPHA, bundle))
+    engine = pair.validator.engine
+    assert [entry.message is None for entry in engine.pending] == [True, False]
+    verify_snapshot(engine.take_snapshot(), engine.commitment)

@@ -1,4 +1,4 @@
-"""The journal: newest writes are read, and everything since a mark can be taken back."""
+"""The journal buffers, reverts and flushes writes."""
 
 from __future__ import annotations
 
@@ -13,13 +13,11 @@ def make_journal() -> Journal:
     return Journal(build_tree([("a", 1), ("b", b"two")]))
 
 
-def test_get_without_write_reads_the_base() -> None:
-    """A key nobody wrote holds what the base holds."""
+def test_unwritten_key_is_read_from_the_base() -> None:
     assert (make_journal().get("a"), make_journal().get("missing")) == (1, None)
 
 
-def test_get_after_write_reads_the_newest() -> None:
-    """The last write wins."""
+def test_last_write_wins() -> None:
     journal = make_journal()
     journal.set("a", 2)
     journal.set("a", 3)
@@ -27,36 +25,32 @@ def test_get_after_write_reads_the_newest() -> None:
 
 
 @pytest.mark.parametrize("empty", [0, b"", None])
-def test_set_of_an_empty_value_makes_the_key_absent(empty: int | bytes | None) -> None:
-    """Zero and empty are never stored."""
+def test_writing_an_empty_value_deletes_the_key(empty: int | bytes | None) -> None:
     journal = make_journal()
     journal.set("a", empty)
     assert journal.get("a") is None
     assert dict(journal.writes) == {"a": None}
 
 
-def test_revert_takes_back_exactly_what_followed_the_mark() -> None:
-    """Writes before the mark stay, the second write to one key is undone to the first."""
+def test_revert_undoes_only_the_writes_after_the_checkpoint() -> None:
     journal = make_journal()
     journal.set("a", 2)
-    mark = journal.checkpoint()
+    checkpoint = journal.checkpoint()
     journal.set("a", 3)
     journal.set("b", None)
     journal.set("c", 4)
-    journal.revert(mark)
+    journal.revert(checkpoint)
     assert dict(journal.writes) == {"a": 2}
     assert (journal.get("b"), journal.get("c")) == (b"two", None)
 
 
-def test_revert_to_an_unknown_mark_is_refused() -> None:
-    """A mark that is no more cannot be gone back to."""
-    with pytest.raises(LocalError, match="no mark 1"):
+def test_revert_to_an_unknown_checkpoint_raises() -> None:
+    with pytest.raises(LocalError):
         make_journal().revert(1)
 
 
-def test_rebase_starts_an_empty_write_set() -> None:
-    """What was folded into the new base is no write any more."""
+def test_flush_moves_the_writes_into_the_base() -> None:
     journal = make_journal()
     journal.set("a", 2)
-    journal.rebase(build_tree([("a", 2)]))
+    assert journal.flush() == {"a": 2}
     assert (dict(journal.writes), journal.checkpoint(), journal.get("a")) == ({}, 0, 2)

@@ -1,4 +1,4 @@
-"""The state tree: its root is a function of its content."""
+"""The state tree is persistent, and its root depends only on its contents."""
 
 from __future__ import annotations
 
@@ -17,18 +17,15 @@ def make_entries(count: int) -> list[tuple[str, StateValue]]:
 
 
 def test_empty_tree_has_the_zero_digest() -> None:
-    """An empty state is recognisable."""
     assert StateTree().root == build_tree([]).root == ZERO_DIGEST
 
 
 def test_small_state_is_one_bucket_sorted_by_key() -> None:
-    """The digest is that of the sorted pairs, as specs/objects.md says."""
     tree = build_tree([("b", 2), ("a", b"x")])
     assert tree.root == hash_tagged(Tag.STATE_BUCKET, encode((("a", b"x"), ("b", 2))))
 
 
-def test_ninth_key_makes_a_branch_and_its_removal_a_bucket_again() -> None:
-    """The shape depends on the number of entries, not on their history."""
+def test_ninth_key_splits_a_bucket_and_its_removal_merges_it_again() -> None:
     entries = make_entries(MAX_BUCKET_ENTRIES)
     small = build_tree(entries)
     large = small.update({"kv/more": 1})
@@ -36,8 +33,7 @@ def test_ninth_key_makes_a_branch_and_its_removal_a_bucket_again() -> None:
     assert large.update({"kv/more": None}).root == small.root
 
 
-def test_update_equals_building_from_scratch() -> None:
-    """Incremental and whole computation agree over growth, change and shrinking."""
+def test_incremental_updates_equal_building_from_scratch() -> None:
     tree = StateTree()
     state: dict[str, StateValue] = {}
     for batch in ({f"kv/{n}": n + 1 for n in range(300)}, {f"kv/{n}": 7 for n in range(50)}):
@@ -48,19 +44,16 @@ def test_update_equals_building_from_scratch() -> None:
     assert tree.root == build_tree((k, v) for k, v in state.items() if k not in gone).root
 
 
-def test_value_type_is_part_of_the_root() -> None:
-    """An amount and the bytes that spell it differ."""
+def test_value_type_affects_the_root() -> None:
     assert build_tree([("a", 1)]).root != build_tree([("a", b"\x01")]).root
 
 
-def test_update_without_writes_is_the_same_version() -> None:
-    """An untouched rollup costs nothing."""
+def test_empty_update_returns_the_same_tree() -> None:
     tree = build_tree(make_entries(30))
     assert tree.update({}) is tree
 
 
-def test_get_entries_yields_every_entry_in_an_order_of_content_alone() -> None:
-    """Snapshots of equal states are equal bytes."""
+def test_entry_order_is_independent_of_insertion_order() -> None:
     entries = make_entries(100)
     forward, backward = build_tree(entries), build_tree(reversed(entries))
     assert list(forward.get_entries()) == list(backward.get_entries())
@@ -68,14 +61,12 @@ def test_get_entries_yields_every_entry_in_an_order_of_content_alone() -> None:
 
 
 @pytest.mark.parametrize("count", [0, 1, MAX_BUCKET_ENTRIES, MAX_BUCKET_ENTRIES + 1, 200, 5_000])
-def test_ordered_entries_have_the_root_of_their_tree(count: int) -> None:
-    """A root can be computed without the tree."""
+def test_streamed_root_equals_the_tree_root(count: int) -> None:
     tree = build_tree(make_entries(count))
     assert compute_ordered_root(tree.get_entries()) == tree.root
 
 
-def test_entries_in_another_order_have_not_the_root_of_their_tree() -> None:
-    """Nor has a state in which one key stands more often than a bucket is long."""
+def test_reordered_or_repeated_entries_do_not_give_the_tree_root() -> None:
     tree = build_tree(make_entries(200))
     ordered = tree.get_entries()
     assert compute_ordered_root(reversed(ordered)) is None
@@ -83,16 +74,14 @@ def test_entries_in_another_order_have_not_the_root_of_their_tree() -> None:
     assert compute_ordered_root([ordered[0]] * 20 + ordered[1:]) is None
 
 
-def test_update_hashes_only_what_changed() -> None:
-    """Versions share the subtrees that no write touched."""
+def test_update_shares_untouched_subtrees() -> None:
     tree = build_tree(make_entries(1_000))
     changed = tree.update({"kv/1": 99})
     shared = sum(old is new for old, new in zip(tree.node[2], changed.node[2], strict=True))
     assert shared == 15
 
 
-def test_every_version_keeps_its_values() -> None:
-    """A version does not see later writes, absent keys have no value."""
+def test_update_leaves_the_old_version_unchanged() -> None:
     old = build_tree(make_entries(100))
     new = old.update({"kv/1": 99, "kv/2": None, "kv/new": b"x", "kv/absent": None})
     assert [old.get(f"kv/{name}") for name in ("1", "2", "new", "absent")] == [2, 3, None, None]
@@ -100,7 +89,7 @@ def test_every_version_keeps_its_values() -> None:
 
 
 def test_nodes_are_not_tracked_by_the_garbage_collector() -> None:
-    """A large state costs its passes nothing: each pass leaves out the tuples that hold only untracked ones."""
+    """Tracked nodes would make every collection scan the whole state."""
     tree = build_tree(make_entries(1_000))
     for _ in range(10):
         gc.collect()
