@@ -291,7 +291,7 @@ async def test_example_swap_leaves_balances_unchanged_on_abort(shell: Shell) -> 
 async def test_example_swap_prints_both_outcomes(shell: Shell) -> None:
     command = await shell.run("example", "swap", "--rpc", shell.url)
     assert command.status == 0
-    for text in ("COMMIT at height", "ABORT NO:beta:TOO_LOW", "actual", "All or nothing: kept."):
+    for text in ("COMMIT at height", "ABORT NO:beta:TOO_LOW", "at least 1000000000000000", "passed"):
         assert text in command.out, command.out
 
 
