@@ -1,8 +1,6 @@
-"""Derive a host's libp2p peer id from its seed.
+"""Parse TCP multiaddresses and derive libp2p peer ids.
 
-Promises: the same id as libp2p gives, without importing it (libp2p takes half a second to import).
-
-Read and write the multiaddresses of this network: one host and one TCP port.
+This module avoids importing libp2p, which is slow to load, so that the CLI can create and inspect node homes quickly.
 """
 
 from __future__ import annotations
@@ -15,16 +13,24 @@ from nacl.signing import SigningKey
 from p2p.errors import ConfigurationError
 
 _NAME_PROTOCOLS: Final = ("dns", "dns4", "dns6")
+_ALPHABET: Final = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
+_ED25519_KEY_PREFIX: Final = b"\x08\x01\x12\x20"
+"""The start of libp2p's `PublicKey` protobuf message: key type Ed25519, followed by 32 bytes of data."""
+_IDENTITY_MULTIHASH_PREFIX: Final = b"\x00\x24"
+"""The header of a 36-byte identity multihash. libp2p embeds short keys in the peer id without hashing them."""
+_MULTIHASH_CODES: Final = (0x00, 0x12)  # identity and sha2-256
+_MAX_PEER_ID_LENGTH: Final = 64
 
 
 def parse_address(address: str) -> tuple[str, int]:
-    """Return host and port of /ip4/HOST/tcp/PORT (also ip6, dns, dns4, dns6).
+    """Return the host and port of /ip4/HOST/tcp/PORT. ip6, dns, dns4 and dns6 are also accepted.
 
-    Raises `ConfigurationError` that names the address.
+    Raises:
+        ConfigurationError: The address has any other form.
     """
     parts = address.split("/")
     if len(parts) != 5 or parts[0] or parts[3] != "tcp" or not parts[4].isascii() or not parts[4].isdigit():
-        raise ConfigurationError(f"address {address!r}: must read as /ip4/HOST/tcp/PORT")
+        raise ConfigurationError(f"address {address!r}: expected /ip4/HOST/tcp/PORT")
     protocol, host, port = parts[1], parts[2], int(parts[4])
     if port > 0xFFFF:
         raise ConfigurationError(f"address {address!r}: the port is above 65535")
@@ -49,18 +55,6 @@ def _verify_ip(address: str, protocol: str, host: str) -> None:
         raise ConfigurationError(f"address {address!r}: {host} is not {protocol}")
 
 
-_ALPHABET: Final = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
-_ED25519_KEY_PREFIX: Final = b"\x08\x01\x12\x20"
-"""Protobuf of libp2p's PublicKey before the 32 key bytes: type Ed25519, data of 32 bytes."""
-_IDENTITY_MULTIHASH_PREFIX: Final = b"\x00\x24"
-"""Multihash `identity` of 36 bytes: keys this short are their own id."""
-
-_MULTIHASH_CODES: Final = (0x00, 0x12)
-"""`identity` and `sha2-256`."""
-_MAX_PEER_ID_LENGTH: Final = 64
-"""Characters; an id of Ed25519 has 52, one of another key 46."""
-
-
 def compute_peer_id(seed: bytes) -> str:
     """Return the base58 peer id of the Ed25519 key of `seed` (32 bytes)."""
     key = bytes(SigningKey(seed).verify_key)
@@ -68,7 +62,7 @@ def compute_peer_id(seed: bytes) -> str:
 
 
 def is_peer_id(text: object) -> bool:
-    """Tell whether `text` is the base58 of an identity or SHA-256 multihash, as every peer id is."""
+    """Return whether `text` is a base58-encoded identity or SHA-256 multihash."""
     if not isinstance(text, str) or not 0 < len(text) <= _MAX_PEER_ID_LENGTH or set(text) - set(_ALPHABET):
         return False
     number = 0

@@ -1,9 +1,7 @@
-"""Fit TCP sockets to libp2p: room for the whole credit, and few large reads instead of many small ones.
+"""Wrap py-libp2p's connections, streams and sockets for use by `Host` and `Session`.
 
-Wrap one libp2p connection and its streams, so that all failures look the same and a close never waits.
-
-Promises: every failure of a stream is `ConnectionLost`; `abort` closes the socket at once, even
-when a write is stuck behind a frozen peer (libp2p's own close would wait for that write).
+The wrappers report every stream failure as `ConnectionLost`. They also retain the TCP socket so that it can be closed
+directly, because libp2p's own close waits forever behind a write to a frozen peer.
 """
 
 from __future__ import annotations
@@ -27,21 +25,22 @@ from p2p.errors import NetworkError
 from p2p.protocols import MAX_RECORD_BYTES, READ_BYTES
 
 MAX_PENDING_STREAMS: Final = 2
-"""Streams of our protocol that a peer may open on one connection before we take them."""
+"""The number of inbound streams that may wait for `accept_stream`."""
 MAX_STREAMS: Final = 64
-"""Streams of one connection; libp2p itself sets no bound for streams that a peer opens."""
+"""Streams per connection. libp2p does not limit the streams that a peer opens."""
 MAX_UNREAD_BYTES: Final = 4 << 20
-"""Bytes of one connection that nobody has read; libp2p itself does not hold a peer to its window."""
+"""Buffered bytes per connection. libp2p does not enforce the yamux receive window."""
 NEGOTIATION_SECONDS: Final = 10
-"""Time for the peer to agree on a stream's protocol."""
 CLOSE_SECONDS: Final = 2.0
-"""Time for libp2p to forget a connection whose socket is already closed."""
+SOCKET_BUFFER_BYTES: Final = 512 << 10
+"""The send buffer size. It must exceed the flow-control window, `CREDIT_BYTES`."""
+SOCKET_READ_BYTES: Final = 128 << 10
 
 _STREAM_FAILURES: Final = (
     BaseLibp2pError,
     OSError,
     EOFError,
-    ValueError,  # also text of a peer that is no UTF-8
+    ValueError,  # Includes invalid UTF-8 from the peer.
     trio.BrokenResourceError,
     trio.ClosedResourceError,
     trio.EndOfChannel,
@@ -49,7 +48,7 @@ _STREAM_FAILURES: Final = (
 
 
 class ConnectionLost(NetworkError):
-    """The connection is gone, or the peer does not speak our protocol."""
+    """The connection has ended, or the peer does not support the protocol."""
 
 
 class Stream:
@@ -59,7 +58,7 @@ class Stream:
         self._stream = stream
 
     async def read(self) -> bytes:
-        """Return the next bytes, at least one."""
+        """Wait for and return at least one byte."""
         try:
             data = await self._stream.read(READ_BYTES)
         except _STREAM_FAILURES as error:
@@ -69,7 +68,7 @@ class Stream:
         return data
 
     async def write(self, data: bytes) -> None:
-        """Write all of `data` in pieces that each fill one noise message; never cancel it but to close."""
+        """Write all of `data`. Cancelling this corrupts the encrypted stream, so the connection must then be closed."""
         view = memoryview(data)
         try:
             for start in range(0, len(view), MAX_RECORD_BYTES):
@@ -83,9 +82,7 @@ class Connection:
 
     def __init__(self, host: BasicHost, conn: SwarmConn, socket: trio.SocketStream, is_outbound: bool) -> None:
         self.peer_id = str(conn.muxed_conn.peer_id)
-        """Who the peer proved to be."""
         self.is_outbound = is_outbound
-        """Whether this side made the connection."""
         self._host = host
         self._conn = conn
         self._socket = socket
@@ -93,16 +90,14 @@ class Connection:
 
     @property
     def is_closed(self) -> bool:
-        """Whether libp2p has begun to close it."""
         return self._conn.event_closed.is_set()
 
     async def wait_closed(self) -> None:
-        """Return when the connection is gone."""
         await self._conn.event_closed.wait()
 
     @property
     def is_overloaded(self) -> bool:
-        """Whether the peer has more streams or unread bytes here than any honest one. # hazard g"""
+        """Whether the peer has exceeded the limit on streams or on unread bytes."""
         muxed = self._conn.muxed_conn
         if not isinstance(muxed, Yamux):
             return True
@@ -110,11 +105,10 @@ class Connection:
         return len(muxed.streams) > MAX_STREAMS or unread > MAX_UNREAD_BYTES
 
     def wraps(self, conn: object) -> bool:
-        """Whether this wraps the given libp2p connection."""
         return conn is self._conn
 
     def enqueue_stream(self, stream: NetStream) -> bool:
-        """Take a stream that the peer opened; False when too many wait."""
+        """Queue an inbound stream for `accept_stream`, or return False if the queue is full."""
         try:
             self._pending_streams_send.send_nowait(stream)
         except trio.WouldBlock:
@@ -122,7 +116,7 @@ class Connection:
         return True
 
     async def accept_stream(self) -> Stream:
-        """Return the next stream that the peer opened; raises `ConnectionLost`."""
+        """Wait for the peer to open a stream. Raises `ConnectionLost` if the connection ends first."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._cancel_when_closed, nursery.cancel_scope)
             stream = await self._pending_streams.receive()
@@ -131,7 +125,7 @@ class Connection:
         raise ConnectionLost("accept: connection closed")
 
     async def open_stream(self, protocol: str) -> Stream:
-        """Open a stream to the peer; raises `ConnectionLost`."""
+        """Open a stream and negotiate `protocol`. Raises `ConnectionLost` on failure."""
         try:
             stream = await self._conn.new_stream()
             communicator = MultiselectCommunicator(stream)
@@ -143,11 +137,11 @@ class Connection:
         return Stream(stream)
 
     def abort(self) -> None:
-        """Close the socket now; what is queued is lost. May be called again."""
+        """Close the socket immediately, discarding queued data. This is idempotent."""
         self._socket.socket.close()
 
     async def close(self) -> None:
-        """Abort and let libp2p forget the connection."""
+        """Abort the connection and release libp2p's state for it."""
         self.abort()
         with trio.CancelScope(shield=True), trio.move_on_after(CLOSE_SECONDS):
             await self._conn.close()
@@ -157,23 +151,21 @@ class Connection:
         scope.cancel()
 
 
-SOCKET_BUFFER_BYTES: Final = 512 << 10
-"""Send buffer asked for, above `CREDIT_BYTES`: what credit allows fits without the reader's help. # hazard e"""
-SOCKET_READ_BYTES: Final = 128 << 10
-"""Bytes that one read of a socket asks for."""
-
-
 def tune_socket(stream: trio.SocketStream) -> trio.SocketStream:
-    """Let the socket take the whole credit without the reader's help; returns the same stream. # hazard e"""
-    with contextlib.suppress(AttributeError, OSError):  # macOS refuses options once the peer is gone: reading will tell
+    """Let the socket buffer a full flow-control window, and return the same stream.
+
+    py-libp2p's yamux reader waits for its writer. If writes could block, two peers sending bulk data would deadlock.
+    """
+    # macOS rejects socket options once the peer has disconnected. The next read reports the disconnect.
+    with contextlib.suppress(AttributeError, OSError):
         stream.socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SOCKET_BUFFER_BYTES)
-        # trio asks for 16 KiB, at which a writer waits whatever the buffer; 0 is the system's default, no such bound.
+        # trio sets this to 16 KiB, which blocks writers regardless of the buffer size. 0 restores the default.
         stream.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, 0)
     return stream
 
 
 class _BufferedTcpStream(TrioTCPStream):
-    """Read the socket in large pieces: libp2p asks for two bytes, then for a few, then for one."""
+    """Buffers socket reads, because libp2p reads only a few bytes at a time."""
 
     def __init__(self, stream: trio.SocketStream) -> None:
         super().__init__(stream)
@@ -184,11 +176,11 @@ class _BufferedTcpStream(TrioTCPStream):
         if self._position >= len(self._data):
             self._data, self._position = await super().read(SOCKET_READ_BYTES), 0
         end = len(self._data) if n is None else self._position + n
-        found = self._data[self._position : end]
-        self._position += len(found)
-        return found
+        chunk = self._data[self._position : end]
+        self._position += len(chunk)
+        return chunk
 
 
 def wrap_socket(stream: trio.SocketStream, is_initiator: bool) -> RawConnection:
-    """Return the socket as libp2p's handshake wants it."""
+    """Adapt a trio socket for libp2p's handshake."""
     return RawConnection(_BufferedTcpStream(stream), is_initiator)

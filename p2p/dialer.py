@@ -1,6 +1,6 @@
-"""Keep one connection to one peer: dial, serve it until it ends, wait, and dial again for ever.
+"""Maintain an outbound connection, redialing with exponential backoff.
 
-Say how long to wait before the next dial. Pure: the random value comes from the caller.
+`Libp2pNetwork` runs one `Dialer` for each remote host that this node is responsible for dialing.
 """
 
 from __future__ import annotations
@@ -15,17 +15,17 @@ from p2p.network import RemoteHost
 
 
 def compute_backoff(attempt: int, random_value: float, min_seconds: float, max_seconds: float) -> float:
-    """Return the pause after failure number `attempt` (0 is the first), in seconds, between the two bounds.
+    """Return the delay in seconds after failed attempt number `attempt`, counted from 0.
 
-    The least pause doubles from `min_seconds` to half of `max_seconds`; `random_value` in [0, 1)
-    adds up to as much again, so that nodes that failed together do not come back together.
+    The base delay doubles from `min_seconds` up to half of `max_seconds`. `random_value`, in [0, 1), adds up to 100 %
+    jitter so that nodes do not redial in lockstep.
     """
     doubled = min_seconds * 2.0 ** min(attempt, 32)
     return min(min(doubled, max_seconds / 2.0) * (1.0 + random_value), max_seconds)
 
 
 class Dialer:
-    """The side that dials; there is exactly one per pair of hosts."""
+    """Dials one remote host. `delay_seconds` holds the minimum and maximum backoff."""
 
     def __init__(
         self,
@@ -43,17 +43,17 @@ class Dialer:
         self._retry = trio.Event()
 
     def retry_now(self) -> None:
-        """End the present pause: the peer reached us on another host, so it is there."""
+        """Skip the current backoff, because the peer has just connected to another of this node's hosts."""
         self._retry.set()
 
     async def run(self) -> None:
-        """Dial for ever; the pauses start anew after a connection that had become usable."""
+        """Dial and serve connections until cancelled. A connection that became usable resets the backoff."""
         failures = 0
         while True:
             self._retry = trio.Event()
             is_usable = not self._is_banned(self._remote.peer_id) and await self._host.dial(self._remote, self._serve)
             if is_usable:
-                self._retry = trio.Event()  # what came while it lasted says nothing of now
+                self._retry = trio.Event()  # Discard retry requests that were made while the connection was still up.
             failures = 0 if is_usable else failures + 1
             with trio.move_on_after(compute_backoff(max(failures - 1, 0), random.random(), *self._delay_seconds)):
                 await self._retry.wait()

@@ -1,22 +1,16 @@
-"""Name what can go wrong between peers, so that a caller can tell its own fault from a peer's.
-
-NetworkError
-├── ConfigurationError    our caller gave values that contradict each other or a bound
-├── ListenError           an address that we must listen on cannot be had; names it
-└── ProtocolViolation     a peer broke the framing; its connection is closed
-"""
+"""The exceptions of the p2p package, which distinguish local mistakes from a peer's violations."""
 
 
 class NetworkError(Exception):
-    """Base of every error that this package raises on purpose."""
+    """The base class of this package's exceptions."""
 
 
 class ConfigurationError(NetworkError):
-    """The configuration contradicts itself or a bound; nothing was started."""
+    """The caller passed an invalid configuration or an oversized payload."""
 
 
 class ListenError(NetworkError):
-    """A listen address is busy or does not exist; nothing keeps running."""
+    """A listen address is in use or does not exist."""
 
     def __init__(self, address: str, reason: str) -> None:
         super().__init__(f"cannot listen on {address}: {reason}")
@@ -25,4 +19,4 @@ class ListenError(NetworkError):
 
 
 class ProtocolViolation(NetworkError):
-    """A peer broke the framing or a limit; the connection that it used is closed."""
+    """A peer sent an invalid record or exceeded a limit. The session closes its connection."""

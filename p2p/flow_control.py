@@ -1,13 +1,8 @@
-"""Hold what waits for one stream, bounded, and hand it out in batches that the credit allows.
+"""Credit-based flow control for a session, without I/O.
 
-Control records (heartbeat, acknowledgement) take no credit and no place: there is at most one of
-each, and the newest acknowledgement replaces an older one. Pure.
-
-Bound the bytes that are under way on one connection, so that neither end can be flooded or dead-locked.
-
-Each side may have sent `CREDIT_BYTES` of message records that the other has not yet acknowledged.
-The bound is below what the sockets of both ends hold, so a writer under it always finishes,
-and the receiver can hold an overstepping peer to it (hazards e and g). Pure.
+A sender may have at most `CREDIT_BYTES` of unacknowledged message records in flight. The receiver sends cumulative
+acknowledgements as the application consumes them. This bounds the receiver's memory, which py-libp2p's yamux does not.
+The window also fits into the socket buffer, so writes do not block. Heartbeats and acknowledgements need no credit.
 """
 
 from __future__ import annotations
@@ -20,7 +15,7 @@ from p2p.protocols import CREDIT_BYTES, CREDIT_GRANT_BYTES
 
 
 class SendCredit:
-    """What we may still send."""
+    """The sender's view of the window."""
 
     def __init__(self, limit: int = CREDIT_BYTES) -> None:
         self._limit = limit
@@ -33,18 +28,18 @@ class SendCredit:
         return self._limit - (self._sent - self._acknowledged)
 
     def on_sent(self, count: int) -> None:
-        """Count bytes handed to the stream; the caller keeps `count <= available`."""
+        """Record sent bytes. `count` must not exceed `available`."""
         self._sent += count
 
     def on_acknowledged(self, total: int) -> None:
-        """Take the peer's running total; raises `ProtocolViolation` if it shrinks or exceeds what was sent."""
+        """Record a cumulative acknowledgement. Raises `ProtocolViolation` if it decreases or covers unsent bytes."""
         if not self._acknowledged <= total <= self._sent:
-            raise ProtocolViolation(f"acknowledgement: {total} lies outside {self._acknowledged}..{self._sent}")
+            raise ProtocolViolation(f"acknowledgement: {total} is outside {self._acknowledged}..{self._sent}")
         self._acknowledged = total
 
 
 class ReceiveCredit:
-    """What the peer may still send us."""
+    """The receiver's view of the window. It acknowledges in steps of at least `grant` bytes."""
 
     def __init__(self, limit: int = CREDIT_BYTES, grant: int = CREDIT_GRANT_BYTES) -> None:
         self._limit = limit
@@ -54,13 +49,13 @@ class ReceiveCredit:
         self._acknowledged = 0
 
     def on_received(self, count: int) -> None:
-        """Count bytes of message records; raises `ProtocolViolation` when the peer oversteps its credit."""
+        """Record received bytes. Raises `ProtocolViolation` if the peer has exceeded its credit."""
         self._received += count
         if self._received - self._acknowledged > self._limit:
             raise ProtocolViolation(f"credit: more than {self._limit} bytes are not acknowledged")
 
     def on_consumed(self, count: int) -> int | None:
-        """Count bytes that need no memory here any more; return the total to acknowledge, if it is time."""
+        """Record consumed bytes, and return the cumulative total if an acknowledgement is due."""
         self._consumed += count
         if self._consumed - self._acknowledged < self._grant:
             return None
@@ -69,7 +64,7 @@ class ReceiveCredit:
 
 
 class SendQueue:
-    """Messages and control records that wait for the writer of one stream."""
+    """A bounded queue of outgoing messages, plus at most one pending heartbeat and one acknowledgement."""
 
     def __init__(self, max_queue_bytes: int) -> None:
         self.credit = SendCredit()
@@ -82,16 +77,16 @@ class SendQueue:
 
     @property
     def queued_bytes(self) -> int:
-        """bytes of messages that wait, without headers and without the one that is being sent."""
+        """The payload bytes in the queue, excluding the message that is being sent."""
         return self._queued_bytes
 
     @property
     def is_ready(self) -> bool:
-        """Whether `take` would give anything."""
+        """Whether `drain` would return any data."""
         return self._is_heartbeat_due or self._acknowledgement is not None or self._is_record_due()
 
     def push(self, payload: bytes) -> bool:
-        """Queue a message; False when the bound would be exceeded, then nothing changed."""
+        """Queue a message, or return False if it does not fit."""
         if self._queued_bytes + len(payload) > self._max_queue_bytes:
             return False
         self._messages.append(payload)
@@ -99,15 +94,14 @@ class SendQueue:
         return True
 
     def set_heartbeat_due(self) -> None:
-        """Ask for a heartbeat in the next batch."""
         self._is_heartbeat_due = True
 
     def set_acknowledgement(self, total: int) -> None:
-        """Ask for an acknowledgement of `total` in the next batch."""
+        """Schedule an acknowledgement of `total` bytes, replacing any unsent one."""
         self._acknowledgement = total
 
     def drain(self) -> bytes:
-        """Return all that may leave now as one batch, control first; its messages are charged to the credit."""
+        """Remove and return the control records, followed by as many message records as the credit allows."""
         batch = []
         if self._acknowledgement is not None:
             batch.append(encode_acknowledgement(self._acknowledgement))
@@ -122,7 +116,7 @@ class SendQueue:
         return b"".join(batch)
 
     def _is_record_due(self) -> bool:
-        """Cut the next message if none is being sent, and say whether its next record fits the credit."""
+        """Return whether the next record fits the credit, splitting the next message into records if necessary."""
         if not self._records and self._messages:
             payload = self._messages.popleft()
             self._records = split_message(payload)

@@ -1,9 +1,7 @@
-"""Cut messages into records and put them together again, with every length bounded.
+"""Split a session's messages into length-prefixed records and reassemble them, without I/O.
 
-A record is one byte of kind, three bytes of length (big endian) and the body, at most
-`MAX_RECORD_BYTES` with its header. A message is any number of PIECE records and one LAST.
-HEARTBEAT and ACKNOWLEDGE may stand between the pieces of a message, so that a long message
-holds up neither. Pure: bytes in, records out; memory is bounded by one record and one message.
+A record is a 1-byte type, a 3-byte big-endian length and a body. A message is zero or more PIECE records followed by a
+LAST record. Control records may be interleaved with the pieces, so a large message cannot delay a heartbeat.
 """
 
 from __future__ import annotations
@@ -23,16 +21,14 @@ _TOTAL: Final = struct.Struct("!Q")
 
 
 class RecordType(enum.IntEnum):
-    """What a record carries."""
-
     HEARTBEAT = 0
-    """Empty: I am alive."""
+    """An empty keepalive record."""
     ACKNOWLEDGE = 1
-    """u64: so many bytes of your PIECE and LAST records, headers included, are taken since the start."""
+    """A u64 with the total size of the PIECE and LAST records consumed so far, including their headers."""
     PIECE = 2
-    """A part of a message that is not its end."""
+    """A message fragment, with more to follow."""
     LAST = 3
-    """The end of a message."""
+    """The final fragment of a message."""
 
 
 _BODY_BYTES: Final[dict[int, tuple[int, int]]] = {
@@ -41,11 +37,10 @@ _BODY_BYTES: Final[dict[int, tuple[int, int]]] = {
     RecordType.PIECE: (1, MAX_BODY_BYTES),
     RecordType.LAST: (0, MAX_BODY_BYTES),
 }
-"""Least and most bytes of a body, by kind."""
+"""The minimum and maximum body size of each record type."""
 
 
 def encode_record(kind: RecordType, body: bytes | memoryview = b"") -> bytes:
-    """Return one record."""
     return b"".join((_HEADER.pack(kind << 24 | len(body)), body))
 
 
@@ -55,7 +50,6 @@ def encode_acknowledgement(total: int) -> bytes:
 
 
 def decode_acknowledgement(body: bytes) -> int:
-    """Return the total of an ACKNOWLEDGE body."""
     total: int = _TOTAL.unpack(body)[0]
     return total
 
@@ -71,21 +65,22 @@ def split_message(payload: bytes) -> deque[bytes]:
 
 
 class RecordReader:
-    """Take bytes as they come and give whole records; keeps less than one record between calls."""
+    """An incremental record parser. It buffers at most one incomplete record."""
 
     def __init__(self) -> None:
         self._buffer = bytearray()
 
     @property
     def is_partial(self) -> bool:
-        """Whether a record has begun and not ended."""
+        """Whether an incomplete record is buffered."""
         return bool(self._buffer)
 
     def feed(self, data: bytes) -> list[tuple[RecordType, bytes]]:
-        """Return the records that `data` completes.
+        """Return the type and body of each record that `data` completes.
 
-        Raises `ProtocolViolation` on an unknown kind or a length outside its bounds, as soon as
-        the header is there: the body of a wrong record is never waited for.
+        Raises:
+            ProtocolViolation: A header has an unknown type or an invalid length. This is detected before the body
+                arrives.
         """
         buffer, position, records = self._buffer, 0, []
         buffer += data
@@ -104,15 +99,15 @@ def _read_header(buffer: bytearray, position: int) -> tuple[RecordType, int]:
     word: int = _HEADER.unpack_from(buffer, position)[0]
     kind, length = word >> 24, word & 0xFFFFFF
     if kind not in _BODY_BYTES:
-        raise ProtocolViolation(f"record: kind {kind} is unknown")
+        raise ProtocolViolation(f"record: unknown type {kind}")
     low, high = _BODY_BYTES[kind]
     if not low <= length <= high:
-        raise ProtocolViolation(f"record: {length} bytes of kind {kind} lie outside {low}..{high}")
+        raise ProtocolViolation(f"record: length {length} is outside {low}..{high} for type {kind}")
     return RecordType(kind), length
 
 
 class MessageAssembler:
-    """Join PIECE and LAST records to messages of at most `max_message_bytes` bytes."""
+    """Reassembles messages from PIECE and LAST records."""
 
     def __init__(self, max_message_bytes: int) -> None:
         self._max_message_bytes = max_message_bytes
@@ -121,11 +116,11 @@ class MessageAssembler:
 
     @property
     def is_partial(self) -> bool:
-        """Whether a message has begun and not ended."""
+        """Whether an incomplete message is buffered."""
         return self._is_open
 
     def add(self, kind: RecordType, body: bytes) -> bytes | None:
-        """Return the message that this record ends, or None; raises `ProtocolViolation` when it is too long."""
+        """Add a fragment and return the message if it is complete. Raises `ProtocolViolation` if it is too long."""
         if len(self._pieces) + len(body) > self._max_message_bytes:
             raise ProtocolViolation(f"message: longer than {self._max_message_bytes} bytes")
         if kind is RecordType.PIECE:

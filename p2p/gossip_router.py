@@ -1,10 +1,7 @@
-"""Take one gossip packet from a stream: whole, in time, and of few parts.
+"""Harden py-libp2p's gossipsub router, send queue and packet reader against untrusted peers.
 
-libp2p waits for ever for the rest of a packet, and goes through all its parts before anything else may run.
-
-Do what a peer's control messages ask of gossipsub only as far as it harms nobody: they may name anything.
-
-libp2p's router obeys whoever is connected, strangers too.
+The library acts on any control message from any peer, which allows traffic amplification and unbounded memory use.
+`GossipService` installs the replacements defined here. A packet is one length-prefixed gossipsub RPC.
 """
 
 from __future__ import annotations
@@ -27,14 +24,18 @@ from p2p.gossip_topic import GossipLimiter
 from p2p.protocols import MAX_GOSSIP_PEER_QUEUE, MAX_GOSSIP_PEER_QUEUE_BYTES, PARTIAL_MESSAGE_SECONDS
 
 MAX_PENDING_MESSAGES: Final = 8
-"""Messages kept for a peer that has taken no stream of ours yet; what it misses it may ask for."""
+"""Messages buffered for a peer that has not accepted a stream yet. It can request the rest with IWANT."""
 MAX_IHAVE_IDS: Final = 256
-"""Messages of one IHAVE that are asked for."""
+MAX_PACKET_BYTES: Final = 1 << 20
+"""This exceeds the message limit because other implementations answer a whole IWANT in one packet."""
+MAX_PACKET_PARTS: Final = 512
+"""Messages, subscriptions and control entries per packet. libp2p processes them all without yielding."""
+MAX_SENDER_RECORD_BYTES: Final = 4 << 10
 _PROTOCOL: Final = TProtocol("/meshsub/1.1.0")
 
 
 class PeerQueue(RpcQueue):
-    """What waits for one peer: at most so many packets, and so many bytes, whether it reads them or not. # hazard b"""
+    """A peer's send queue, bounded in bytes as well as in packets."""
 
     def __init__(self) -> None:
         super().__init__(MAX_GOSSIP_PEER_QUEUE)
@@ -54,16 +55,16 @@ class PeerQueue(RpcQueue):
 
 
 class HardenedRouter(GossipSub):
-    """Gossipsub's router without what a stranger could turn against this node or others."""
+    """A gossipsub router that bounds the cost of control messages. `known` lists validators and allowed peers."""
 
     def __init__(self, known: frozenset[str]) -> None:
         super().__init__(
             [_PROTOCOL],
-            8,
-            6,
-            12,
+            degree=8,
+            degree_low=6,
+            degree_high=12,
             heartbeat_interval=1,
-            spam_protection_enabled=False,
+            spam_protection_enabled=False,  # Its limit of 10 messages per second drops legitimate bursts.
             max_pending_messages_per_peer=MAX_PENDING_MESSAGES,
         )
         self._known = known
@@ -72,43 +73,40 @@ class HardenedRouter(GossipSub):
     def _get_peers_to_send(
         self, topic_ids: Iterable[str], msg_forwarder: ID, origin: ID, msg_id: bytes | None = None
     ) -> Iterable[ID]:
-        """Send own messages to all that are no strangers, too: those may crowd the others out of the mesh."""
-        chosen = set(super()._get_peers_to_send(topic_ids, msg_forwarder, origin, msg_id))
+        """Send this node's own messages to all known peers as well, because untrusted peers can fill the mesh."""
+        recipients = set(super()._get_peers_to_send(topic_ids, msg_forwarder, origin, msg_id))
         if self.pubsub is not None and origin == self.pubsub.my_id:
             subscribed = [self.pubsub.peer_topics.get(topic, set()) for topic in topic_ids]
-            chosen.update(peer for peer in set().union(*subscribed) if str(peer) in self._known)
-        return chosen
+            recipients.update(peer for peer in set().union(*subscribed) if str(peer) in self._known)
+        return recipients
 
     def _adapt_gossip_parameters(self) -> None:
-        """Keep the settings that were chosen.
+        """Disable adaptive tuning.
 
-        libp2p would beat once a minute where it has few peers, and it keeps every message for five beats.
+        With few peers, libp2p would slow the heartbeat to one per minute, and so cache every message for five minutes.
         """
 
     async def handle_rpc(self, rpc: rpc_pb2.RPC, sender_peer_id: ID) -> None:
-        """Hear one message of each kind about each topic that is ours; libp2p remembers any name, for ever."""
+        """Keep one control entry per type and subscribed topic. libp2p would store unknown topic names forever."""
         control: Any = rpc.control
         for entries in (control.graft, control.prune, control.ihave):
-            own = {entry.topicID: entry for entry in entries if entry.topicID in self.mesh}
+            by_topic = {entry.topicID: entry for entry in entries if entry.topicID in self.mesh}
             del entries[:]
-            entries.extend(own.values())
+            entries.extend(by_topic.values())
         await super().handle_rpc(rpc, sender_peer_id)
 
     async def handle_ihave(self, ihave_msg: rpc_pb2.ControlIHave, sender_peer_id: ID) -> None:
-        """Ask for some of what a peer says to have: a packet of ids is not answered by one as large."""
+        """Request only a bounded number of the advertised messages."""
         del ihave_msg.messageIDs[MAX_IHAVE_IDS:]
         await super().handle_ihave(ihave_msg, sender_peer_id)
 
     async def handle_prune(self, prune_msg: rpc_pb2.ControlPrune, sender_peer_id: ID) -> None:
-        """Leave the peer out of a topic; the peers that it recommends instead are not dialed, nobody is but our own."""
+        """Ignore peer exchange, so that a peer cannot make this node dial arbitrary addresses."""
         del prune_msg.peers[:]
         await super().handle_prune(prune_msg, sender_peer_id)
 
     async def handle_iwant(self, iwant_msg: rpc_pb2.ControlIWant, sender_peer_id: ID) -> None:
-        """Send each message once, and no more bytes than the peer might publish itself.
-
-        One packet has room for 20,000 requests for the same 64 KiB.
-        """
+        """Deduplicate and rate-limit requests. One packet could otherwise request a 64 KiB message 20,000 times."""
         for message_id in dict.fromkeys(iwant_msg.messageIDs):
             message = self.mcache.get(message_id)
             if message is None:
@@ -118,16 +116,8 @@ class HardenedRouter(GossipSub):
             self.send_rpc(sender_peer_id, rpc_pb2.RPC(publish=[message]))
 
 
-MAX_PACKET_BYTES: Final = 1 << 20
-"""Largest gossip packet; other implementations put all messages that were asked for into one."""
-MAX_PACKET_PARTS: Final = 512
-"""Messages, subscriptions and control messages of one packet, together."""
-MAX_SENDER_RECORD_BYTES: Final = 4 << 10
-"""What a peer may say in a packet of where it listens."""
-
-
 class _PrefixedReader(Reader):
-    """A stream whose next byte was read already."""
+    """Returns bytes that were already read, followed by the rest of the stream."""
 
     def __init__(self, first: bytes, reader: Reader) -> None:
         self._first = first
@@ -139,7 +129,12 @@ class _PrefixedReader(Reader):
 
 
 async def read_packet(reader: Reader, max_bytes: int) -> bytes:
-    """Return the next packet, however long the peer is silent before it; fails in the ways that libp2p expects."""
+    """Read the next packet, with a timeout that starts at its first byte.
+
+    Raises:
+        IncompleteReadError: The stream has ended.
+        MessageTooLarge: The packet exceeds a limit or timed out. libp2p handles this type by closing the stream.
+    """
     first = await reader.read(1)
     if not first:
         raise IncompleteReadError("end of stream", expected_bytes=1, received_bytes=0)
@@ -147,15 +142,15 @@ async def read_packet(reader: Reader, max_bytes: int) -> bytes:
         packet = await read_varint_prefixed_bytes_limited(_PrefixedReader(first, reader), max_bytes)
         _verify_parts(packet)
         return packet
-    raise MessageTooLarge(f"the rest of a packet did not come in {PARTIAL_MESSAGE_SECONDS} s")
+    raise MessageTooLarge(f"packet: incomplete after {PARTIAL_MESSAGE_SECONDS} s")
 
 
 def _verify_parts(packet: bytes) -> None:
     try:
         rpc: Any = rpc_pb2.RPC.FromString(packet)
     except DecodeError:
-        return  # libp2p finds that, too
+        return  # libp2p rejects the packet when it parses it.
     repeated = [value for _, value in rpc.control.ListFields() if hasattr(value, "__len__")]
     parts = len(rpc.publish) + len(rpc.subscriptions) + sum(map(len, repeated))
     if parts > MAX_PACKET_PARTS or len(rpc.senderRecord) > MAX_SENDER_RECORD_BYTES:
-        raise MessageTooLarge(f"packet of {parts} parts and a record of {len(rpc.senderRecord)} bytes")
+        raise MessageTooLarge(f"packet: {parts} parts and a sender record of {len(rpc.senderRecord)} bytes")

@@ -1,8 +1,7 @@
-"""Hold what one topic of gossip has waiting in both directions, within the bounds of the topic.
+"""The queues and rate limit of one gossip topic, between the node and `GossipService`.
 
-Promises: what is published leaves at the topic's own pace and in order; what one origin publishes is
-bounded in bytes; a full queue drops the newest, and every drop has a counter of its own that
-begins with the topic's name. Topics share nothing, so a flood on one delays no other.
+The `items` topic carries transactions, and `verdicts` carries executor votes. Each has its own queues and budgets, so a
+flood on one cannot exhaust those of the other. A full queue drops the newest message and counts it.
 """
 
 from __future__ import annotations
@@ -28,20 +27,20 @@ from p2p.protocols import (
 from p2p.rate_limit import RateLimiter
 
 
-def is_subscribed(configuration: NetworkConfig, topic: TopicName) -> bool:
-    """Tell whether a node with this configuration subscribes to the topic and publishes on it."""
-    return configuration.is_gossip_enabled if topic == "items" else configuration.validate_verdicts is not None
+def is_subscribed(config: NetworkConfig, topic: TopicName) -> bool:
+    """Return whether a node with this configuration subscribes to the topic and publishes on it."""
+    return config.is_gossip_enabled if topic == "items" else config.validate_verdicts is not None
 
 
-def make_topics(configuration: NetworkConfig, counters: Counter[str]) -> dict[TopicName, Topic]:
-    """Return the topics that a node with this configuration carries."""
+def make_topics(config: NetworkConfig, counters: Counter[str]) -> dict[TopicName, Topic]:
+    """Create the topics that the configuration enables."""
     names: tuple[TopicName, ...] = ("items", "verdicts")
-    paces = {"items": configuration.gossip_publish_seconds, "verdicts": configuration.verdict_publish_seconds}
-    judges = {"items": None, "verdicts": configuration.validate_verdicts}
+    intervals = {"items": config.gossip_publish_seconds, "verdicts": config.verdict_publish_seconds}
+    validators = {"items": None, "verdicts": config.validate_verdicts}
     return {
-        name: Topic(name, configuration.network_id, paces[name], judges[name], counters)
+        name: Topic(name, config.network_id, intervals[name], validators[name], counters)
         for name in names
-        if is_subscribed(configuration, name)
+        if is_subscribed(config, name)
     }
 
 
@@ -57,7 +56,7 @@ class GossipLimiter(RateLimiter):
 
 
 class Topic:
-    """One topic of this node."""
+    """A topic's outgoing and incoming queues, and its budget per origin (the peer that signed a message)."""
 
     def __init__(
         self,
@@ -67,11 +66,13 @@ class Topic:
         is_valid: Callable[[bytes], bool] | None,
         counters: Counter[str],
     ) -> None:
-        """`is_valid` judges content before it is delivered or forwarded; None takes everything."""
+        """Create a topic. `is_valid` checks content before it is delivered or forwarded, and None accepts
+        everything.
+        """
         self.id = get_gossip_topic(name, network_id)
-        """What it is called on the wire."""
+        """The gossipsub topic id."""
         self.publish_seconds = publish_seconds
-        """Least time between two publications."""
+        """The minimum interval between publications."""
         self._name = name
         self._is_valid = is_valid
         self._counters = counters
@@ -81,14 +82,14 @@ class Topic:
         self._outbox_filled = trio.Event()
         self._inbox_filled = trio.Event()
 
-    def count(self, effect: str) -> None:
-        """Count a named effect of this topic."""
-        self._counters[f"{self._name}_{effect}"] += 1
+    def count(self, event: str) -> None:
+        """Increment a counter, prefixed with the topic's name."""
+        self._counters[f"{self._name}_{event}"] += 1
 
     def publish(self, data: bytes) -> bool:
-        """Queue `data`; False when `MAX_GOSSIP_PUBLISH_QUEUE` wait already."""
+        """Queue `data` for publication, or return False if the queue is full."""
         if len(data) > MAX_GOSSIP_BYTES:
-            raise ConfigurationError(f"data: {len(data)} bytes are above {MAX_GOSSIP_BYTES}")
+            raise ConfigurationError(f"data: {len(data)} bytes exceed the limit of {MAX_GOSSIP_BYTES}")
         if len(self._outbox) >= MAX_GOSSIP_PUBLISH_QUEUE:
             self.count("outbox_full")
             return False
@@ -97,35 +98,33 @@ class Topic:
         return True
 
     async def next_outgoing(self) -> bytes:
-        """Wait for the oldest publication."""
         while not self._outbox:
             self._outbox_filled = trio.Event()
             await self._outbox_filled.wait()
         return self._outbox.popleft()
 
     async def next_incoming(self) -> GossipArrived:
-        """Wait for the oldest message that arrived."""
         while not self._inbox:
             self._inbox_filled = trio.Event()
             await self._inbox_filled.wait()
         return self._inbox.popleft()
 
     def is_within_budget(self, origin: str, data: bytes) -> bool:
-        """Charge the origin for one message; False when it has published too much."""
+        """Charge the origin for a message, or return False if the message exceeds its budget."""
         if self._budget.admit(origin, len(data), trio.current_time()):
             return True
         self.count("over_budget")
         return False
 
     def is_valid(self, data: bytes) -> bool:
-        """Tell whether the content may be delivered and forwarded."""
+        """Return whether the content may be delivered and forwarded."""
         if self._is_valid is None or self._is_valid(data):
             return True
         self.count("invalid")
         return False
 
     def deliver(self, origin: str, data: bytes) -> None:
-        """Queue a message for the owner; dropped and counted when `MAX_GOSSIP_INBOX` wait."""
+        """Queue a received message for the node, or drop it if the queue is full."""
         if len(self._inbox) >= MAX_GOSSIP_INBOX:
             self.count("inbox_full")
             return

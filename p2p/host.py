@@ -1,16 +1,9 @@
-"""Build one libp2p host, listen, dial, and hand every authenticated connection to its owner.
+"""Run one libp2p host (TCP, Noise and yamux) and pass each authenticated connection to a handler.
 
-What differs from libp2p's own way, and why:
-
-* only noise, yamux and TCP are offered, so there is nothing weaker to be talked into;
-* sockets are bound, accepted and dialed here: libp2p only logs a failed bind, shares busy ports
-  (SO_REUSEPORT), waits 250 ms in every dial, refuses a peer for 60 s after a failed one (hazard d),
-  and never gives back the slot of an inbound connection (hazard c: we never enter that path);
-* connections that have not proved who they are take one of `MAX_HANDSHAKES` places; when all are
-  taken the oldest is dropped;
-* libp2p's connection manager, resource manager and loggers are switched off: admission is ours.
-
-Silence libp2p: it logs several lines at ERROR for each failed stream; we count instead.
+This module binds, accepts and dials sockets itself, and uses libp2p only from the handshake onwards. The listener of
+py-libp2p 0.8 only logs a failed bind, shares busy ports and leaks a slot per inbound connection. Its dialer adds 250 ms
+to each dial and blocks a peer for 60 s after a failure. Its connection and resource managers are disabled, because
+`Libp2pNetwork` does its own admission control.
 """
 
 from __future__ import annotations
@@ -20,6 +13,7 @@ import logging
 import os
 from collections import Counter
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 import trio
@@ -48,47 +42,26 @@ from p2p.connection import Connection, tune_socket, wrap_socket
 from p2p.errors import ListenError
 from p2p.network import LocalHost, RemoteHost
 
-
-class _DropLibp2p(logging.Filter):
-    """Drop what libp2p logs on the root logger; its own loggers are silenced by level."""
-
-    def filter(self, record: logging.LogRecord) -> bool:
-        return f"{os.sep}libp2p{os.sep}" not in record.pathname
-
-
-_DROP_LIBP2P: Final = _DropLibp2p()
-
-
-def silence_libp2p() -> None:
-    """Set libp2p's loggers to CRITICAL and drop what it logs on the root logger; may be called again."""
-    logging.getLogger("libp2p").setLevel(logging.CRITICAL)
-    root = logging.getLogger()
-    if _DROP_LIBP2P not in root.filters:
-        root.addFilter(_DROP_LIBP2P)
-
-
 if TYPE_CHECKING:
-    from trio_typing import TaskStatus  # the type stubs of trio that libp2p brings lack trio.TaskStatus
+    from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
 MAX_HANDSHAKES: Final = 64
-"""Inbound connections that may be in their handshake at once."""
+"""The limit on concurrent inbound handshakes. A further connection evicts the oldest one."""
 HANDSHAKE_SECONDS: Final = 5.0
-"""Time for a peer to prove who it is."""
 DIAL_SECONDS: Final = 5.0
-"""Time for one dial with its handshake."""
+"""The timeout of a dial, including its handshake."""
 LISTEN_BACKLOG: Final = 128
-"""Connections that the system holds before they are accepted."""
 OVERLOAD_CHECK_SECONDS: Final = 0.25
-"""How often all connections are held to `MAX_STREAMS` and `MAX_UNREAD_BYTES`."""
+"""The interval at which connections are checked for too many streams or unread bytes."""
 _MAX_CONNECTIONS: Final = 1_000_000
-"""Never met: admission is by peer id and by `MAX_HANDSHAKES`. # hazard c"""
+"""High enough to disable libp2p's own limit."""
 
 ConnectionHandler: TypeAlias = Callable[[Connection], Awaitable[bool]]
-"""Called for each authenticated connection, which is closed when it returns; True if it had become usable."""
+"""Serves a connection and returns whether it ever became usable. The host then closes the connection."""
 
 
 class _RecordlessPeerStore(PeerStore):
-    """Keep nothing that peers tell of their addresses: nobody is dialed by it, and it has no bound."""
+    """Discards the addresses that peers advertise. They are never dialed, and their size is unbounded."""
 
     def consume_peer_record(self, envelope: Envelope, ttl: int) -> bool:
         return True
@@ -98,7 +71,7 @@ class Host:
     """One listening libp2p host with its own identity."""
 
     def __init__(self, local: LocalHost, protocol: str, counters: Counter[str]) -> None:
-        silence_libp2p()
+        _silence_libp2p()
         self.libp2p_host = _build_libp2p_host(local.seed)
         self.peer_id = str(self.libp2p_host.get_id())
         self._requested_address = local.address
@@ -114,16 +87,15 @@ class Host:
 
     @property
     def address(self) -> str:
-        """The real multiaddress, once `bind` has returned."""
+        """The bound multiaddress with its actual port, available after `bind`."""
         return self._address
 
     @property
     def connections(self) -> tuple[Connection, ...]:
-        """All connections that are being served."""
         return tuple(self._connections)
 
     async def bind(self) -> None:
-        """Bind and listen; from here on the system accepts. Raises `ListenError`."""
+        """Open the listening sockets. Raises `ListenError` if the address is unavailable."""
         host, port = parse_address(self._requested_address)
         try:
             self._listeners = list(await trio.open_tcp_listeners(port, host=host, backlog=LISTEN_BACKLOG))
@@ -133,16 +105,16 @@ class Host:
         self._address = format_address(*self._listeners[0].socket.getsockname()[:2])
 
     async def close(self) -> None:
-        """Close the listening sockets; `run` does so too."""
+        """Close the listening sockets of a host that was bound but never run."""
         for listener in self._listeners:
             await listener.aclose()
 
     async def run(self, serve: ConnectionHandler, *, task_status: TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Serve until cancelled; `bind` comes first."""
+        """Accept connections until cancelled. Call `bind` first."""
         async with self.libp2p_host.run([]), trio.open_nursery() as nursery:
             await self._swarm.auto_connector.stop()
             try:
-                handler = _bind_handler(self._accept, serve)
+                handler = partial(self._accept, serve=serve)
                 await nursery.start(trio.serve_listeners, handler, self._listeners)
                 nursery.start_soon(self._close_overloaded)
                 task_status.started()
@@ -152,14 +124,14 @@ class Host:
                     connection.abort()
 
     async def dial(self, peer: RemoteHost, serve: ConnectionHandler) -> bool:
-        """Connect to `peer` and serve the connection until it ends; True if it had become usable."""
-        made = None
+        """Connect to `peer`, serve the connection until it ends, and return whether it became usable."""
+        result = None
         with trio.move_on_after(DIAL_SECONDS):
-            made = await self._connect(peer)
-        if made is None:
+            result = await self._connect(peer)
+        if result is None:
             self._counters["dial_failed"] += 1
             return False
-        return await self._serve(*made, True, serve)
+        return await self._serve(*result, True, serve)
 
     def close_peer(self, peer_id: str) -> None:
         """Abort every connection of one peer."""
@@ -177,7 +149,7 @@ class Host:
 
     async def _connect(self, peer: RemoteHost) -> tuple[SwarmConn, trio.SocketStream] | None:
         swarm, peer_id = self._swarm, ID.from_string(peer.peer_id)
-        swarm.unblock_peer(peer_id)  # hazard d, should libp2p ever have dialed by itself
+        swarm.unblock_peer(peer_id)  # libp2p may have blocked the peer after a failed dial of its own.
         host, port = parse_address(peer.address)
         try:
             stream = tune_socket(await trio.open_tcp_stream(host, port))
@@ -210,12 +182,12 @@ class Host:
         return scope
 
     async def _upgrade(self, stream: trio.SocketStream, upgrade: Awaitable[SwarmConn | IMuxedConn]) -> SwarmConn | None:
-        """Return the connection that the handshake gave; None, and the socket closed, when it failed."""
+        """Complete the Noise and yamux handshakes. On failure, close the socket and return None."""
         conn = None
         try:
-            made = await upgrade
-            conn = made if isinstance(made, SwarmConn) else self._find_connection(made)
-        except Exception:  # noqa: BLE001  # libp2p lets whatever a stranger's bytes provoke escape; the caller counts it
+            result = await upgrade
+            conn = result if isinstance(result, SwarmConn) else self._find_connection(result)
+        except Exception:  # noqa: BLE001  # Malformed input can raise any exception. The caller counts the failure.
             pass
         finally:
             if conn is None:
@@ -239,14 +211,15 @@ class Host:
             return await serve(connection)
         finally:
             await connection.close()
-            self._swarm.auto_connector.clear_cooldown(conn.muxed_conn.peer_id)  # libp2p remembers who left, for ever
+            # libp2p would otherwise remember every disconnected peer forever.
+            self._swarm.auto_connector.clear_cooldown(conn.muxed_conn.peer_id)
             self._connections.remove(connection)
 
     async def _handle_stream(self, stream: INetStream) -> None:
-        """Run libp2p's handling of a stream that the peer opened; whatever escapes would stop the whole host."""
+        """Run libp2p's handler for an inbound stream. An uncaught exception would stop the whole host."""
         try:
             await self._negotiate(stream)
-        except Exception:  # noqa: BLE001  # libp2p lets anything that a peer's bytes provoke escape; counted, and the peer closed
+        except Exception:  # noqa: BLE001  # Malformed input can raise any exception.
             self._counters["stream_failed"] += 1
             self.close_peer(str(stream.muxed_conn.peer_id))
 
@@ -256,7 +229,7 @@ class Host:
             return
         connection = await self._wait_for_connection(conn)
         if connection is None or not connection.enqueue_stream(stream):
-            self._counters["stream_refused"] += 1
+            self._counters["stream_rejected"] += 1
             await stream.reset()
             return
         # libp2p counts a stream as open while its handler runs.
@@ -276,17 +249,18 @@ class Host:
     def _swarm(self) -> Swarm:
         swarm = self.libp2p_host.get_network()
         if not isinstance(swarm, Swarm):
-            raise TypeError("libp2p gave a network that is no Swarm")
+            raise TypeError("expected libp2p's network to be a Swarm")
         return swarm
 
 
-def _bind_handler(
-    accept: Callable[[trio.SocketStream, ConnectionHandler], Awaitable[None]], serve: ConnectionHandler
-) -> Callable[[trio.SocketStream], Awaitable[None]]:
-    async def handle(stream: trio.SocketStream) -> None:
-        await accept(stream, serve)
+def _silence_libp2p() -> None:
+    """Suppress libp2p's logging, which prints several errors for each failed stream. Failures are counted instead."""
+    logging.getLogger("libp2p").setLevel(logging.CRITICAL)
+    logging.getLogger().addFilter(_is_not_from_libp2p)  # Some of its modules use the root logger.
 
-    return handle
+
+def _is_not_from_libp2p(record: logging.LogRecord) -> bool:
+    return f"{os.sep}libp2p{os.sep}" not in record.pathname
 
 
 def _build_libp2p_host(seed: bytes) -> BasicHost:
@@ -306,13 +280,14 @@ def _build_libp2p_host(seed: bytes) -> BasicHost:
         ),
     )
     if not isinstance(host, BasicHost):
-        raise TypeError("libp2p gave a host that is no BasicHost")
-    host.remove_stream_handler(ID_PUSH)  # it would keep whatever a peer says of itself
+        raise TypeError("expected libp2p's host to be a BasicHost")
+    host.remove_stream_handler(ID_PUSH)  # Identify push would store arbitrary data from peers.
     network = host.get_network()
     if isinstance(network, Swarm):
         network.set_resource_manager(None)
         for notifee in tuple(network.notifees):
-            # It would ask each peer who it is, in a task whose failure ends the program; noise has told us.
+            # This notifee sends identify requests in a task whose failure ends the program. Noise makes them
+            # unnecessary.
             if type(notifee).__module__ == BasicHost.__module__:
                 network.remove_notifee(notifee)
     return host

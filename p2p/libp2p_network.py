@@ -1,12 +1,14 @@
-"""Carry messages over three libp2p hosts; keeps the promises of `network.Network`.
+"""The production implementation of `Network`, over one libp2p host per channel.
 
-This file only joins the parts: `host` makes connections, `session` runs one channel over one
-connection, `peer` joins sessions and reports, `gossip` has the topic, `admission` says who may.
+Validators exchange messages on their `votes` and `data` hosts. The public `open` host carries gossip and serves
+followers, which are peers outside the validator set. Each new connection passes admission control and then runs a
+`Session`. A `Peer` combines the sessions of one remote node into events.
 """
 
 from __future__ import annotations
 
 from collections import Counter
+from functools import partial
 from typing import TYPE_CHECKING
 
 import trio
@@ -17,40 +19,40 @@ from p2p.dialer import Dialer
 from p2p.errors import ConfigurationError
 from p2p.gossip import GossipService
 from p2p.gossip_topic import Topic, make_topics
-from p2p.host import ConnectionHandler, Host
-from p2p.network import LocalHost, NetworkConfig, NetworkEvent, NetworkStatistics, RemoteHost, RemotePeer
+from p2p.host import Host
+from p2p.network import NetworkConfig, NetworkEvent, NetworkStatistics, RemoteHost, RemotePeer
 from p2p.peer import Peer
 from p2p.protocols import LIMITS, MAX_QUEUED_EVENTS, ChannelName, TopicName, get_protocol_id
 from p2p.session import Keepalive, Session
 
 if TYPE_CHECKING:
-    from trio_typing import TaskStatus  # the type stubs of trio that libp2p brings lack trio.TaskStatus
+    from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
 
 class Libp2pNetwork:
-    """The network of one node."""
+    """Owns a node's hosts, dialers, peers and gossip service. `Network` documents the public methods."""
 
-    def __init__(self, configuration: NetworkConfig) -> None:
-        self._configuration = configuration
+    def __init__(self, config: NetworkConfig) -> None:
+        self._config = config
         self._counters: Counter[str] = Counter()
-        self._admission = AdmissionControl(configuration)
-        self._keepalive = Keepalive(configuration.heartbeat_seconds, configuration.silence_seconds)
+        self._admission = AdmissionControl(config)
+        self._keepalive = Keepalive(config.heartbeat_seconds, config.silence_seconds)
         self._events_send, self._events = trio.open_memory_channel[NetworkEvent](MAX_QUEUED_EVENTS)
         self._hosts = {
-            channel: Host(local, get_protocol_id(channel, configuration.network_id), self._counters)
-            for channel, local in _get_local_hosts(configuration).items()
+            channel: Host(local, get_protocol_id(channel, config.network_id), self._counters)
+            for channel, local in config.hosts.items()
         }
-        channels: tuple[ChannelName, ...] = ("votes", "data") if configuration.is_validator else ("open",)
-        self._peers = {peer.name: Peer(peer.name, channels, self._events_send) for peer in configuration.peers}
+        channels: tuple[ChannelName, ...] = ("votes", "data") if config.is_validator else ("open",)
+        self._peers = {peer.name: Peer(peer.name, channels, self._events_send) for peer in config.peers}
         self._open_sessions: dict[str, Session] = {}
         self._untrusted: dict[str, Connection] = {}
         self._followers: dict[str, Peer] = {}
         self._dialers: dict[str, list[Dialer]] = {}
         self._gossip: GossipService | None = None
-        self._topics: dict[TopicName, Topic] = make_topics(configuration, self._counters)
+        self._topics: dict[TopicName, Topic] = make_topics(config, self._counters)
         if self._topics:
             topics = tuple(self._topics.values())
-            known = configuration.allowed_peer_ids.union(peer.open.peer_id for peer in configuration.peers)
+            known = config.allowed_peer_ids.union(peer.open.peer_id for peer in config.peers)
             self._gossip = GossipService(
                 self._hosts["open"], topics, self._is_banned, self.report_misbehaviour, self._counters, known
             )
@@ -61,7 +63,7 @@ class Libp2pNetwork:
 
     def send(self, name: str, channel: ChannelName, payload: bytes) -> bool:
         if len(payload) > LIMITS[channel].max_message_bytes:
-            raise ConfigurationError(f"payload: {len(payload)} bytes are above the limit of {channel}")
+            raise ConfigurationError(f"payload: {len(payload)} bytes exceed the limit of the {channel} channel")
         peer = self._peers.get(name) or self._followers.get(name)
         return peer is not None and peer.send(channel, payload)
 
@@ -100,7 +102,7 @@ class Libp2pNetwork:
             await self._bind_all()
             async with trio.open_nursery() as nursery:
                 await self._start_hosts(nursery)
-                for peer in self._configuration.peers:
+                for peer in self._config.peers:
                     nursery.start_soon(self._peers[peer.name].run)
                     for channel in self._hosts:
                         self._start_dialing(nursery, peer, channel)
@@ -117,40 +119,34 @@ class Libp2pNetwork:
 
     async def _start_hosts(self, nursery: trio.Nursery) -> None:
         for channel, host in self._hosts.items():
-            await nursery.start(host.run, self._bind_serve(channel))
+            await nursery.start(host.run, partial(self._serve, channel))
         if self._gossip is not None:
             await nursery.start(self._gossip.run, self._events_send)
 
     def _start_dialing(self, nursery: trio.Nursery, peer: RemotePeer, channel: ChannelName) -> None:
         remote: RemoteHost = getattr(peer, channel)
-        host, configuration = self._hosts[channel], self._configuration
-        # Exactly one side dials: the lower peer id, or the full node, which the validator does not know.
-        if configuration.is_validator and host.peer_id > remote.peer_id:
+        host, config = self._hosts[channel], self._config
+        # Between validators, the lower peer id dials. A full node always dials, because its address is not known.
+        if config.is_validator and host.peer_id > remote.peer_id:
             return
-        delays = (configuration.min_backoff_seconds, configuration.max_backoff_seconds)
-        dialer = Dialer(host, remote, self._bind_serve(channel), self._is_banned, delays)
+        delays = (config.min_backoff_seconds, config.max_backoff_seconds)
+        dialer = Dialer(host, remote, partial(self._serve, channel), self._is_banned, delays)
         self._dialers.setdefault(peer.name, []).append(dialer)
         nursery.start_soon(dialer.run)
-
-    def _bind_serve(self, channel: ChannelName) -> ConnectionHandler:
-        async def serve(connection: Connection) -> bool:
-            return await self._serve(channel, connection)
-
-        return serve
 
     async def _serve(self, channel: ChannelName, connection: Connection) -> bool:
         name = self._admission.get_name(channel, connection.peer_id)
         if self._is_banned(connection.peer_id):
-            self._counters["banned_refused"] += 1
+            self._counters["banned_rejected"] += 1
         elif name is not None:
-            return await self._serve_known(self._peers[name], channel, connection)
+            return await self._serve_validator(self._peers[name], channel, connection)
         elif channel == "open":
             await self._serve_untrusted(connection)
         else:
-            self._counters[f"{channel}_stranger_refused"] += 1
+            self._counters[f"{channel}_untrusted_rejected"] += 1
         return False
 
-    async def _serve_known(self, peer: Peer, channel: ChannelName, connection: Connection) -> bool:
+    async def _serve_validator(self, peer: Peer, channel: ChannelName, connection: Connection) -> bool:
         if not connection.is_outbound:
             for dialer in self._dialers.get(peer.name, ()):
                 dialer.retry_now()
@@ -164,37 +160,39 @@ class Libp2pNetwork:
             self._counters["duplicate_connection"] += 1
             return False
         try:
-            await session.run(peer.notify, is_waiting=False)
+            await session.run(peer.notify, is_passive=False)
         finally:
             peer.detach(session)
         return session.was_usable
 
     async def _serve_gossip_peer(self, name: str, connection: Connection) -> bool:
-        """Keep an open connection between validators: gossip flows beside; this session only beats."""
-        former = self._open_sessions.get(name)
-        if former is not None:
+        """Serve the public connection between two validators. It exists for gossip, so its session only sends
+        heartbeats.
+        """
+        existing = self._open_sessions.get(name)
+        if existing is not None:
             self._counters["duplicate_connection"] += 1
-            former.abort()
+            existing.abort()
             return False
         session = self._open_sessions[name] = self._create_session("open", connection)
         try:
-            await session.run(_do_nothing, is_waiting=False)
+            await session.run(lambda: None, is_passive=False)
         finally:
             del self._open_sessions[name]
         return session.was_usable
 
     async def _serve_untrusted(self, connection: Connection) -> None:
         peer_id = connection.peer_id
-        former = self._untrusted.get(peer_id)
-        if former is not None:
+        existing = self._untrusted.get(peer_id)
+        if existing is not None:
             self._counters["duplicate_connection"] += 1
-            former.abort()
+            existing.abort()
         elif not self._admission.has_capacity_for(peer_id, self._untrusted):
-            self._counters["stranger_refused"] += 1
+            self._counters["untrusted_rejected"] += 1
         else:
             self._untrusted[peer_id] = connection
             try:
-                await self._serve_follower(Peer(peer_id, ("open",), self._events_send, is_stranger=True), connection)
+                await self._serve_follower(Peer(peer_id, ("open",), self._events_send, is_follower=True), connection)
             finally:
                 del self._untrusted[peer_id]
 
@@ -205,7 +203,7 @@ class Libp2pNetwork:
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(peer.run_once)
-                await session.run(peer.notify, is_waiting=True)
+                await session.run(peer.notify, is_passive=True)
                 peer.notify()
                 if not session.was_usable:
                     nursery.cancel_scope.cancel()
@@ -213,7 +211,7 @@ class Libp2pNetwork:
             del self._followers[peer.name]
 
     def _create_session(self, channel: ChannelName, connection: Connection) -> Session:
-        protocol = get_protocol_id(channel, self._configuration.network_id)
+        protocol = get_protocol_id(channel, self._config.network_id)
         return Session(connection, channel, protocol, self._keepalive, self._counters)
 
     def _is_banned(self, peer_id: str) -> bool:
@@ -222,17 +220,3 @@ class Libp2pNetwork:
     def _close_peer_id(self, peer_id: str) -> None:
         for host in self._hosts.values():
             host.close_peer(peer_id)
-
-
-def _get_local_hosts(configuration: NetworkConfig) -> dict[ChannelName, LocalHost]:
-    """Return the hosts to build, in the order of starting."""
-    hosts: tuple[tuple[ChannelName, LocalHost | None], ...] = (
-        ("votes", configuration.votes),
-        ("data", configuration.data),
-        ("open", configuration.open),
-    )
-    return {channel: local for channel, local in hosts if local is not None}
-
-
-def _do_nothing() -> None:
-    """Nobody waits for a session that only beats."""

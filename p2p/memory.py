@@ -1,15 +1,8 @@
-"""Join several endpoints inside one trio program, with the promises of a real network.
+"""An in-memory implementation of `Network` with fault injection, for running several nodes in one test.
 
-`MemoryHub.create` gives one `Network` per configuration; each needs its own `run`. Two endpoints
-are connected while both run, know each other and the link is not cut. What a test does to a link:
-
-* `hold` stops deliveries while sends go on (a slow or frozen path); `release` goes on;
-* `cut` breaks the connection: whatever was not delivered is lost (with `hold` before: a chosen
-  suffix), both sides see `PeerDown`; `heal` connects again.
-
-A full node has the channel `open` with each validator that it knows, for which it is a stranger under its
-peer id. Gossip reaches every endpoint that is connected with its origin, directly or over one validator,
-once, and is not paced.
+`MemoryHub.create` returns one endpoint per node, and running endpoints connect to their configured peers automatically.
+`hold` and `release` pause and resume delivery on a link. `partition` and `heal` break and restore it. Queue limits
+apply as in production. There are no rate limits, strikes do not lead to bans, and gossip travels at most two hops.
 """
 
 from __future__ import annotations
@@ -36,14 +29,14 @@ from p2p.network import (
 from p2p.protocols import LIMITS, MAX_GOSSIP_BYTES, MAX_QUEUED_EVENTS, ChannelName, TopicName
 
 if TYPE_CHECKING:
-    from trio_typing import TaskStatus  # the type stubs of trio that libp2p brings lack trio.TaskStatus
+    from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
 _VALIDATOR_CHANNELS: tuple[ChannelName, ...] = ("votes", "data")
 _FOLLOWER_CHANNELS: tuple[ChannelName, ...] = ("open",)
 
 
 class _Link:
-    """One direction of one connection: what was sent and not yet delivered, per channel."""
+    """The undelivered messages in one direction of a connection, by channel."""
 
     def __init__(self, channels: tuple[ChannelName, ...]) -> None:
         self.queues: dict[ChannelName, deque[bytes]] = {channel: deque() for channel in channels}
@@ -66,13 +59,13 @@ class _Link:
 
 
 class MemoryNetwork:
-    """One endpoint of a `MemoryHub`; keeps the promises of `network.Network`."""
+    """One node's endpoint on a `MemoryHub`."""
 
-    def __init__(self, hub: MemoryHub, configuration: NetworkConfig) -> None:
-        self.configuration = configuration
-        self.name = configuration.name
-        self.peer_id = compute_peer_id(configuration.open.seed)
-        self.known = frozenset(peer.name for peer in configuration.peers)
+    def __init__(self, hub: MemoryHub, config: NetworkConfig) -> None:
+        self.config = config
+        self.name = config.name
+        self.peer_id = compute_peer_id(config.open.seed)
+        self.known = frozenset(peer.name for peer in config.peers)
         self.outgoing: dict[str, _Link] = {}
         self.incoming: dict[str, _Link] = {}
         self.banned_until: dict[str, float] = {}
@@ -91,7 +84,7 @@ class MemoryNetwork:
 
     def send(self, name: str, channel: ChannelName, payload: bytes) -> bool:
         if len(payload) > LIMITS[channel].max_message_bytes:
-            raise ConfigurationError(f"payload: {len(payload)} bytes are above the limit of {channel}")
+            raise ConfigurationError(f"payload: {len(payload)} bytes exceed the limit of the {channel} channel")
         link = self.outgoing.get(name)
         if link is None or channel not in link.queues:
             self.counters[f"{channel}_peer_not_up"] += 1
@@ -110,8 +103,8 @@ class MemoryNetwork:
 
     def publish(self, data: bytes, topic: TopicName = "items") -> bool:
         if len(data) > MAX_GOSSIP_BYTES:
-            raise ConfigurationError(f"data: {len(data)} bytes are above {MAX_GOSSIP_BYTES}")
-        if not is_subscribed(self.configuration, topic):
+            raise ConfigurationError(f"data: {len(data)} bytes exceed the limit of {MAX_GOSSIP_BYTES}")
+        if not is_subscribed(self.config, topic):
             return False
         self.counters[f"{topic}_published"] += 1
         self._hub.gossip(self, data, topic)
@@ -125,15 +118,13 @@ class MemoryNetwork:
         self._hub.disconnect(self.name, name)
 
     def get_statistics(self) -> NetworkStatistics:
-        up = tuple(peer.name for peer in self.configuration.peers if peer.name in self.outgoing)
+        up = tuple(peer.name for peer in self.config.peers if peer.name in self.outgoing)
         counters = {name: self.counters[name] for name in sorted(self.counters)}
-        gossip_peers = len(self.outgoing) if self.configuration.is_gossip_enabled else 0
+        gossip_peers = len(self.outgoing) if self.config.is_gossip_enabled else 0
         return NetworkStatistics(up, len(self.outgoing) - len(up), gossip_peers, counters)
 
     def get_listen_addresses(self) -> dict[ChannelName, str]:
-        host = self.configuration
-        found = {"votes": host.votes, "data": host.data, "open": host.open}
-        return {role: local.address for role, local in found.items() if local is not None}  # type: ignore[misc]  # keys are ChannelName
+        return {channel: host.address for channel, host in self.config.hosts.items()}
 
     async def run(self, *, task_status: TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         with self._events_send:
@@ -147,19 +138,18 @@ class MemoryNetwork:
                 self._hub.disconnect_all(self.name)
 
     def on_connected(self, name: str, outgoing: _Link, incoming: _Link) -> None:
-        """Take over a fresh connection."""
         self.outgoing[name], self.incoming[name] = outgoing, incoming
         self.notify(PeerUp(name) if name in self.known else FollowerUp(name))
 
     def on_disconnected(self, name: str) -> None:
-        """Drop the connection and all that it carried."""
+        """Drop a connection and its undelivered messages."""
         del self.outgoing[name], self.incoming[name]
         self.notify(PeerDown(name) if name in self.known else FollowerDown(name))
 
     def on_gossip(self, event: GossipArrived) -> None:
-        """Queue one gossip message that is judged good; the oldest goes when `MAX_EVENTS` wait."""
-        judge = self.configuration.validate_verdicts
-        if event.topic == "verdicts" and not (judge is not None and judge(event.data)):
+        """Validate and queue a gossip message. A full queue drops its oldest message."""
+        validate = self.config.validate_verdicts
+        if event.topic == "verdicts" and not (validate is not None and validate(event.data)):
             self.counters["verdicts_invalid"] += 1
             self.report_misbehaviour(event.peer_id)
             return
@@ -170,7 +160,7 @@ class MemoryNetwork:
         self.wake()
 
     def get_peer_name(self, other: MemoryNetwork) -> str:
-        """Return what `other` is called here: by its peer id if it is a stranger."""
+        """Return the name that events use for `other`: its configured name, or its peer id if it is a follower."""
         return other.name if other.name in self.known else other.peer_id
 
     def notify(self, event: NetworkEvent) -> None:
@@ -178,7 +168,7 @@ class MemoryNetwork:
         self.wake()
 
     def wake(self) -> None:
-        """Let the delivery task look again."""
+        """Make the delivery task check for new events."""
         self._wake.set()
 
     async def _deliver(self) -> None:
@@ -191,115 +181,111 @@ class MemoryNetwork:
                 await self._events_send.send(event)
 
     def _pop_event(self) -> NetworkEvent | None:
-        # Notices go first: all they concern is queued behind a PeerUp or was dropped with a PeerDown.
+        # Connection events go first, because all queued messages belong to the newest connection.
         if self._connection_events:
             return self._connection_events.popleft()
         for name in tuple(self.incoming):
-            taken = None if self._hub.is_held(name, self.name) else self.incoming[name].pop()
-            if taken is not None:
-                # The served link moves to the end, so that no peer starves another.
+            message = None if self._hub.is_held(name, self.name) else self.incoming[name].pop()
+            if message is not None:
+                # Rotate the links so that no peer starves another.
                 self.incoming[name] = self.incoming.pop(name)
-                return MessageArrived(name, *taken)
+                return MessageArrived(name, *message)
         return self._gossip.popleft() if self._gossip else None
 
 
 class MemoryHub:
-    """Connect memory networks, and break their links on demand."""
+    """Connects `MemoryNetwork` endpoints and injects faults between them."""
 
     def __init__(self) -> None:
         self._networks: dict[str, MemoryNetwork] = {}
         self._partitioned: set[frozenset[str]] = set()
         self._held: set[tuple[str, str]] = set()
 
-    def create(self, configuration: NetworkConfig) -> MemoryNetwork:
-        """Return the endpoint of `configuration`; one of the same name that has stopped is replaced."""
-        former = self._networks.get(configuration.name)
-        if former is not None and former.is_running:
-            raise ConfigurationError(f"name: {configuration.name} is already running")
-        network = MemoryNetwork(self, configuration)
-        self._networks[configuration.name] = network
+    def create(self, config: NetworkConfig) -> MemoryNetwork:
+        """Create an endpoint, replacing a stopped one with the same name."""
+        existing = self._networks.get(config.name)
+        if existing is not None and existing.is_running:
+            raise ConfigurationError(f"name: {config.name} is already running")
+        network = MemoryNetwork(self, config)
+        self._networks[config.name] = network
         return network
 
     def hold(self, sender: str, receiver: str) -> None:
-        """Stop deliveries in one direction; sends go on and fill the queue."""
+        """Pause delivery in one direction. Messages accumulate in the sender's queue."""
         self._held.add((sender, receiver))
 
     def release(self, sender: str, receiver: str) -> None:
-        """Deliver again, from where it stopped."""
+        """Resume delivery after `hold`."""
         self._held.discard((sender, receiver))
         self.wake(receiver)
 
     def partition(self, first: str, second: str) -> None:
-        """Break the connection; what was not delivered is lost; no new one until `heal`."""
+        """Disconnect two endpoints until `heal`. Undelivered messages are lost."""
         self._partitioned.add(frozenset((first, second)))
         self.disconnect(first, second)
 
     def heal(self, first: str, second: str) -> None:
-        """Let the two connect again."""
+        """End a partition and reconnect."""
         self._partitioned.discard(frozenset((first, second)))
         self.connect_all()
 
     def reconnect(self, first: str, second: str) -> None:
-        """Break the connection and make a new one at once."""
         self.disconnect(first, second)
         self.connect_all()
 
     def is_held(self, sender: str, receiver: str) -> bool:
-        """Whether `hold` is in force; either may be named by its peer id."""
+        """Return whether delivery is paused. Endpoints may be given by name or by peer id."""
         return bool(self._held) and (self.get(sender).name, self.get(receiver).name) in self._held
 
     def wake(self, name: str) -> None:
-        """Let one endpoint look for deliveries."""
         network = self._find(name)
         if network is not None:
             network.wake()
 
     def connect_all(self) -> None:
-        """Connect every pair that may be connected and is not."""
+        """Establish every missing connection that is not prevented by a partition or a ban."""
         for first in self._networks.values():
-            for peer in first.configuration.peers:
+            for peer in first.config.peers:
                 second = self._networks.get(peer.name)
                 if second is not None and second.name not in first.outgoing and self._may_connect(first, second):
                     self._connect(first, second)
 
     def _connect(self, first: MemoryNetwork, second: MemoryNetwork) -> None:
-        is_following = not (first.configuration.is_validator and second.configuration.is_validator)
+        is_following = not (first.config.is_validator and second.config.is_validator)
         channels = _FOLLOWER_CHANNELS if is_following else _VALIDATOR_CHANNELS
-        forth, back = _Link(channels), _Link(channels)
-        first.on_connected(first.get_peer_name(second), forth, back)
-        second.on_connected(second.get_peer_name(first), back, forth)
+        forward, backward = _Link(channels), _Link(channels)
+        first.on_connected(first.get_peer_name(second), forward, backward)
+        second.on_connected(second.get_peer_name(first), backward, forward)
 
     def disconnect(self, first: str, second: str) -> None:
-        """Break the connection of two endpoints, if there is one."""
         one, other = self._find(first), self._find(second)
         if one is not None and other is not None and one.get_peer_name(other) in one.outgoing:
             one.on_disconnected(one.get_peer_name(other))
             other.on_disconnected(other.get_peer_name(one))
 
     def disconnect_all(self, name: str) -> None:
-        """Break every connection of one endpoint."""
         for other in tuple(self._networks[name].outgoing):
             self.disconnect(name, other)
 
     def gossip(self, origin: MemoryNetwork, data: bytes, topic: TopicName) -> None:
-        """Hand `data` to every other endpoint that `origin` reaches, those beyond one validator last."""
+        """Deliver `data` once to every subscriber within two hops of `origin`, nearest first."""
         event = GossipArrived(origin.peer_id, data, topic)
         near = [self.get(name) for name in origin.outgoing]
         far = [self.get(name) for network in near for name in network.outgoing]
         for network in dict.fromkeys((*near, *far)):
-            if network is not origin and is_subscribed(network.configuration, topic):
+            if network is not origin and is_subscribed(network.config, topic):
                 network.on_gossip(event)
 
     def _find(self, name: str) -> MemoryNetwork | None:
-        """Return the endpoint of this name or open peer id; of several with one id, the one that runs."""
+        """Look up an endpoint by name or peer id. If several share the id, prefer a running one."""
         found = self._networks.get(name)
         if found is not None:
             return found
-        of_id = [network for network in self._networks.values() if network.peer_id == name]
-        return next((network for network in of_id if network.is_running), of_id[0] if of_id else None)
+        matches = [network for network in self._networks.values() if network.peer_id == name]
+        return next((network for network in matches if network.is_running), matches[0] if matches else None)
 
     def get(self, name: str) -> MemoryNetwork:
-        """Return the endpoint of this name or open peer id; raises `ConfigurationError` if there is none."""
+        """Return the endpoint with this name or peer id. Raises `ConfigurationError` if there is none."""
         network = self._find(name)
         if network is None:
             raise ConfigurationError(f"name: there is no endpoint {name}")
@@ -311,8 +297,8 @@ class MemoryHub:
             first.is_running
             and second.is_running
             and frozenset((first.name, second.name)) not in self._partitioned
-            and second.configuration.is_validator
-            and (first.name in second.known or not first.configuration.is_validator)
+            and second.config.is_validator
+            and (first.name in second.known or not first.config.is_validator)
             and first.banned_until.get(second.name, now) <= now
             and second.banned_until.get(second.get_peer_name(first), now) <= now
         )

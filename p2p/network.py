@@ -1,14 +1,14 @@
-"""Define what the rest of the node may ask of the network, and what it is told.
+"""The network interface that a node uses, with its configuration and events.
 
-Promises that every implementation keeps:
+A host is a libp2p endpoint with its own key and port, and carries one channel. Validators exchange consensus messages
+on `votes` and bulk data on `data`. The public `open` host carries gossip and serves followers (non-validators).
 
-* A `MessageArrived` names a sender that proved who it is, and lies between a `PeerUp` and the
-  next `PeerDown` of that sender. Messages of one sender and channel arrive in the order sent,
-  each once, with no gap; a `PeerDown` means that an unknown suffix of what was sent is lost.
-* Both sides see a break: after a `PeerDown` on one side the other side has one too.
-* Nothing blocks the caller. Every queue has a bound, and a full one has a named effect.
+Every implementation guarantees the following:
 
-Events are taken from `events` one by one; a slow reader slows its peers, and costs no memory.
+* Senders are authenticated.
+* A peer's messages arrive between its `PeerUp` and `PeerDown`, exactly once, in order per channel and without gaps.
+* Both sides observe a disconnect, which loses an unknown suffix of the messages sent.
+* Sending never blocks, and all queues are bounded. A slow consumer of events applies backpressure to its peers.
 """
 
 from __future__ import annotations
@@ -30,20 +30,19 @@ from p2p.protocols import (
 )
 
 if TYPE_CHECKING:
-    from trio_typing import TaskStatus  # the type stubs of trio that libp2p brings lack trio.TaskStatus
+    from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
 SEED_BYTES = 32
-"""Length of the seed of a host's Ed25519 identity."""
 
 
 @dataclass(frozen=True, slots=True)
 class RemoteHost:
-    """One host of another node: who it must prove to be, and where it listens."""
+    """The expected identity and the address of another node's host."""
 
     peer_id: str
-    """libp2p peer id, base58."""
+    """The base58 libp2p peer id."""
     address: str
-    """Multiaddress without the peer id, as /ip4/127.0.0.1/tcp/21000."""
+    """A multiaddress without the peer id, such as /ip4/127.0.0.1/tcp/21000."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,121 +57,119 @@ class RemotePeer:
 
 @dataclass(frozen=True, slots=True)
 class LocalHost:
-    """One host of this node."""
+    """The key and listen address of one of this node's hosts."""
 
     seed: bytes = field(repr=False)
-    """32 secret bytes; the Ed25519 identity (`identity.compute_peer_id`) is derived from them."""
+    """The 32-byte seed of the host's Ed25519 key."""
     address: str
-    """Multiaddress to listen on; port 0 lets the system choose."""
+    """The multiaddress to listen on. Port 0 selects a free port."""
 
 
 @dataclass(frozen=True, slots=True)
 class NetworkConfig:
-    """Everything that a network needs to know before it starts."""
+    """A node's hosts, peers and timeouts. Raises `ConfigurationError` if they are inconsistent."""
 
     name: str
-    """Own name; no peer bears it."""
     network_id: bytes
-    """≥ 8 bytes; nodes with another first 8 bytes never understand each other."""
+    """Its first 8 bytes are part of every protocol id, which keeps different networks apart."""
     open: LocalHost
-    """Host for gossip and followers."""
     votes: LocalHost | None
-    """Host for votes; None exactly on a full node."""
+    """None on a full node."""
     data: LocalHost | None
-    """Host for data; None exactly on a full node."""
+    """None on a full node."""
     peers: tuple[RemotePeer, ...]
-    """All other validators, names distinct."""
+    """The validators to connect to."""
     allowed_peer_ids: frozenset[str] = frozenset()
-    """Peer ids that the open host always serves, beyond the bound on strangers."""
+    """Followers that do not count towards `max_untrusted_peers`."""
     max_untrusted_peers: int = MAX_UNTRUSTED_PEERS
-    """Strangers that the open host serves at once, ≥ 0."""
     is_gossip_enabled: bool = True
-    """Whether the topic of items is subscribed to and published on."""
+    """Whether to join the `items` topic, which carries transactions."""
     validate_verdicts: Callable[[bytes], bool] | None = None
-    """Judges what arrives on the topic of verdicts, before it is forwarded; cheap, and raises nothing.
-
-    None: nobody here cares for verdicts, and the topic is neither subscribed to nor published on."""
+    """Checks messages on the `verdicts` topic before forwarding. Must be fast and not raise. None disables the
+    topic.
+    """
     gossip_publish_seconds: float = GOSSIP_PUBLISH_SECONDS
-    """Least time between two publications of items by this node, > 0."""
+    """The minimum interval between publications on the `items` topic."""
     verdict_publish_seconds: float = VERDICT_PUBLISH_SECONDS
-    """The same for verdicts."""
+    """The minimum interval between publications on the `verdicts` topic."""
     heartbeat_seconds: float = 1.0
-    """Interval of heartbeats on each stream, > 0."""
     silence_seconds: float = 4.0
-    """A peer that is silent for this long is closed; ≥ 2 heartbeats."""
+    """The idle timeout of a connection, which must span at least two heartbeats."""
     min_backoff_seconds: float = 0.5
-    """First pause after a failed dial, > 0."""
     max_backoff_seconds: float = 5.0
-    """Longest pause between dials."""
 
     def __post_init__(self) -> None:
         names = [peer.name for peer in self.peers]
         if self.name in names or len(set(names)) != len(names):
-            raise ConfigurationError("peers: names must be distinct and differ from the own name")
+            raise ConfigurationError("peers: names must be distinct and differ from this node's name")
         if len(self.network_id) < MIN_NETWORK_ID_BYTES:
             raise ConfigurationError(f"network_id: needs at least {MIN_NETWORK_ID_BYTES} bytes")
         if (self.votes is None) != (self.data is None):
             raise ConfigurationError("votes, data: a validator has both hosts, a full node has neither")
-        for role, host in (("votes", self.votes), ("data", self.data), ("open", self.open)):
-            if host is not None and len(host.seed) != SEED_BYTES:
+        for role, host in self.hosts.items():
+            if len(host.seed) != SEED_BYTES:
                 raise ConfigurationError(f"{role}.seed: must have {SEED_BYTES} bytes")
         if not 0 < 2 * self.heartbeat_seconds <= self.silence_seconds:
             raise ConfigurationError("silence_seconds: must be at least two heartbeats")
         if not 0 < self.min_backoff_seconds <= self.max_backoff_seconds:
-            raise ConfigurationError("min_backoff_seconds: must lie between 0 and max_backoff_seconds")
+            raise ConfigurationError("min_backoff_seconds: must be positive and at most max_backoff_seconds")
 
     @property
     def is_validator(self) -> bool:
-        """Whether this node has votes and data hosts."""
         return self.votes is not None
+
+    @property
+    def hosts(self) -> dict[ChannelName, LocalHost]:
+        """The hosts that this node runs, in startup order."""
+        hosts: dict[ChannelName, LocalHost | None] = {"votes": self.votes, "data": self.data, "open": self.open}
+        return {channel: host for channel, host in hosts.items() if host is not None}
 
 
 @dataclass(frozen=True, slots=True)
 class PeerUp:
-    """A configured peer is usable both ways: votes and data on a validator, open on a full node."""
+    """All channels to a validator are connected: `votes` and `data`, or `open` if this is a full node."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class PeerDown:
-    """A configured peer is no longer usable; an unknown suffix of what was sent is lost."""
+    """A validator has disconnected. Recently sent messages may have been lost."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class FollowerUp:
-    """A follower opened the channel `open` to this validator; its peer id is its name."""
+    """A follower has connected to the `open` channel. Its peer id serves as its name."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class FollowerDown:
-    """That follower is gone."""
+    """A follower has disconnected."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class MessageArrived:
-    """One whole message of a peer that is up."""
+    """A complete message from a connected peer."""
 
     name: str
-    """Name of a configured peer, or the peer id of a follower (channel `open` only)."""
+    """A validator's name or a follower's peer id."""
     channel: ChannelName
     payload: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class GossipArrived:
-    """One gossip message, whose origin signed it; may come again after a long time."""
+    """A gossip message. It may be delivered again after the deduplication cache has expired."""
 
     peer_id: str
-    """Open peer id of the origin, not of the forwarder."""
+    """The peer that signed the message, which may differ from the one that forwarded it."""
     data: bytes
-    """At most 64 KiB."""
     topic: TopicName = "items"
 
 
@@ -181,57 +178,62 @@ NetworkEvent: TypeAlias = PeerUp | PeerDown | FollowerUp | FollowerDown | Messag
 
 @dataclass(frozen=True, slots=True)
 class NetworkStatistics:
-    """How the network is doing; counters only grow."""
+    """Connection counts and event counters, for metrics."""
 
     peers_up: tuple[str, ...]
-    """Names of configured peers that are up, in the order of the configuration."""
+    """The connected validators, in configuration order."""
     untrusted_peers: int
-    """Open connections of peers outside the configuration."""
+    """The number of connected non-validators, including allowed peers."""
     gossip_peers: int
-    """Open peers that share the topic of items, or that of verdicts where there is no other."""
+    """The number of peers that subscribe to the first enabled topic."""
     counters: dict[str, int]
-    """Named effects of limits and faults, as `data_queue_full`; sorted by name; absent means 0."""
+    """Cumulative event counts, such as `data_queue_full`. Events that have not occurred are omitted."""
 
 
 class Network(Protocol):
-    """Carry messages to and from peers."""
+    """Direct messages and gossip between this node and its peers."""
 
     @property
     def events(self) -> trio.MemoryReceiveChannel[NetworkEvent]:
-        """What happened, in order; read by one task. Ends when `run` ends."""
+        """The event stream, for a single consumer. It closes when `run` ends."""
 
     def send(self, name: str, channel: ChannelName, payload: bytes) -> bool:
-        """Queue `payload` for a peer that is up; never blocks.
+        """Queue `payload` for a peer, and return whether it was queued. Delivery is not guaranteed.
 
-        False means that it will not arrive: peer not up, channel not shared, or queue full (then
-        counted; a full votes queue also closes the peer). True promises order, not arrival.
-        Raises `ConfigurationError` on a payload above the channel's limit.
+        Queuing fails if the peer is down, does not use the channel or has a full queue. A full `votes` queue also
+        disconnects the peer.
+
+        Raises:
+            ConfigurationError: The payload exceeds the channel's size limit.
         """
 
     def broadcast(self, channel: ChannelName, payload: bytes) -> None:
-        """Send to every configured peer that is up."""
+        """Send to every connected validator."""
 
     def publish(self, data: bytes, topic: TopicName = "items") -> bool:
-        """Queue `data` for gossip, at most 4 a second leave (of verdicts 20).
+        """Queue `data` for gossip, or return False if the topic is disabled or its queue is full.
 
-        False when 16 wait already or the topic is off. Raises `ConfigurationError` above 64 KiB. The publisher
-        gets no `GossipArrived` of its own.
+        A node does not receive its own publications.
+
+        Raises:
+            ConfigurationError: The data exceeds 64 KiB.
         """
 
     def report_misbehaviour(self, name: str) -> None:
-        """Count a bad item of an open peer; the third one bans it for 60 s."""
+        """Give a peer a strike for an invalid message. The third strike bans it for 60 s."""
 
     def ban(self, name: str, seconds: float) -> None:
-        """Close a peer (name or open peer id) and refuse it for `seconds`."""
+        """Disconnect a peer, given by name or peer id, and reject it for `seconds`."""
 
     def get_statistics(self) -> NetworkStatistics:
-        """Return a snapshot."""
+        """Return the current statistics."""
 
     def get_listen_addresses(self) -> dict[ChannelName, str]:
-        """Return the real multiaddress of each own host; valid once `run` has started."""
+        """Return the bound multiaddress of each host. This is valid once `run` has started."""
 
     async def run(self, *, task_status: TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Run until cancelled; started when every own host accepts connections.
+        """Run until cancelled. The task counts as started once every host accepts connections.
 
-        Raises `ListenError` naming the address that cannot be had.
+        Raises:
+            ListenError: An address is unavailable.
         """

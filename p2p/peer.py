@@ -1,8 +1,8 @@
-"""Join the sessions of one peer to one thing that is up or down, and report in order.
+"""Combine the sessions with one remote node into an ordered sequence of up, message and down events.
 
-Promises: all events of a peer come from one task, so a message never lies outside the PeerUp and
-PeerDown around it. When one session breaks, the others are closed too: the peer then sees the
-same break, and what both sides know starts anew together.
+A session is one channel over one connection, and `Libp2pNetwork` attaches sessions as they connect. The peer is up
+while all its channels are usable. When one session fails, the others are closed as well, so that both nodes observe
+the disconnect and reset their per-connection state together.
 """
 
 from __future__ import annotations
@@ -28,58 +28,53 @@ class Peer:
         channels: tuple[ChannelName, ...],
         events: trio.MemorySendChannel[NetworkEvent],
         *,
-        is_stranger: bool = False,
+        is_follower: bool = False,
     ) -> None:
         self.name = name
         self.channels = channels
         self.is_up = False
         self._events = events
-        self._up: _MakeEvent = FollowerUp if is_stranger else PeerUp
-        self._down: _MakeEvent = FollowerDown if is_stranger else PeerDown
+        self._up: _MakeEvent = FollowerUp if is_follower else PeerUp
+        self._down: _MakeEvent = FollowerDown if is_follower else PeerDown
         self._sessions: dict[ChannelName, Session] = {}
         self._changed = trio.Event()
 
     def attach(self, session: Session) -> bool:
-        """Make `session` the one of its channel; False, and both end, when there is one already.
+        """Register a session. If its channel already has one, abort that one and return False.
 
-        Two connections of one peer mean that one side has not noticed the end of the older; which
-        one is good cannot be told from here, so the dialer makes a new one.
+        It is impossible to know which of two duplicate connections is alive. The caller therefore closes the new one
+        too, and the dialer starts again.
         """
-        former = self._sessions.get(session.channel)
-        if former is not None:
-            former.abort()
+        existing = self._sessions.get(session.channel)
+        if existing is not None:
+            existing.abort()
             return False
         self._sessions[session.channel] = session
         return True
 
     def detach(self, session: Session) -> None:
-        """Forget a session that ended."""
+        """Remove a session that has ended."""
         if self._sessions.get(session.channel) is session:
             del self._sessions[session.channel]
         self.notify()
 
     def notify(self) -> None:
-        """Let the task of this peer look at its sessions again."""
+        """Signal that a session has changed state."""
         self._changed.set()
 
     def send(self, channel: ChannelName, payload: bytes) -> bool:
-        """Queue for the session of `channel`; False when the peer is not up or the queue is full."""
+        """Queue a message, or return False if the peer is down or the queue is full."""
         if not self.is_up or channel not in self.channels:
             return False
         return self._sessions[channel].send(payload) if channel in self._sessions else False
 
-    def close(self) -> None:
-        """Abort all sessions."""
-        for session in tuple(self._sessions.values()):
-            session.abort()
-
     async def run(self) -> None:
-        """Report one generation after another, for ever."""
+        """Report successive connections until cancelled."""
         while True:
             await self.run_once()
 
     async def run_once(self) -> None:
-        """Wait until all channels are usable, report messages until one is not, close the rest."""
+        """Wait until the peer is up, deliver its messages until a session ends, and report it as down."""
         sessions = await self._wait_until_usable()
         self.is_up = True
         await self._events.send(self._up(self.name))
@@ -107,6 +102,6 @@ class Peer:
 
     async def _deliver(self, session: Session) -> None:
         while True:
-            payload, count = await session.receive()
+            payload, credit = await session.receive()
             await self._events.send(MessageArrived(self.name, session.channel, payload))
-            session.release(count)
+            session.release(credit)

@@ -1,6 +1,7 @@
-"""State every protocol id, limit and interval of the wire in one table.
+"""Protocol ids, limits and intervals of the peer-to-peer transport (specs/p2p.md).
 
-Promises: two networks with different ids share no protocol id, so their nodes never talk.
+The `votes` and `data` channels connect validators, and `open` is public. In gossip, the origin is the peer that signed
+a message and the forwarder is the peer that delivered it.
 """
 
 from __future__ import annotations
@@ -12,80 +13,73 @@ ChannelName: TypeAlias = Literal["votes", "data", "open"]
 TopicName: TypeAlias = Literal["items", "verdicts"]
 
 MIN_NETWORK_ID_BYTES: Final = 8
-"""Bytes of a network id that protocol ids show, as 16 hex digits."""
+"""The length of the network id prefix that appears in protocol ids."""
 MAX_RECORD_BYTES: Final = 65_507
-"""Largest record with its header, and largest write: with 12 bytes of yamux it fills one noise message."""
+"""The largest record, including its header. With the 12-byte yamux header it fills one Noise message."""
 CREDIT_BYTES: Final = 256 << 10
-"""Bytes that one side may have sent and not yet seen acknowledged, per connection. # hazard e"""
+"""The flow-control window: unacknowledged bytes per connection and direction."""
 CREDIT_GRANT_BYTES: Final = 64 << 10
-"""A receiver acknowledges when this many bytes have been taken since its last acknowledgement."""
+"""A receiver sends an acknowledgement after consuming this many bytes."""
 READ_BYTES: Final = 256 << 10
-"""Bytes that one read of a stream asks for."""
 PARTIAL_MESSAGE_SECONDS: Final = 20.0
-"""Longest time between the first and last byte of one message; longer closes the connection (slow loris)."""
+"""The time allowed between the first and last byte of a message, which stops slowloris attacks."""
 
 MAX_GOSSIP_BYTES: Final = 64 << 10
-"""Largest payload of one gossip message."""
+"""The largest payload of a gossip message."""
 GOSSIP_PUBLISH_SECONDS: Final = 0.25
-"""Least time between two publications of items by this node (4 per second)."""
+"""The minimum interval between a node's publications of transactions."""
 VERDICT_PUBLISH_SECONDS: Final = 0.05
-"""The same for verdicts (20 per second): a bundle waits for them at every height."""
+"""The same for executor verdicts. It is shorter because pending bundles wait for them."""
 MAX_GOSSIP_PUBLISH_QUEUE: Final = 16
-"""Publications of one topic that may wait; a further one is refused and counted."""
+"""Unpublished messages per topic."""
 GOSSIP_ORIGIN_BYTES_PER_SECOND: Final = 512 << 10
-"""Bytes per second that one origin may publish on one topic; what is above is dropped and counted."""
+"""The rate limit per origin and topic."""
 GOSSIP_ORIGIN_BURST_BYTES: Final = 2 << 20
-"""Bytes that one origin may publish at once after a pause."""
 GOSSIP_FORWARDER_BYTES_PER_SECOND: Final = 4 << 20
-"""Bytes per second that one peer may hand on, by whomever; what is above is dropped before its signature is checked."""
+"""The rate limit per forwarder and topic, applied before signatures are verified."""
 GOSSIP_FORWARDER_BURST_BYTES: Final = 16 << 20
-"""Bytes that one peer may hand on at once after a pause."""
 GOSSIP_MESSAGE_COST_BYTES: Final = 8 << 10
-"""What a message costs its origin beside its bytes, so that many small ones are bounded too (64 a second)."""
+"""Charged per message in addition to its size. This limits an origin to 64 small messages per second."""
 MAX_GOSSIP_ORIGINS: Final = 1024
-"""Origins whose budget is remembered; the longest silent one is forgotten first."""
+"""The number of peers that each gossip rate limiter tracks."""
 MAX_GOSSIP_INBOX: Final = 256
-"""Gossip messages of one topic that wait for the owner; a further one is forwarded, counted and not delivered."""
+"""Undelivered messages per topic. Further messages are still forwarded, but are not delivered locally."""
 MAX_GOSSIP_PEER_QUEUE: Final = 512
-"""Messages that wait for one gossip peer; libp2p's own bound of 32 loses bursts. # hazard b"""
+"""Outgoing packets per peer. libp2p's default of 32 drops bursts."""
 MAX_GOSSIP_PEER_QUEUE_BYTES: Final = 4 << 20
-"""The same in bytes: what 64 peers that read nothing can make a node hold."""
 
 MAX_UNTRUSTED_PEERS: Final = 64
-"""Peers outside the configuration that the open host serves at once; a further one is closed."""
+"""Concurrent connections from peers that are neither validators nor listed in `allowed_peer_ids`."""
 MAX_STRIKES: Final = 3
-"""Bad items of one open peer that lead to a ban."""
+"""The number of invalid messages that causes a ban."""
 BAN_SECONDS: Final = 60.0
-"""How long such a ban lasts."""
 MAX_BANS: Final = 1024
-"""Bans remembered at once; the one that ends first goes first."""
 
 MAX_QUEUED_EVENTS: Final = 1024
-"""Events that wait for the owner; then delivery waits, and with it the peers' credit."""
+"""Events that the node has not consumed. At this limit, sessions stop acknowledging data."""
 
 
 SESSION_BURST_SECONDS: Final = 4.0
-"""A session that was quiet may go this far ahead of its pace."""
+"""The burst that an idle session may send, in seconds at its channel's rate limit."""
 MAX_CONTROL_RECORDS: Final = 4096
-"""Heartbeats and acknowledgements that a peer may send between two of our beats; an honest one sends a few."""
+"""Heartbeats and acknowledgements allowed per heartbeat interval. Flow control does not cover them."""
 
 
 @dataclass(frozen=True, slots=True)
 class ChannelLimits:
-    """What one channel carries and what happens when its queue is full."""
+    """A channel's limits per peer."""
 
     path: str
-    """Middle of the protocol id."""
+    """The channel's component in the protocol id."""
     max_message_bytes: int
-    """Largest message; a larger one from a peer closes the connection."""
+    """A peer that sends a larger message is disconnected."""
     max_queue_bytes: int
-    """Bytes that may wait for the writer of one peer."""
+    """The capacity of the send queue."""
     is_closed_when_full: bool
-    """Full queue: close the connection (True), or refuse the message and count it (False)."""
+    """Whether a full send queue closes the connection. Otherwise only the new message is dropped."""
     messages_per_second: int
-    """Pace at which one peer's messages are taken; faster ones wait."""
+    """Incoming messages above this rate are delayed."""
     bytes_per_second: int
-    """The same by size; a message costs its share of both."""
 
     def get_cost_seconds(self, size: int) -> float:
         """Return the time that a message of `size` bytes uses up. The costs under both rates are added."""
@@ -97,14 +91,13 @@ LIMITS: Final[dict[ChannelName, ChannelLimits]] = {
     "data": ChannelLimits("data", 4 << 20, 16 << 20, False, 500, 16 << 20),
     "open": ChannelLimits("follow", 4 << 20, 8 << 20, False, 20, 16 << 20),
 }
-"""The one table of channel limits."""
 
 
 def get_protocol_id(channel: ChannelName, network_id: bytes) -> str:
-    """Return the protocol id of `channel`, as /sequencer/votes/1/0011223344556677."""
+    """Return a channel's protocol id, such as /sequencer/votes/1/0011223344556677."""
     return f"/sequencer/{LIMITS[channel].path}/1/{network_id[:MIN_NETWORK_ID_BYTES].hex()}"
 
 
 def get_gossip_topic(topic: TopicName, network_id: bytes) -> str:
-    """Return what a topic of this network is called on the wire, as /sequencer/items/1/0011223344556677."""
+    """Return a topic's gossipsub id, such as /sequencer/items/1/0011223344556677."""
     return f"/sequencer/{topic}/1/{network_id[:MIN_NETWORK_ID_BYTES].hex()}"

@@ -1,8 +1,8 @@
-"""Run one channel with one peer over one connection, from its first stream to its end.
+"""Exchange messages with one peer on one channel, for the lifetime of one connection.
 
-Promises: one task writes and coalesces, one always reads; a peer that says nothing for the time
-of silence, oversteps a limit, or trickles a message is closed. What arrived waits in the inbox,
-bounded by the credit that the peer has, and is taken at the pace of the channel.
+Each side sends on a stream that it opened. A session runs three tasks: a writer that batches queued records, a reader
+that reassembles messages, and a keepalive that detects dead peers. Received messages wait in an inbox, bounded by flow
+control, until `Peer` consumes them at the channel's rate limit.
 """
 
 from __future__ import annotations
@@ -22,26 +22,26 @@ from p2p.protocols import LIMITS, MAX_CONTROL_RECORDS, PARTIAL_MESSAGE_SECONDS, 
 from p2p.rate_limit import TokenBucket
 
 STREAM_SECONDS: Final = 10.0
-"""Time from the connection to both streams being open."""
+"""The timeout for opening both streams."""
 
 
 @dataclass(frozen=True, slots=True)
 class Keepalive:
-    """How often a session speaks, and how long it listens to nothing."""
+    """The heartbeat interval, and the idle time after which the peer is considered dead."""
 
     heartbeat_seconds: float
     silence_seconds: float
 
 
 class Session:
-    """One channel with one peer over one connection."""
+    """A framed, flow-controlled message channel. It is usable while both of its streams are open."""
 
     def __init__(
         self,
         connection: Connection,
         channel: ChannelName,
         protocol: str,
-        pulse: Keepalive,
+        keepalive: Keepalive,
         counters: Counter[str],
     ) -> None:
         self.connection = connection
@@ -50,11 +50,11 @@ class Session:
         self.was_usable = False
         self.ended = trio.Event()
         self._protocol = protocol
-        self._keepalive = pulse
+        self._keepalive = keepalive
         self._counters = counters
         self._limits = LIMITS[channel]
         self._outgoing = SendQueue(self._limits.max_queue_bytes)
-        self._work = trio.Event()
+        self._writer_wakeup = trio.Event()
         self._records = RecordReader()
         self._assembler = MessageAssembler(self._limits.max_message_bytes)
         self._credit = ReceiveCredit()
@@ -66,7 +66,7 @@ class Session:
         self._control_count = 0
 
     def send(self, payload: bytes) -> bool:
-        """Queue a message; False when the queue is full or the session is not usable."""
+        """Queue a message, or return False if the queue is full or the session is not usable."""
         if not self.is_usable:
             return False
         if not self._outgoing.push(payload):
@@ -74,11 +74,11 @@ class Session:
             if self._limits.is_closed_when_full:
                 self.abort()
             return False
-        self._work.set()
+        self._writer_wakeup.set()
         return True
 
     async def receive(self) -> tuple[bytes, int]:
-        """Wait for the next message and its time; the number goes to `release` once the message is taken."""
+        """Return the next message once the rate limit allows, with the byte count to pass to `release` afterwards."""
         while not self._inbox:
             self._arrived = trio.Event()
             await self._arrived.wait()
@@ -87,29 +87,29 @@ class Session:
         self._bucket.charge(self._limits.get_cost_seconds(len(message)), now)
         delay = self._bucket.get_delay(now)
         if delay:
-            self._counters[f"{self.channel}_paced"] += 1
+            self._counters[f"{self.channel}_throttled"] += 1
             await trio.sleep(delay)
         return message, count
 
     def release(self, count: int) -> None:
-        """Give the peer back the credit of a message that was taken."""
+        """Return `count` bytes of flow-control credit to the peer."""
         total = self._credit.on_consumed(count)
         if total is not None:
             self._outgoing.set_acknowledgement(total)
-            self._work.set()
+            self._writer_wakeup.set()
 
     def abort(self) -> None:
-        """End the session now, with its connection."""
+        """Close the session and its connection immediately."""
         self.is_usable = False
         self.connection.abort()
 
-    async def run(self, on_usable: Callable[[], None], *, is_waiting: bool) -> None:
-        """Run until the connection ends, for whatever reason; calls `on_usable` when both streams are open.
+    async def run(self, on_usable: Callable[[], None], *, is_passive: bool) -> None:
+        """Run until the connection ends, calling `on_usable` once both streams are open.
 
-        `is_waiting`: let the peer open its stream first, however long that takes (a stranger may never).
+        With `is_passive`, wait indefinitely for the peer to open its stream first. A peer that only gossips never does.
         """
         try:
-            outgoing, incoming = await self._open_streams(is_waiting)
+            outgoing, incoming = await self._open_streams(is_passive)
             self.is_usable = self.was_usable = True
             on_usable()
             await self._run_streams(outgoing, incoming)
@@ -121,12 +121,12 @@ class Session:
             self.abort()
             self.ended.set()
 
-    async def _open_streams(self, is_waiting: bool) -> tuple[Stream, Stream]:
-        incoming = await self.connection.accept_stream() if is_waiting else None
+    async def _open_streams(self, is_passive: bool) -> tuple[Stream, Stream]:
+        incoming = await self.connection.accept_stream() if is_passive else None
         with trio.move_on_after(STREAM_SECONDS):
             outgoing = await self.connection.open_stream(self._protocol)
             return outgoing, incoming or await self.connection.accept_stream()
-        raise ConnectionLost("open: the peer took too long")
+        raise ConnectionLost("open: timed out waiting for the peer's stream")
 
     async def _run_streams(self, outgoing: Stream, incoming: Stream) -> None:
         async with trio.open_nursery() as nursery:
@@ -138,8 +138,8 @@ class Session:
     async def _write(self, stream: Stream) -> None:
         while True:
             while not self._outgoing.is_ready:
-                self._work = trio.Event()
-                await self._work.wait()
+                self._writer_wakeup = trio.Event()
+                await self._writer_wakeup.wait()
             await stream.write(self._outgoing.drain())
 
     async def _read(self, stream: Stream) -> None:
@@ -155,17 +155,17 @@ class Session:
             return
         self._control_count += 1
         if self._control_count > MAX_CONTROL_RECORDS:
-            raise ProtocolViolation(f"control: more than {MAX_CONTROL_RECORDS} records between two beats")
+            raise ProtocolViolation(f"control: more than {MAX_CONTROL_RECORDS} records in one heartbeat interval")
         if kind is RecordType.ACKNOWLEDGE:
             self._outgoing.credit.on_acknowledged(decode_acknowledgement(body))
-            self._work.set()
+            self._writer_wakeup.set()
 
     def _on_message_record(self, kind: RecordType, body: bytes) -> None:
         count = HEADER_BYTES + len(body)
         self._credit.on_received(count)
         message = self._assembler.add(kind, body)
         if message is None:
-            # It moved to the assembler, which has a bound of its own.
+            # Release fragments at once, or a message larger than the window could never complete.
             self.release(count)
             return
         self._message_count += 1
@@ -173,20 +173,23 @@ class Session:
         self._arrived.set()
 
     async def _run_keepalive(self) -> None:
-        """Beat; return when the peer is silent or trickles. Beats are counted, so that our own pauses cost nobody."""
+        """Send heartbeats until the peer goes silent. Raises `ProtocolViolation` if a message stays incomplete.
+
+        Timeouts count intervals rather than seconds, so a pause of this process is not blamed on the peer.
+        """
         heartbeat = self._keepalive.heartbeat_seconds
-        silent, trickling, count = 0, 0, self._message_count
-        while silent * heartbeat < self._keepalive.silence_seconds:
-            if trickling * heartbeat >= PARTIAL_MESSAGE_SECONDS:
-                raise ProtocolViolation("message: took too long")
+        silent_intervals, partial_intervals, count = 0, 0, self._message_count
+        while silent_intervals * heartbeat < self._keepalive.silence_seconds:
+            if partial_intervals * heartbeat >= PARTIAL_MESSAGE_SECONDS:
+                raise ProtocolViolation(f"message: incomplete after {PARTIAL_MESSAGE_SECONDS} s")
             self._outgoing.set_heartbeat_due()
-            self._work.set()
+            self._writer_wakeup.set()
             await trio.sleep(heartbeat)
-            silent = 0 if self._has_received else silent + 1
+            silent_intervals = 0 if self._has_received else silent_intervals + 1
             self._has_received = False
             self._control_count = 0
-            # While messages wait for us the peer may be out of credit in the middle of the next one.
+            # While the inbox is not empty, the peer may simply lack the credit to finish its message.
             is_partial = not self._inbox and (self._records.is_partial or self._assembler.is_partial)
-            trickling = trickling + 1 if is_partial and self._message_count == count else 0
+            partial_intervals = partial_intervals + 1 if is_partial and self._message_count == count else 0
             count = self._message_count
         self._counters[f"{self.channel}_silent"] += 1

@@ -1,9 +1,10 @@
-"""Run a replica on a real machine: the only place where trio meets the core.
+"""The node runtime, which connects the pure replica to the disk, the network and RPC clients under trio.
 
-home        the directory of one node: settings, genesis, keys
-driver      hand events to the replica, perform its effects; inbox, outbox and clock beside it
-border      names and bytes outside, validators and messages inside; gossip, followers
-reports     what became durable, told to subscribers and to the event log
-queries     answer RPC; metrics
-node        all of it joined; process: signals and exit status
+    Startup      process (signals), node (wiring), home (settings and keys), identity (role and peers)
+    Event loop   driver (events in, effects out), group_commit (persist before send), publisher (outputs)
+    Peers        router (codec and dispatch), peer_limiter, follower_server, gossip, verdict_gossip
+    Clients      rpc_backend, bundle_trace
+    Operations   logs, metrics, faulty_executor (devnet only)
+
+Start reading at `node.run_node`.
 """

@@ -123,7 +123,7 @@ def _read_clocks() -> Instant:
 
 async def run_abandonable(work: Callable[[], _T], limiter: trio.CapacityLimiter | None = None) -> _T:
     """Run `work` in a thread. On cancellation, stop waiting for the thread and discard its result."""
-    return await trio.to_thread.run_sync(work, abandon_on_cancel=True, limiter=limiter)  # type: ignore[call-arg]  # the stubs that libp2p brings are older than trio
+    return await trio.to_thread.run_sync(work, abandon_on_cancel=True, limiter=limiter)  # type: ignore[call-arg]  # libp2p installs outdated trio stubs.
 
 
 class Core(Protocol):

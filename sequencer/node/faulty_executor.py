@@ -1,6 +1,7 @@
-"""Make up what a lying executor says: of every statement that it would sign, the opposite. For devnets only. # A9 A12
+"""Falsify an executor's attestations, to demonstrate Byzantine behaviour on a devnet.
 
-With at most f_r such executors among a rollup's set no lie is ever certified: outcomes are as without them.
+A node with `"behaviour": "lying-executor"` executes correctly, but passes its votes through `falsify_votes` before it
+gossips them. Outcomes are unaffected unless enough executors of the rollup do so to form a certificate (A9, A12).
 """
 
 from __future__ import annotations
@@ -20,27 +21,27 @@ from sequencer.types.attestation import (
 from sequencer.types.primitives import Digest
 
 FORGED_REASON = "FALSE@legs[0].conditions[0]"
-"""Of a NO to what the executor found to be true."""
+"""The reason given when a YES verdict is turned into NO."""
 
 
 def falsify_votes(
     chain_id: Digest, identity: ExecutorIdentity, votes: Sequence[ExecutorVote]
 ) -> tuple[ExecutorVote, ...]:
-    """Return a vote for the opposite of each statement, properly signed."""
+    """Return correctly signed votes for the falsified attestations."""
     return tuple(_sign(chain_id, identity, falsify(vote.attestation)) for vote in votes)
 
 
-def falsify(statement: Attestation) -> Attestation:
-    """Return YES for NO, NO for YES, another state for a root, and a height that is not yet for a beat."""
-    if isinstance(statement, VerdictAttestation):
-        if statement.verdict is Verdict.YES:
-            return replace(statement, verdict=Verdict.NO, reason=FORGED_REASON, outputs=())
-        return replace(statement, verdict=Verdict.YES, reason="")
-    if isinstance(statement, RootAttestation):
-        return replace(statement, state_root=bytes(byte ^ 0xFF for byte in statement.state_root))
-    return replace(statement, height=statement.height + 1_000)
+def falsify(attestation: Attestation) -> Attestation:
+    """Invert a verdict, corrupt a state root, or move a heartbeat to a future height."""
+    if isinstance(attestation, VerdictAttestation):
+        if attestation.verdict is Verdict.YES:
+            return replace(attestation, verdict=Verdict.NO, reason=FORGED_REASON, outputs=())
+        return replace(attestation, verdict=Verdict.YES, reason="")
+    if isinstance(attestation, RootAttestation):
+        return replace(attestation, state_root=bytes(byte ^ 0xFF for byte in attestation.state_root))
+    return replace(attestation, height=attestation.height + 1_000)
 
 
-def _sign(chain_id: Digest, identity: ExecutorIdentity, statement: Attestation) -> ExecutorVote:
-    signature = identity.signer.sign(compute_attestation_signing_bytes(chain_id, statement))
-    return ExecutorVote(statement, identity.index, signature)
+def _sign(chain_id: Digest, identity: ExecutorIdentity, attestation: Attestation) -> ExecutorVote:
+    signature = identity.signer.sign(compute_attestation_signing_bytes(chain_id, attestation))
+    return ExecutorVote(attestation, identity.index, signature)

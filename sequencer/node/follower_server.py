@@ -139,7 +139,7 @@ class FollowerServer:
 
     def reject(self, peer_id: str) -> None:
         """Give a follower a strike for sending a message that is not a request."""
-        self.counters["follower_messages_bad"] += 1
+        self.counters["follower_messages_invalid"] += 1
         self._network.report_misbehaviour(peer_id)
 
     def on_disconnected(self, peer_id: str) -> None:

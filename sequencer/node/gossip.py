@@ -1,9 +1,8 @@
-"""Pack items, or votes of executors, into envelopes for gossip, and unpack those of others within limits.
+"""Batch transactions or executor votes into gossip messages, and unpack the messages of other nodes.
 
-An envelope is a canonical array of a time and entries, all given as bytes, at most 64 KiB. One leaves when it
-is full or 250 ms after its first item (20 ms after its first vote), never one message per entry; the
-network paces them to 4 (20) a second. What does not fit is dropped and counted: items have a second
-way, and votes are said again.
+Each gossip message costs every node milliseconds of CPU time, so entries travel together in an envelope: a canonical
+array of byte strings, the first of which is a timestamp. Publishing is best effort. Entries that do not fit into the
+queue are dropped, and the replica retransmits them if they are still needed.
 """
 
 from __future__ import annotations
@@ -28,23 +27,22 @@ from sequencer.types.outcome import Rejection
 from sequencer.types.parameters import MAX_ITEM_BYTES
 
 ITEM_LINGER_SECONDS = 0.25
-"""Longest time that an item waits for its envelope to fill."""
+"""The longest time that an item waits for its envelope to fill."""
 VERDICT_LINGER_SECONDS = 0.02
-"""The same for a vote of an executor: bundles wait for it, and one block's votes come at once."""
+"""The same for executor votes. It is short because pending bundles wait for them."""
 MAX_ENVELOPE_ITEMS = 4_096
 ITEM_OVERHEAD_BYTES = 5
-"""Most that the encoding adds to one item, and to the envelope."""
+"""The largest MessagePack length prefix of an entry or of the array."""
 TIME_BYTES = 8
 MAX_HEADER_BYTES = 16
-"""What stands before the entries, encoded."""
+"""Space reserved for the encoded timestamp."""
 MAX_ENTRIES_BYTES = MAX_GOSSIP_BYTES - ITEM_OVERHEAD_BYTES - MAX_HEADER_BYTES
-"""Entries of one envelope, encoded."""
 MAX_WAITING_BYTES = 1 << 20
-"""Items that wait for an envelope; a further one is dropped and counted."""
+"""The capacity of the queue of unpublished entries."""
 
 
 class GossipBatcher:
-    """The node's side of one gossip topic."""
+    """Packs and unpacks the envelopes of one gossip topic."""
 
     def __init__(
         self,
@@ -52,25 +50,27 @@ class GossipBatcher:
         topic: TopicName = "items",
         linger_seconds: float = ITEM_LINGER_SECONDS,
         get_time: Callable[[], int] = lambda: int(time.time()),
-        is_sound: Callable[[bytes], bool] | None = None,
+        is_valid: Callable[[bytes], bool] | None = None,
     ) -> None:
-        """`get_time` gives what tells envelopes of the same entries apart, for the network carries no content twice.
+        """Create a batcher for `topic`.
 
-        In whole seconds items that are said again go out again, and those that several nodes say at once go once.
-        `is_sound` tells whether an honest node could have published an item; None takes everything.
+        Args:
+            get_time: Supplies envelope timestamps. Gossip deduplicates by content, so a retransmission needs a new one.
+                With whole seconds, identical envelopes from several nodes still count as one message.
+            is_valid: Returns whether an honest node could have published an entry. None accepts all entries.
         """
         self.counters: Counter[str] = Counter()
         self._network = network
         self._topic = topic
         self._linger_seconds = linger_seconds
         self._get_time = get_time
-        self._is_sound = is_sound
+        self._is_valid = is_valid
         self._waiting: list[bytes] = []
         self._waiting_bytes = 0
         self._filled = trio.lowlevel.ParkingLot()
 
     def publish(self, items: Sequence[bytes]) -> None:
-        """Take items for the next envelopes; never blocks."""
+        """Queue entries for publication without blocking."""
         for item in items:
             size = len(item) + ITEM_OVERHEAD_BYTES
             if size > MAX_ENTRIES_BYTES or self._waiting_bytes + size > MAX_WAITING_BYTES:
@@ -97,10 +97,10 @@ class GossipBatcher:
             self.counters[f"gossip_{self._topic}_published"] += len(items)
             self.counters["gossip_envelopes_published"] += 1
         else:
-            self.counters[f"gossip_{self._topic}_refused"] += len(items)
+            self.counters[f"gossip_{self._topic}_rejected"] += len(items)
 
     def _pop_entries(self) -> tuple[bytes, ...]:
-        """Take as many of the oldest items as one envelope holds."""
+        """Remove and return as many of the oldest entries as fit into one envelope."""
         size, count = 0, 0
         for item in self._waiting[: MAX_ENVELOPE_ITEMS - 1]:
             if size + len(item) + ITEM_OVERHEAD_BYTES > MAX_ENTRIES_BYTES:
@@ -112,16 +112,17 @@ class GossipBatcher:
         return items
 
     def unpack(self, peer_id: str, data: bytes) -> tuple[bytes, ...]:
-        """Return the items of an envelope; none, and a bad mark for its origin, if it is not one.
+        """Return the entries of an envelope. If it is invalid, give its origin a strike and return nothing.
 
-        One item is drawn and judged too: whoever makes up signatures would else have all of them checked, and no mark.
+        One random entry is validated here. This catches a peer that floods forged signatures before the replica
+        spends time on all of them.
         """
         try:
             items = decode_envelope(data)
-            if self._is_sound is not None and not self._is_sound(choice(items)):
-                raise DecodeError("envelope", "holds an item that nobody takes in")
+            if self._is_valid is not None and not self._is_valid(choice(items)):
+                raise DecodeError("envelope", "contains an invalid item")
         except DecodeError:
-            self.counters["gossip_envelopes_bad"] += 1
+            self.counters["gossip_envelopes_invalid"] += 1
             self._network.report_misbehaviour(peer_id)
             return ()
         self.counters[f"gossip_{self._topic}_received"] += len(items)
@@ -129,7 +130,7 @@ class GossipBatcher:
 
 
 def make_item_validator(rules: ItemRules) -> Callable[[bytes], bool]:
-    """Return what tells whether an item passes every check that needs no state, as all do that honest nodes publish."""
+    """Return a predicate that applies the stateless checks (encoding, limits and signatures) to an encoded item."""
     return lambda item: not isinstance(check_item(item, rules, verify_ed25519), Rejection)
 
 
@@ -138,10 +139,10 @@ _Envelope: TypeAlias = Annotated[tuple[_Entry, ...], Meta(min_length=1, max_leng
 
 
 def decode_envelope(data: bytes) -> tuple[bytes, ...]:
-    """Return the entries of an envelope, one at least; raises `DecodeError`."""
+    """Return the entries of an envelope. Raises `DecodeError` if it is malformed or empty."""
     if len(data) > MAX_GOSSIP_BYTES:
         raise DecodeError("envelope", f"has {len(data)} bytes, at most {MAX_GOSSIP_BYTES} are allowed")
-    said, *entries = decode(data, _Envelope, "envelope")
-    if len(said) != TIME_BYTES or not entries:
+    timestamp, *entries = decode(data, _Envelope, "envelope")
+    if len(timestamp) != TIME_BYTES or not entries:
         raise DecodeError("envelope", f"must be a time of {TIME_BYTES} bytes and at least one entry")
     return tuple(entries)

@@ -45,7 +45,7 @@ from sequencer.store.disk import Disk, Durability, SyncFile, sync_data
 from sequencer.store.node_store import NodeStore, StoreOptions
 
 if TYPE_CHECKING:
-    from trio_typing import TaskStatus  # the type stubs of trio that libp2p brings lack trio.TaskStatus
+    from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
 NetworkFactory: TypeAlias = Callable[[NetworkConfig], Network]
 
@@ -153,7 +153,7 @@ async def _run_services(
 ) -> None:
     genesis, settings, identity = home.genesis, home.settings, find_executor_identity(home)
     followers = FollowerServer(network, store, replica.get_evidence, frozenset(settings.allowed_peer_ids))
-    gossip = GossipBatcher(network, is_sound=make_item_validator(genesis.item_rules))
+    gossip = GossipBatcher(network, is_valid=make_item_validator(genesis.item_rules))
     verdicts = make_verdict_gossip(home, network)
     is_validator = home.keys.consensus is not None
     router = MessageRouter(

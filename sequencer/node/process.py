@@ -87,7 +87,7 @@ async def _run(
         announce(addresses)
 
 
-async def _stop_on_signal(scope: trio.CancelScope, task_status: trio.TaskStatus = trio.TASK_STATUS_IGNORED) -> None:  # type: ignore[name-defined]  # the stubs that libp2p brings lack it
+async def _stop_on_signal(scope: trio.CancelScope, task_status: trio.TaskStatus = trio.TASK_STATUS_IGNORED) -> None:  # type: ignore[name-defined]  # libp2p installs outdated trio stubs.
     """Cancel `scope` at the first stop signal."""
     with trio.open_signal_receiver(*STOP_SIGNALS) as signals:
         task_status.started()

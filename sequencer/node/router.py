@@ -137,7 +137,7 @@ class MessageRouter:
 
     async def _receive(self, event: MessageArrived, inbox: Inbox) -> None:
         if event.name in self._banned:
-            self.counters["messages_of_banned"] += 1
+            self.counters["messages_from_banned"] += 1
             return
         try:
             message = self._decode(event)

@@ -1,12 +1,14 @@
-"""Run validators in one trio program: real stores and RPC servers, an in-memory network between them."""
+"""Run several nodes in one trio program, with real stores and RPC servers and an in-memory network."""
 
 from __future__ import annotations
 
 import hashlib
+import json
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import httpx
 import trio
@@ -17,6 +19,7 @@ from sequencer.errors import InvariantViolation, StoreError
 from sequencer.execution.vm.builtin.transfer import make_balance_key
 from sequencer.light import VerifiedReceipt
 from sequencer.node.home import Home, NodeKeys, NodeSettings, read_home, write_home
+from sequencer.node.logs import EVENT_LOG_FILE
 from sequencer.node.node import NetworkFactory, NodeAddresses, run_node, unwrap_exception_group
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.sdk.client import Client
@@ -28,7 +31,7 @@ NAMES = ("val0", "val1", "val2", "val3")
 
 
 class RunningNode:
-    """One node and the way to end it: cancelling is a kill, for nothing is said or written on the way out."""
+    """A handle to a running node. Cancelling it simulates a crash, because a node flushes nothing on shutdown."""
 
     def __init__(self, home: Home) -> None:
         self.home = home
@@ -48,7 +51,7 @@ class RunningNode:
 
 
 class NodeCluster:
-    """Validators below one directory, by default four."""
+    """The homes and running nodes of one test network."""
 
     def __init__(
         self,
@@ -60,20 +63,20 @@ class NodeCluster:
         rollups: str = "alpha,beta",
         behaviours: Mapping[str, str] | None = None,
     ) -> None:
-        """`make_network` joins them otherwise than in memory; `behaviours` are those of executors that misbehave."""
-        blueprint = generate_network(DevnetConfig(len(names), rollups, 7, retain_heights))
-        parameters = replace(blueprint.genesis.parameters, idle_ms=60, pace_ms=10)
-        blueprint = replace(blueprint, genesis=replace(blueprint.genesis, parameters=parameters))
-        self.executor_names = tuple(executor.config.name for executor in blueprint.executors)
-        lies = behaviours or {}
-        seats = [executor.config for executor in blueprint.executors]
+        """Create the homes. `behaviours` maps the names of Byzantine executors to their behaviour."""
+        network = generate_network(DevnetConfig(len(names), rollups, 7, retain_heights))
+        parameters = replace(network.genesis.parameters, idle_ms=60, pace_ms=10)
+        network = replace(network, genesis=replace(network.genesis, parameters=parameters))
+        self.executor_names = tuple(executor.config.name for executor in network.executors)
+        faults = behaviours or {}
+        configs = [executor.config for executor in network.executors]
         settings = [NodeSettings(name, "127.0.0.1:0") for name in names] + [
-            NodeSettings(seat.name, "127.0.0.1:0", executes=seat.rollup, behaviour=lies.get(seat.name, ""))
-            for seat in seats
+            NodeSettings(config.name, "127.0.0.1:0", executes=config.rollup, behaviour=faults.get(config.name, ""))
+            for config in configs
         ]
-        write_homes(blueprint, directory, settings)
-        self.genesis = blueprint.genesis
-        self.accounts = {account.name: Account(account.seed, account.name) for account in blueprint.accounts}
+        write_homes(network, directory, settings)
+        self.genesis = network.genesis
+        self.accounts = {account.name: Account(account.seed, account.name) for account in network.accounts}
         self.names = names
         self.hub = MemoryHub()
         self._make_network = make_network or self.hub.create
@@ -85,7 +88,7 @@ class NodeCluster:
         return self._directory / name
 
     async def start_full_node(self, name: str) -> None:
-        """Make a node without a vote, which follows all validators, and start it."""
+        """Create and start a full node that follows all validators."""
         seed = hashlib.sha256(name.encode()).digest()
         write_home(
             self.get_home(name), NodeSettings(name, "127.0.0.1:0"), NodeKeys(None, None, None, seed), self.genesis
@@ -101,7 +104,7 @@ class NodeCluster:
         self,
         node: RunningNode,
         sync_file: SyncFile,
-        task_status: trio.TaskStatus = trio.TASK_STATUS_IGNORED,  # type: ignore[name-defined]  # the stubs that libp2p brings lack it
+        task_status: trio.TaskStatus = trio.TASK_STATUS_IGNORED,  # type: ignore[name-defined]  # libp2p installs outdated trio stubs.
     ) -> None:
         try:
             with node.scope:
@@ -129,7 +132,7 @@ class NodeCluster:
                     await trio.lowlevel.checkpoint()
 
     async def transfer(self, name: str, amount: int, channel: int = 0) -> VerifiedReceipt:
-        """Let alice pay bob on alpha through one node; returns the proven outcome."""
+        """Submit a transfer from alice to bob on alpha through one node, and return the verified receipt."""
         alice, bob = self.accounts["alice"], self.accounts["bob"]
         async with self.nodes[name].client as client:
             account = await client.get_account(alice.address)
@@ -154,19 +157,22 @@ class NodeCluster:
         return found
 
     async def get_metrics(self, name: str, text: str) -> list[float]:
-        """Return the samples of a node whose line holds `text`."""
+        """Return the values of a node's metric samples whose line contains `text`."""
         addresses = self.nodes[name].addresses
         assert addresses is not None
         async with httpx.AsyncClient() as client:
             lines = (await client.get(f"{addresses.rpc}/metrics")).text.splitlines()
         return [float(line.rpartition(" ")[2]) for line in lines if text in line and not line.startswith("#")]
 
+    def read_log(self, name: str) -> list[dict[str, Any]]:
+        return [json.loads(line) for line in (self.get_home(name) / EVENT_LOG_FILE).read_text().splitlines()]
+
     def read_votes(self, name: str) -> set[VoteRecord]:
         return set(read_records(self.get_home(name) / "votes")[1])
 
 
 def find_equivocations(records: set[VoteRecord]) -> list[tuple[RecordKind, int]]:
-    """Return kind and number of every pair of records that no honest validator signs. # X1-X6"""
+    """Return the kind and number of each pair of conflicting vote records (X1-X6)."""
     seen: dict[tuple[RecordKind, int], bytes] = {}
     found = []
     for record in sorted(records, key=lambda r: (r.kind, r.number, r.digest)):

@@ -1,4 +1,4 @@
-"""Stand in for the driver's neighbours: a core with a script, a store with a gate, an outside that remembers."""
+"""Fake replica, store and effect sink for testing the node runtime."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from sequencer.types.recovery import EMPTY_RECOVERY, RecoveredState
 
 
 class ScriptedCore:
-    """Answers each event as the script says, and remembers the events."""
+    """A replica that returns `first` at startup and `script(event)` for each event, and records the events."""
 
     def __init__(self, script: Callable[[Event], Sequence[Effect]] | None = None, first: Sequence[Effect] = ()) -> None:
         self.events: list[Event] = []
@@ -50,7 +50,7 @@ class ScriptedCore:
 
 
 class GatedStore:
-    """Performs only while its gate is open; remembers each group."""
+    """A store whose writes block until `gate` is set. It records each group of writes."""
 
     def __init__(self) -> None:
         self.gate = threading.Event()
@@ -95,7 +95,7 @@ class GatedStore:
 
 
 class FakeProgress:
-    """Says how far a node has come when the test says so."""
+    """A chain height that the test advances."""
 
     def __init__(self, height: Height = 0) -> None:
         self.height = height
@@ -115,7 +115,7 @@ class FakeProgress:
 
 
 class RecordingSink:
-    """Remembers what left the node, in order."""
+    """Records each released effect as a line of text."""
 
     def __init__(self) -> None:
         self.lines: list[str] = []
@@ -157,6 +157,6 @@ def make_send(number: int) -> Send:
     return Send(1, GetBlockHeaders(bytes(32), number))
 
 
-def make_driver(core: ScriptedCore, store: GatedStore, outside: RecordingSink) -> Driver:
+def make_driver(core: ScriptedCore, store: GatedStore, sink: RecordingSink) -> Driver:
     rules = ItemRules(bytes(32), frozenset({1}), {}, 6)
-    return Driver(core, store, outside, rules, lambda key, message, signature: True, CollectorRegistry())
+    return Driver(core, store, sink, rules, lambda key, message, signature: True, CollectorRegistry())

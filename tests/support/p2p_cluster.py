@@ -1,7 +1,7 @@
-"""Run real networks in one program, on ports that the system chooses.
+"""Run several `Libp2pNetwork` instances in one test, on free loopback ports.
 
-Nodes are numbered so that the lower number has the lower peer id on every host, hence dials. Nodes
-start from the highest number down: each then knows the real addresses of those that it dials.
+A node with a lower number has the lower peer id on every host, so it is the one that dials. Nodes start in descending
+order, so each knows the actual ports of the nodes that it dials.
 """
 
 from __future__ import annotations
@@ -22,15 +22,15 @@ from p2p.protocols import ChannelName
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
-    from trio_typing import TaskStatus  # the type stubs of trio that libp2p brings lack trio.TaskStatus
+    from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
 CHANNELS: tuple[ChannelName, ...] = ("votes", "data", "open")
 ANY_PORT = "/ip4/127.0.0.1/tcp/0"
 UNUSED_ADDRESS = "/ip4/127.0.0.1/tcp/9"
-"""Address of peers that dial us and are never dialed."""
+"""A placeholder for peers that are never dialed."""
 NETWORK_ID = b"test-net"
 TIMEOUT_SECONDS = 20.0
-"""Longest wait for anything; reached only by a failing test."""
+"""Only a failing test waits this long."""
 FAST_TIMINGS = {
     "heartbeat_seconds": 0.1,
     "silence_seconds": 0.5,
@@ -39,14 +39,14 @@ FAST_TIMINGS = {
     "gossip_publish_seconds": 0.001,
     "verdict_publish_seconds": 0.001,
 }
-"""Settings that make faults show within a second."""
+"""Intervals that are short enough to detect faults within a second."""
 
 
 def create_seeds(count: int) -> dict[ChannelName, list[bytes]]:
-    """Return seeds per channel, ascending by the peer id they give."""
+    """Return `count` seeds per channel, sorted by their peer ids."""
     return {
-        channel: sorted((bytes([place, number] * 16) for number in range(count)), key=compute_peer_id)
-        for place, channel in enumerate(CHANNELS)
+        channel: sorted((bytes([index, number] * 16) for number in range(count)), key=compute_peer_id)
+        for index, channel in enumerate(CHANNELS)
     }
 
 
@@ -62,10 +62,10 @@ def create_remote(number: int, addresses: dict[ChannelName, str]) -> RemotePeer:
     return RemotePeer(f"node{number}", hosts["votes"], hosts["data"], hosts["open"])
 
 
-def create_configuration(
+def make_config(
     number: int, count: int, addresses: dict[int, dict[ChannelName, str]], listen: dict[ChannelName, str] | None = None
 ) -> NetworkConfig:
-    """Return the configuration of node `number` of `count`, which can dial those whose addresses are given."""
+    """Return the configuration of node `number` of `count`. `addresses` lists the nodes that it can dial."""
     own = listen or {}
     hosts = {channel: LocalHost(SEEDS[channel][number], own.get(channel, ANY_PORT)) for channel in CHANNELS}
     peers = tuple(create_remote(other, addresses.get(other, {})) for other in range(count) if other != number)
@@ -76,10 +76,10 @@ def create_configuration(
 
 
 class RunningNetwork:
-    """One running network with the log of what it reported."""
+    """A running network and a log of its events."""
 
-    def __init__(self, configuration: NetworkConfig) -> None:
-        self.network = Libp2pNetwork(configuration)
+    def __init__(self, config: NetworkConfig) -> None:
+        self.network = Libp2pNetwork(config)
         self.log: list[NetworkEvent] = []
         self._scope = trio.CancelScope()
         self._stopped = trio.Event()
@@ -102,26 +102,26 @@ class RunningNetwork:
             self._stopped.set()
 
     def pause(self) -> None:
-        """Take at most one more event until `resume`."""
+        """Stop consuming events after the next one, until `resume`."""
         self._resumed = trio.Event()
 
     def resume(self) -> None:
         self._resumed.set()
 
     async def stop(self) -> None:
-        """End as a killed process would: all sockets close."""
+        """Close all sockets, as if the process had been killed."""
         self._scope.cancel()
         await self._stopped.wait()
 
     async def wait_for(self, is_reached: Callable[[list[NetworkEvent]], bool]) -> list[NetworkEvent]:
-        """Return the events since the last call, once they fulfil `is_reached`."""
+        """Wait until the events since the previous call satisfy `is_reached`, and return them."""
         with trio.fail_after(TIMEOUT_SECONDS):
             while not is_reached(self.log[self._position :]):
                 self._changed = trio.Event()
                 await self._changed.wait()
-        found = self.log[self._position :]
+        events = self.log[self._position :]
         self._position = len(self.log)
-        return found
+        return events
 
     async def wait_for_event(self, event: NetworkEvent) -> None:
         await self.wait_for(lambda log: event in log)
@@ -139,15 +139,15 @@ class RunningNetwork:
 
 @asynccontextmanager
 async def run_cluster(
-    count: int, is_verdict_message: Callable[[bytes], bool] | None = None
+    count: int, validate_verdicts: Callable[[bytes], bool] | None = None
 ) -> AsyncIterator[list[RunningNetwork]]:
-    """Run `count` nodes until all are up with all; with a judge of verdicts they carry these too."""
+    """Yield `count` fully connected nodes. `validate_verdicts` enables the verdict topic."""
     addresses: dict[int, dict[ChannelName, str]] = {}
     nodes: list[RunningNetwork] = []
     async with trio.open_nursery() as nursery:
         for number in reversed(range(count)):
-            configuration = create_configuration(number, count, addresses)
-            node = RunningNetwork(replace(configuration, validate_verdicts=is_verdict_message))
+            config = make_config(number, count, addresses)
+            node = RunningNetwork(replace(config, validate_verdicts=validate_verdicts))
             await nursery.start(node.run)
             addresses[number] = node.network.get_listen_addresses()
             nodes.insert(0, node)
@@ -160,9 +160,8 @@ async def run_cluster(
 
 
 @asynccontextmanager
-async def run_node(configuration: NetworkConfig) -> AsyncIterator[RunningNetwork]:
-    """Run one node."""
-    node = RunningNetwork(configuration)
+async def run_node(config: NetworkConfig) -> AsyncIterator[RunningNetwork]:
+    node = RunningNetwork(config)
     async with trio.open_nursery() as nursery:
         await nursery.start(node.run)
         yield node
@@ -172,7 +171,7 @@ async def run_node(configuration: NetworkConfig) -> AsyncIterator[RunningNetwork
 
 @asynccontextmanager
 async def run_raw_host(seed: bytes, protocol: str) -> AsyncIterator[Host]:
-    """Run a bare host that a test drives by hand."""
+    """Run a host without sessions, so that a test can write arbitrary bytes."""
     host = Host(LocalHost(seed, ANY_PORT), protocol, Counter())
     await host.bind()
     async with trio.open_nursery() as nursery:
@@ -186,7 +185,7 @@ async def _reject(_: object) -> bool:
 
 
 class FreezableProxy:
-    """Forward TCP to one address until told to freeze: then no byte moves and nothing closes."""
+    """A TCP proxy that can stop forwarding without closing its connections."""
 
     def __init__(self, target: str) -> None:
         self._host, self._port = target.split("/")[2], int(target.split("/")[4])

@@ -1,4 +1,4 @@
-"""Wait for a state that no event announces."""
+"""Polling helper for asynchronous tests."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import trio
 
 
 async def wait_until(condition: Callable[[], object]) -> None:
-    """Return when the condition holds; fails after 20 s. It is asked at every turn: a slow machine is never idle."""
+    """Poll `condition` on every scheduler pass until it is true, and fail after 20 s."""
     with trio.fail_after(20):
         while not condition():
             await trio.lowlevel.checkpoint()

@@ -1,8 +1,9 @@
-"""Four nodes with real stores agree, survive death and lose nothing."""
+"""Agreement, crash recovery and disk failures in a cluster of four validators with real stores."""
 
 from __future__ import annotations
 
 import errno
+import os
 import threading
 from pathlib import Path
 
@@ -19,11 +20,8 @@ from sequencer.types.recovery import RecordKind, VoteRecord
 from tests.support.node_cluster import NAMES, NodeCluster, find_equivocations
 from tests.support.store import FlakySync, make_vote
 
-SEEN = RecordKind.NOTARIZE
 
-
-async def test_four_nodes_order_and_execute_a_transaction(nursery: trio.Nursery, tmp_path: Path) -> None:
-    """A transfer sent to one node is proven final, and every node computed the same state and commitments."""
+async def test_all_nodes_execute_a_transaction_with_the_same_result(nursery: trio.Nursery, tmp_path: Path) -> None:
     cluster = NodeCluster(tmp_path, nursery)
     await cluster.start()
 
@@ -37,8 +35,9 @@ async def test_four_nodes_order_and_execute_a_transaction(nursery: trio.Nursery,
     nursery.cancel_scope.cancel()
 
 
-async def test_all_nodes_killed_at_once_resume_with_the_same_chain(nursery: trio.Nursery, tmp_path: Path) -> None:
-    """No commitment changes, no proven transaction is lost, no vote contradicts another, and the chain goes on."""
+async def test_R1_nodes_killed_together_resume_the_same_chain_without_equivocating(
+    nursery: trio.Nursery, tmp_path: Path
+) -> None:
     cluster = NodeCluster(tmp_path, nursery)
     await cluster.start()
     votes: dict[str, set[VoteRecord]] = {name: set() for name in NAMES}
@@ -63,8 +62,8 @@ async def test_all_nodes_killed_at_once_resume_with_the_same_chain(nursery: trio
     nursery.cancel_scope.cancel()
 
 
-async def test_accepted_transaction_is_never_unknown(nursery: trio.Nursery, tmp_path: Path) -> None:
-    """Between its execution and the writing of its block neither mempool nor store has it."""
+async def test_accepted_transaction_is_never_reported_as_unknown(nursery: trio.Nursery, tmp_path: Path) -> None:
+    """Between its execution and the write of its block, it is in neither the mempool nor the store."""
 
     def sync_slowly(descriptor: int) -> None:
         threading.Event().wait(0.05)  # a slow disk
@@ -90,8 +89,7 @@ async def test_accepted_transaction_is_never_unknown(nursery: trio.Nursery, tmp_
     nursery.cancel_scope.cancel()
 
 
-async def test_killed_node_catches_up_with_the_others(nursery: trio.Nursery, tmp_path: Path) -> None:
-    """Three go on without the fourth; it comes back in step and computes the same."""
+async def test_restarted_node_catches_up(nursery: trio.Nursery, tmp_path: Path) -> None:
     cluster = NodeCluster(tmp_path, nursery)
     await cluster.start()
     await cluster.wait_for_height(3)
@@ -108,8 +106,7 @@ async def test_killed_node_catches_up_with_the_others(nursery: trio.Nursery, tmp
     nursery.cancel_scope.cancel()
 
 
-async def test_node_without_vote_log_observes(nursery: trio.Nursery, tmp_path: Path) -> None:
-    """It follows and serves, says why it does not sign, and the others go on without its votes. # D1"""
+async def test_D1_validator_without_a_vote_log_becomes_an_observer(nursery: trio.Nursery, tmp_path: Path) -> None:
     cluster = NodeCluster(tmp_path, nursery)
     await cluster.start()
     await cluster.wait_for_height(3)
@@ -128,8 +125,7 @@ async def test_node_without_vote_log_observes(nursery: trio.Nursery, tmp_path: P
     nursery.cancel_scope.cancel()
 
 
-async def test_failed_sync_stops_only_the_node_whose_disk_failed(nursery: trio.Nursery, tmp_path: Path) -> None:
-    """An injected EIO ends one node with a clear error; the other three go on. # D2"""
+async def test_D2_failed_sync_stops_only_the_affected_node(nursery: trio.Nursery, tmp_path: Path) -> None:
     cluster = NodeCluster(tmp_path, nursery)
     sync = FlakySync()
     await cluster.start("val0", "val1", "val2")
@@ -141,30 +137,27 @@ async def test_failed_sync_stops_only_the_node_whose_disk_failed(nursery: trio.N
         await cluster.nodes["val3"].ended.wait()
 
     assert isinstance(cluster.nodes["val3"].failure, StoreError)
-    assert "Input/output error" in str(cluster.nodes["val3"].failure)
+    assert getattr(cluster.nodes["val3"].failure.__cause__, "errno", None) == errno.EIO
     height = await cluster.get_height("val0")
     await cluster.wait_for_height(height + 5, "val0", "val1", "val2")
-    last_line = (cluster.get_home("val3") / "events.jsonl").read_text().splitlines()[-1]
-    assert '"event": "stopped"' in last_line
-    assert "cannot sync" in last_line
+    last = cluster.read_log("val3")[-1]
+    assert (last["event"], last["level"], last["reason"]) == ("stopped", "error", str(cluster.nodes["val3"].failure))
     nursery.cancel_scope.cancel()
 
 
-async def test_second_node_on_one_home_is_refused(nursery: trio.Nursery, tmp_path: Path) -> None:
-    """The first goes on undisturbed."""
+async def test_second_node_on_the_same_home_is_rejected(nursery: trio.Nursery, tmp_path: Path) -> None:
     cluster = NodeCluster(tmp_path, nursery)
     await cluster.start()
     await cluster.wait_for_height(1)
 
-    with pytest.raises(LocalError, match="in use by process"):
+    with pytest.raises(LocalError, match=rf"\b{os.getpid()}\b"):  # The error names the lock's holder.
         await run_node(read_home(cluster.get_home("val1")))
 
     await cluster.wait_for_height(await cluster.get_height("val1") + 2)
     nursery.cancel_scope.cancel()
 
 
-async def test_every_height_rests_on_synced_votes(nursery: trio.Nursery, tmp_path: Path) -> None:
-    """With durability fsync a node gains no height without at least one sync. # D2"""
+async def test_D2_every_height_requires_at_least_one_sync(nursery: trio.Nursery, tmp_path: Path) -> None:
     cluster = NodeCluster(tmp_path, nursery)
     sync = FlakySync()
     await cluster.start("val0", "val1", "val2")
@@ -179,9 +172,24 @@ async def test_every_height_rests_on_synced_votes(nursery: trio.Nursery, tmp_pat
     nursery.cancel_scope.cancel()
 
 
-def test_planted_double_votes_are_found() -> None:
-    """The check of vote logs fails when it must."""
-    assert find_equivocations({make_vote(SEEN, 4, 1), make_vote(SEEN, 4, 2)}) == [(SEEN, 4)]
+async def test_each_node_exports_its_own_metrics(nursery: trio.Nursery, tmp_path: Path) -> None:
+    cluster = NodeCluster(tmp_path, nursery)
+    await cluster.start()
+    await cluster.transfer("val0", 1)
+
+    for histogram in ("turn_seconds", "store_write_seconds", "block_latency_seconds", "block_items"):
+        [total] = await cluster.get_metrics("val0", f"sequencer_{histogram}_sum")
+        assert total > 0
+    assert await cluster.get_metrics("val0", "sequencer_peers ") == [3]
+    assert sum(await cluster.get_metrics("val0", "sequencer_rpc_call_seconds_count")) > 0
+    assert sum(await cluster.get_metrics("val1", "sequencer_rpc_call_seconds_count")) == 0
+    nursery.cancel_scope.cancel()
+
+
+def test_vote_log_audit_detects_equivocation() -> None:
+    assert find_equivocations({make_vote(RecordKind.NOTARIZE, 4, 1), make_vote(RecordKind.NOTARIZE, 4, 2)}) == [
+        (RecordKind.NOTARIZE, 4)
+    ]
     nullify, finalize = make_vote(RecordKind.NULLIFY, 4, 0), make_vote(RecordKind.FINALIZE, 4, 1)
     assert find_equivocations({nullify, finalize}) == [(RecordKind.FINALIZE, 4)]
-    assert find_equivocations({make_vote(SEEN, 4), nullify}) == []
+    assert find_equivocations({make_vote(RecordKind.NOTARIZE, 4), nullify}) == []

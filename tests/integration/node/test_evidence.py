@@ -1,4 +1,4 @@
-"""A validator that votes twice is proven faulty on running nodes: found, stored, spread, served. # X1 X3"""
+"""Detection, storage and propagation of equivocation evidence between running nodes."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from sequencer.types.vote import Vote, VoteKind
 from tests.support.node_cluster import NodeCluster
 
-FULL, LIAR, HONEST = "full0", "val3", ("val0", "val1", "val2")
+FULL, BYZANTINE, HONEST = "full0", "val3", ("val0", "val1", "val2")
 VIEW_AHEAD = 10
-"""Both votes are for a view that is not finalized when they come."""
+"""Far enough ahead that the view is not yet finalized when both votes arrive."""
 
 
-async def connect_liar(cluster: NodeCluster, nursery: trio.Nursery) -> Network:
-    """Join as val3 without being a node; returns once all honest validators are connected."""
-    home = read_home(cluster.get_home(LIAR))
+async def connect_byzantine(cluster: NodeCluster, nursery: trio.Nursery) -> Network:
+    """Join the network with val3's identity but no replica, and wait for all honest validators to connect."""
+    home = read_home(cluster.get_home(BYZANTINE))
     network = cluster.hub.create(make_network_config(home, 3))
     await nursery.start(network.run)
     connected: set[str] = set()
@@ -48,15 +48,15 @@ async def connect_liar(cluster: NodeCluster, nursery: trio.Nursery) -> Network:
 
 
 def sign_vote(cluster: NodeCluster, kind: VoteKind, view: int, digest: bytes) -> bytes:
-    """Return a vote of val3 as it travels."""
-    key = read_home(cluster.get_home(LIAR)).keys.consensus
+    """Return an encoded vote signed by val3."""
+    key = read_home(cluster.get_home(BYZANTINE)).keys.consensus
     assert key is not None
     message = compute_signing_bytes(cluster.genesis.chain_id, 0, SignatureKind(kind), view, digest)
     return encode_message(Vote(kind, 0, view, digest, Ed25519Signer(key).sign(message)))
 
 
 async def wait_for_evidence(cluster: NodeCluster, name: str) -> Any:
-    """Return what a node serves, once it holds something."""
+    """Poll a node until it has evidence, and return that evidence."""
     async with cluster.nodes[name].client as client:
         with trio.fail_after(20):
             while not (served := await client.call("seq_getEvidence", {})):
@@ -71,12 +71,13 @@ def verify_file(path: Path, genesis: Path) -> tuple[int, dict[str, Any]]:
     return status, dict(json.loads(out.getvalue().splitlines()[0]))
 
 
-async def test_double_voter_is_proven_to_everybody_and_after_a_restart(nursery: trio.Nursery, tmp_path: Path) -> None:
-    """One validator hears both votes; all and a full node prove it, offline too, and no restart forgets it."""
+async def test_X3_evidence_reaches_all_nodes_survives_a_restart_and_verifies_offline(
+    nursery: trio.Nursery, tmp_path: Path
+) -> None:
     cluster = NodeCluster(tmp_path, nursery)
     await cluster.start(*HONEST)
     await cluster.start_full_node(FULL)
-    network = await connect_liar(cluster, nursery)
+    network = await connect_byzantine(cluster, nursery)
     await cluster.wait_for_height(2, *HONEST)
     async with cluster.nodes["val0"].client as client:
         view = (await client.get_status()).view + VIEW_AHEAD
@@ -85,13 +86,13 @@ async def test_double_voter_is_proven_to_everybody_and_after_a_restart(nursery: 
 
     served = {name: await wait_for_evidence(cluster, name) for name in (*HONEST, FULL)}
 
-    told = {(one["rule"], one["validator"], one["view"]) for pieces in served.values() for one in pieces}
-    assert told == {("X3", LIAR, view)}
+    reported = {(piece["rule"], piece["validator"], piece["view"]) for pieces in served.values() for piece in pieces}
+    assert reported == {("X3", BYZANTINE, view)}
     await cluster.kill("val0")
     await cluster.start("val0")
     assert await wait_for_evidence(cluster, "val0") == served["val0"]
     (tmp_path / "evidence.json").write_text(json.dumps(served[FULL]))
     (tmp_path / "genesis.bin").write_bytes(cluster.genesis.to_bytes())
-    status, answer = verify_file(tmp_path / "evidence.json", tmp_path / "genesis.bin")
-    assert (status, answer["valid"], answer["validator"]) == (0, True, LIAR)
+    status, result = verify_file(tmp_path / "evidence.json", tmp_path / "genesis.bin")
+    assert (status, result["valid"], result["validator"]) == (0, True, BYZANTINE)
     nursery.cancel_scope.cancel()

@@ -1,4 +1,4 @@
-"""Executors of a split rollup attest what they executed, over real stores and the gossip of the nodes' borders."""
+"""Bundles across the embedded rollup alpha and the external rollup gamma, whose executors run as real nodes."""
 
 from __future__ import annotations
 
@@ -29,7 +29,9 @@ async def start(directory: Path, nursery: trio.Nursery, **options: object) -> No
 
 
 async def send(cluster: NodeCluster, key: str, *, is_true: bool = True, channel: int = 0) -> VerifiedReceipt:
-    """Let alice leave a mark on both rollups, on a condition of gamma's; returns the proven outcome."""
+    """Set `key` on both rollups in one bundle and return the receipt. `is_true=False` adds a failing condition on
+    gamma.
+    """
     alice = cluster.accounts["alice"]
     conditions = () if is_true else (Equals(key, 7),)
     access = ((key, AccessMode.WRITE),)
@@ -45,14 +47,12 @@ async def send(cluster: NodeCluster, key: str, *, is_true: bool = True, channel:
 
 
 async def read(cluster: NodeCluster, name: str, rollup: str, key: str) -> str | None:
-    """Return what a node says that a key holds."""
     async with cluster.nodes[name].client as client:
         value: str | None = (await client.call("seq_getState", {"rollup": rollup, "key": key}))["value"]
     return value
 
 
-async def test_bundle_over_native_and_split_rollup_is_all_or_nothing(nursery: trio.Nursery, tmp_path: Path) -> None:
-    """Two executors' signatures decide; whoever executes a rollup has the mark, or nobody has."""
+async def test_bundle_across_embedded_and_external_rollups_is_atomic(nursery: trio.Nursery, tmp_path: Path) -> None:
     cluster = await start(tmp_path, nursery)
 
     committed = await send(cluster, "kv/true")
@@ -68,8 +68,7 @@ async def test_bundle_over_native_and_split_rollup_is_all_or_nothing(nursery: tr
     nursery.cancel_scope.cancel()
 
 
-async def test_executors_killed_in_mid_log_come_to_the_same_commitments(nursery: trio.Nursery, tmp_path: Path) -> None:
-    """Two are dead while a bundle waits, and the third dies too: started again, all is as if nothing had been."""
+async def test_executors_restarted_during_a_pending_bundle_commit_it(nursery: trio.Nursery, tmp_path: Path) -> None:
     cluster = await start(tmp_path, nursery)
     *dead, last = cluster.executor_names
     assert (await send(cluster, "kv/0")).status is Status.COMMIT
@@ -77,9 +76,9 @@ async def test_executors_killed_in_mid_log_come_to_the_same_commitments(nursery:
     outcomes: list[Status] = []
 
     async with trio.open_nursery() as sending:
-        sending.start_soon(send_and_note, cluster, outcomes)
+        sending.start_soon(send_and_record, cluster, outcomes)
         with trio.fail_after(20):
-            while not await is_waiting(cluster, last):
+            while not await has_pending_bundle(cluster, last):
                 await trio.lowlevel.checkpoint()
         await cluster.kill(last)
         await cluster.start(*cluster.executor_names)
@@ -94,18 +93,18 @@ async def test_executors_killed_in_mid_log_come_to_the_same_commitments(nursery:
     nursery.cancel_scope.cancel()
 
 
-async def send_and_note(cluster: NodeCluster, outcomes: list[Status]) -> None:
+async def send_and_record(cluster: NodeCluster, outcomes: list[Status]) -> None:
     outcomes.append((await send(cluster, "kv/1", channel=1)).status)
 
 
-async def is_waiting(cluster: NodeCluster, name: str) -> bool:
-    """Tell whether a bundle on gamma is undecided, as an executor sees it."""
+async def has_pending_bundle(cluster: NodeCluster, name: str) -> bool:
+    """Return whether the executor has an unresolved bundle on gamma."""
     height = await cluster.get_height(name)
     return bool((await get_rollup_status(cluster, name))["resolved_height"] < height)
 
 
 async def get_rollup_status(cluster: NodeCluster, name: str) -> Any:
-    """Return what a node's status says of gamma."""
+    """Return gamma's entry in a node's status."""
     return (await get_status(cluster, name))["rollups"][1]
 
 
@@ -114,8 +113,7 @@ async def get_status(cluster: NodeCluster, name: str) -> Any:
         return await client.call("seq_status", {})
 
 
-async def test_one_liar_among_three_changes_nothing(nursery: trio.Nursery, tmp_path: Path) -> None:
-    """It signs the opposite of what it computes; nobody joins it."""
+async def test_one_byzantine_executor_of_three_does_not_change_outcomes(nursery: trio.Nursery, tmp_path: Path) -> None:
     cluster = await start(tmp_path, nursery, behaviours={"gamma-1": "lying-executor"})
 
     outcomes = [await send(cluster, "kv/true"), await send(cluster, "kv/false", is_true=False)]
@@ -126,8 +124,9 @@ async def test_one_liar_among_three_changes_nothing(nursery: trio.Nursery, tmp_p
     nursery.cancel_scope.cancel()
 
 
-async def test_two_liars_of_three_freeze_their_rollup_and_nobody_else(nursery: trio.Nursery, tmp_path: Path) -> None:
-    """Control, and A12: a certified lie is believed by the others; no honest executor shows any part of it."""
+async def test_A12_false_certified_verdict_commits_and_freezes_the_honest_executor(
+    nursery: trio.Nursery, tmp_path: Path
+) -> None:
     behaviours = dict.fromkeys(("gamma-1", "gamma-2"), "lying-executor")
     cluster = await start(tmp_path, nursery, behaviours=behaviours)
 
@@ -144,24 +143,23 @@ async def test_two_liars_of_three_freeze_their_rollup_and_nobody_else(nursery: t
 
 
 @pytest.mark.parametrize("role", ["executor", "validator"])
-async def test_node_says_which_rollups_it_executes(nursery: trio.Nursery, tmp_path: Path, role: str) -> None:
-    """A validator does not execute gamma and says so when asked for its state."""
+async def test_status_reports_which_rollups_a_node_executes(nursery: trio.Nursery, tmp_path: Path, role: str) -> None:
     cluster = await start(tmp_path, nursery)
     name = cluster.executor_names[0] if role == "executor" else "val0"
     async with cluster.nodes[name].client as client:
         status = await client.call("seq_status", {})
     assert (status["role"], status["executes"]) == (role, "gamma" if role == "executor" else None)
-    assert [row["is_executed"] for row in status["rollups"]] == [True, role == "executor"]
+    assert [rollup["is_executed"] for rollup in status["rollups"]] == [True, role == "executor"]
     if role == "validator":
         with pytest.raises(ResponseError, match=r"code -32006"):
             await read(cluster, name, "gamma", "kv/x")
     nursery.cancel_scope.cancel()
 
 
-async def test_executor_that_was_away_too_long_says_that_nothing_leads_further(
+async def test_A9_L7_executor_that_needs_pruned_blocks_reports_that_it_cannot_sync(
     nursery: trio.Nursery, tmp_path: Path
 ) -> None:
-    """Blocks that it missed are pruned, and nobody else's snapshot holds its rollup's state. # A9 L7"""
+    """The validators' snapshots do not contain its rollup's state."""
     cluster = NodeCluster(tmp_path, nursery, ("val0",), retain_heights=20, rollups="alpha,gamma:key_value:executors=1")
     await cluster.start("val0", "gamma-0")
     await cluster.wait_for_height(3, "gamma-0")

@@ -1,4 +1,4 @@
-"""A full node follows what validators finalize, serves it, and carries its clients' transactions to them."""
+"""Full nodes following validators, switching between them and relaying transactions."""
 
 from __future__ import annotations
 
@@ -18,26 +18,25 @@ from tests.support.node_cluster import NAMES, NodeCluster
 FULL = "full0"
 
 
-class Liar:
-    """Changes every block that one validator sends to followers: it says another time."""
+class BlockForger:
+    """Alters the timestamp of the last block in each response that one validator sends to followers."""
 
     def __init__(self, cluster: NodeCluster, name: str) -> None:
-        self.lies = 0
+        self.forged_count = 0
         network = cluster.hub.get(name)
-        self._send, network.send = network.send, self.send  # type: ignore[method-assign]  # a liar in its place
+        self._send, network.send = network.send, self.send  # type: ignore[method-assign]  # intercepts responses
 
     def send(self, name: str, channel: ChannelName, payload: bytes) -> bool:
         message = decode_message(payload, Channel.DATA) if channel == "open" else None
         if isinstance(message, SyncResponse) and message.blocks:
-            self.lies += 1
+            self.forged_count += 1
             last = message.blocks[-1]
             forged = replace(last, header=replace(last.header, time_ms=last.header.time_ms + 1))
             payload = encode_message(replace(message, blocks=(*message.blocks[:-1], forged)))
         return self._send(name, channel, payload)
 
 
-async def test_transfer_sent_to_a_full_node_becomes_final(nursery: trio.Nursery, tmp_path: Path) -> None:
-    """It travels by gossip; the full node proves the outcome, and its commitments are the validators'."""
+async def test_transfer_sent_to_a_full_node_is_finalized(nursery: trio.Nursery, tmp_path: Path) -> None:
     cluster = NodeCluster(tmp_path, nursery)
     await cluster.start()
     await cluster.start_full_node(FULL)
@@ -54,8 +53,7 @@ async def test_transfer_sent_to_a_full_node_becomes_final(nursery: trio.Nursery,
     nursery.cancel_scope.cancel()
 
 
-async def test_killed_full_node_goes_on_where_it_was(nursery: trio.Nursery, tmp_path: Path) -> None:
-    """What it stored is executed again, and what it missed is fetched."""
+async def test_restarted_full_node_catches_up(nursery: trio.Nursery, tmp_path: Path) -> None:
     cluster = NodeCluster(tmp_path, nursery)
     await cluster.start()
     await cluster.start_full_node(FULL)
@@ -73,9 +71,10 @@ async def test_killed_full_node_goes_on_where_it_was(nursery: trio.Nursery, tmp_
     nursery.cancel_scope.cancel()
 
 
-@pytest.mark.parametrize("fault", ["hold", "cut"])
-async def test_validator_that_falls_silent_is_left(nursery: trio.Nursery, tmp_path: Path, fault: str) -> None:
-    """Whether it answers nothing or is gone: the next one is followed."""
+@pytest.mark.parametrize("fault", ["hold", "partition"])
+async def test_full_node_switches_away_from_an_unresponsive_validator(
+    nursery: trio.Nursery, tmp_path: Path, fault: str
+) -> None:
     cluster = NodeCluster(tmp_path, nursery)
     await cluster.start()
     await cluster.start_full_node(FULL)
@@ -92,28 +91,27 @@ async def test_validator_that_falls_silent_is_left(nursery: trio.Nursery, tmp_pa
     nursery.cancel_scope.cancel()
 
 
-async def test_validator_that_lies_is_banned_and_another_one_followed(nursery: trio.Nursery, tmp_path: Path) -> None:
-    """One changed header proves nothing: none of it is taken, and the log says who sent it."""
+async def test_full_node_bans_a_validator_that_forges_a_block_and_switches(
+    nursery: trio.Nursery, tmp_path: Path
+) -> None:
     cluster = NodeCluster(tmp_path, nursery)
     await cluster.start()
-    liar = Liar(cluster, "val0")
+    forger = BlockForger(cluster, "val0")
     await cluster.start_full_node(FULL)
 
     await cluster.wait_for_height(await cluster.get_height("val1") + 3, FULL)
 
-    assert liar.lies == 1
+    assert forger.forged_count == 1
     assert await get_followed(cluster) != "val0"
-    log = (cluster.get_home(FULL) / "events.jsonl").read_text()
-    assert "banned for 60 s: the finalization of synced block" in log
+    assert [entry["peer"] for entry in cluster.read_log(FULL) if entry["event"] == "peer_banned"] == ["val0"]
     height = await cluster.get_height(FULL)
     assert await cluster.get_commitments(FULL, height) == await cluster.get_commitments("val1", height)
     nursery.cancel_scope.cancel()
 
 
-async def test_block_too_large_for_an_answer_reaches_a_full_node(
+async def test_L6_batches_of_an_oversized_block_are_fetched_separately(
     nursery: trio.Nursery, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It travels without its batches, which the full node fetches by digest, and nobody minds. # L6"""
     monkeypatch.setattr(servers, "MAX_RESPONSE_BYTES", 2_000)  # no block with a batch fits
     cluster = NodeCluster(tmp_path, nursery)
     await cluster.start()
@@ -123,13 +121,12 @@ async def test_block_too_large_for_an_answer_reaches_a_full_node(
 
     await cluster.wait_for_height(receipt.height, FULL)
     assert await cluster.get_gold(FULL, "bob") == 1_000_007
-    assert await count(cluster, "follower_batches_answered") >= 1
-    assert await count(cluster, "follower_messages_bad") == 0
+    assert await count(cluster, "follower_batches_served") >= 1
+    assert await count(cluster, "follower_messages_invalid") == 0
     nursery.cancel_scope.cancel()
 
 
-async def test_full_node_works_over_real_sockets(nursery: trio.Nursery, tmp_path: Path) -> None:
-    """libp2p carries blocks to it, and its client's transaction by gossipsub to the only validator."""
+async def test_full_node_follows_and_gossips_over_libp2p(nursery: trio.Nursery, tmp_path: Path) -> None:
     cluster = NodeCluster(tmp_path, nursery, ("val0",), make_libp2p_network)
     await cluster.start()
     await cluster.start_full_node(FULL)
@@ -143,13 +140,13 @@ async def test_full_node_works_over_real_sockets(nursery: trio.Nursery, tmp_path
 
 
 async def count(cluster: NodeCluster, event: str, *names: str) -> float:
-    """Return how often the nodes counted an event, all of them by default."""
+    """Return the sum of an event counter over the named nodes, or over all nodes."""
     found = [await cluster.get_metrics(name, f'event="{event}"') for name in names or cluster.nodes]
     return sum(sum(samples) for samples in found)
 
 
 async def get_followed(cluster: NodeCluster) -> str:
-    """Return whom the full node follows, once there is somebody."""
+    """Wait until the full node follows a validator, and return that validator's name."""
     async with cluster.nodes[FULL].client as client:
         while (followed := (await client.call("seq_status", {}))["following"]) is None:
             await trio.lowlevel.checkpoint()

@@ -1,8 +1,7 @@
-"""Nodes that need blocks which nobody keeps join by snapshot, from real stores, and name whose disk has rotted."""
+"""State sync between real nodes after the first blocks have been pruned, including corrupt snapshots."""
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 from typing import Any
 
@@ -10,7 +9,6 @@ import pytest
 import trio
 
 from scripts.fault_injection.bit_rot import BitRot
-from sequencer.node.node import EVENT_LOG_FILE
 from sequencer.store import block_store
 from tests.support.node_cluster import NAMES, NodeCluster
 
@@ -20,12 +18,12 @@ RETAIN = 8
 
 @pytest.fixture(autouse=True)
 def _prune_often(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A node prunes each 32 heights, which would take these tests long."""
+    """Shorten the tests by pruning more often than every 32 heights."""
     monkeypatch.setattr(block_store, "PRUNE_INTERVAL_HEIGHTS", 2)
 
 
 async def start_pruned(nursery: trio.Nursery, directory: Path, *names: str) -> NodeCluster:
-    """Return validators, all or some of them, that keep no block of the first heights."""
+    """Start the named validators, or all, and wait until they have pruned their first blocks."""
     cluster = NodeCluster(directory, nursery, retain_heights=RETAIN)
     await cluster.start(*names)
     await cluster.transfer("val0", 5)
@@ -46,9 +44,8 @@ async def get_status(cluster: NodeCluster, name: str) -> dict[str, Any]:
 
 
 def read_snapshot_height(cluster: NodeCluster, name: str) -> int:
-    """Return the height of the first snapshot that the node took from others."""
-    lines = (cluster.get_home(name) / EVENT_LOG_FILE).read_text().splitlines()
-    return next(int(line["height"]) for line in map(json.loads, lines) if line["event"] == "snapshot_installed")
+    """Return the height of the first snapshot that the node installed from peers."""
+    return next(int(entry["height"]) for entry in cluster.read_log(name) if entry["event"] == "snapshot_installed")
 
 
 async def get_commitment(cluster: NodeCluster, name: str, height: int) -> str:
@@ -56,8 +53,9 @@ async def get_commitment(cluster: NodeCluster, name: str, height: int) -> str:
         return str((await client.call("seq_getBlock", {"height": height}))["commitment"]["digest"])
 
 
-async def test_empty_full_node_joins_by_snapshot(nursery: trio.Nursery, tmp_path: Path) -> None:
-    """It holds the state and goes on with the chain; no validator was asked for a block that is pruned. # R2"""
+async def test_R2_new_full_node_installs_a_snapshot_and_requests_only_later_blocks(
+    nursery: trio.Nursery, tmp_path: Path
+) -> None:
     cluster = await start_pruned(nursery, tmp_path)
 
     await cluster.start_full_node(FULL)
@@ -68,15 +66,16 @@ async def test_empty_full_node_joins_by_snapshot(nursery: trio.Nursery, tmp_path
     assert await get_commitment(cluster, FULL, height + 2) == await get_commitment(cluster, "val1", height + 2)
     status = await get_status(cluster, FULL)
     assert (status["role"], status["alarm"], status["faulty_snapshot_peers"]) == ("full", None, {})
-    asked = [await cluster.get_metrics(name, "sequencer_follower_lowest_requested_height") for name in NAMES]
-    assert min(lowest for samples in asked for lowest in samples) == read_snapshot_height(cluster, FULL) + 1 > RETAIN
+    requested = [await cluster.get_metrics(name, "sequencer_follower_lowest_requested_height") for name in NAMES]
+    assert (
+        min(lowest for samples in requested for lowest in samples) == read_snapshot_height(cluster, FULL) + 1 > RETAIN
+    )
     nursery.cancel_scope.cancel()
 
 
-async def test_validator_that_was_away_for_longer_than_blocks_are_kept_signs_again(
+async def test_R1_R2_validator_votes_again_after_state_sync_and_another_restart(
     nursery: trio.Nursery, tmp_path: Path
 ) -> None:
-    """Its vote log, its blocks and the snapshot fit together, also after another restart. # R1 R2"""
     cluster = NodeCluster(tmp_path, nursery, retain_heights=RETAIN)
     await cluster.start()
     await cluster.wait_for_height(3)
@@ -88,7 +87,7 @@ async def test_validator_that_was_away_for_longer_than_blocks_are_kept_signs_aga
 
     await cluster.wait_for_height(await cluster.get_height("val0") + 3, "val3")
     assert await cluster.get_gold("val3", "bob") == 1_000_005
-    await cluster.kill("val0")  # now nothing is final without the vote of val3
+    await cluster.kill("val0")  # Every quorum now needs val3.
     await cluster.wait_for_height(await cluster.get_height("val1") + 3, "val1", "val3")
     await cluster.kill("val3")
     await cluster.start("val3")
@@ -97,10 +96,11 @@ async def test_validator_that_was_away_for_longer_than_blocks_are_kept_signs_aga
     nursery.cancel_scope.cancel()
 
 
-async def test_byte_that_rots_on_one_disk_names_its_owner(nursery: trio.Nursery, tmp_path: Path) -> None:
-    """The joiner bans that validator and takes the snapshot from the others. # R2"""
+async def test_R2_peer_with_a_corrupt_snapshot_is_reported_and_another_is_used(
+    nursery: trio.Nursery, tmp_path: Path
+) -> None:
     cluster = await start_pruned(nursery, tmp_path)
-    with BitRot([cluster.get_home("val0")]):  # which is asked first
+    with BitRot([cluster.get_home("val0")]):  # The full node tries val0 first.
         await cluster.start_full_node(FULL)
 
         await cluster.wait_for_height(await cluster.get_height("val1") + 3, FULL)
@@ -109,8 +109,7 @@ async def test_byte_that_rots_on_one_disk_names_its_owner(nursery: trio.Nursery,
     nursery.cancel_scope.cancel()
 
 
-async def test_byte_that_rots_on_all_disks_is_refused(nursery: trio.Nursery, tmp_path: Path) -> None:
-    """Rather no state than a wrong one: height 0, no commitment, and the status says why. # R2"""
+async def test_R2_nothing_is_installed_if_all_snapshots_are_corrupt(nursery: trio.Nursery, tmp_path: Path) -> None:
     cluster = await start_pruned(nursery, tmp_path)
     with BitRot([cluster.get_home(name) for name in NAMES]):
         await cluster.start_full_node(FULL)
@@ -122,13 +121,10 @@ async def test_byte_that_rots_on_all_disks_is_refused(nursery: trio.Nursery, tmp
     nursery.cancel_scope.cancel()
 
 
-@pytest.mark.parametrize("is_rotten", [False, True])
-def test_rot_is_what_makes_the_difference(tmp_path: Path, is_rotten: bool) -> None:
-    """Control of the two above: the altered file differs in one byte, and is put back."""
-    folder = tmp_path / "snapshots"
-    folder.mkdir()
-    (folder / "1.snapshot").write_bytes(bytes(100))
-    if is_rotten:
-        with BitRot([tmp_path]):
-            assert sum(byte != 0 for byte in (folder / "1.snapshot").read_bytes()) == 1
-    assert (folder / "1.snapshot").read_bytes() == bytes(100)
+def test_bit_rot_corrupts_one_byte_and_restores_it(tmp_path: Path) -> None:
+    path = tmp_path / "snapshots" / "1.snapshot"
+    path.parent.mkdir()
+    path.write_bytes(bytes(100))
+    with BitRot([tmp_path]):
+        assert sum(byte != 0 for byte in path.read_bytes()) == 1
+    assert path.read_bytes() == bytes(100)

@@ -1,4 +1,4 @@
-"""Hosts serve whom they know; strangers find only the open host, and only in good order."""
+"""Listening, admission control and bans on real libp2p hosts."""
 
 from __future__ import annotations
 
@@ -24,49 +24,48 @@ from tests.support.p2p_cluster import (
     SEEDS,
     TIMEOUT_SECONDS,
     RunningNetwork,
-    create_configuration,
     create_remote,
     get_peer,
+    make_config,
     run_node,
     run_raw_host,
 )
 from tests.support.waiting import wait_until
 
-STRANGER = bytes([99]) * 32
+UNTRUSTED = bytes([99]) * 32
 
 
-def create_lone() -> NetworkConfig:
-    """Return a validator that knows nobody."""
-    return replace(create_configuration(1, 2, {}), peers=())
+def create_isolated_validator() -> NetworkConfig:
+    """Return the configuration of a validator without peers."""
+    return replace(make_config(1, 2, {}), peers=())
 
 
 def create_full_node(addresses: dict[ChannelName, str]) -> NetworkConfig:
     """Return a node without votes and data hosts that follows node 1."""
-    configuration = create_configuration(0, 2, {})
-    return replace(configuration, name="full", votes=None, data=None, peers=(create_remote(1, addresses),))
+    config = make_config(0, 2, {})
+    return replace(config, name="full", votes=None, data=None, peers=(create_remote(1, addresses),))
 
 
-async def test_busy_port_is_an_error_that_names_the_address_and_nothing_runs() -> None:
-    """libp2p would log and go on; we stop before anything started."""
+async def test_busy_port_raises_an_error_with_the_address() -> None:
     with socket.socket() as busy:
         busy.bind(("127.0.0.1", 0))
         busy.listen()
         address = f"/ip4/127.0.0.1/tcp/{busy.getsockname()[1]}"
-        with pytest.raises(ListenError, match=f"{address}: the port is busy"):
-            await Libp2pNetwork(create_configuration(1, 2, {}, {"data": address})).run()
+        with pytest.raises(ListenError) as caught:
+            await Libp2pNetwork(make_config(1, 2, {}, {"data": address})).run()
+        assert caught.value.address == address
 
 
-async def test_port_of_another_libp2p_host_is_busy_too() -> None:
-    """libp2p shares ports between processes (SO_REUSEPORT); two nodes would each get half of the connections."""
-    async with run_node(create_configuration(1, 2, {})) as node:
+async def test_port_of_another_libp2p_host_is_not_shared() -> None:
+    """libp2p's own listener sets SO_REUSEPORT, so two nodes would each get half of the connections."""
+    async with run_node(make_config(1, 2, {})) as node:
         address = node.network.get_listen_addresses()["open"]
         with pytest.raises(ListenError):
-            await Libp2pNetwork(create_configuration(0, 2, {}, {"open": address})).run()
+            await Libp2pNetwork(make_config(0, 2, {}, {"open": address})).run()
 
 
-async def test_node_listens_on_all_its_hosts_when_it_has_started() -> None:
-    """Once `run` has started every address accepts a connection."""
-    async with run_node(create_configuration(1, 2, {})) as node:
+async def test_all_hosts_accept_connections_after_startup() -> None:
+    async with run_node(make_config(1, 2, {})) as node:
         addresses = node.network.get_listen_addresses()
         assert list(addresses) == ["votes", "data", "open"]
         for address in addresses.values():
@@ -75,51 +74,46 @@ async def test_node_listens_on_all_its_hosts_when_it_has_started() -> None:
 
 
 @pytest.mark.parametrize("channel", ["votes", "data"])
-async def test_stranger_is_closed_on_hosts_for_validators(channel: ChannelName) -> None:
-    """An identity outside the genesis is closed after its handshake."""
-    async with run_node(create_configuration(1, 2, {})) as node:
-        await knock(node, channel, STRANGER)
-        assert node.count(f"{channel}_stranger_refused") == 1
+async def test_untrusted_peer_is_rejected_by_validator_hosts(channel: ChannelName) -> None:
+    async with run_node(make_config(1, 2, {})) as node:
+        await connect_until_closed(node, channel, UNTRUSTED)
+        assert node.count(f"{channel}_untrusted_rejected") == 1
 
 
-async def test_identity_of_another_host_does_not_open_the_votes_host() -> None:
-    """A validator's open identity is a stranger to votes: each host has its own."""
-    async with run_node(create_configuration(1, 2, {})) as node:
-        await knock(node, "votes", SEEDS["open"][0])
-        assert node.count("votes_stranger_refused") == 1
+async def test_open_host_identity_is_rejected_by_the_votes_host() -> None:
+    async with run_node(make_config(1, 2, {})) as node:
+        await connect_until_closed(node, "votes", SEEDS["open"][0])
+        assert node.count("votes_untrusted_rejected") == 1
 
 
-async def test_strangers_above_the_bound_are_closed() -> None:
-    """With no place for strangers the first one is refused, and an allowed id is not."""
+async def test_full_host_rejects_untrusted_peers_but_accepts_allowed_peers() -> None:
     allowed = frozenset({get_peer(4, "open").peer_id})
-    configuration = replace(create_configuration(1, 2, {}), max_untrusted_peers=0, allowed_peer_ids=allowed)
-    async with run_node(configuration) as node:
-        await knock(node, "open", STRANGER)
-        assert node.count("stranger_refused") == 1
+    config = replace(make_config(1, 2, {}), max_untrusted_peers=0, allowed_peer_ids=allowed)
+    async with run_node(config) as node:
+        await connect_until_closed(node, "open", UNTRUSTED)
+        assert node.count("untrusted_rejected") == 1
         full = replace(
             create_full_node(node.network.get_listen_addresses()),
-            open=replace(configuration.open, seed=SEEDS["open"][4], address="/ip4/127.0.0.1/tcp/0"),
+            open=replace(config.open, seed=SEEDS["open"][4], address="/ip4/127.0.0.1/tcp/0"),
         )
         async with run_node(full) as follower:
             await follower.wait_for_event(PeerUp("node1"))
 
 
-async def test_third_bad_item_closes_a_stranger_and_refuses_it_afterwards() -> None:
-    """Two bad items are forgiven; the third closes the connection for a minute."""
-    async with run_node(create_lone()) as node:
+async def test_third_strike_disconnects_and_bans_a_follower() -> None:
+    async with run_node(create_isolated_validator()) as node:
         async with run_node(create_full_node(node.network.get_listen_addresses())):
             name = get_peer(0, "open").peer_id
             await node.wait_for_event(FollowerUp(name))
             for _ in range(3):
                 node.network.report_misbehaviour(name)
             await node.wait_for_event(FollowerDown(name))
-        await knock(node, "open", SEEDS["open"][0])
-        assert node.count("banned_refused") >= 1
+        await connect_until_closed(node, "open", SEEDS["open"][0])
+        assert node.count("banned_rejected") >= 1
 
 
-async def test_full_node_follows_over_the_open_host() -> None:
-    """A node without validator hosts exchanges messages on the channel `open`; each sees the other come and go."""
-    async with run_node(create_lone()) as node:
+async def test_full_node_exchanges_messages_on_the_open_channel() -> None:
+    async with run_node(create_isolated_validator()) as node:
         name = get_peer(0, "open").peer_id
         async with run_node(create_full_node(node.network.get_listen_addresses())) as follower:
             await follower.wait_for_event(PeerUp("node1"))
@@ -132,45 +126,42 @@ async def test_full_node_follows_over_the_open_host() -> None:
         await node.wait_for_event(FollowerDown(name))
 
 
-async def test_nodes_of_two_networks_do_not_connect() -> None:
-    """The network id is part of the protocol id: the same peers with another id never come up."""
-    async with run_node(create_configuration(1, 2, {})) as node:
+async def test_nodes_with_different_network_ids_never_come_up() -> None:
+    async with run_node(make_config(1, 2, {})) as node:
         addresses = node.network.get_listen_addresses()
-        other = replace(create_configuration(0, 2, {1: addresses}), network_id=b"other-net")
-        async with run_node(other) as stranger:
+        other = replace(make_config(0, 2, {1: addresses}), network_id=b"other-net")
+        async with run_node(other) as untrusted:
             await node.wait_for_count("votes_connection_lost", 2)
-            assert node.log == stranger.log == []
+            assert node.log == untrusted.log == []
 
 
-async def test_inbound_connections_leave_nothing_behind() -> None:
-    """Hazard (c): after 12 connections that came and went, libp2p holds no slot, no task and no name of them."""
-    async with run_node(create_configuration(1, 2, {})) as node:
-        await knock(node, "votes", STRANGER)
-        await node.wait_for_count("votes_stranger_refused", 1)
+async def test_closed_inbound_connections_leak_no_slots_or_tasks() -> None:
+    async with run_node(make_config(1, 2, {})) as node:
+        await connect_until_closed(node, "votes", UNTRUSTED)
+        await node.wait_for_count("votes_untrusted_rejected", 1)
         before = trio.lowlevel.current_statistics().tasks_living
         for _ in range(12):
-            await knock(node, "votes", STRANGER)
+            await connect_until_closed(node, "votes", UNTRUSTED)
         await wait_until(lambda: trio.lowlevel.current_statistics().tasks_living <= before)
         swarm = node.network._hosts["votes"]._swarm
         assert swarm._inbound_limiter.borrowed_tokens == 0
         assert swarm.auto_connector._recent_disconnects == {}
 
 
-async def test_connections_without_a_handshake_are_evicted_oldest_first() -> None:
-    """Seventy idle sockets do not keep a peer out: 64 wait, the older six were dropped."""
-    async with run_node(create_configuration(1, 2, {})) as node:
+async def test_idle_handshakes_are_evicted_so_that_new_peers_can_connect() -> None:
+    async with run_node(make_config(1, 2, {})) as node:
         address = node.network.get_listen_addresses()["votes"]
         port = int(address.rsplit("/", 1)[1])
         idle = [await trio.open_tcp_stream("127.0.0.1", port) for _ in range(70)]
         await node.wait_for_count("handshake_evicted", 6)
-        await knock(node, "votes", STRANGER)
-        assert node.count("votes_stranger_refused") == 1
+        await connect_until_closed(node, "votes", UNTRUSTED)
+        assert node.count("votes_untrusted_rejected") == 1
         for stream in idle:
             await stream.aclose()
 
 
-async def knock(node: RunningNetwork, channel: ChannelName, seed: bytes) -> None:
-    """Connect to one host with the identity of `seed` and return when the other side has closed."""
+async def connect_until_closed(node: RunningNetwork, channel: ChannelName, seed: bytes) -> None:
+    """Connect to a host with the key `seed`, and wait for the host to close the connection."""
     protocol = get_protocol_id(channel, NETWORK_ID)
 
     async def serve(connection: Connection) -> bool:

@@ -1,4 +1,4 @@
-"""Peers that die, freeze, return or break the protocol cost nobody else anything."""
+"""Reconnection, keepalive and protocol violations on real libp2p connections."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ from tests.support.p2p_cluster import (
     TIMEOUT_SECONDS,
     FreezableProxy,
     RunningNetwork,
-    create_configuration,
     get_peer,
+    make_config,
     run_cluster,
     run_node,
     run_raw_host,
@@ -31,31 +31,30 @@ from tests.support.p2p_cluster import (
 VOTES = get_protocol_id("votes", NETWORK_ID)
 
 
-async def test_death_of_a_peer_is_seen_and_its_return_too() -> None:
-    """Hazard (d): after many failed dials a peer that comes back is connected again within the back-off."""
+async def test_restarted_peer_is_reconnected_after_failed_dials() -> None:
+    """libp2p's own dialer would block the peer for 60 s."""
     async with run_cluster(2) as (first, second):
         addresses = second.network.get_listen_addresses()
         await second.stop()
         await first.wait_for_event(PeerDown("node1"))
         assert not first.network.send("node1", "votes", b"lost")
         await first.wait_for_count("dial_failed", 6)
-        async with run_node(create_configuration(1, 2, {}, addresses)) as returned:
+        async with run_node(make_config(1, 2, {}, addresses)) as restarted:
             await first.wait_for_event(PeerUp("node1"))
-            await returned.wait_for_event(PeerUp("node0"))
+            await restarted.wait_for_event(PeerUp("node0"))
             first.network.send("node1", "votes", b"new")
-            assert await returned.wait_for_messages(1) == [b"new"]
+            assert await restarted.wait_for_messages(1) == [b"new"]
 
 
-async def test_peer_that_reaches_us_on_one_host_is_dialed_at_once_on_the_others() -> None:
-    """A pause of half a minute ends when the peer shows that it is there."""
-    async with run_node(create_configuration(1, 2, {})) as gone:
-        addresses = gone.network.get_listen_addresses()
-    patient = replace(create_configuration(0, 2, {1: addresses}), min_backoff_seconds=30.0, max_backoff_seconds=60.0)
+async def test_inbound_connection_skips_the_backoff_on_other_hosts() -> None:
+    async with run_node(make_config(1, 2, {})) as stopped:
+        addresses = stopped.network.get_listen_addresses()
+    long_backoff = replace(make_config(0, 2, {1: addresses}), min_backoff_seconds=30.0, max_backoff_seconds=60.0)
 
     async def leave(connection: Connection) -> bool:
         return connection.is_outbound
 
-    async with run_node(patient) as node, run_raw_host(SEEDS["open"][1], VOTES) as host:
+    async with run_node(long_backoff) as node, run_raw_host(SEEDS["open"][1], VOTES) as host:
         own = node.network.get_listen_addresses()["open"]
         with trio.fail_after(TIMEOUT_SECONDS):
             await node.wait_for_count("dial_failed", 3)
@@ -64,8 +63,7 @@ async def test_peer_that_reaches_us_on_one_host_is_dialed_at_once_on_the_others(
 
 
 @pytest.mark.parametrize("channel", ["votes", "data"])
-async def test_break_of_one_channel_takes_the_peer_down_on_both_sides_and_heals(channel: ChannelName) -> None:
-    """Both sides start a new generation together, so that neither trusts what the other forgot."""
+async def test_failure_of_one_channel_reconnects_the_peer_on_both_sides(channel: ChannelName) -> None:
     async with run_cluster(2) as (first, second):
         first.network._hosts[channel].close_peer(get_peer(1, channel).peer_id)
         for node, other in ((first, "node1"), (second, "node0")):
@@ -73,8 +71,7 @@ async def test_break_of_one_channel_takes_the_peer_down_on_both_sides_and_heals(
             assert log == [PeerDown(other), PeerUp(other)]
 
 
-async def test_messages_lie_between_up_and_down_when_connections_break_at_random_moments() -> None:
-    """Through ten breaks under traffic every message lies in a generation, in order, without a gap."""
+async def test_messages_stay_ordered_and_gapless_within_each_connection() -> None:
     async with run_cluster(2) as (first, second):
         for number in range(10):
             for payload in range(50):
@@ -94,14 +91,13 @@ async def test_messages_lie_between_up_and_down_when_connections_break_at_random
                 is_up, expected = not is_up, 0
 
 
-async def test_frozen_peer_is_closed_although_a_write_is_stuck_and_comes_back_after() -> None:
-    """Hazard (f): nothing moves and nothing closes, writes block; silence ends it, and thaw brings the peer back."""
-    async with trio.open_nursery() as nursery, run_node(create_configuration(1, 2, {})) as second:
+async def test_frozen_peer_is_disconnected_despite_pending_writes_and_reconnects() -> None:
+    async with trio.open_nursery() as nursery, run_node(make_config(1, 2, {})) as second:
         addresses = second.network.get_listen_addresses()
         proxy = FreezableProxy(addresses["data"])
         await nursery.start(proxy.run)
         through_proxy: dict[ChannelName, str] = {**addresses, "data": proxy.address}
-        async with run_node(create_configuration(0, 2, {1: through_proxy})) as first:
+        async with run_node(make_config(0, 2, {1: through_proxy})) as first:
             await first.wait_for_event(PeerUp("node1"))
             proxy.freeze()
             for _ in range(8):
@@ -114,19 +110,17 @@ async def test_frozen_peer_is_closed_although_a_write_is_stuck_and_comes_back_af
         nursery.cancel_scope.cancel()
 
 
-async def test_peer_that_says_nothing_is_closed() -> None:
-    """A peer that completes every handshake, reads, and never sends a byte is closed after the silence."""
+async def test_silent_peer_is_disconnected() -> None:
 
     async def keep_silent(connection: Connection, stream: Stream) -> None:
         await connection.wait_closed()
 
-    assert (await meet_raw_peer(keep_silent, silence_seconds=0.5)).count("votes_silent") == 1
+    assert (await run_scripted_peer(keep_silent, silence_seconds=0.5)).count("votes_silent") == 1
 
 
-async def test_peer_that_beats_is_kept() -> None:
-    """Control: the same peer with one heartbeat per interval outlives the silence."""
+async def test_peer_that_sends_only_heartbeats_stays_connected() -> None:
 
-    async def beat(connection: Connection, stream: Stream) -> None:
+    async def send_heartbeats(connection: Connection, stream: Stream) -> None:
         with trio.move_on_after(1.5):
             while True:
                 await stream.write(encode_record(RecordType.HEARTBEAT))
@@ -134,7 +128,7 @@ async def test_peer_that_beats_is_kept() -> None:
                     await connection.wait_closed()
                     pytest.fail("the peer was closed")
 
-    assert (await meet_raw_peer(beat, silence_seconds=0.5)).count("votes_silent") == 0
+    assert (await run_scripted_peer(send_heartbeats, silence_seconds=0.5)).count("votes_silent") == 0
 
 
 @pytest.mark.parametrize(
@@ -142,25 +136,21 @@ async def test_peer_that_beats_is_kept() -> None:
     [
         b"\x03\xff\xff\xff",  # a record of 16 MiB
         b"GET / HTTP/1.1\r\n\r\n",
-        b"\x01\x00\x00\x08" + b"\xff" * 8,  # an acknowledgement of what was never sent
+        b"\x01\x00\x00\x08" + b"\xff" * 8,  # an acknowledgement of unsent bytes
     ],
 )
-async def test_broken_framing_closes_the_connection(data: bytes) -> None:
-    """Hazard (g): a wrong header ends the connection before any body is waited for."""
+async def test_invalid_record_closes_the_connection(data: bytes) -> None:
 
     async def break_framing(connection: Connection, stream: Stream) -> None:
         await stream.write(data)
         await connection.wait_closed()
 
-    assert (await meet_raw_peer(break_framing)).count("votes_violation") == 1
+    assert (await run_scripted_peer(break_framing)).count("votes_violation") == 1
 
 
 @pytest.mark.parametrize("kind", [RecordType.LAST, RecordType.PIECE])
-async def test_flood_closes_the_connection_at_the_bound(kind: RecordType) -> None:
-    """Hazard (g): messages above the credit, or one above 1 MiB, are cut off while they arrive.
-
-    The peer never comes up, as its data host is missing: nothing takes its messages.
-    """
+async def test_exceeding_the_credit_or_message_size_closes_the_connection(kind: RecordType) -> None:
+    """The peer has no data connection, so it never comes up and its messages are never consumed."""
     sent = 0
 
     async def flood(connection: Connection, stream: Stream) -> None:
@@ -171,25 +161,24 @@ async def test_flood_closes_the_connection_at_the_bound(kind: RecordType) -> Non
                 await stream.write(record)
                 sent += len(record)
 
-    assert (await meet_raw_peer(flood)).count("votes_violation") == 1
-    # What left beyond the bound is what sockets and one look of the reader hold.
+    assert (await run_scripted_peer(flood)).count("votes_violation") == 1
+    # The margin covers the socket buffers and one read.
     assert sent < LIMITS["votes"].max_message_bytes + 32 * CREDIT_BYTES
 
 
-async def test_flood_of_heartbeats_is_cut_off() -> None:
-    """They take no credit, so they are counted: a peer cannot keep the reader busy with them."""
+async def test_heartbeat_flood_closes_the_connection() -> None:
+    """Heartbeats need no credit, so flow control does not limit them."""
 
     async def flood(connection: Connection, stream: Stream) -> None:
-        beats = encode_record(RecordType.HEARTBEAT) * 1_000
+        heartbeats = encode_record(RecordType.HEARTBEAT) * 1_000
         with contextlib.suppress(ConnectionLost):
             while True:
-                await stream.write(beats)
+                await stream.write(heartbeats)
 
-    assert (await meet_raw_peer(flood)).count("votes_violation") == 1
+    assert (await run_scripted_peer(flood)).count("votes_violation") == 1
 
 
-async def test_message_that_trickles_is_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A peer that beats but never ends its message is closed (slow loris)."""
+async def test_message_that_never_completes_closes_the_connection(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(session, "PARTIAL_MESSAGE_SECONDS", 0.5)
 
     async def trickle(connection: Connection, stream: Stream) -> None:
@@ -199,11 +188,10 @@ async def test_message_that_trickles_is_cut_off(monkeypatch: pytest.MonkeyPatch)
                 with trio.move_on_after(0.1):
                     await connection.wait_closed()
 
-    assert (await meet_raw_peer(trickle)).count("votes_violation") == 1
+    assert (await run_scripted_peer(trickle)).count("votes_violation") == 1
 
 
-async def test_peer_that_opens_streams_without_end_is_closed() -> None:
-    """Hazard (g): libp2p lets a peer open any number of streams; above 64 the connection is closed."""
+async def test_too_many_streams_close_the_connection() -> None:
 
     async def open_streams(connection: Connection, stream: Stream) -> None:
         with contextlib.suppress(BaseLibp2pError):
@@ -211,17 +199,17 @@ async def test_peer_that_opens_streams_without_end_is_closed() -> None:
                 await connection._conn.new_stream()
         await connection.wait_closed()
 
-    assert (await meet_raw_peer(open_streams)).count("overloaded") == 1
+    assert (await run_scripted_peer(open_streams)).count("overloaded") == 1
 
 
-async def meet_raw_peer(
+async def run_scripted_peer(
     act: Callable[[Connection, Stream], Awaitable[None]], silence_seconds: float = TIMEOUT_SECONDS
 ) -> RunningNetwork:
-    """Let node 0, driven by hand, reach the votes host of node 1; return node 1 after `act` ended.
+    """Connect to node 1's votes host as node 0, run `act` on the connection, and return node 1.
 
-    Unless a test is about silence, silence must not close the peer before what it does.
+    The default idle timeout is long, so that it does not interfere with `act`.
     """
-    async with run_node(replace(create_configuration(1, 2, {}), silence_seconds=silence_seconds)) as node:
+    async with run_node(replace(make_config(1, 2, {}), silence_seconds=silence_seconds)) as node:
         address = node.network.get_listen_addresses()["votes"]
 
         async def serve(connection: Connection) -> bool:

@@ -1,4 +1,4 @@
-"""Gossip on the open hosts loses no burst, removes duplicates and is bounded per origin."""
+"""Delivery, deduplication and validation of gossip between real libp2p hosts."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ async def publish_all(node: RunningNetwork, messages: list[bytes]) -> None:
 
 
 async def test_burst_of_200_reaches_every_peer() -> None:
-    """Hazards (a) and (b): defaults deliver 32 of 200; here all arrive, each once, from the origin that signed."""
+    """With libp2p's default queues and rate limit, only 32 arrive."""
     async with run_cluster(3) as nodes:
         await wait_for_mesh(nodes)
         sent = [b"envelope %d" % number for number in range(200)]
         await publish_all(nodes[0], sent)
         for node in nodes[1:]:
-            for count in range(len(sent)):  # a deadline for each: a slow machine is no loss
+            for count in range(len(sent)):  # One timeout per message tolerates slow machines.
                 await node.wait_for_count("items_received", count + 1)
             log = await node.wait_for(lambda log: len(get_gossip(log)) >= len(sent))
             assert sorted(get_gossip(log)) == sorted(sent)
@@ -43,8 +43,7 @@ async def test_burst_of_200_reaches_every_peer() -> None:
         assert get_gossip(nodes[0].log) == []
 
 
-async def test_largest_message_arrives_and_a_larger_one_is_the_callers_error() -> None:
-    """64 KiB is the bound."""
+async def test_largest_message_is_delivered_and_a_larger_one_raises() -> None:
     async with run_cluster(2) as nodes:
         await wait_for_mesh(nodes)
         await publish_all(nodes[0], [bytes(MAX_GOSSIP_BYTES)])
@@ -53,8 +52,7 @@ async def test_largest_message_arrives_and_a_larger_one_is_the_callers_error() -
             nodes[0].network.publish(bytes(MAX_GOSSIP_BYTES + 1))
 
 
-async def test_same_content_of_two_origins_is_one_message() -> None:
-    """The id of a message is its content, so a copy by another publisher is not delivered again."""
+async def test_same_content_from_two_origins_is_delivered_once() -> None:
     async with run_cluster(3) as nodes:
         await wait_for_mesh(nodes)
         await publish_all(nodes[0], [b"same"])
@@ -65,31 +63,30 @@ async def test_same_content_of_two_origins_is_one_message() -> None:
 
 
 @pytest.mark.parametrize("size", [10, 65_400])
-async def test_gossip_goes_on_both_ways_after_every_break(size: int) -> None:
-    """The end of a connection may be reported later than the next one, and what a peer subscribes to it says once.
+async def test_gossip_resumes_in_both_directions_after_each_reconnection(size: int) -> None:
+    """libp2p may report the new connection before the end of the old one.
 
-    Recent messages are said again meanwhile; large ones must not mix with others on the wire.
+    It also resends recent messages then, and large ones must not be interleaved with other writes.
     """
     async with run_cluster(2) as nodes:
         await wait_for_mesh(nodes)
         for number in range(4):
             nodes[0].network._hosts["open"].close_peer(get_peer(1, "open").peer_id)
-            for way, (node, other) in enumerate((nodes, nodes[::-1])):
-                await publish_until_heard(node, other, b"%d %d" % (number, way) + bytes(size))
+            for direction, (node, other) in enumerate((nodes, nodes[::-1])):
+                await publish_until_received(node, other, b"%d %d" % (number, direction) + bytes(size))
 
 
-async def publish_until_heard(node: RunningNetwork, other: RunningNetwork, data: bytes) -> None:
-    """Publish `data` under ever new numbers, more slowly than its budget fills, until one of them arrives."""
+async def publish_until_received(node: RunningNetwork, other: RunningNetwork, data: bytes) -> None:
+    """Publish variants of `data`, within the rate limit, until `other` receives one."""
     with trio.fail_after(TIMEOUT_SECONDS):
         for number in itertools.count():
             node.network.publish(data + b"%d" % number)
             with trio.move_on_after(0.3):
-                await other.wait_for(lambda log: any(heard.startswith(data) for heard in get_gossip(log)))
+                await other.wait_for(lambda log: any(received.startswith(data) for received in get_gossip(log)))
                 return
 
 
-async def test_banned_origin_is_not_heard() -> None:
-    """Gossip of a banned origin is dropped even when another peer forwards it."""
+async def test_gossip_from_a_banned_origin_is_dropped_even_when_forwarded() -> None:
     async with run_cluster(3) as nodes:
         await wait_for_mesh(nodes)
         nodes[2].network.ban(get_peer(0, "open").peer_id, 60.0)
@@ -100,33 +97,30 @@ async def test_banned_origin_is_not_heard() -> None:
         assert get_gossip(log) == [b"from another"]
 
 
-async def test_publications_that_wait_are_bounded() -> None:
-    """Above the bound a publication is refused at once."""
+async def test_full_publish_queue_rejects_a_message() -> None:
     async with run_cluster(2) as nodes:
         accepted = [nodes[0].network.publish(b"%d" % number) for number in range(MAX_GOSSIP_PUBLISH_QUEUE + 1)]
         assert accepted == [True] * MAX_GOSSIP_PUBLISH_QUEUE + [False]
 
 
 def is_short(data: bytes) -> bool:
-    """Stand in for the node's judge of verdicts."""
+    """A stand-in for the node's verdict validator."""
     return len(data) < 100
 
 
-async def test_verdicts_travel_on_a_topic_of_their_own() -> None:
-    """They arrive under their name; what is published on one topic is not taken for seen on the other."""
-    async with run_cluster(3, is_verdict_message=is_short) as nodes:
+async def test_same_content_is_delivered_on_both_topics() -> None:
+    async with run_cluster(3, validate_verdicts=is_short) as nodes:
         await wait_for_mesh(nodes)
         nodes[0].network.publish(b"same bytes")
         await nodes[2].wait_for(lambda log: get_gossip(log) == [b"same bytes"])
         nodes[0].network.publish(b"same bytes", "verdicts")
         log = await nodes[2].wait_for(lambda log: bool(get_gossip(log)))
-        heard = next(event for event in log if isinstance(event, GossipArrived))
-        assert heard == GossipArrived(get_peer(0, "open").peer_id, b"same bytes", "verdicts")
+        received = next(event for event in log if isinstance(event, GossipArrived))
+        assert received == GossipArrived(get_peer(0, "open").peer_id, b"same bytes", "verdicts")
 
 
-async def test_verdict_that_is_none_goes_no_further_and_bans_its_origin() -> None:
-    """The first node that hears it drops it, and after three will not hear of the origin; items are not judged."""
-    async with run_cluster(3, is_verdict_message=is_short) as nodes:
+async def test_invalid_verdicts_are_dropped_and_ban_their_origin() -> None:
+    async with run_cluster(3, validate_verdicts=is_short) as nodes:
         await wait_for_mesh(nodes)
         for number in range(3):
             nodes[0].network.publish(bytes([number]) * 100, "verdicts")
@@ -135,8 +129,7 @@ async def test_verdict_that_is_none_goes_no_further_and_bans_its_origin() -> Non
         assert [get_gossip(node.log) for node in nodes] == [[], [], []]
 
 
-async def test_node_without_a_judge_carries_no_verdicts() -> None:
-    """A network without split rollups has no such topic."""
+async def test_verdict_topic_is_disabled_without_a_validator() -> None:
     async with run_cluster(2) as nodes:
         await wait_for_mesh(nodes)
         assert not nodes[0].network.publish(b"verdict", "verdicts")

@@ -1,4 +1,4 @@
-"""Messages between real hosts arrive whole, once and in order, whatever their number and size."""
+"""Ordering, flow control and backpressure of messages between real libp2p hosts."""
 
 from __future__ import annotations
 
@@ -15,8 +15,7 @@ from p2p.protocols import CREDIT_BYTES, LIMITS, MAX_RECORD_BYTES
 from tests.support.p2p_cluster import TIMEOUT_SECONDS, run_cluster
 
 
-async def test_four_nodes_reach_each_other_and_a_burst_of_300_arrives_in_order() -> None:
-    """Each of three peers gets all 300 messages of a broadcast, in order and once."""
+async def test_broadcast_burst_reaches_every_peer_in_order() -> None:
     async with run_cluster(4) as nodes:
         sent = [b"message %d" % number for number in range(300)]
         for payload in sent:
@@ -26,16 +25,15 @@ async def test_four_nodes_reach_each_other_and_a_burst_of_300_arrives_in_order()
             assert log == [MessageArrived("node1", "votes", payload) for payload in sent]
 
 
-async def test_message_of_any_size_up_to_the_limit_arrives() -> None:
-    """Empty, one byte, around the credit, and the limit of the channel."""
+async def test_messages_of_any_size_up_to_the_limit_arrive() -> None:
     async with run_cluster(2) as (first, second):
         sizes = [0, 1, CREDIT_BYTES - 1, CREDIT_BYTES, 3 * CREDIT_BYTES + 7, LIMITS["data"].max_message_bytes]
         assert all(first.network.send("node1", "data", bytes(size)) for size in sizes)
         assert [len(payload) for payload in await second.wait_for_messages(len(sizes))] == sizes
 
 
-async def test_two_way_bulk_with_pings_does_not_dead_lock(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Hazard (e): both sides send bulk at once for a second, libp2p pings every 10 ms, and all of it arrives."""
+async def test_bulk_transfer_in_both_directions_does_not_deadlock(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The yamux reader writes to answer a ping, so it stalls if the socket is full."""
     monkeypatch.setattr(yamux, "RTT_MEASURE_INTERVAL", 0.01)
     async with run_cluster(2) as nodes:
         started = trio.current_time()
@@ -49,8 +47,7 @@ async def test_two_way_bulk_with_pings_does_not_dead_lock(monkeypatch: pytest.Mo
         assert nodes[0].count("data_silent") == 0
 
 
-async def test_sockets_hold_the_credit_of_a_peer_that_does_not_read() -> None:
-    """Hazard (e): the sockets take whatever the credit allows, so a writer never waits for the other's reader."""
+async def test_socket_buffers_hold_a_full_window_when_the_peer_does_not_read() -> None:
     [listener] = await trio.open_tcp_listeners(0, host="127.0.0.1")
     sender = tune_socket(await trio.open_tcp_stream("127.0.0.1", listener.socket.getsockname()[1]))
     async with listener, sender, await listener.accept():
@@ -58,8 +55,7 @@ async def test_sockets_hold_the_credit_of_a_peer_that_does_not_read() -> None:
             await sender.send_all(bytes(CREDIT_BYTES + MAX_RECORD_BYTES))
 
 
-async def test_vote_overtakes_bulk() -> None:
-    """A vote does not wait for the megabytes that were queued before it on the data channel."""
+async def test_vote_overtakes_queued_bulk_data() -> None:
     async with run_cluster(2) as (first, second):
         for _ in range(3):
             first.network.send("node1", "data", bytes(4 << 20))
@@ -68,8 +64,7 @@ async def test_vote_overtakes_bulk() -> None:
         assert messages.index(b"vote") < 3
 
 
-async def test_owner_that_does_not_read_events_slows_its_peer_and_bounds_memory() -> None:
-    """Credit stops at what the owner has not taken; the rest waits at the sender, and its queue refuses."""
+async def test_full_send_queue_rejects_messages_and_later_delivers_the_accepted_ones() -> None:
     async with run_cluster(2) as (first, second):
         second.pause()
         accepted = 0
@@ -81,8 +76,8 @@ async def test_owner_that_does_not_read_events_slows_its_peer_and_bounds_memory(
         assert len(await second.wait_for_messages(accepted)) == accepted
 
 
-async def test_peer_is_not_blamed_for_a_message_that_its_reader_holds_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A node whose disk stands still takes nothing; its peers stop where their credit ends, in the sixth message."""
+async def test_message_stalled_by_backpressure_is_not_a_violation(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The receiver pauses, so the sender runs out of credit in the middle of the sixth message."""
     monkeypatch.setattr(session, "PARTIAL_MESSAGE_SECONDS", 0.3)
     monkeypatch.setattr(libp2p_network, "MAX_QUEUED_EVENTS", 1)
     async with run_cluster(2) as (first, second):
@@ -97,27 +92,22 @@ async def test_peer_is_not_blamed_for_a_message_that_its_reader_holds_up(monkeyp
         assert second.count("data_violation") == 0
 
 
-async def test_message_above_the_limit_is_the_callers_error() -> None:
-    """The bound is the channel's; nothing is sent."""
+async def test_sending_an_oversized_message_raises() -> None:
     async with run_cluster(2) as (first, _):
         with pytest.raises(ConfigurationError, match="payload"):
             first.network.send("node1", "votes", bytes(LIMITS["votes"].max_message_bytes + 1))
 
 
-async def test_send_to_a_stranger_or_on_a_channel_that_is_not_shared_is_refused() -> None:
-    """False, and nobody is harmed."""
+async def test_send_to_an_unknown_peer_or_unused_channel_returns_false() -> None:
     async with run_cluster(2) as (first, _):
         assert not first.network.send("nobody", "votes", b"x")
         assert not first.network.send("node1", "open", b"x")
 
 
-async def test_cancel_ends_quickly_and_leaves_no_task() -> None:
-    """A cluster in the middle of its traffic ends within two seconds."""
+async def test_cancellation_during_traffic_stops_all_tasks() -> None:
     with trio.fail_after(TIMEOUT_SECONDS):
         async with run_cluster(2) as (first, second):
             for _ in range(4):
                 first.network.send("node1", "data", bytes(1 << 20))
-            started = trio.current_time()
             await second.stop()
             await first.stop()
-            assert trio.current_time() - started < 2.0

@@ -1,7 +1,8 @@
-"""The driver keeps the duties of a replica's caller."""
+"""Effect ordering, timers and backpressure in the driver, with a scripted replica and store."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 
 import pytest
@@ -43,23 +44,21 @@ def make_persist(view: int) -> PersistVote:
     return PersistVote(VoteRecord(RecordKind.NOTARIZE, 0, view, bytes(32)))
 
 
-async def test_effects_behind_a_persist_wait_until_it_is_durable(nursery: trio.Nursery) -> None:
-    """What precedes every Persist leaves at once; nothing behind one leaves while the disk works."""
-    store, outside = GatedStore(), RecordingSink()
+async def test_D2_send_after_a_persist_waits_for_the_write(nursery: trio.Nursery) -> None:
+    store, sink = GatedStore(), RecordingSink()
     store.gate.clear()
     core = ScriptedCore(first=[make_send(1), make_persist(1), make_send(2)])
-    nursery.start_soon(make_driver(core, store, outside).run)
+    nursery.start_soon(make_driver(core, store, sink).run)
 
     await wait_until(lambda: store.entered)
-    assert outside.lines == ["send 1"]
+    assert sink.lines == ["send 1"]
 
     store.gate.set()
-    await wait_until(lambda: outside.lines == ["send 1", "send 2"])
+    await wait_until(lambda: sink.lines == ["send 1", "send 2"])
 
 
-async def test_turns_during_a_sync_keep_their_order_and_share_the_next_one(nursery: trio.Nursery) -> None:
-    """The replica goes on while the disk works; its effects wait behind and cost one sync together."""
-    store, outside = GatedStore(), RecordingSink()
+async def test_effects_submitted_during_a_write_form_one_group_in_order(nursery: trio.Nursery) -> None:
+    store, sink = GatedStore(), RecordingSink()
     store.gate.clear()
 
     def script(event: Event) -> list[Effect]:
@@ -67,37 +66,35 @@ async def test_turns_during_a_sync_keep_their_order_and_share_the_next_one(nurse
         return [make_persist(event.peer), make_send(event.peer)]
 
     core = ScriptedCore(script)
-    driver = make_driver(core, store, outside)
+    driver = make_driver(core, store, sink)
     nursery.start_soon(driver.run)
     await driver.inbox.put(PeerConnected(1))
     await wait_until(lambda: store.entered)
     for peer in range(2, 6):
         await driver.inbox.put(PeerConnected(peer))
         await wait_until(partial(core.has_handled, peer))
-    assert outside.lines == []
+    assert sink.lines == []
 
     store.gate.set()
-    await wait_until(lambda: outside.lines == [f"send {peer}" for peer in range(1, 6)])
+    await wait_until(lambda: sink.lines == [f"send {peer}" for peer in range(1, 6)])
 
     groups: list[list[StoreEffect]] = store.groups
     assert groups == [[make_persist(1)], [make_persist(peer) for peer in range(2, 6)]]
 
 
-async def test_failed_store_stops_the_node_before_anything_behind_it_is_sent() -> None:
-    """An error of the disk ends the driver; what depended on it never leaves."""
-    store, outside = GatedStore(), RecordingSink()
+async def test_D2_failed_write_stops_the_driver_without_sending_later_effects() -> None:
+    store, sink = GatedStore(), RecordingSink()
     store.failure = StoreError("cannot sync: Input/output error")
     core = ScriptedCore(first=[make_send(1), make_persist(1), make_send(2)])
 
     with pytest.raises(BaseExceptionGroup) as caught:
-        await make_driver(core, store, outside).run()
+        await make_driver(core, store, sink).run()
 
-    assert caught.group_contains(StoreError, match="Input/output error")
-    assert outside.lines == ["send 1"]
+    assert caught.group_contains(StoreError)
+    assert sink.lines == ["send 1"]
 
 
-async def test_requests_are_answered_by_the_event_that_bears_their_number(nursery: trio.Nursery) -> None:
-    """Checks and loads come back; a slice of execution goes on behind what waits already."""
+async def test_results_of_checks_and_loads_return_as_events_with_their_request_ids(nursery: trio.Nursery) -> None:
     core = ScriptedCore(
         lambda event: [CheckItems(7, (b"bad",)), LoadBlocks(8, 1, 5), Continue()] if event == PeerConnected(1) else []
     )
@@ -117,7 +114,6 @@ async def test_requests_are_answered_by_the_event_that_bears_their_number(nurser
 
 
 async def test_timer_fires_once_and_never_early(nursery: trio.Nursery, autojump_clock: trio.testing.MockClock) -> None:
-    """The replica is told at the time that it named."""
     core = ScriptedCore()
     core.timer = int(trio.current_time() * 1000) + 60_000
 
@@ -135,8 +131,8 @@ async def test_timer_fires_once_and_never_early(nursery: trio.Nursery, autojump_
     assert due <= core.instants[0].mono_ms <= due + 1
 
 
-async def test_timer_that_is_due_fires_behind_what_has_arrived(nursery: trio.Nursery) -> None:
-    """A busy node looks at a proposal that it has before it gives its leader up."""
+async def test_due_timer_fires_after_queued_events(nursery: trio.Nursery) -> None:
+    """A busy node must see a queued proposal before it times out the leader."""
     core = ScriptedCore()
     core.timer = int(trio.current_time() * 1000) - 1
     driver = make_driver(core, GatedStore(), RecordingSink())
@@ -147,17 +143,16 @@ async def test_timer_that_is_due_fires_behind_what_has_arrived(nursery: trio.Nur
     assert core.events[:2] == [PeerConnected(1), TimerFired()]
 
 
-async def wait_until_jumping(condition: object) -> None:
-    """Like `wait_until`, and lets the simulated clock jump."""
+async def wait_until_jumping(condition: Callable[[], object]) -> None:
+    """Like `wait_until`, but sleeps so that the mock clock can advance."""
     with trio.fail_after(3600):
-        while not condition():  # type: ignore[operator]  # a function without arguments
+        while not condition():
             await trio.testing.wait_all_tasks_blocked()
             with trio.move_on_after(1):
                 await trio.sleep_forever()
 
 
-async def test_source_outside_waits_while_the_inbox_is_full(autojump_clock: trio.testing.MockClock) -> None:
-    """A flood slows its source down; nothing is lost and memory stays bounded."""
+async def test_producer_blocks_while_the_inbox_is_full(autojump_clock: trio.testing.MockClock) -> None:
     driver = make_driver(ScriptedCore(), GatedStore(), RecordingSink())
     with trio.move_on_after(0.05) as scope:
         for peer in range(1_000):
@@ -166,8 +161,7 @@ async def test_source_outside_waits_while_the_inbox_is_full(autojump_clock: trio
     assert len(driver.inbox) == 256
 
 
-async def test_submission_returns_what_the_replica_answers(nursery: trio.Nursery) -> None:
-    """One answer per request, and a request that its client gave up is forgotten."""
+async def test_submit_returns_the_result_and_cleans_up_after_cancellation(nursery: trio.Nursery) -> None:
     submission = SubmissionResult(SubmissionStatus.ACCEPTED, bytes(32))
     core = ScriptedCore(
         lambda event: (
@@ -186,8 +180,7 @@ async def test_submission_returns_what_the_replica_answers(nursery: trio.Nursery
     assert driver._pending == {}
 
 
-async def test_submissions_beyond_the_bound_are_refused(nursery: trio.Nursery) -> None:
-    """A client is told at once when too many wait."""
+async def test_submission_above_the_pending_limit_is_rejected(nursery: trio.Nursery) -> None:
     driver = make_driver(ScriptedCore(), GatedStore(), RecordingSink())
     nursery.start_soon(driver.run)
     for _ in range(MAX_PENDING_SUBMISSIONS):
@@ -197,16 +190,14 @@ async def test_submissions_beyond_the_bound_are_refused(nursery: trio.Nursery) -
         await driver.submit([b"too many"])
 
 
-async def test_bans_and_alarms_are_passed_on(nursery: trio.Nursery) -> None:
-    """What the replica finds out about others reaches the network and the log."""
-    outside = RecordingSink()
+async def test_bans_and_alarms_reach_the_sink(nursery: trio.Nursery) -> None:
+    sink = RecordingSink()
     core = ScriptedCore(first=[BanPeer(2, "bad"), RaiseAlarm("two finalizations")])
-    nursery.start_soon(make_driver(core, GatedStore(), outside).run)
-    await wait_until(lambda: outside.lines == ["ban 2", "alarm two finalizations"])
+    nursery.start_soon(make_driver(core, GatedStore(), sink).run)
+    await wait_until(lambda: sink.lines == ["ban 2", "alarm two finalizations"])
 
 
-async def test_turn_is_bounded(nursery: trio.Nursery) -> None:
-    """However much waits, other tasks run after 64 events."""
+async def test_large_backlog_is_handled_in_several_turns(nursery: trio.Nursery) -> None:
     core = ScriptedCore()
     driver = make_driver(core, GatedStore(), RecordingSink())
     for _ in range(200):

@@ -1,4 +1,4 @@
-"""Items travel in packed envelopes; what is no envelope marks its origin."""
+"""Packing of items into gossip envelopes, and rejection of invalid envelopes."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ TIME = bytes(8)
 
 
 class Sink(MemoryNetwork):
-    """Remembers what is published."""
+    """Records published messages."""
 
     def __init__(self) -> None:
         hub = MemoryHub()
@@ -38,7 +38,7 @@ class Sink(MemoryNetwork):
 
 
 async def drain(gossip: GossipBatcher | VerdictGossip) -> None:
-    """Let the gossip send until nothing waits; needs the autojump clock."""
+    """Run the batcher until its queue is empty. Requires the autojump clock."""
     async with trio.open_nursery() as nursery:
         nursery.start_soon(gossip.run)
         with trio.move_on_after(60):
@@ -46,8 +46,7 @@ async def drain(gossip: GossipBatcher | VerdictGossip) -> None:
         nursery.cancel_scope.cancel()
 
 
-async def test_items_of_one_interval_share_an_envelope(autojump_clock: trio.testing.MockClock) -> None:
-    """Never one message per item."""
+async def test_items_within_the_linger_time_share_an_envelope(autojump_clock: trio.testing.MockClock) -> None:
     sink = Sink()
     gossip = GossipBatcher(sink)
     items = tuple(b"item%d" % number for number in range(100))
@@ -60,8 +59,10 @@ async def test_items_of_one_interval_share_an_envelope(autojump_clock: trio.test
     assert gossip.counters["gossip_items_published"] == 100
 
 
-async def test_item_that_is_said_again_is_another_message(autojump_clock: trio.testing.MockClock) -> None:
-    """The network carries no content twice, and who was not there the first time would never hear it."""
+async def test_retransmission_with_a_later_timestamp_is_a_different_message(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    """Gossip deduplicates by content and would drop an identical envelope."""
     sink = Sink()
     now = iter((1, 1, 2))
     gossip = GossipBatcher(sink, get_time=lambda: next(now))
@@ -71,8 +72,7 @@ async def test_item_that_is_said_again_is_another_message(autojump_clock: trio.t
     assert sink.published[0] == sink.published[1] != sink.published[2]
 
 
-async def test_large_items_are_split_over_envelopes_within_the_limit(autojump_clock: trio.testing.MockClock) -> None:
-    """Every envelope fits, and no item is lost or doubled."""
+async def test_large_items_are_split_across_envelopes_without_loss(autojump_clock: trio.testing.MockClock) -> None:
     sink = Sink()
     gossip = GossipBatcher(sink)
     items = tuple(bytes([number]) * 20_000 for number in range(10))
@@ -84,8 +84,7 @@ async def test_large_items_are_split_over_envelopes_within_the_limit(autojump_cl
     assert tuple(item for data in sink.published for item in decode_envelope(data)) == items
 
 
-async def test_items_beyond_the_bound_are_dropped_and_counted() -> None:
-    """Gossip is a second way: when it is full it forgets, by name."""
+async def test_items_that_exceed_the_queue_or_an_envelope_are_dropped() -> None:
     gossip = GossipBatcher(Sink())
     gossip.publish([bytes(10_000)] * 200)
     gossip.publish([bytes(MAX_GOSSIP_BYTES)])
@@ -109,27 +108,27 @@ async def test_items_beyond_the_bound_are_dropped_and_counted() -> None:
         bytes(MAX_GOSSIP_BYTES + 1),
     ],
 )
-def test_bytes_that_are_no_envelope_mark_their_origin(data: bytes) -> None:
-    """Nothing of a bad envelope reaches the replica."""
+def test_malformed_envelope_gives_its_origin_a_strike(data: bytes) -> None:
     sink = Sink()
     gossip = GossipBatcher(sink)
-    assert gossip.unpack("stranger", data) == ()
-    assert sink.strikes["stranger"] == 1
+    assert gossip.unpack("untrusted", data) == ()
+    assert sink.strikes["untrusted"] == 1
     with pytest.raises(DecodeError):
         decode_envelope(data)
 
 
-def test_items_that_nobody_takes_in_mark_their_origin() -> None:
-    """Checking a whole envelope of made-up signatures takes a hundred times as long as one of them."""
+def test_envelope_with_an_invalid_item_gives_its_origin_a_strike() -> None:
     genesis = generate_network(DevnetConfig(1, "alpha", None, None)).genesis
     account = Account(bytes(32))
     builder = BundleBuilder(genesis).add_leg("alpha", account, [operation("set", "kv/a", 1)])
     good = sign_bundle(builder.build(account, 0, 1), (account,))
     bad = replace(good, signatures=(bytes(64),))
     sink = Sink()
-    gossip = GossipBatcher(sink, is_sound=make_item_validator(genesis.item_rules))
+    gossip = GossipBatcher(sink, is_valid=make_item_validator(genesis.item_rules))
 
-    taken = [gossip.unpack("stranger", encode((TIME, item))) for item in (good.item_bytes, bad.item_bytes, b"no item")]
+    unpacked = [
+        gossip.unpack("untrusted", encode((TIME, item))) for item in (good.item_bytes, bad.item_bytes, b"no item")
+    ]
 
-    assert taken == [(good.item_bytes,), (), ()]
-    assert sink.strikes["stranger"] == 2
+    assert unpacked == [(good.item_bytes,), (), ()]
+    assert sink.strikes["untrusted"] == 2

@@ -1,27 +1,90 @@
-"""The home of a node outlives whatever happens while it is written."""
+"""The files in a node's home: settings, keys and logs."""
 
 from __future__ import annotations
 
+import json
 import resource
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 
 import pytest
 
 from sequencer.devnet.network import DevnetConfig, generate_network, write_homes
 from sequencer.errors import StoreError
-from sequencer.node.home import NodeSettings, read_home, write_settings
+from sequencer.keys import KeyFileError
+from sequencer.node.home import Home, NodeSettings, SettingsError, read_home, write_home, write_settings
+from sequencer.node.logs import open_log
 
 
-def test_settings_for_which_the_disk_has_no_room_leave_the_old_ones(tmp_path: Path) -> None:
-    """A devnet writes them each time that it is resumed; with half a file its home would be lost."""
+@pytest.fixture
+def home(tmp_path: Path) -> Home:
     write_homes(generate_network(DevnetConfig(1, "alpha", None, None)), tmp_path, [NodeSettings("val0", "127.0.0.1:0")])
-    home = read_home(tmp_path / "val0")
+    return read_home(tmp_path / "val0")
+
+
+def test_failed_write_preserves_the_old_settings(home: Home) -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (10, hard))
     try:
-        with pytest.raises((StoreError, OSError)):
+        with pytest.raises(StoreError):
             write_settings(home.path, replace(home.settings, rpc="127.0.0.1:1"))
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
     assert read_home(home.path) == home
+
+
+@pytest.mark.parametrize(
+    ("field", "value"),
+    [
+        pytest.param("name", None, id="missing"),
+        ("is_lane_enabled", "no"),
+        ("peers", [1]),
+        ("peers", ["val0=nowhere"]),
+        ("rpc", "localhost:65536"),
+        ("durability", "never"),
+        ("log_level", "loud"),
+        ("allowed_peer_ids", ["val0"]),
+        ("behaviour", "lying-executor"),
+        ("misspelled", True),
+    ],
+)
+def test_invalid_setting_is_reported_with_its_field(home: Home, field: str, value: object) -> None:
+    settings = {**asdict(home.settings), field: value}
+    if value is None:
+        del settings[field]
+    (home.path / "node.json").write_text(json.dumps(settings))
+    with pytest.raises(SettingsError) as caught:
+        read_home(home.path)
+    assert caught.value.field == field
+
+
+def test_passphrase_encrypts_every_key(home: Home, tmp_path: Path) -> None:
+    keys, path = replace(home.keys, executor=bytes(32)), tmp_path / "encrypted"
+    write_home(path, home.settings, keys, home.genesis, passphrase=b"secret")
+    assert ["ENCRYPTED" in file.read_text() for file in (path / "keys").iterdir()] == [True] * 5
+    assert read_home(path, b"secret").keys == keys
+
+
+def test_home_of_an_older_version_is_recognized_before_its_settings_are_parsed(home: Home) -> None:
+    (home.path / "keys" / "open.key").write_text("11" * 32)
+    (home.path / "node.json").write_text("{}")
+    with pytest.raises(KeyFileError) as caught:
+        read_home(home.path)
+    assert caught.value.reason == "old_key_format"
+
+
+def test_log_omits_events_below_its_level(tmp_path: Path) -> None:
+    with open_log(tmp_path / "log", "warning") as log:
+        log.info("peer_connected")
+        log.warning("peer_banned", reason="100%s\n")
+    entry = json.loads((tmp_path / "log").read_text())
+    assert entry.pop("timestamp")
+    assert entry == {"event": "peer_banned", "level": "warning", "reason": "100%s\n"}
+
+
+def test_log_rotates_through_two_bounded_files(tmp_path: Path) -> None:
+    with open_log(tmp_path / "log", max_bytes=300) as log:
+        for height in range(20):
+            log.info("block_executed", height=height)
+    assert {file.name: file.stat().st_size <= 300 for file in tmp_path.iterdir()} == {"log": True, "log.1": True}
+    assert json.loads((tmp_path / "log").read_text().splitlines()[-1])["height"] == 19

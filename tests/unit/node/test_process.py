@@ -1,4 +1,4 @@
-"""A node's process takes from the system what it needs, and ends as it is told."""
+"""Resource limits and signal handling of a node process."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from trio.testing import wait_all_tasks_blocked
 from sequencer.node.process import DESCRIPTOR_LIMIT, _stop_on_signal, raise_descriptor_limit
 
 
-def test_connections_leave_descriptors_to_the_store() -> None:
-    """Where few are given to who does not ask, 640 clients would take the last, and the next snapshot fail."""
+def test_low_descriptor_limit_is_raised() -> None:
+    """Otherwise RPC clients could use up the descriptors that the store needs."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (256, hard))
     try:
@@ -24,10 +24,10 @@ def test_connections_leave_descriptors_to_the_store() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
-async def test_signal_after_standard_input_closed_is_the_first(
+async def test_first_signal_after_stdin_closes_does_not_force_an_exit(
     nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Whoever stops a whole tree of processes does both; only a second signal is impatience."""
+    """A supervisor may both close standard input and send a signal."""
     exits: list[int] = []
     monkeypatch.setattr(os, "_exit", exits.append)
     scope = trio.CancelScope()

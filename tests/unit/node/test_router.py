@@ -1,13 +1,13 @@
-"""Names and bytes become validators and messages at the border, and only if they are in order."""
+"""Decoding, filtering and dispatch of peer messages by the router and its per-peer limiter."""
 
 from __future__ import annotations
 
-import json
 from collections import Counter
-from pathlib import Path
 
 import pytest
 import trio
+from structlog import wrap_logger
+from structlog.testing import LogCapture
 
 from p2p.memory import MemoryHub
 from p2p.network import LocalHost, MessageArrived, NetworkConfig, RemoteHost, RemotePeer
@@ -15,7 +15,7 @@ from sequencer.devnet.network import DevnetConfig, generate_network
 from sequencer.node.driver import Inbox
 from sequencer.node.follower_server import FollowerServer
 from sequencer.node.gossip import GossipBatcher
-from sequencer.node.logs import MAX_EVENT_LOG_BYTES, WIRE_LOG_FILE, EventLog, WireRecorder
+from sequencer.node.logs import WireRecorder
 from sequencer.node.peer_limiter import RESPONSE_BURST_BYTES, PeerLimiter
 from sequencer.node.router import MessageRouter
 from sequencer.node.verdict_gossip import VerdictGossip, is_verdict_message
@@ -52,62 +52,63 @@ def genesis() -> Genesis:
     return generate_network(DevnetConfig(2, "alpha", 7, None)).genesis
 
 
-class Pair:
-    """val0 with its border, and the bare network of val1."""
+class RouterHarness:
+    """The router of val0, connected to a network endpoint for val1 that the test drives."""
 
-    def __init__(self, genesis: Genesis, tmp_path: Path, *, is_validator: bool = True) -> None:
+    def __init__(self, genesis: Genesis, *, is_validator: bool = True) -> None:
         hub = MemoryHub()
-        self.own, self.other = hub.create(make_configuration(0)), hub.create(make_configuration(1))
+        self.own, self.other = hub.create(make_config(0)), hub.create(make_config(1))
         self.inbox = Inbox()
-        self.log = tmp_path / "events.jsonl"
+        self.log, self.wire_log = LogCapture(), LogCapture()
         self.store = GatedStore()
         self.followers = FollowerServer(self.own, self.store)
-        self.border = MessageRouter(
+        self.router = MessageRouter(
             self.own,
             genesis,
             is_validator=is_validator,
             gossip=GossipBatcher(self.own),
             verdicts=VerdictGossip(self.own),
             followers=self.followers,
-            event_log=EventLog(self.log),
-            recorder=WireRecorder(EventLog(tmp_path / WIRE_LOG_FILE), ["val0", "val1"]),
+            log=wrap_logger(None, [self.log]),
+            recorder=WireRecorder(wrap_logger(None, [self.wire_log]), ["val0", "val1"]),
         )
+
+    def get_logged_bans(self) -> list[str]:
+        return [entry["reason"] for entry in self.log.entries if entry["event"] == "peer_banned"]
 
     async def start(self, nursery: trio.Nursery) -> None:
         await nursery.start(self.own.run)
         await nursery.start(self.other.run)
-        nursery.start_soon(self.border.run, self.inbox)
+        nursery.start_soon(self.router.run, self.inbox)
         await wait_until(lambda: self.inbox)
         assert self.inbox.pop() == PeerConnected(1)
 
 
-def make_configuration(index: int) -> NetworkConfig:
+def make_config(index: int) -> NetworkConfig:
     host = LocalHost(bytes(32), f"/memory/{index}")
     peer = RemoteHost("id", "/memory")
     others = (RemotePeer(f"val{1 - index}", peer, peer, peer),)
     return NetworkConfig(f"val{index}", bytes(8), host, host, host, others, validate_verdicts=is_verdict_message)
 
 
-async def test_message_of_a_peer_arrives_typed_with_its_index(
-    nursery: trio.Nursery, genesis: Genesis, tmp_path: Path
+async def test_G4_message_is_decoded_and_attributed_to_the_authenticated_sender(
+    nursery: trio.Nursery, genesis: Genesis
 ) -> None:
-    """The replica sees who sent it by place in the committee, never by what the bytes say. # G4"""
-    pair = Pair(genesis, tmp_path)
-    await pair.start(nursery)
-    pair.other.send("val0", "votes", encode_message(MESSAGE))
-    await wait_until(lambda: pair.inbox)
-    assert pair.inbox.pop() == MessageReceived(1, MESSAGE)
+    harness = RouterHarness(genesis)
+    await harness.start(nursery)
+    harness.other.send("val0", "votes", encode_message(MESSAGE))
+    await wait_until(lambda: harness.inbox)
+    assert harness.inbox.pop() == MessageReceived(1, MESSAGE)
     nursery.cancel_scope.cancel()
 
 
-async def test_message_is_sent_on_its_channel(nursery: trio.Nursery, genesis: Genesis, tmp_path: Path) -> None:
-    """Small and urgent messages use votes, catch-up uses data."""
-    pair = Pair(genesis, tmp_path)
-    await pair.start(nursery)
-    pair.border.send(1, MESSAGE)
-    pair.border.broadcast(SyncRequest(1, 2))
+async def test_message_type_selects_the_channel(nursery: trio.Nursery, genesis: Genesis) -> None:
+    harness = RouterHarness(genesis)
+    await harness.start(nursery)
+    harness.router.send(1, MESSAGE)
+    harness.router.broadcast(SyncRequest(1, 2))
     arrived = {}
-    async for event in pair.other.events:
+    async for event in harness.other.events:
         channel = getattr(event, "channel", None)
         if channel is not None:
             arrived[channel] = decode_message(event.payload, Channel(channel))  # type: ignore[union-attr]  # has a channel
@@ -117,185 +118,153 @@ async def test_message_is_sent_on_its_channel(nursery: trio.Nursery, genesis: Ge
     nursery.cancel_scope.cancel()
 
 
-async def test_what_a_peer_says_is_recorded_with_its_signature(
-    nursery: trio.Nursery, genesis: Genesis, tmp_path: Path
-) -> None:
-    """Votes of a HELLO count as said by its sender; a request says nothing."""
-    pair = Pair(genesis, tmp_path)
-    await pair.start(nursery)
+async def test_wire_log_records_votes_including_those_inside_hello(nursery: trio.Nursery, genesis: Genesis) -> None:
+    harness = RouterHarness(genesis)
+    await harness.start(nursery)
     vote = Vote(VoteKind.FINALIZE, 0, 7, b"d" * 32, b"s" * 64)
     hello = Hello(2, bytes(32), 0, 8, 0, 0, bytes(32), (), (vote,), Have((), ()))
     for message in (MESSAGE, vote, hello):
-        pair.other.send("val0", "votes", encode_message(message))
-    await wait_until(lambda: pair.border.counters["votes_received"] == 3)
-    lines = [json.loads(line) for line in (tmp_path / WIRE_LOG_FILE).read_text().splitlines()]
-    said = [(line["signer"], line["kind"], line["number"], line["digest"], line["signature"]) for line in lines]
-    assert said == [(1, "FINALIZE", 7, "64" * 32, "73" * 64)] * 2
+        harness.other.send("val0", "votes", encode_message(message))
+    await wait_until(lambda: harness.router.counters["votes_received"] == 3)
+    lines = harness.wire_log.entries
+    recorded = [(line["signer"], line["kind"], line["number"], line["digest"], line["signature"]) for line in lines]
+    assert recorded == [(1, "FINALIZE", 7, "64" * 32, "73" * 64)] * 2
     nursery.cancel_scope.cancel()
 
 
 @pytest.mark.parametrize("channel", ["votes", "data"])
-async def test_bytes_that_are_no_message_ban_their_sender(
-    nursery: trio.Nursery, genesis: Genesis, tmp_path: Path, channel: str
-) -> None:
-    """Nothing reaches the replica but the break of the connection, and the log says why."""
-    pair = Pair(genesis, tmp_path)
-    await pair.start(nursery)
-    pair.other.send("val0", channel, b"\x93no message")  # type: ignore[arg-type]  # one of the two names
-    await wait_until(lambda: pair.inbox)
-    assert pair.inbox.pop() == PeerDisconnected(1)
-    assert pair.border.counters["messages_undecodable"] == 1
-    assert "banned for 60 s: message: is not msgpack" in pair.log.read_text()
+async def test_undecodable_message_bans_its_sender(nursery: trio.Nursery, genesis: Genesis, channel: str) -> None:
+    harness = RouterHarness(genesis)
+    await harness.start(nursery)
+    harness.other.send("val0", channel, b"\x93no message")  # type: ignore[arg-type]  # one of the two names
+    await wait_until(lambda: harness.inbox)
+    assert harness.inbox.pop() == PeerDisconnected(1)
+    assert harness.router.counters["messages_undecodable"] == 1
+    assert [reason.partition(":")[0] for reason in harness.get_logged_bans()] == ["message"]
     nursery.cancel_scope.cancel()
 
 
-async def test_nothing_of_a_banned_peer_is_read_any_more(
-    nursery: trio.Nursery, genesis: Genesis, tmp_path: Path
-) -> None:
-    """What was queued when the ban came costs no decoding, and the ban is one line of the log."""
-    pair = Pair(genesis, tmp_path)
-    await pair.start(nursery)
-    pair.border.ban(1, "first")
-    pair.border.ban(1, "second")
-    await pair.border._receive(MessageArrived("val1", "votes", encode_message(MESSAGE)), pair.inbox)
-    assert pair.border.counters == {"peers_banned": 1, "messages_of_banned": 1}
-    assert pair.log.read_text().count("banned") == 1
+async def test_ban_is_logged_once_and_drops_queued_messages(nursery: trio.Nursery, genesis: Genesis) -> None:
+    harness = RouterHarness(genesis)
+    await harness.start(nursery)
+    harness.router.ban(1, "first")
+    harness.router.ban(1, "second")
+    await harness.router._receive(MessageArrived("val1", "votes", encode_message(MESSAGE)), harness.inbox)
+    assert harness.router.counters == {"peers_banned": 1, "messages_from_banned": 1}
+    assert harness.get_logged_bans() == ["first"]
     nursery.cancel_scope.cancel()
 
 
-async def test_second_hello_is_not_read_and_costs_its_sender_nothing(
-    nursery: trio.Nursery, genesis: Genesis, tmp_path: Path
-) -> None:
-    """HELLO is the dearest message: one per connection. Who stood still while it broke and came back sends two."""
-    pair = Pair(genesis, tmp_path)
-    await pair.start(nursery)
+async def test_second_hello_is_dropped_without_a_ban(nursery: trio.Nursery, genesis: Genesis) -> None:
+    """An honest peer that was suspended during a reconnection sends two."""
+    harness = RouterHarness(genesis)
+    await harness.start(nursery)
     hello = encode_message(Hello(2, bytes(32), 0, 8, 0, 0, bytes(32), (), (), Have((), ())))
-    pair.other.send("val0", "votes", hello)
-    pair.other.send("val0", "votes", hello)
-    await wait_until(lambda: pair.border.counters["hellos_repeated"] == 1)
-    assert (pair.border.counters["votes_received"], pair.border.counters["peers_banned"]) == (1, 0)
+    harness.other.send("val0", "votes", hello)
+    harness.other.send("val0", "votes", hello)
+    await wait_until(lambda: harness.router.counters["hellos_repeated"] == 1)
+    assert (harness.router.counters["votes_received"], harness.router.counters["peers_banned"]) == (1, 0)
     nursery.cancel_scope.cancel()
 
 
-async def test_answer_is_read_only_if_it_was_asked_for(nursery: trio.Nursery, genesis: Genesis, tmp_path: Path) -> None:
-    """Reading 4 MiB of blocks takes long: only who was asked for them may send them, once."""
-    pair = Pair(genesis, tmp_path)
-    await pair.start(nursery)
-    pair.border.send(1, SyncRequest(1, 2))
+async def test_unsolicited_response_is_dropped(nursery: trio.Nursery, genesis: Genesis) -> None:
+    harness = RouterHarness(genesis)
+    await harness.start(nursery)
+    harness.router.send(1, SyncRequest(1, 2))
     for _ in range(3):
-        pair.other.send("val0", "data", encode_message(SyncResponse((), None)))
-    await wait_until(lambda: pair.border.counters["answers_unasked"] == 2)
-    assert pair.inbox.pop() == MessageReceived(1, SyncResponse((), None))
-    assert pair.inbox.pop() is None
+        harness.other.send("val0", "data", encode_message(SyncResponse((), None)))
+    await wait_until(lambda: harness.router.counters["responses_unsolicited"] == 2)
+    assert harness.inbox.pop() == MessageReceived(1, SyncResponse((), None))
+    assert harness.inbox.pop() is None
     nursery.cancel_scope.cancel()
 
 
-async def test_requests_above_the_share_are_not_served(nursery: trio.Nursery, genesis: Genesis, tmp_path: Path) -> None:
-    """A peer that has drawn 32 MiB at once is served again as time passes, and is not banned."""
-    pair = Pair(genesis, tmp_path)
-    await pair.start(nursery)
-    answer = SyncResponse((), None)
-    conversation = pair.border._limiters["val1"]
-    assert conversation.admit(SyncRequest, now=0.0)
-    conversation.on_sent(answer, RESPONSE_BURST_BYTES)
-    assert not conversation.admit(SyncRequest, now=0.0)
-    assert conversation.admit(SyncRequest, now=1.0)
-    assert pair.border.counters == {"requests_over_budget": 1}
-    nursery.cancel_scope.cancel()
-
-
-def test_many_peers_share_what_a_few_may_draw() -> None:
-    """A third of a hundred could else cost this node four cores."""
-    drawn = {}
-    for peers in (3, 99):
-        conversations = [PeerLimiter(Counter(), peers) for _ in range(peers)]
-        asked = (one.admit(GetBlockHeaders, now / 200) for one in conversations for now in range(4_000))
-        drawn[peers] = sum(asked)
-    assert drawn[99] <= 1.5 * drawn[3]
-
-
-def test_who_fetched_much_may_still_ask_for_headers() -> None:
-    """A vote may wait for one, and in a large committee a debt takes a minute to pay back."""
-    conversation = PeerLimiter(Counter(), peers=99)
-    while conversation.admit(GetBatches, now=0.0):
-        conversation.on_sent(Batches(0, ()), 4 << 20)
-    assert conversation.admit(GetBlockHeaders, now=0.0)
-    while conversation.admit(GetBlockHeaders, now=0.0):
-        pass
-    assert conversation.admit(GetBlockHeaders, now=1.0)
-
-
-async def test_message_on_the_wrong_channel_bans_its_sender(
-    nursery: trio.Nursery, genesis: Genesis, tmp_path: Path
+async def test_requests_over_budget_are_dropped_until_the_budget_refills(
+    nursery: trio.Nursery, genesis: Genesis
 ) -> None:
-    """A vote on the data channel is no message of that channel."""
-    pair = Pair(genesis, tmp_path)
-    await pair.start(nursery)
-    pair.other.send("val0", "data", encode_message(MESSAGE))
-    await wait_until(lambda: pair.inbox)
-    assert pair.inbox.pop() == PeerDisconnected(1)
+    harness = RouterHarness(genesis)
+    await harness.start(nursery)
+    response = SyncResponse((), None)
+    limiter = harness.router._limiters["val1"]
+    assert limiter.admit(SyncRequest, now=0.0)
+    limiter.on_sent(response, RESPONSE_BURST_BYTES, now=0.0)
+    assert not limiter.admit(SyncRequest, now=0.0)
+    assert limiter.admit(SyncRequest, now=1.0)
+    assert harness.router.counters == {"requests_over_budget": 1}
     nursery.cancel_scope.cancel()
 
 
-async def test_gossiped_envelope_arrives_as_items(nursery: trio.Nursery, genesis: Genesis, tmp_path: Path) -> None:
-    """What another node publishes reaches the replica unpacked."""
-    pair = Pair(genesis, tmp_path)
-    await pair.start(nursery)
-    publisher = GossipBatcher(pair.other)
+def test_total_request_budget_does_not_grow_with_the_committee() -> None:
+    admitted = {}
+    for peers in (3, 99):
+        limiters = [PeerLimiter(Counter(), peers) for _ in range(peers)]
+        results = (limiter.admit(GetBlockHeaders, now / 200) for limiter in limiters for now in range(4_000))
+        admitted[peers] = sum(results)
+    assert admitted[99] <= 1.5 * admitted[3]
+
+
+def test_exhausted_bulk_budget_does_not_block_header_requests() -> None:
+    """A peer may need a header before it can vote."""
+    limiter = PeerLimiter(Counter(), peers=99)
+    while limiter.admit(GetBatches, now=0.0):
+        limiter.on_sent(Batches(0, ()), 4 << 20, now=0.0)
+    assert limiter.admit(GetBlockHeaders, now=0.0)
+    while limiter.admit(GetBlockHeaders, now=0.0):
+        pass
+    assert limiter.admit(GetBlockHeaders, now=1.0)
+
+
+async def test_message_on_the_wrong_channel_bans_its_sender(nursery: trio.Nursery, genesis: Genesis) -> None:
+    harness = RouterHarness(genesis)
+    await harness.start(nursery)
+    harness.other.send("val0", "data", encode_message(MESSAGE))
+    await wait_until(lambda: harness.inbox)
+    assert harness.inbox.pop() == PeerDisconnected(1)
+    nursery.cancel_scope.cancel()
+
+
+async def test_gossip_envelope_is_delivered_as_items(nursery: trio.Nursery, genesis: Genesis) -> None:
+    harness = RouterHarness(genesis)
+    await harness.start(nursery)
+    publisher = GossipBatcher(harness.other)
     publisher.publish([b"one", b"two"])
     publisher._send_envelope()
-    await wait_until(lambda: pair.inbox)
-    assert pair.inbox.pop() == ItemsGossiped((b"one", b"two"))
+    await wait_until(lambda: harness.inbox)
+    assert harness.inbox.pop() == ItemsGossiped((b"one", b"two"))
     nursery.cancel_scope.cancel()
 
 
-async def test_votes_of_an_executor_arrive_as_one_event(
-    nursery: trio.Nursery, genesis: Genesis, tmp_path: Path
+async def test_A14_executor_votes_of_one_envelope_are_delivered_as_one_event(
+    nursery: trio.Nursery, genesis: Genesis
 ) -> None:
-    """What another node publishes reaches the replica decoded, and nobody has looked at its signatures. # A14"""
-    pair = Pair(genesis, tmp_path)
-    await pair.start(nursery)
+    harness = RouterHarness(genesis)
+    await harness.start(nursery)
     votes = tuple(ExecutorVote(HeartbeatAttestation(3, height), 1, bytes(64)) for height in (5, 6))
-    publisher = VerdictGossip(pair.other)
+    publisher = VerdictGossip(harness.other)
     publisher.publish(votes)
     nursery.start_soon(publisher.run)
-    await wait_until(lambda: pair.inbox)
-    assert pair.inbox.pop() == ExecutorVotesReceived(votes)
+    await wait_until(lambda: harness.inbox)
+    assert harness.inbox.pop() == ExecutorVotesReceived(votes)
     nursery.cancel_scope.cancel()
 
 
-async def test_full_node_sends_nothing_but_requests(genesis: Genesis, tmp_path: Path) -> None:
-    """Anything else would be a bad mark for it at every validator. # G4"""
-    pair, sent = Pair(genesis, tmp_path, is_validator=False), []
-    pair.own.send = lambda name, channel, payload: sent.append((name, channel, payload)) or True  # type: ignore[method-assign,func-returns-value]  # remembers
-    pair.own.broadcast = lambda channel, payload: sent.append(("all", channel, payload))  # type: ignore[method-assign]  # remembers
+async def test_G4_full_node_sends_only_requests(genesis: Genesis) -> None:
+    harness, sent = RouterHarness(genesis, is_validator=False), []
+    harness.own.send = lambda name, channel, payload: sent.append((name, channel, payload)) or True  # type: ignore[method-assign,func-returns-value]  # records the call
+    harness.own.broadcast = lambda channel, payload: sent.append(("all", channel, payload))  # type: ignore[method-assign]  # records the call
     for message in (MESSAGE, SyncResponse((), None), SyncRequest(1, 2)):
-        pair.border.send(1, message)
-        pair.border.broadcast(message)
+        harness.router.send(1, message)
+        harness.router.broadcast(message)
     assert sent == [(name, "open", encode_message(SyncRequest(1, 2))) for name in ("val1", "all")]
 
 
-async def test_stranger_that_sends_no_request_gets_a_bad_mark_undecoded(
-    nursery: trio.Nursery, genesis: Genesis, tmp_path: Path
+async def test_non_request_from_a_follower_earns_a_strike_without_being_decoded(
+    nursery: trio.Nursery, genesis: Genesis
 ) -> None:
-    """Only two messages of strangers are read at all."""
-    pair = Pair(genesis, tmp_path)
-    await pair.start(nursery)
+    harness = RouterHarness(genesis)
+    await harness.start(nursery)
     for payload in (encode_message(MESSAGE), encode_message(SyncResponse((), None)), b"no message"):
-        await pair.border._receive(MessageArrived("stranger", "open", payload), pair.inbox)
-    assert pair.own.strikes == {"stranger": 3}
-    assert pair.border.counters == {}
+        await harness.router._receive(MessageArrived("untrusted", "open", payload), harness.inbox)
+    assert harness.own.strikes == {"untrusted": 3}
+    assert harness.router.counters == {}
     nursery.cancel_scope.cancel()
-
-
-def test_event_log_is_bounded(tmp_path: Path) -> None:
-    """The file is renamed when it is full; two files are all there ever is."""
-    path = tmp_path / "events.jsonl"
-    path.write_bytes(b"x" * MAX_EVENT_LOG_BYTES)
-    log = EventLog(path)
-    log.write("first", {})
-    log.write("second", {})
-    log.close()
-    log.write("after the end", {})
-    assert [file.name for file in sorted(tmp_path.iterdir())] == ["events.jsonl", "events.jsonl.1"]
-    assert '"event": "second"' in path.read_text()

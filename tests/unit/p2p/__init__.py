@@ -1,1 +1,1 @@
-"""Tests of the pure parts of p2p and of its in-memory network."""
+"""Tests of the p2p package that need no network connections."""

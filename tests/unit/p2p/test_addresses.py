@@ -1,4 +1,4 @@
-"""Peer ids, addresses and protocol ids read as libp2p reads them."""
+"""Peer ids, multiaddresses and protocol ids."""
 
 from __future__ import annotations
 
@@ -12,13 +12,11 @@ from p2p.protocols import get_protocol_id
 
 
 @pytest.mark.parametrize("seed", [bytes(32), bytes(range(32)), b"\xff" * 32])
-def test_peer_id_is_the_one_of_libp2p(seed: bytes) -> None:
-    """The id is derived without importing libp2p and is the same."""
+def test_peer_id_matches_libp2p(seed: bytes) -> None:
     assert compute_peer_id(seed) == str(ID.from_pubkey(create_new_key_pair(seed).public_key))
 
 
-def test_base58_keeps_leading_zeros() -> None:
-    """Each leading zero byte is a 1."""
+def test_base58_preserves_leading_zero_bytes() -> None:
     assert encode_base58(b"\x00\x00\x01") == "112"
 
 
@@ -30,8 +28,7 @@ def test_base58_keeps_leading_zeros() -> None:
         ("/dns4/node.example/tcp/9", ("node.example", 9)),
     ],
 )
-def test_address_gives_host_and_port(address: str, pair: tuple[str, int]) -> None:
-    """The forms that a genesis may hold."""
+def test_valid_address_parses_to_host_and_port(address: str, pair: tuple[str, int]) -> None:
     assert parse_address(address) == pair
 
 
@@ -39,17 +36,14 @@ def test_address_gives_host_and_port(address: str, pair: tuple[str, int]) -> Non
     "address",
     ["", "127.0.0.1:80", "/ip4/::1/tcp/1", "/ip4/x/tcp/1", "/ip4/127.0.0.1/udp/1", "/ip4/127.0.0.1/tcp/65536"],
 )
-def test_wrong_address_is_named(address: str) -> None:
-    """The error quotes what was given."""
+def test_malformed_address_is_rejected(address: str) -> None:
     with pytest.raises(ConfigurationError, match="address"):
         parse_address(address)
 
 
-def test_format_address_is_read_back() -> None:
-    """Both directions agree."""
+def test_formatted_address_round_trips() -> None:
     assert parse_address(format_address("::1", 7)) == ("::1", 7)
 
 
-def test_protocol_id_shows_the_network() -> None:
-    """Two networks share no protocol."""
+def test_protocol_id_contains_the_network_id_prefix() -> None:
     assert get_protocol_id("votes", bytes(range(16))) == "/sequencer/votes/1/0001020304050607"

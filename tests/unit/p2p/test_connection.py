@@ -1,4 +1,4 @@
-"""A socket is fitted to libp2p as far as the system lets us."""
+"""Socket tuning."""
 
 from __future__ import annotations
 
@@ -10,17 +10,17 @@ from p2p.connection import tune_socket
 
 
 class DeadSocket:
-    """Behaves as a socket of macOS whose peer has left between connecting and being accepted."""
+    """Behaves like a macOS socket whose peer disconnected before it was accepted."""
 
     def setsockopt(self, *_: object) -> None:
         raise OSError(errno.EINVAL, "Invalid argument")
 
 
-async def test_peer_that_left_before_it_was_accepted_stops_nobody() -> None:
-    """An error here would leave the task that accepts, and end the node."""
+async def test_tuning_a_disconnected_socket_does_not_raise() -> None:
+    """An exception would escape from the accept loop and stop the node."""
     ours, theirs = trio.socket.socketpair()
     stream = trio.SocketStream(ours)
-    stream.socket = DeadSocket()  # type: ignore[assignment] # all that is asked
+    stream.socket = DeadSocket()  # type: ignore[assignment] # a minimal fake
     assert tune_socket(stream) is stream
     ours.close()
     theirs.close()

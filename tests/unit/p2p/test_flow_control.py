@@ -1,4 +1,4 @@
-"""What is under way on one connection stays below the credit, and both sides agree on it."""
+"""The send queue and credit-based flow control."""
 
 from __future__ import annotations
 
@@ -12,8 +12,7 @@ from p2p.framing import RecordReader, RecordType, decode_acknowledgement
 from p2p.protocols import CREDIT_BYTES, MAX_RECORD_BYTES
 
 
-def test_sender_waits_when_credit_is_used_up() -> None:
-    """A queue above the credit leaves only in part until the peer acknowledges."""
+def test_sender_without_credit_waits_for_an_acknowledgement() -> None:
     queue = SendQueue(1 << 20)
     queue.push(bytes(CREDIT_BYTES * 2))
     first = queue.drain()
@@ -23,8 +22,8 @@ def test_sender_waits_when_credit_is_used_up() -> None:
     assert queue.is_ready
 
 
-def test_control_records_leave_without_credit() -> None:
-    """Heartbeats and acknowledgements pass a sender that has no credit; otherwise two such would wait for ever."""
+def test_control_records_are_sent_without_credit() -> None:
+    """Otherwise two peers without credit would deadlock."""
     queue = SendQueue(1 << 20)
     queue.push(bytes(CREDIT_BYTES * 2))
     queue.drain()
@@ -36,8 +35,7 @@ def test_control_records_leave_without_credit() -> None:
     assert decode_acknowledgement(records[0][1]) == 9
 
 
-def test_all_that_is_queued_leaves_in_one_batch() -> None:
-    """Three hundred small messages are one write."""
+def test_queued_messages_are_drained_in_one_batch() -> None:
     queue = SendQueue(1 << 20)
     for number in range(300):
         queue.push(b"%d" % number)
@@ -46,8 +44,7 @@ def test_all_that_is_queued_leaves_in_one_batch() -> None:
     assert not queue.is_ready
 
 
-def test_full_queue_refuses_and_keeps_what_it_has() -> None:
-    """The bound counts bytes, and a refused message leaves no trace."""
+def test_full_queue_rejects_a_message_and_stays_unchanged() -> None:
     queue = SendQueue(100)
     assert queue.push(bytes(60))
     assert not queue.push(bytes(41))
@@ -56,16 +53,14 @@ def test_full_queue_refuses_and_keeps_what_it_has() -> None:
 
 
 @pytest.mark.parametrize("total", [-1, 11])
-def test_acknowledgement_of_what_was_not_sent_is_a_violation(total: int) -> None:
-    """A total may neither shrink nor exceed what left."""
+def test_acknowledgement_outside_the_sent_range_is_a_violation(total: int) -> None:
     credit = SendCredit()
     credit.on_sent(10)
     with pytest.raises(ProtocolViolation, match="acknowledgement"):
         credit.on_acknowledged(total)
 
 
-def test_peer_above_its_credit_is_a_violation() -> None:
-    """A peer that ignores the credit is caught at the first byte too many."""
+def test_exceeding_the_credit_by_one_byte_is_a_violation() -> None:
     credit = ReceiveCredit(limit=100, grant=50)
     credit.on_received(100)
     with pytest.raises(ProtocolViolation, match="credit"):
@@ -73,8 +68,7 @@ def test_peer_above_its_credit_is_a_violation() -> None:
 
 
 @given(st.lists(st.integers(1, 60), min_size=1, max_size=60))
-def test_sender_and_receiver_never_disagree(sizes: list[int]) -> None:
-    """Whatever the sizes, a sender within its credit never oversteps the receiver's, and never gets stuck."""
+def test_compliant_sender_never_stalls_or_exceeds_the_window(sizes: list[int]) -> None:
     sender, receiver = SendCredit(limit=100), ReceiveCredit(limit=100, grant=40)
     for size in sizes:
         assert sender.available >= size

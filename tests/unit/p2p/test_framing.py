@@ -1,4 +1,4 @@
-"""Records and messages survive any cutting of the stream, and nothing above a limit is waited for."""
+"""Record parsing and message reassembly."""
 
 from __future__ import annotations
 
@@ -32,35 +32,31 @@ def read_messages(chunks: list[bytes], max_message_bytes: int = 1 << 20) -> list
     return messages
 
 
-def cut(data: bytes, size: int) -> list[bytes]:
+def chunked(data: bytes, size: int) -> list[bytes]:
     return [data[start : start + size] for start in range(0, len(data), size)]
 
 
 @given(st.lists(st.binary(max_size=300), max_size=8), st.integers(1, 40))
-def test_messages_cut_anywhere_come_out_whole_and_in_order(messages: list[bytes], size: int) -> None:
-    """How the stream is cut does not matter."""
+def test_messages_are_reassembled_regardless_of_read_boundaries(messages: list[bytes], size: int) -> None:
     stream = b"".join(record for message in messages for record in split_message(message))
-    assert read_messages(cut(stream, size)) == messages
+    assert read_messages(chunked(stream, size)) == messages
 
 
 @pytest.mark.parametrize("length", [0, 1, MAX_BODY_BYTES, MAX_BODY_BYTES + 1, 3 * MAX_BODY_BYTES])
-def test_message_of_any_length_is_cut_into_full_records(length: int) -> None:
-    """Records fill one write and together carry the message."""
+def test_message_is_split_into_records_within_the_size_limit(length: int) -> None:
     payload = bytes(range(256)) * (length // 256 + 1)
     records = split_message(payload[:length])
     assert all(len(record) <= MAX_RECORD_BYTES for record in records)
     assert read_messages(list(records)) == [payload[:length]]
 
 
-def test_control_records_between_pieces_do_not_disturb_a_message() -> None:
-    """A heartbeat and an acknowledgement may stand in the middle of a long message."""
+def test_control_records_may_be_interleaved_with_fragments() -> None:
     first, last = split_message(b"x" * (MAX_BODY_BYTES + 10))
     stream = [first, encode_record(RecordType.HEARTBEAT), encode_acknowledgement(7), last]
     assert read_messages(stream) == [b"x" * (MAX_BODY_BYTES + 10)]
 
 
-def test_acknowledgement_carries_its_total() -> None:
-    """The u64 comes back."""
+def test_acknowledgement_round_trips() -> None:
     [(kind, body)] = RecordReader().feed(encode_acknowledgement(2**63 + 5))
     assert (kind, decode_acknowledgement(body)) == (RecordType.ACKNOWLEDGE, 2**63 + 5)
 
@@ -72,32 +68,28 @@ def test_acknowledgement_carries_its_total() -> None:
         b"\xff\xff\xff\xff",
         b"\x00\x00\x00\x01",  # a heartbeat with a body
         b"\x01\x00\x00\x07",  # a short acknowledgement
-        b"\x02\x00\x00\x00",  # an empty piece, which would make progress of nothing
+        b"\x02\x00\x00\x00",  # an empty piece
         b"\x03" + (MAX_BODY_BYTES + 1).to_bytes(3, "big"),
     ],
 )
-def test_wrong_header_is_refused_before_its_body_comes(header: bytes) -> None:
-    """Four bytes are enough to see that a record breaks a bound."""
+def test_invalid_header_is_rejected_before_the_body_arrives(header: bytes) -> None:
     with pytest.raises(ProtocolViolation, match="record"):
         RecordReader().feed(header)
 
 
-def test_longest_record_is_accepted() -> None:
-    """Control: the bound itself is allowed."""
+def test_record_of_maximum_size_is_accepted() -> None:
     record = encode_record(RecordType.LAST, bytes(MAX_BODY_BYTES))
     assert [len(body) for _, body in RecordReader().feed(record)] == [MAX_BODY_BYTES]
 
 
-def test_message_above_the_limit_is_refused_piece_by_piece() -> None:
-    """The assembler never holds more than one message of the limit."""
+def test_oversized_message_is_rejected_before_its_last_fragment() -> None:
     assembler = MessageAssembler(100)
     assembler.add(RecordType.PIECE, bytes(60))
     with pytest.raises(ProtocolViolation, match="message"):
         assembler.add(RecordType.PIECE, bytes(41))
 
 
-def test_trickled_record_is_seen_as_partial() -> None:
-    """What has begun and not ended can be timed out."""
+def test_reader_reports_an_incomplete_record() -> None:
     reader = RecordReader()
     reader.feed(encode_record(RecordType.LAST, b"abc")[: HEADER_BYTES + 1])
     assert reader.is_partial

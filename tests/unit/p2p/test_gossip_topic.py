@@ -1,4 +1,4 @@
-"""A topic bounds what waits and what each origin publishes, and shares nothing with another topic."""
+"""Queues, budgets and content checks of gossip topics."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from collections import Counter
 import pytest
 from trio.testing import MockClock
 
-from p2p.gossip_topic import Topic, make_topics
+from p2p.gossip_topic import GossipLimiter, Topic, make_topics
 from p2p.network import GossipArrived, LocalHost, NetworkConfig
-from p2p.protocols import GOSSIP_ORIGIN_BURST_BYTES, MAX_GOSSIP_BYTES, MAX_GOSSIP_INBOX
+from p2p.protocols import GOSSIP_MESSAGE_COST_BYTES, GOSSIP_ORIGIN_BURST_BYTES, MAX_GOSSIP_BYTES, MAX_GOSSIP_INBOX
 
 
 @pytest.fixture
@@ -20,29 +20,35 @@ def counters() -> Counter[str]:
 @pytest.fixture
 def topics(counters: Counter[str]) -> tuple[Topic, Topic]:
     host = LocalHost(bytes(32), "/memory")
-    configuration = NetworkConfig("x", bytes(8), host, None, None, (), validate_verdicts=bool)
-    made = make_topics(configuration, counters)
-    return made["items"], made["verdicts"]
+    config = NetworkConfig("x", bytes(8), host, None, None, (), validate_verdicts=bool)
+    by_name = make_topics(config, counters)
+    return by_name["items"], by_name["verdicts"]
 
 
-async def test_flood_of_items_leaves_room_for_verdicts(
+def test_message_costs_its_size_plus_a_fixed_charge() -> None:
+    cost = GOSSIP_MESSAGE_COST_BYTES + 100
+    limiter = GossipLimiter(rate=cost, burst=2 * cost)
+    assert [limiter.admit("x", 100, 0.0) for _ in range(3)] == [True, True, False]
+    assert limiter.admit("y", 100, 0.0)
+    assert limiter.admit("x", 100, 1.0)
+
+
+async def test_item_flood_does_not_use_the_verdict_budget(
     topics: tuple[Topic, Topic], counters: Counter[str], autojump_clock: MockClock
 ) -> None:
-    """Who has used up its budget on one topic still has the other's, and gets it back with time."""
     items, verdicts = topics
     data = bytes(MAX_GOSSIP_BYTES)
-    taken = sum(items.is_within_budget("origin", data) for _ in range(64))
-    assert taken * MAX_GOSSIP_BYTES <= GOSSIP_ORIGIN_BURST_BYTES
-    assert counters == {"items_over_budget": 64 - taken}
+    admitted = sum(items.is_within_budget("origin", data) for _ in range(64))
+    assert admitted * MAX_GOSSIP_BYTES <= GOSSIP_ORIGIN_BURST_BYTES
+    assert counters == {"items_over_budget": 64 - admitted}
     assert verdicts.is_within_budget("origin", data)
     autojump_clock.jump(1)
     assert items.is_within_budget("origin", data)
 
 
-async def test_full_inbox_drops_the_newest_of_its_topic_only(
+async def test_full_inbox_drops_the_newest_message_of_its_own_topic_only(
     topics: tuple[Topic, Topic], counters: Counter[str]
 ) -> None:
-    """What waits is delivered in order."""
     items, verdicts = topics
     for number in range(MAX_GOSSIP_INBOX + 1):
         items.deliver("origin", b"%d" % number)
@@ -52,10 +58,9 @@ async def test_full_inbox_drops_the_newest_of_its_topic_only(
     assert await verdicts.next_incoming() == GossipArrived("origin", b"vote", "verdicts")
 
 
-async def test_content_is_judged_where_the_topic_has_a_judge(
+async def test_content_is_checked_only_on_a_topic_with_a_validator(
     topics: tuple[Topic, Topic], counters: Counter[str]
 ) -> None:
-    """Items are judged behind, by the node."""
     items, verdicts = topics
     assert items.is_valid(b"")
     assert not verdicts.is_valid(b"")

@@ -1,34 +1,54 @@
-"""What one peer sends is taken at the pace of its channel, whatever the peer does."""
+"""Token buckets, and the cost of a message under a channel's rate limits."""
 
 from __future__ import annotations
 
-from p2p.rate_limit import Pace
+import pytest
+
+from p2p.errors import ConfigurationError
+from p2p.protocols import LIMITS
+from p2p.rate_limit import RateLimiter, TokenBucket
 
 
-def test_messages_within_the_burst_do_not_wait() -> None:
-    """An honest peer that says much at once, after a quiet time, is heard at once."""
-    pace = Pace(10, 1_000_000, burst_seconds=2)
-    assert [pace.take(0, 100.0) for _ in range(20)] == [0.0] * 20
+def charge_one(bucket: TokenBucket, now: float) -> float:
+    """Charge one token and return the resulting delay."""
+    bucket.charge(1, now)
+    return bucket.get_delay(now)
 
 
-def test_flood_waits_until_its_pace_is_kept() -> None:
-    """However fast messages come, 10 seconds take what is due in 10 seconds, and the burst."""
-    pace, now, taken = Pace(10, 1_000_000, burst_seconds=2), 0.0, 0
-    while now < 10:
-        now += pace.take(0, now)
-        taken += 1
-    assert 118 <= taken <= 122
+def test_idle_bucket_allows_exactly_one_burst_without_delay() -> None:
+    bucket = TokenBucket(rate=10, burst=20)
+    for now in (0, 3_600):
+        assert [charge_one(bucket, now) for _ in range(22)] == [0] * 20 + [0.1, 0.2]
 
 
-def test_large_messages_wait_for_their_bytes() -> None:
-    """A megabyte at a megabyte per second takes a second beyond the burst."""
-    pace = Pace(1_000_000, 1_000_000, burst_seconds=1)
-    assert pace.take(1_000_000, 0.0) < 0.001
-    assert 0.999 < pace.take(1_000_000, 0.0) < 1.001
+def test_flood_is_delayed_to_the_sustained_rate() -> None:
+    bucket, now = TokenBucket(rate=10, burst=20), 0.0
+    for _ in range(120):
+        now += charge_one(bucket, now)
+    assert now == pytest.approx(10)
 
 
-def test_long_silence_saves_up_no_more_than_the_burst() -> None:
-    """A peer that was quiet for an hour has no hour of flood."""
-    pace = Pace(10, 1_000_000, burst_seconds=2)
-    pace.take(0, 0.0)
-    assert [pace.take(0, 3_600.0) > 0 for _ in range(22)][-2:] == [True, True]
+def test_message_cost_adds_the_message_rate_and_the_byte_rate() -> None:
+    assert LIMITS["votes"].get_cost_seconds(1 << 20) == pytest.approx(1 / 500 + 1)
+
+
+def test_request_succeeds_after_the_reported_delay() -> None:
+    limiter = RateLimiter(rate=10, burst=5, max_keys=1)
+    assert [limiter.acquire("a", 1, 0) for _ in range(6)] == [0] * 5 + [0.1]
+    assert limiter.acquire("a", 1, 0.1) == 0
+
+
+def test_rejected_request_is_not_charged() -> None:
+    limiter = RateLimiter(rate=1, burst=5, max_keys=1)
+    assert limiter.acquire("a", 6, 0) > 0
+    assert limiter.acquire("a", 5, 0) == 0
+
+
+def test_keys_have_separate_buckets_and_the_least_recently_used_is_evicted() -> None:
+    limiter = RateLimiter(rate=1, burst=1, max_keys=2)
+    assert [limiter.acquire(key, 1, 0) for key in "abacab"] == [0, 0, 1, 0, 1, 0]
+
+
+def test_zero_rate_is_rejected() -> None:
+    with pytest.raises(ConfigurationError):
+        RateLimiter(rate=0, burst=1, max_keys=1)
