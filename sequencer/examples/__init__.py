@@ -1,1 +1,1 @@
-"""Show in small programs what a shared sequencer is for; each runs against a devnet."""
+"""Small programs that demonstrate cross-rollup bundles on a devnet. Run them with `sequencer example NAME`."""

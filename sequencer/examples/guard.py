@@ -1,9 +1,8 @@
-"""Pay only while two rollups together hold enough.
+"""Make a payment conditional on a total balance across two rollups.
 
-Alice gives Bob gold on one rollup, on the condition that what she then has there and on another adds up to a minimum.
-Two legs export her balances, a leg on a third rollup demands something of their sum: a condition over several rollups
-is one leg that checks exported values, on any of them, run by the validators or by others. Then the same with one
-more than there is: nothing takes effect.
+Alice pays Bob only if she keeps a minimum amount of gold on two rollups combined. Two legs of her bundle export her
+balances, and a third leg, which can run on any rollup, checks their sum. The first payment leaves exactly the minimum
+and commits. The second would leave less, so it aborts.
 
 Run: `sequencer example guard`, or `python -m sequencer.examples.guard http://127.0.0.1:8600`.
 """
@@ -21,48 +20,48 @@ from sequencer.types.outcome import Status
 GOLD = 10
 
 
-async def run(stage: ExampleSession) -> dict[str, object]:
-    """Pay under a condition that holds, then under one that does not."""
-    pair = find_pair(stage)
-    total = await get_total(stage, pair) - GOLD
-    stage.log(f"Alice pays {GOLD} gold if at least {total:,} are left to her on {' and '.join(pair)} together.")
-    paid = await pay(stage, pair, total)
-    stage.report(paid)
-    left = await get_total(stage, pair)
-    stage.log(f"\nShe pays {GOLD} more if at least {total:,} are left then. They are not.")
-    refused = await pay(stage, pair, total)
-    stage.report(refused)
-    is_kept = paid.receipt.status is Status.COMMIT and left == total
-    is_kept &= refused.receipt.status is Status.ABORT and await get_total(stage, pair) == left
-    stage.log(f"\nAlice has {left:,} gold: the condition over two rollups was {'passed' if is_kept else 'BROKEN'}.")
-    return {"passed": is_kept, "paid": paid.outcome, "aborted": refused.outcome, "failures": refused.failures}
+async def run(session: ExampleSession) -> dict[str, object]:
+    """Send a payment that meets the minimum, then one that does not."""
+    pair = find_pair(session)
+    total = await get_total(session, pair) - GOLD
+    session.log(f"Alice pays {GOLD} gold, provided that she keeps {total:,} on {' and '.join(pair)} combined.")
+    paid = await pay(session, pair, total)
+    session.report(paid)
+    remaining = await get_total(session, pair)
+    session.log(f"\nShe tries to pay {GOLD} more, which would leave her with less than {total:,}.")
+    aborted = await pay(session, pair, total)
+    session.report(aborted)
+    passed = paid.receipt.status is Status.COMMIT and remaining == total
+    passed &= aborted.receipt.status is Status.ABORT and await get_total(session, pair) == remaining
+    session.log(f"\nAlice has {remaining:,} gold. Cross-rollup condition check: {'passed' if passed else 'FAILED'}.")
+    return {"passed": passed, "paid": paid.outcome, "aborted": aborted.outcome, "failures": aborted.failures}
 
 
-def find_pair(stage: ExampleSession) -> tuple[str, str]:
+def find_pair(session: ExampleSession) -> tuple[str, str]:
     """Return two rollups with balances."""
-    first = stage.find_rollup("read_balance")
-    return first, stage.find_rollup("read_balance", besides=(first,))
+    first = session.find_rollup("read_balance")
+    return first, session.find_rollup("read_balance", exclude=(first,))
 
 
-async def get_total(stage: ExampleSession, pair: tuple[str, str]) -> int:
+async def get_total(session: ExampleSession, pair: tuple[str, str]) -> int:
     """Return Alice's gold on both rollups."""
-    return sum([await stage.get_balance(rollup, "gold", stage.alice) for rollup in pair])
+    return sum([await session.get_balance(rollup, "gold", session.alice) for rollup in pair])
 
 
-async def pay(stage: ExampleSession, pair: tuple[str, str], minimum: int) -> BundleResult:
-    """Send the bundle: pay, read both balances after it, demand the minimum of their sum."""
-    alice = stage.alice
+async def pay(session: ExampleSession, pair: tuple[str, str], minimum: int) -> BundleResult:
+    """Send a bundle that pays Bob, reads both of Alice's balances and requires their sum to reach `minimum`."""
+    alice = session.alice
     read = operation("read_balance", "gold", alice.address)
-    demand = operation("require_at_least", minimum, OutputReference(0, "balance"), OutputReference(1, "balance"))
-    builder = stage.make_builder()
-    builder.add_leg(pair[0], alice, [operation("transfer", "gold", stage.bob.address, GOLD), read])
+    require = operation("require_at_least", minimum, OutputReference(0, "balance"), OutputReference(1, "balance"))
+    builder = session.make_builder()
+    builder.add_leg(pair[0], alice, [operation("transfer", "gold", session.bob.address, GOLD), read])
     builder.add_leg(pair[1], alice, [read])
-    builder.add_leg(stage.client.genesis.rollups[-1].name, alice, [demand])
-    return await stage.send(builder)
+    builder.add_leg(session.client.genesis.rollups[-1].name, alice, [require])
+    return await session.send(builder)
 
 
 def main(url: str, is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
-    """Run the example; return 1 if the network did not keep its promise."""
+    """Run the example and return its exit status."""
     return run_example(run, url, is_json, executors)
 
 

@@ -1,7 +1,7 @@
-"""Send gold from one rollup to another, where it arrives later, once, and without anybody's doing.
+"""Send gold between rollups with an asynchronous message that is delivered exactly once.
 
-Alice sends Bob gold from alpha to beta. It leaves alpha with her transaction; validators prove it by alpha's outbox and
-deliver it on beta at a later position. No lock, no relayer to pay, and nothing is lost in between.
+Alice's transaction debits her on the source rollup and puts a message in its outbox. In a later block, a validator
+includes the message with a proof, and the destination rollup credits Bob. No separate relayer is needed.
 
 Run: `sequencer example message`, or `python -m sequencer.examples.message http://127.0.0.1:8600`.
 """
@@ -20,52 +20,54 @@ from sequencer.types.primitives import Height
 
 GOLD = 40
 HEIGHTS_AFTER = 8
-"""Heights that pass before the last look: a second delivery would show."""
+"""The number of blocks to watch for a duplicate delivery."""
 
 
-async def run(stage: ExampleSession) -> dict[str, object]:
-    """Send, wait for the arrival, and look again later."""
-    source = stage.find_rollup("send")
-    destination = stage.find_rollup("send", besides=(source,))
-    origin, target = (stage.client.genesis.get_rollup_by_name(name).id for name in (source, destination))
-    bob_before = await stage.get_balance(destination, "gold", stage.bob)
-    stage.log(f"Alice sends {GOLD} gold from {source} to Bob on {destination}.")
-    send = operation("send", target, "gold", stage.bob.address, GOLD)
-    sent = await stage.send(stage.make_builder().add_leg(source, stage.alice, [send]))
-    stage.report(sent)
-    place = (sent.receipt.bundle_id, 0, 0)
-    message_id = CrossRollupMessage(origin, target, "gold", stage.alice.address, stage.bob.address, GOLD, *place).id
-    arrived = await wait_for_arrival(stage, destination, bob_before + GOLD)
-    stage.log(f"  message {message_id.hex()[:16]}… arrived by height {arrived}, sent at {sent.receipt.height}")
-    await wait_for_height(stage, arrived + HEIGHTS_AFTER)
-    is_once = await stage.get_balance(destination, "gold", stage.bob) == bob_before + GOLD
-    is_gone = await stage.get_value(source, make_outbox_key(message_id)) is None
-    is_kept = sent.receipt.status is Status.COMMIT and is_once and is_gone
-    stage.log(f"\n{HEIGHTS_AFTER} heights later Bob has it once: {'passed' if is_kept else 'BROKEN'}.")
-    return {"passed": is_kept, "message": "0x" + message_id.hex(), "sent": sent.receipt.height, "arrived": arrived}
+async def run(session: ExampleSession) -> dict[str, object]:
+    """Send the message, wait for its delivery, and check that it is not delivered again."""
+    source = session.find_rollup("send")
+    destination = session.find_rollup("send", exclude=(source,))
+    origin, target = (session.client.genesis.get_rollup_by_name(name).id for name in (source, destination))
+    bob_before = await session.get_balance(destination, "gold", session.bob)
+    session.log(f"Alice sends {GOLD} gold from {source} to Bob on {destination}.")
+    send = operation("send", target, "gold", session.bob.address, GOLD)
+    sent = await session.send(session.make_builder().add_leg(source, session.alice, [send]))
+    session.report(sent)
+    position = (sent.receipt.bundle_id, 0, 0)  # The bundle id, leg index and operation index.
+    message_id = CrossRollupMessage(
+        origin, target, "gold", session.alice.address, session.bob.address, GOLD, *position
+    ).id
+    arrived = await wait_for_arrival(session, destination, bob_before + GOLD)
+    session.log(f"  message {message_id.hex()[:16]}… arrived by height {arrived}, sent at {sent.receipt.height}")
+    await wait_for_height(session, arrived + HEIGHTS_AFTER)
+    is_credited_once = await session.get_balance(destination, "gold", session.bob) == bob_before + GOLD
+    has_left_outbox = await session.get_value(source, make_outbox_key(message_id)) is None
+    passed = sent.receipt.status is Status.COMMIT and is_credited_once and has_left_outbox
+    session.log(f"\nExactly-once check after {HEIGHTS_AFTER} more blocks: {'passed' if passed else 'FAILED'}.")
+    return {"passed": passed, "message": "0x" + message_id.hex(), "sent": sent.receipt.height, "arrived": arrived}
 
 
-async def wait_for_arrival(stage: ExampleSession, rollup: str, balance: int) -> Height:
-    """Return a height by which Bob has as much gold."""
+async def wait_for_arrival(session: ExampleSession, rollup: str, balance: int) -> Height:
+    """Wait until Bob's gold reaches `balance`, and return the current height."""
 
     async def has_arrived() -> bool:
-        return await stage.get_balance(rollup, "gold", stage.bob) >= balance
+        return await session.get_balance(rollup, "gold", session.bob) >= balance
 
-    await stage.wait_until(has_arrived)
-    return (await stage.client.get_status()).height
+    await session.wait_until(has_arrived)
+    return (await session.client.get_status()).height
 
 
-async def wait_for_height(stage: ExampleSession, height: Height) -> None:
-    """Return when the node has executed `height`."""
+async def wait_for_height(session: ExampleSession, height: Height) -> None:
+    """Wait until the node has executed `height`."""
 
     async def is_executed() -> bool:
-        return (await stage.client.get_status()).height >= height
+        return (await session.client.get_status()).height >= height
 
-    await stage.wait_until(is_executed)
+    await session.wait_until(is_executed)
 
 
 def main(url: str, is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
-    """Run the example; return 1 if the network did not keep its promise."""
+    """Run the example and return its exit status."""
     return run_example(run, url, is_json, executors)
 
 

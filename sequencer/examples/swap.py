@@ -1,8 +1,8 @@
-"""Exchange gold on one rollup for silver on another, all or nothing.
+"""Atomically exchange gold on one rollup for silver on another.
 
-Alice gives Bob 100 gold on alpha; Bob gives Alice 250 silver on beta. Both sign one bundle with two
-legs, so neither has to go first. Then the same bundle is sent with a condition that does
-not hold: no leg takes effect, and the receipt proves it with the reason.
+Alice gives Bob 100 gold on alpha, and Bob gives Alice 250 silver on beta. Both sign one bundle with a leg for each
+transfer, so neither has to go first. The bundle is then sent again with a false condition. Neither leg takes effect,
+and the receipt proves why.
 
 Run: `sequencer example swap`, or `python -m sequencer.examples.swap http://127.0.0.1:8600`.
 """
@@ -23,22 +23,22 @@ from sequencer.types.outcome import Status
 
 GOLD, SILVER = 100, 250
 IMPOSSIBLE_MINIMUM = 10**15
-"""More silver than Bob has: the condition that does not hold."""
+"""More silver than Bob has."""
 
 
 @dataclass(frozen=True, slots=True)
 class Holdings:
-    """What the exchange is about."""
+    """The state that the exchange changes."""
 
     alice_gold: int
     alice_silver: int
     bob_gold: int
     bob_silver: int
     alice_nonce: int
-    """Her nonce where she gives gold, which a condition names and a COMMIT advances."""
+    """Alice's nonce on the gold rollup. The `NonceIs` condition increments it when the bundle commits."""
 
     def after_swap(self) -> Holdings:
-        """Return what must be there when the exchange took effect."""
+        """Return the expected state after a successful exchange."""
         return Holdings(
             self.alice_gold - GOLD,
             self.alice_silver + SILVER,
@@ -50,16 +50,14 @@ class Holdings:
 
 @dataclass(frozen=True, slots=True)
 class Exchange:
-    """Alice, Bob, and two rollups with balances."""
+    """An exchange between Alice and Bob on two named rollups."""
 
     session: ExampleSession
     gold_rollup: str
-    """Where gold changes hands; alpha on a devnet that was not told otherwise."""
     silver_rollup: str
-    """Where silver does; beta."""
 
     async def make_bundle(self, silver_minimum: int) -> BundleBuilder:
-        """Return the two legs; the second demands that Bob has at least `silver_minimum`."""
+        """Return a builder with both legs. The second requires Bob to have at least `silver_minimum`."""
         alice, bob = self.session.alice, self.session.bob
         nonce = (await self.get_holdings()).alice_nonce
         builder = self.session.make_builder()
@@ -75,24 +73,23 @@ class Exchange:
         return builder
 
     async def get_holdings(self) -> Holdings:
-        """Return what both have on both rollups."""
-        stage = self.session
+        session = self.session
         return Holdings(
-            await stage.get_balance(self.gold_rollup, "gold", stage.alice),
-            await stage.get_balance(self.silver_rollup, "silver", stage.alice),
-            await stage.get_balance(self.gold_rollup, "gold", stage.bob),
-            await stage.get_balance(self.silver_rollup, "silver", stage.bob),
-            await stage.get_amount(self.gold_rollup, make_nonce_key(stage.alice.address)),
+            await session.get_balance(self.gold_rollup, "gold", session.alice),
+            await session.get_balance(self.silver_rollup, "silver", session.alice),
+            await session.get_balance(self.gold_rollup, "gold", session.bob),
+            await session.get_balance(self.silver_rollup, "silver", session.bob),
+            await session.get_amount(self.gold_rollup, make_nonce_key(session.alice.address)),
         )
 
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
-    """One bundle from before to after, with its verified receipt."""
+    """The verified receipt of one bundle, and the state before and after it."""
 
     receipt: VerifiedReceipt
     failures: tuple[str, ...]
-    """What each rollup that refused expected and found, as the node says it."""
+    """The node's unverified description of each failed condition or operation."""
     before: Holdings
     after: Holdings
     fee: int
@@ -100,11 +97,11 @@ class Attempt:
 
 
 async def attempt(exchange: Exchange, silver_minimum: int) -> Attempt:
-    """Send one bundle, wait for its verified receipt, and look at everything before and after."""
-    stage = exchange.session
-    before, account_before = await exchange.get_holdings(), await stage.client.get_account(stage.alice.address)
-    sent = await stage.send(await exchange.make_bundle(silver_minimum), [stage.bob])
-    after, account_after = await exchange.get_holdings(), await stage.client.get_account(stage.alice.address)
+    """Send one bundle, wait until it is final, and record its effects."""
+    session = exchange.session
+    before, account_before = await exchange.get_holdings(), await session.client.get_account(session.alice.address)
+    sent = await session.send(await exchange.make_bundle(silver_minimum), [session.bob])
+    after, account_after = await exchange.get_holdings(), await session.client.get_account(session.alice.address)
     return Attempt(
         sent.receipt,
         sent.failures,
@@ -115,45 +112,47 @@ async def attempt(exchange: Exchange, silver_minimum: int) -> Attempt:
     )
 
 
-def is_swapped(made: Attempt) -> bool:
-    """Tell whether all of the bundle took effect."""
-    return made.receipt.status is Status.COMMIT and made.after == made.before.after_swap()
+def is_swapped(result: Attempt) -> bool:
+    """Return whether the bundle committed and both legs took effect."""
+    return result.receipt.status is Status.COMMIT and result.after == result.before.after_swap()
 
 
-def is_untouched(made: Attempt) -> bool:
-    """Tell whether nothing of the bundle took effect but the payer's fee and sequence."""
-    return made.receipt.status is Status.ABORT and made.after == made.before and made.sequences_used == 1
+def is_untouched(result: Attempt) -> bool:
+    """Return whether the bundle aborted, changed no holdings and used one sequence number."""
+    return result.receipt.status is Status.ABORT and result.after == result.before and result.sequences_used == 1
 
 
 def main(url: str, is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
-    """Run the example; return 1 if the network did not keep its promise."""
+    """Run the example and return its exit status."""
     return run_example(run, url, is_json, executors)
 
 
-async def run(stage: ExampleSession) -> dict[str, object]:
-    """Exchange, then fail to exchange; both must go as they must."""
-    golden = stage.find_rollup("transfer")
-    silvery = stage.find_rollup("transfer", besides=(golden,))
-    exchange = Exchange(stage, golden, silvery)
-    stage.log(f"Alice gives {GOLD} gold on {golden}, Bob gives {SILVER} silver on {silvery}: one bundle, both sign.\n")
+async def run(session: ExampleSession) -> dict[str, object]:
+    """Send an exchange that commits and one that aborts, and check the state after each."""
+    gold_rollup = session.find_rollup("transfer")
+    silver_rollup = session.find_rollup("transfer", exclude=(gold_rollup,))
+    exchange = Exchange(session, gold_rollup, silver_rollup)
+    session.log(
+        f"In one bundle, Alice pays {GOLD} gold on {gold_rollup} and Bob pays {SILVER} silver on {silver_rollup}.\n"
+    )
     swapped = await attempt(exchange, SILVER)
-    stage.log(describe(swapped))
-    stage.log(f"\nThe same bundle, on the condition that Bob has {IMPOSSIBLE_MINIMUM:,} silver. He has not.\n")
-    refused = await attempt(exchange, IMPOSSIBLE_MINIMUM)
-    stage.log(describe(refused))
-    is_kept = is_swapped(swapped) and is_untouched(refused)
-    stage.log(f"\nBalances and nonces did not move; the fee ({refused.fee}) and one sequence are spent.")
-    stage.log(f"All or nothing: {'passed' if is_kept else 'BROKEN'}.")
-    return {"passed": is_kept, "swapped": to_json(swapped), "aborted": to_json(refused)}
+    session.log(describe(swapped))
+    session.log(f"\nThey try again, but now the bundle requires Bob to have {IMPOSSIBLE_MINIMUM:,} silver.\n")
+    aborted = await attempt(exchange, IMPOSSIBLE_MINIMUM)
+    session.log(describe(aborted))
+    passed = is_swapped(swapped) and is_untouched(aborted)
+    session.log(f"\nThe aborted bundle cost Alice a fee of {aborted.fee} and one sequence number.")
+    session.log(f"Atomicity check: {'passed' if passed else 'FAILED'}.")
+    return {"passed": passed, "swapped": to_json(swapped), "aborted": to_json(aborted)}
 
 
-def describe(made: Attempt) -> str:
-    """Return balances before and after, and what the receipt proves."""
+def describe(result: Attempt) -> str:
+    """Format the state before and after an attempt as a table, followed by its receipt."""
     rows: list[tuple[str, ...]] = [("", "alice gold", "alice silver", "bob gold", "bob silver", "alice's nonce")]
     rows += [
-        (name, *map(str, astuple(holdings))) for name, holdings in (("before", made.before), ("after", made.after))
+        (name, *map(str, astuple(holdings))) for name, holdings in (("before", result.before), ("after", result.after))
     ]
-    receipt = made.receipt
+    receipt = result.receipt
     outcome = f"{receipt.status.name} {receipt.reason}".rstrip()
     return "\n".join(
         [
@@ -163,22 +162,22 @@ def describe(made: Attempt) -> str:
             ),
             f"  receipt of {receipt.bundle_id.hex()[:16]}…: {outcome} at height {receipt.height}, verified against",
             f"  {len(receipt.signers)} validators' signatures on the commitment of height {receipt.certified_height}",
-            *(f"  {failure}" for failure in made.failures),
+            *(f"  {failure}" for failure in result.failures),
         ]
     )
 
 
-def to_json(made: Attempt) -> dict[str, object]:
-    """Return an attempt for programs."""
+def to_json(result: Attempt) -> dict[str, object]:
+    """Return the `--json` form of an attempt."""
     return {
-        "id": "0x" + made.receipt.bundle_id.hex(),
-        "outcome": made.receipt.status.name,
-        "reason": made.receipt.reason,
-        "height": made.receipt.height,
-        "before": asdict(made.before),
-        "after": asdict(made.after),
-        "fee": made.fee,
-        "sequences_used": made.sequences_used,
+        "id": "0x" + result.receipt.bundle_id.hex(),
+        "outcome": result.receipt.status.name,
+        "reason": result.receipt.reason,
+        "height": result.receipt.height,
+        "before": asdict(result.before),
+        "after": asdict(result.after),
+        "fee": result.fee,
+        "sequences_used": result.sequences_used,
     }
 
 

@@ -1,4 +1,9 @@
-"""Read the course of one bundle from the store, and add what only this node remembers of it."""
+"""Collects the lifecycle of a bundle for `seq_getBundleReceipt`.
+
+The RPC backend calls `read_bundle_trace` in a worker thread to load the bundle, its decision and the verdict
+certificates that the executors of external rollups signed for it. `add_in_memory_details` then adds the replica's
+diagnostics.
+"""
 
 from __future__ import annotations
 
@@ -20,18 +25,18 @@ from sequencer.types.leaves import decode_envelope_leaf
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height
 
 MAX_SEARCH_HEIGHTS = 64
-"""Heights from the one that ordered a bundle in which certificates about it are looked for."""
+"""The number of blocks after a bundle's own that are searched for its verdict certificates."""
 
 
 def read_bundle_trace(reader: BlockReader, genesis: Genesis, bundle_id: Digest) -> BundleTrace | None:
-    """Return what the store tells of an ordered bundle; None if it was not ordered, or that is pruned."""
+    """Return the stored trace of a bundle, or None if it has not been ordered or has been pruned."""
     row = reader.get_transaction(bundle_id)
     if row is None:
         return None
     bundle = _read_bundle(reader, genesis, row)
     decided = None if row.decided_height is None else reader.get_executed(row.decided_height)
     touched = () if bundle is None else bundle.rollups
-    rows = () if decided is None else tuple(one for one in decided.exec_entries if one.namespace in touched)
+    roots = () if decided is None else tuple(entry for entry in decided.exec_entries if entry.namespace in touched)
     return BundleTrace(
         bundle_id,
         bundle,
@@ -39,22 +44,22 @@ def read_bundle_trace(reader: BlockReader, genesis: Genesis, bundle_id: Digest) 
         row.result,
         row.decided_height,
         decision=None if decided is None else _find_decision(decided, bundle_id),
-        roots=rows,
+        roots=roots,
         certificates=() if bundle is None else _find_certificates(reader, genesis, bundle, row),
     )
 
 
-def add_in_memory_details(story: BundleTrace, replica: Replica) -> BundleTrace:
-    """Return the story with what only this node's memory knows: call it between two events."""
-    held = replica.get_held(story.bundle_id) if story.result is None else None
-    pending = replica.engine.get_pending(story.bundle_id)
+def add_in_memory_details(trace: BundleTrace, replica: Replica) -> BundleTrace:
+    """Add the mempool status and the engine's diagnostics. This reads the replica, so call it on the trio thread."""
+    held = replica.get_held(trace.bundle_id) if trace.result is None else None
+    pending = replica.engine.get_pending(trace.bundle_id)
     return dataclasses.replace(
-        story,
-        bundle=story.bundle if held is None else held.bundle,
-        dropped=replica.get_dropped(story.bundle_id) if held is None else None,
+        trace,
+        bundle=trace.bundle if held is None else held.bundle,
+        dropped=replica.get_dropped(trace.bundle_id) if held is None else None,
         deadline=None if pending is None else pending.deadline,
-        waits=replica.engine.get_waits(story.bundle_id),
-        failures=replica.engine.get_failures(story.bundle_id),
+        waits=replica.engine.get_waits(trace.bundle_id),
+        failures=replica.engine.get_failures(trace.bundle_id),
     )
 
 
@@ -71,7 +76,7 @@ def _read_bundle(reader: BlockReader, genesis: Genesis, row: TransactionRow) -> 
 def _find_certificates(
     reader: BlockReader, genesis: Genesis, bundle: Bundle, row: TransactionRow
 ) -> tuple[OrderedCertificate, ...]:
-    """Return the certificates about a decided bundle, from where it was ordered to where it was decided."""
+    """Return the verdict certificates of a decided bundle, in log order."""
     kinds = {genesis.get_rollup(rollup).kind for rollup in bundle.rollups}
     if RollupKind.EXTERNAL not in kinds or row.decided_height is None:
         return ()
@@ -90,18 +95,18 @@ def _read_certificates(
         return
     for index in indices:
         checked = _read_item(block, index, genesis)
-        if isinstance(checked, ExecutorCertificate) and _is_about(checked, bundle_id):
+        if isinstance(checked, ExecutorCertificate) and _is_verdict_on(checked, bundle_id):
             result = executed.results[index]
             yield OrderedCertificate(height, index, result.item_id, checked, result)
 
 
-def _is_about(certificate: ExecutorCertificate, bundle_id: Digest) -> bool:
-    statement = certificate.attestation
-    return isinstance(statement, VerdictAttestation) and statement.bundle_id == bundle_id
+def _is_verdict_on(certificate: ExecutorCertificate, bundle_id: Digest) -> bool:
+    attestation = certificate.attestation
+    return isinstance(attestation, VerdictAttestation) and attestation.bundle_id == bundle_id
 
 
 def _list_certificate_indices(executed: ExecutedBlock) -> list[int]:
-    """Return the indices of the verdict certificates of a block, by its envelopes. # A2"""
+    """Find a block's verdict certificates through the leaves of namespace 0, which give each item's kind (A2)."""
     envelopes = next((entry.leaves for entry in executed.namespaces if entry.namespace == SYSTEM_NAMESPACE), ())
     return [index for index, leaf in enumerate(envelopes) if _get_kind(leaf) == ItemKind.VERDICTS]
 
@@ -114,13 +119,13 @@ def _get_kind(leaf: bytes) -> int:
 
 
 def _read_item(block: FinalizedBlock, index: int, genesis: Genesis) -> CheckedItem | None:
-    """Return the item at an index of the block; its signatures were checked when it was ordered."""
+    """Decode the item at `index`. Its signatures are not verified again."""
     for batch in block.batches:
         if index < batch.header.item_count:
-            return check_item(decode_payload(batch.payload)[index], genesis.item_rules, _accept)
+            return check_item(decode_payload(batch.payload)[index], genesis.item_rules, _accept_any_signature)
         index -= batch.header.item_count
     return None
 
 
-def _accept(public_key: bytes, message: bytes, signature: bytes) -> bool:
+def _accept_any_signature(public_key: bytes, message: bytes, signature: bytes) -> bool:
     return True

@@ -1,9 +1,8 @@
-"""Answer the RPC server from the replica's executed state and the store.
+"""The node's implementation of `RpcBackend`, the interface through which the RPC server reads and submits data.
 
-Promises: only `submit_items` changes anything; reads of the disk run in worker threads, two
-at a time; what the executor is asked, it is asked between two events, never half-way.
-
-Say how every rollup of the network stands, as this node knows it.
+Blocks, receipts and certificates are read from the store in worker threads. State is read from the replica's execution
+engine on the trio thread, so a query never sees a half-handled event. The engine can be ahead of the disk, so most
+queries are capped at the publisher's height, which is the highest height that is durable.
 """
 
 from __future__ import annotations
@@ -63,16 +62,16 @@ if TYPE_CHECKING:
 READ_THREADS = 2
 """Worker threads that read the store for clients."""
 STORE_TIMEOUT_SECONDS = 2.0
-"""Longest wait for a block that is executed and not stored yet: a disk that syncs more slowly holds up everything."""
+"""How long a lookup waits for an executed block to reach the store."""
 DRY_RUN_TIMEOUT_SECONDS = 1.0
-"""Longest wait of a bundle that is to be checked for the end of a block."""
+"""How long a dry run waits for the engine to finish its current block."""
 HALT_REASON = "too many commitments lack a certificate: leaders propose empty blocks until one forms"
 
 _T = TypeVar("_T")
 
 
 class NodeBackend:
-    """One node's answers. Keeps the promises of `rpc.queries.Queries`."""
+    """Serves RPC queries for one node. `sequencer.rpc.backend.RpcBackend` documents the public methods."""
 
     def __init__(
         self,
@@ -80,7 +79,7 @@ class NodeBackend:
         genesis: Genesis,
         replica: Replica,
         driver: Driver,
-        reports: Publisher,
+        publisher: Publisher,
         reader: BlockReader,
         *,
         durability: str,
@@ -91,46 +90,42 @@ class NodeBackend:
         self._genesis = genesis
         self._replica = replica
         self._driver = driver
-        self._reports = reports
+        self._publisher = publisher
         self._reader = reader
         self._durability = durability
         self._executes = executes
         self._accounts = None if accounts is None else tuple(accounts)
         self._limiter = trio.CapacityLimiter(READ_THREADS)
 
-    async def _read(self, work: Callable[..., _T], *arguments: object) -> _T:
-        return await trio.to_thread.run_sync(partial(work, *arguments), limiter=self._limiter)
+    async def _read(self, read: Callable[..., _T], *arguments: object) -> _T:
+        return await trio.to_thread.run_sync(partial(read, *arguments), limiter=self._limiter)
 
     @property
     def genesis(self) -> Genesis:
-        """The network."""
         return self._genesis
 
     async def submit_items(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
-        """Hand in items; returns when each is accepted, held or rejected."""
         try:
             return await self._driver.submit(items)
         except TooManyRequests:
-            raise UnavailableError("too many submissions wait already") from None
+            raise UnavailableError("too many submissions are queued; retry later") from None
 
     async def simulate_bundle(self, item: bytes, is_signed: bool) -> tuple[Height, DryRunResult]:
-        """Foretell on the newest executed state."""
-        await self._wait_until_checkable()
-        executor, verifier = self._replica.engine, verify_ed25519 if is_signed else None
-        return executor.height, dry_run_item(executor, item, self._genesis.item_rules, verifier)
+        await self._wait_for_dry_run()
+        engine, verifier = self._replica.engine, verify_ed25519 if is_signed else None
+        return engine.height, dry_run_item(engine, item, self._genesis.item_rules, verifier)
 
-    async def _wait_until_checkable(self) -> None:
-        """Return when a bundle can be checked at once; raises `UnavailableError` if that does not come soon."""
+    async def _wait_for_dry_run(self) -> None:
+        """Wait until a dry run is cheap. In mid-block, it would have to rebuild the whole backlog of pending items."""
         await trio.lowlevel.checkpoint()
         if not await self._wait_until(lambda: self._replica.engine.can_dry_run, DRY_RUN_TIMEOUT_SECONDS):
-            raise UnavailableError("a block is being executed, and much waits already: ask again")
+            raise UnavailableError("the node is executing a block with a large backlog; retry later")
 
     async def get_status(self) -> StatusResponse:
-        """Return how the node stands."""
         await trio.lowlevel.checkpoint()
         statistics = self._replica.get_statistics()
         oldest, newest = self._reader.get_executed_heights()
-        height = self._reports.height
+        height = self._publisher.height
         names = [validator.name for validator in self._genesis.validators]
         return StatusResponse(
             name=self._name,
@@ -141,7 +136,7 @@ class NodeBackend:
             alarm=statistics.alarm,
             view=statistics.view,
             height=height,
-            commitment=self._reports.commitment if height else None,
+            commitment=self._publisher.commitment if height else None,
             oldest_height=oldest if newest else height + 1,
             certified_height=min(statistics.certified_height, height),
             halt_reason=HALT_REASON if statistics.is_halted else None,
@@ -157,125 +152,111 @@ class NodeBackend:
         )
 
     async def get_transaction(self, item_id: Digest) -> TransactionRecord | None:
-        """Return what is known of an id."""
         row = await self._look_up(item_id, self._reader.get_transaction, item_id)
         if row is not None:
             return TransactionRecord(item_id, row.height, row.result)
         return TransactionRecord(item_id, None, None) if self._replica.is_pending(item_id) else None
 
     async def _look_up(self, item_id: Digest, read: Callable[..., _T | None], *arguments: object) -> _T | None:
-        """Read from the store what it has of an item; what was executed meanwhile is held no more, and there soon."""
-        seen_height = self._reports.height
+        """Read an item from the store, retrying once if it may be in a block that is executed but not yet stored.
+
+        Such an item has already left the mempool, so without the retry it would be reported as unknown.
+        """
+        seen_height = self._publisher.height
         found = await self._read(read, *arguments)
         if found is None and not self._replica.is_pending(item_id) and self._replica.engine.height > seen_height:
             height = self._replica.engine.height
-            await self._wait_until(lambda: self._reports.height >= height, STORE_TIMEOUT_SECONDS)
+            await self._wait_until(lambda: self._publisher.height >= height, STORE_TIMEOUT_SECONDS)
             found = await self._read(read, *arguments)
         return found
 
-    async def _wait_until(self, is_so: Callable[[], bool], max_seconds: float) -> bool:
-        """Return when it is so, looking at each block that is stored, or after a while; tell whether it is."""
-        news = self._reports.update_count
+    async def _wait_until(self, condition: Callable[[], bool], max_seconds: float) -> bool:
+        """Recheck a condition after each stored block, and return whether it held within `max_seconds`."""
+        update_count = self._publisher.update_count
         with trio.move_on_after(max_seconds):
-            while not is_so():
-                news = await self._reports.wait_for_update(news)
-        return is_so()
+            while not condition():
+                update_count = await self._publisher.wait_for_update(update_count)
+        return condition()
 
     async def get_bundle_trace(self, bundle_id: Digest) -> BundleTrace:
-        """Return the course of a bundle: from the log as it is stored, else from the mempool."""
-        story = await self._look_up(bundle_id, read_bundle_trace, self._reader, self._genesis, bundle_id)
-        return add_in_memory_details(story or BundleTrace(bundle_id), self._replica)
+        trace = await self._look_up(bundle_id, read_bundle_trace, self._reader, self._genesis, bundle_id)
+        return add_in_memory_details(trace or BundleTrace(bundle_id), self._replica)
 
     def get_failures(self, bundle_id: Digest) -> tuple[LegFailure, ...]:
-        """Return what rollups expected and found when the bundle aborted."""
         return self._replica.engine.get_failures(bundle_id)
 
     async def get_receipt(self, bundle_id: Digest) -> bytes | None:
-        """Return the receipt once a certificate covers the height that decided."""
         return await self._read(build_stored_receipt, self._reader, bundle_id)
 
     async def get_blocks(self, from_height: Height, until_height: Height) -> tuple[BlockRecord, ...]:
-        """Return consecutive executed blocks."""
-        until = min(until_height, from_height + MAX_BLOCKS_PER_QUERY, self._reports.height + 1)
+        until = min(until_height, from_height + MAX_BLOCKS_PER_QUERY, self._publisher.height + 1)
         return await self._read(_read_blocks, self._reader, from_height, until)
 
     async def get_items(self, height: Height) -> tuple[bytes, ...] | None:
-        """Return the items of a block."""
-        if height > self._reports.height:
+        if height > self._publisher.height:
             await trio.lowlevel.checkpoint()
             return None
         return await self._read(_read_items, self._reader, height)
 
     async def get_certificate(self, from_height: Height) -> CommitmentCertificate | None:
-        """Return the certificate of the lowest certified height at or above one."""
         return await self._read(self._reader.get_certificate_covering, from_height)
 
     async def get_state(self, rollup: RollupId, key: str, height: Height | None) -> StateReading:
-        """Return what a key held, by default at the highest height that is durable too."""
         await trio.lowlevel.checkpoint()
-        executor = self._get_executor_of(rollup)
-        # What is executed but not durable yet would be a height that `status` does not know.
-        at = min(self._reports.height, executor.height) if height is None else height
-        return self._look_back(executor.read_state, at, rollup, key)
+        engine = self._get_engine_for(rollup)
+        # Default to the durable height, so that the result is never ahead of `seq_status`.
+        read_height = min(self._publisher.height, engine.height) if height is None else height
+        return self._read_history(engine.read_state, read_height, rollup, key)
 
     async def list_state(self, rollup: RollupId, height: Height | None, prefix: str) -> StateListing:
-        """Return every key below a prefix."""
         await trio.lowlevel.checkpoint()
-        executor = self._get_executor_of(rollup)
-        at = min(self._reports.height, executor.height) if height is None else height
-        return self._look_back(executor.list_entries, at, rollup, prefix)
+        engine = self._get_engine_for(rollup)
+        read_height = min(self._publisher.height, engine.height) if height is None else height
+        return self._read_history(engine.list_entries, read_height, rollup, prefix)
 
     async def get_account(self, address: Address) -> AccountResponse:
-        """Return a payer's deposit and sequences."""
         await trio.lowlevel.checkpoint()
-        executor = self._replica.engine
-        sequences = tuple(executor.get_sequence(address, channel) for channel in range(MAX_CHANNEL + 1))
-        return AccountResponse(address, executor.height, Amount(executor.get_fee_balance(address)), sequences)
+        engine = self._replica.engine
+        sequences = tuple(engine.get_sequence(address, channel) for channel in range(MAX_CHANNEL + 1))
+        return AccountResponse(address, engine.height, Amount(engine.get_fee_balance(address)), sequences)
 
     async def prove_state(self, height: Height, rollup: RollupId, key: str) -> bytes:
-        """Return the claim of a key's value at `height`."""
         await trio.lowlevel.checkpoint()
-        return self._look_back(self._get_executor_of(rollup).prove_state, height, rollup, key)
+        return self._read_history(self._get_engine_for(rollup).prove_state, height, rollup, key)
 
     async def prove_message(self, source: RollupId, message_id: Digest, max_height: Height) -> MessageDelivery | None:
-        """Return a message with its path to the outbox root of a height."""
         await trio.lowlevel.checkpoint()
-        return self._get_executor_of(source).prove_sent(source, message_id, max_height)
+        return self._get_engine_for(source).prove_sent(source, message_id, max_height)
 
     async def prove_sequence(self, height: Height, payer: Address, channel: int) -> bytes:
-        """Return the claim of a sequence at `height`."""
         await trio.lowlevel.checkpoint()
-        return self._look_back(self._replica.engine.prove_sequence, height, payer, channel)
+        return self._read_history(self._replica.engine.prove_sequence, height, payer, channel)
 
     async def prove_fee_balance(self, height: Height, payer: Address) -> bytes:
-        """Return the claim of a deposit at `height`."""
         await trio.lowlevel.checkpoint()
-        return self._look_back(self._replica.engine.prove_fee_balance, height, payer)
+        return self._read_history(self._replica.engine.prove_fee_balance, height, payer)
 
-    def _get_executor_of(self, rollup: RollupId) -> ExecutionEngine:
-        """Return the executor, if it has the rollup's state; raises `NotExecutedError`."""
-        executor = self._replica.engine
-        if rollup != SYSTEM_NAMESPACE and rollup not in executor.local_rollups:
+    def _get_engine_for(self, rollup: RollupId) -> ExecutionEngine:
+        """Return the engine, or raise `NotExecutedError` if it does not execute the rollup."""
+        engine = self._replica.engine
+        if rollup != SYSTEM_NAMESPACE and rollup not in engine.local_rollups:
             raise NotExecutedError(self._genesis.get_rollup(rollup))
-        return executor
+        return engine
 
-    def _look_back(self, read: Callable[..., _T], *arguments: object) -> _T:
+    def _read_history(self, read: Callable[..., _T], *arguments: object) -> _T:
         try:
             return read(*arguments)
         except LocalError as error:
             raise HeightNotRetainedError(str(error)) from None
 
     def get_evidence(self) -> tuple[Evidence, ...]:
-        """Return what the replica holds against validators."""
         return self._replica.get_evidence()
 
     def get_dev_accounts(self) -> tuple[DevAccount, ...] | None:
-        """Return the accounts of a devnet."""
         return self._accounts
 
     async def wait_for_update(self, seen: int) -> int:
-        """Return the number of news once it is above `seen`."""
-        return await self._reports.wait_for_update(seen)
+        return await self._publisher.wait_for_update(seen)
 
 
 def describe_rollups(genesis: Genesis, engine: ExecutionEngine, stored_height: Height) -> tuple[RollupStatus, ...]:
@@ -299,7 +280,7 @@ def describe_rollups(genesis: Genesis, engine: ExecutionEngine, stored_height: H
 
 
 def build_stored_receipt(reader: BlockReader, bundle_id: Digest) -> bytes | None:
-    """Build a receipt from what is stored; None until a certificate covers it, or when part of it is pruned."""
+    """Build the proof of a bundle's outcome, or return None if it is uncertified or a required block is pruned."""
     row = reader.get_transaction(bundle_id)
     if row is None or row.decided_height is None or row.result.status is Status.INADMISSIBLE:
         return None
@@ -307,13 +288,13 @@ def build_stored_receipt(reader: BlockReader, bundle_id: Digest) -> bytes | None
     if certificate is None or certificate.height - row.height >= MAX_CHAIN_LENGTH:
         return None
     blocks = [reader.get_executed(height) for height in range(row.height, certificate.height + 1)]
-    whole: list[ExecutedBlock] = [block for block in blocks if block is not None]
-    if len(whole) < len(blocks):
+    stored: list[ExecutedBlock] = [block for block in blocks if block is not None]
+    if len(stored) < len(blocks):
         return None
-    decided = whole[row.decided_height - row.height]
+    decided = stored[row.decided_height - row.height]
     if all(leaf.bundle_id != bundle_id for leaf in decided.outcomes):
-        return None  # a certificate, a root or a beat: it took effect, and decided nothing of its own
-    return build_receipt(whole[0], [block.commitment for block in whole[1:]], certificate, bundle_id, decided)
+        return None  # The item is an executor certificate, which has no outcome to prove.
+    return build_receipt(stored[0], [block.commitment for block in stored[1:]], certificate, bundle_id, decided)
 
 
 def _read_blocks(reader: BlockReader, from_height: Height, until_height: Height) -> tuple[BlockRecord, ...]:

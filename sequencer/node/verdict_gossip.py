@@ -1,9 +1,8 @@
-"""Carry votes of executors between gossip, which knows bytes, and the replica, which knows statements. # A14
+"""The gossip topic that carries executor votes between nodes (A14).
 
-Promises: an envelope is forwarded and handed on only if every entry of it is a vote in its one form, and one drawn at
-random is signed as it says; the others are the replica's to check, for it drops most of what comes twice before any
-signature. What one origin publishes is bounded by the network before it comes here. Votes that are said again arrive
-again: each envelope bears a time of its own, which never comes again, not even after a restart.
+An executor vote is one executor's signature on an attestation about its external rollup: a verdict on a bundle, the
+rollup's roots, or a heartbeat. Votes are batched into envelopes. Gossip drops repeated messages, so each envelope has a
+timestamp that makes a retransmission distinct, even after a restart. The network layer rate-limits each origin.
 """
 
 from __future__ import annotations
@@ -27,12 +26,12 @@ VoteTransform: TypeAlias = Callable[[Votes], Votes]
 
 
 def decode_votes(data: bytes) -> Votes:
-    """Read the votes of an envelope; raises `DecodeError`."""
+    """Decode the votes in an envelope, or raise `DecodeError`."""
     return tuple(decode(entry, ExecutorVote, "vote") for entry in decode_envelope(data))
 
 
 def is_verdict_message(data: bytes) -> bool:
-    """Tell whether a message of the topic is worth forwarding."""
+    """Return whether the data is a canonical envelope of votes. Signatures are not verified."""
     try:
         decode_votes(data)
     except DecodeError:
@@ -41,35 +40,36 @@ def is_verdict_message(data: bytes) -> bool:
 
 
 def make_verdict_validator(genesis: Genesis) -> Callable[[bytes], bool]:
-    """Return what tells whether a message is worth forwarding: votes, one of them drawn and found signed as it says.
+    """Return the gossip validator, which decides whether an envelope is delivered and forwarded.
 
-    An honest node sends its own votes alone, so a wrong signature proves the origin a liar; the other signatures are
-    verified by whoever needs them. The drawn one comes first: a made-up envelope costs hardly more than its signature.
+    It verifies one randomly chosen vote before decoding the rest, so a forged envelope costs about one signature check.
+    An honest node publishes only its own votes, so one bad signature shows that the origin is faulty. The replica
+    verifies the other votes after discarding duplicates.
     """
 
-    def is_worth_forwarding(data: bytes) -> bool:
+    def validate(data: bytes) -> bool:
         try:
-            drawn = decode_untyped(choice(decode_envelope(data)), "vote")
-            convert(drawn, ExecutorVote, "vote").verify(genesis, verify_ed25519)
+            sample = decode_untyped(choice(decode_envelope(data)), "vote")
+            convert(sample, ExecutorVote, "vote").verify(genesis, verify_ed25519)
         except PeerError:
             return False
         return is_verdict_message(data)
 
-    return is_worth_forwarding
+    return validate
 
 
 class VerdictGossip:
-    """The node's side of the topic of verdicts."""
+    """Publishes this node's executor votes and decodes those of other nodes."""
 
-    def __init__(self, network: Network, change_votes: VoteTransform | None = None) -> None:
-        """`change_votes` says what leaves instead of the replica's own votes; None: these."""
+    def __init__(self, network: Network, transform: VoteTransform | None = None) -> None:
+        """`transform` rewrites outgoing votes for fault injection."""
         self._gossip = GossipBatcher(network, "verdicts", VERDICT_LINGER_SECONDS, time.time_ns)
         self._network = network
-        self._change_votes = change_votes
+        self._transform = transform
 
     @property
     def counters(self) -> Counter[str]:
-        """Votes published, received, dropped and refused."""
+        """Counts of published, received, dropped and rejected votes."""
         return self._gossip.counters
 
     async def run(self) -> None:
@@ -77,12 +77,12 @@ class VerdictGossip:
         await self._gossip.run()
 
     def publish(self, votes: Sequence[ExecutorVote]) -> None:
-        """Take votes for the next envelopes; never blocks."""
-        leaving = tuple(votes) if self._change_votes is None else self._change_votes(tuple(votes))
-        self._gossip.publish([encode(vote) for vote in leaving])
+        """Queue votes for the next envelopes without blocking."""
+        outgoing = tuple(votes) if self._transform is None else self._transform(tuple(votes))
+        self._gossip.publish([encode(vote) for vote in outgoing])
 
     def unpack(self, peer_id: str, data: bytes) -> Votes:
-        """Return the votes of an envelope; none, and a bad mark for its origin, if it is not one."""
+        """Return the votes in an envelope. If it is malformed, report its origin and return no votes."""
         try:
             votes = decode_votes(data)
         except DecodeError:

@@ -1,4 +1,8 @@
-"""Route HTTP requests: POST / (JSON-RPC), GET /events, /health and /metrics; bound each."""
+"""The ASGI application, which routes `POST /` (JSON-RPC), `GET /events`, `GET /health` and `GET /metrics`.
+
+Every request passes the cross-site guard. Before a JSON-RPC body reaches the dispatcher, this module also enforces the
+per-address rate limit and the limits on body size and concurrency.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +19,6 @@ from starlette.routing import Route
 
 from p2p.rate_limit import RateLimiter
 from sequencer.api.errors import ErrorCode, RpcError
-from sequencer.api.results import StatusResponse
 from sequencer.rpc.backend import RpcBackend, UnavailableError
 from sequencer.rpc.connections import EVENTS_PATH
 from sequencer.rpc.dispatch import RpcDispatcher, encode_error
@@ -26,26 +29,23 @@ from sequencer.rpc.metrics import RpcMetrics
 
 RouteHandler = Callable[[Request], Awaitable[Response]]
 
-STALE_BLOCKS = 1
-"""`/health` says 503 below this height."""
-
 
 class RpcApplication:
     """The HTTP routes of one node."""
 
     def __init__(
         self,
-        queries: RpcBackend,
+        backend: RpcBackend,
         dispatcher: RpcDispatcher,
         guard: RequestGuard,
         limits: RpcLimits,
         metrics: RpcMetrics,
     ) -> None:
-        self._queries = queries
+        self._backend = backend
         self._dispatcher = dispatcher
         self._guard = guard
         self._limits = limits
-        self._rates = RateLimiter(limits.rate_per_second, limits.rate_burst, MAX_ADDRESSES)
+        self._rate_limiter = RateLimiter(limits.rate_per_second, limits.rate_burst, MAX_ADDRESSES)
         self._bodies = CapacityCounter(limits.body_budget_bytes)
         self._requests = CapacityCounter(limits.max_requests)
         self._streams = CapacityCounter(limits.max_streams)
@@ -53,71 +53,70 @@ class RpcApplication:
         metrics.streams.set_function(lambda: self._streams.used)
         self.asgi = Starlette(
             routes=[
-                Route("/", self._guarded(self._answer_rpc), methods=["POST"]),
-                Route(EVENTS_PATH, self._guarded(self._answer_events), methods=["GET"]),
-                Route("/health", self._guarded(self._answer_health), methods=["GET"]),
-                Route("/metrics", self._guarded(self._answer_metrics), methods=["GET"]),
+                Route("/", self._guarded(self._handle_rpc), methods=["POST"]),
+                Route(EVENTS_PATH, self._guarded(self._handle_events), methods=["GET"]),
+                Route("/health", self._guarded(self._handle_health), methods=["GET"]),
+                Route("/metrics", self._guarded(self._handle_metrics), methods=["GET"]),
             ],
-            exception_handlers={HTTPException: self._answer_http_error},
+            exception_handlers={HTTPException: self._handle_http_error},
         )
 
-    def _guarded(self, endpoint: RouteHandler) -> RouteHandler:
-        """Return the endpoint behind the guard, with its refusals as answers."""
+    def _guarded(self, handler: RouteHandler) -> RouteHandler:
+        """Wrap a route handler so that the guard runs first and an `HttpError` becomes a response."""
 
-        async def answer(request: Request) -> Response:
+        async def handle(request: Request) -> Response:
             try:
                 self._guard.check(request)
-                return await endpoint(request)
+                return await handler(request)
             except HttpError as error:
-                return self._refuse(error)
+                return self._reject(error)
             except ClientDisconnect:
                 return Response(status_code=400)
 
-        return answer
+        return handle
 
-    def _refuse(self, error: HttpError) -> Response:
+    def _reject(self, error: HttpError) -> Response:
         self._metrics.rejected.labels(error.http_status).inc()
-        # The body may not have been read: the connection cannot serve another request.
+        # The body may still be unread, so the connection cannot be reused.
         headers = {"connection": "close"}
         if error.http_status == 429 and error.data is not None:
             headers["retry-after"] = str(error.data["retry_after_seconds"])
         return Response(encode_error(error), error.http_status, headers, "application/json")
 
-    async def _answer_http_error(self, request: Request, error: Exception) -> Response:
+    async def _handle_http_error(self, request: Request, error: Exception) -> Response:
         status = error.status_code if isinstance(error, HTTPException) else 500
-        text = "POST / takes JSON-RPC; GET /events, /health and /metrics exist"
-        return self._refuse(HttpError(status, text))
+        text = "unknown route or method; use POST / for JSON-RPC, or GET /events, /health or /metrics"
+        return self._reject(HttpError(status, text))
 
-    async def _answer_rpc(self, request: Request) -> Response:
+    async def _handle_rpc(self, request: Request) -> Response:
         address = request.client.host if request.client else ""
         self._charge_http(address, 1)
         body = await self._read_body(request)
         self._charge_http(address, len(body) // 1024)
         if not self._requests.try_acquire():
-            raise HttpError(
-                503, "too many requests are being answered", ErrorCode.UNAVAILABLE, {"limit": "max_requests"}
-            )
+            raise HttpError(503, "too many concurrent requests", ErrorCode.UNAVAILABLE, {"limit": "max_requests"})
         try:
-            answer = await self._dispatcher.handle(body, lambda units: self._charge(address, units))
+            response = await self._dispatcher.handle(body, lambda units: self._charge(address, units))
         finally:
             self._requests.release()
-        return Response(status_code=204) if answer is None else Response(answer, media_type="application/json")
+        return Response(status_code=204) if response is None else Response(response, media_type="application/json")
 
     def _charge_http(self, address: str, units: int) -> None:
-        """Refuse a request of an address that has no unit left, before its body is read or parsed."""
-        wait = self._rates.acquire(address, units, trio.current_time())
+        """Charge for an HTTP request. Exceeding the rate limit rejects the whole request with status 429."""
+        wait = self._rate_limiter.acquire(address, units, trio.current_time())
         if wait > 0:
             data: dict[str, object] = {"limit": "rate", "retry_after_seconds": math.ceil(wait)}
             raise HttpError(429, "too many requests from this address", ErrorCode.LIMIT_EXCEEDED, data)
 
     def _charge(self, address: str, units: int) -> None:
-        wait = self._rates.acquire(address, units, trio.current_time())
+        """Charge for work within a call. Exceeding the rate limit fails only that call."""
+        wait = self._rate_limiter.acquire(address, units, trio.current_time())
         if wait > 0:
             data = {"limit": "rate", "retry_after_seconds": math.ceil(wait)}
-            raise RpcError(ErrorCode.LIMIT_EXCEEDED, f"rate limit: {units} units are not granted now", data)
+            raise RpcError(ErrorCode.LIMIT_EXCEEDED, f"rate limit exceeded; this call needs {units} more units", data)
 
     async def _read_body(self, request: Request) -> bytes:
-        """Return the body within its bounds of size, memory and time; raises `RefusedError`."""
+        """Read the body, or raise `HttpError` if it exceeds the size, memory or time limit."""
         chunks: list[bytes] = []
         size = reserved = 0
         try:
@@ -138,43 +137,39 @@ class RpcApplication:
         return b"".join(chunks)
 
     def _reserve(self, size: int, reserved: int) -> int:
-        """Take the share for a body that has grown to `size`; returns what is reserved now."""
+        """Grow this request's share of the memory budget from `reserved` to `size` bytes, and return the new share."""
         if not self._bodies.try_acquire(size - reserved):
             raise HttpError(503, "too many large bodies at once", ErrorCode.UNAVAILABLE, {"limit": "body_budget_bytes"})
         return size
 
-    async def _answer_events(self, request: Request) -> Response:
+    async def _handle_events(self, request: Request) -> Response:
         self._charge_http(request.client.host if request.client else "", 1)
-        if request.method == "HEAD":  # without a body nothing would slow the stream down, or show that its client left
-            raise HttpError(405, "the event stream has no end to be told of")
+        if request.method == "HEAD":  # A response without a body has no backpressure and cannot detect a disconnect.
+            raise HttpError(405, "the event stream does not support HEAD; use GET")
         start = read_start_height(request)
         if not self._streams.try_acquire():
             raise HttpError(503, "too many event streams", ErrorCode.UNAVAILABLE, {"limit": "max_streams"})
-        return EventStream(self._queries, start, self._streams.release)
+        return EventStream(self._backend, start, self._streams.release)
 
-    async def _answer_health(self, request: Request) -> Response:
-        """Answer 200 while the node follows the chain, 503 with the reason otherwise."""
+    async def _handle_health(self, request: Request) -> Response:
+        """Return 200 if the node has a block and reports no alarm or halt. Otherwise return 503 with the reason."""
         try:
             with trio.fail_after(1):
-                status = await self._queries.get_status()
+                status = await self._backend.get_status()
         except (UnavailableError, trio.TooSlowError):
-            return JSONResponse({"healthy": False, "reason": "the node does not answer"}, 503)
-        reason = _find_illness(status)
+            return JSONResponse({"healthy": False, "reason": "the node is not responding"}, 503)
+        reason = status.alarm or status.halt_reason or (None if status.height else "no block yet")
         return JSONResponse(
             {"healthy": reason is None, "reason": reason, "height": status.height}, 200 if reason is None else 503
         )
 
-    async def _answer_metrics(self, request: Request) -> Response:
+    async def _handle_metrics(self, request: Request) -> Response:
         return Response(generate_latest(self._metrics.registry), media_type=CONTENT_TYPE_PLAIN_0_0_4)
 
 
 async def _receive(request: Request) -> tuple[bytes, bool]:
-    """Return the next piece of the body, and whether it is the last."""
+    """Return the next chunk of the body and whether it is the last."""
     message = await request.receive()
     if message["type"] != "http.request":
         raise ClientDisconnect
     return bytes(message.get("body", b"")), not message.get("more_body", False)
-
-
-def _find_illness(status: StatusResponse) -> str | None:
-    return status.alarm or status.halt_reason or (None if status.height >= STALE_BLOCKS else "no block yet")

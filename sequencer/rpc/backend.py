@@ -1,9 +1,10 @@
-"""Name what the RPC server asks of a node.
+"""The interface between the RPC server and a node. `sequencer.node.rpc_backend` implements it.
 
-The server calls from its own tasks in the node's trio thread. Every method may be
-cancelled at any await (request deadline 10 s) and must then leave nothing behind.
-What is not there is None; a node that cannot answer now raises `UnavailableError`.
-Nothing here changes state but `submit_items`.
+Handlers call it from their own tasks on the node's trio thread. Any call can be cancelled at the request deadline and
+must then leak nothing. Only `submit_items` changes state.
+
+An item is an encoded entry of a block, usually a signed bundle. A certificate is a quorum of validator signatures on a
+block's commitment (its Merkle roots), and covers that height and all lower ones.
 """
 
 from __future__ import annotations
@@ -29,116 +30,110 @@ from sequencer.types.primitives import Address, Digest, Height, RollupId
 
 
 class UnavailableError(LocalError):
-    """The node cannot answer now (it stops, catches up, or has too much waiting); asking later may help."""
+    """The node is stopping, catching up or overloaded. A retry may succeed."""
 
 
 class HeightNotRetainedError(LocalError):
-    """State of the height asked for is no longer (or not yet) held; the message says which heights are."""
+    """The node does not have the state of the requested height."""
 
 
 class NotExecutedError(LocalError):
-    """The node does not execute a split rollup, or has no state of it that it may show: ask one of its executors."""
+    """The node does not execute the external rollup, or has stopped serving its state (A12)."""
 
     def __init__(self, rollup: Rollup) -> None:
         self.executors = tuple(executor.name for executor in rollup.executors)
-        who = ", ".join(self.executors)
-        super().__init__(f"this node has no state of the split rollup {rollup.name}: ask an executor of it ({who})")
+        names = ", ".join(self.executors)
+        super().__init__(f"this node has no state for external rollup {rollup.name!r}; query an executor ({names})")
         self.rollup = rollup.name
 
 
 @dataclass(frozen=True, slots=True)
 class TransactionRecord:
-    """What the node knows of a bundle id (or of the id of an item that is no bundle).
+    """The position and result of an item that the node knows.
 
-    If the id was ordered more than once, this is the occurrence that COMMITted or ABORTed;
-    without one, the first inadmissible one.
+    If the item was ordered more than once, this is the occurrence that was admitted or, failing that, the first one.
     """
 
     item_id: Digest
     height: Height | None
-    """Height at which it was ordered; None while this node only holds it (mempool or lane)."""
+    """The height of the item's block, or None if it has not been ordered yet."""
     result: ItemResult | None
-    """What it came to; None exactly while `height` is."""
+    """None if and only if `height` is None."""
 
 
 @dataclass(frozen=True, slots=True)
 class BlockRecord:
-    """An executed block, with the certificate of its own commitment if validators signed that height."""
+    """An executed block, and the certificate of that exact height if the node has one."""
 
     block: ExecutedBlock
     certificate: CommitmentCertificate | None
 
 
 class RpcBackend(Protocol):
-    """What a node answers. Digests, keys and addresses have 32 bytes; heights start at 1."""
+    """The queries that a node must support. Any of them may raise `UnavailableError`."""
 
     @property
     def genesis(self) -> Genesis:
-        """The network; never changes."""
+        """The genesis of the node's network."""
 
     async def submit_items(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
-        """Hand in 1..1,000 items (each ≤ 64 KB); one submission per item, in order.
+        """Submit 1..1,000 items and return one result for each, in order.
 
-        Returns when every item is accepted (durable and pushed), held or rejected. When the
-        caller cancels, items may still become final: the same bytes may be sent again.
-        Raises `UnavailableError` when too many requests wait already.
+        The call returns once every item is accepted (in a durable batch), held in the mempool or rejected. Cancelling
+        it does not withdraw the items.
         """
 
     async def simulate_bundle(self, item: bytes, is_signed: bool) -> tuple[Height, DryRunResult]:
-        """Return (newest executed height, what the item would come to as the only one of the next block).
+        """Dry-run an item as the only one of the next block. Return the latest executed height and the result.
 
-        Signatures are checked only if it `is_signed`. Raises `UnavailableError` while that would take long.
+        Signatures are verified only if `is_signed` is true.
         """
 
     async def get_status(self) -> StatusResponse: ...
 
     async def get_transaction(self, item_id: Digest) -> TransactionRecord | None:
-        """Return the record, or None if the id was never seen here or is pruned."""
+        """Return the item's record, or None if it is unknown or pruned."""
 
     async def get_bundle_trace(self, bundle_id: Digest) -> BundleTrace:
-        """Return all that is known of the bundle; an empty story if that is nothing."""
+        """Return the bundle's trace, which is empty if the bundle is unknown."""
 
     def get_failures(self, bundle_id: Digest) -> tuple[LegFailure, ...]:
-        """Return what rollups expected and found when the bundle aborted; only the newest are known, unproven."""
+        """Return the failed conditions and operations of a recently aborted bundle."""
 
     async def get_receipt(self, bundle_id: Digest) -> bytes | None:
-        """Return the canonical receipt, or None until a certificate covers the height that decided."""
+        """Return the encoded proof of a bundle's outcome, or None until a certificate covers it."""
 
     async def get_blocks(self, from_height: Height, until_height: Height) -> tuple[BlockRecord, ...]:
-        """Return the executed blocks of from ≤ height < until that are kept, consecutive, ascending.
-
-        At most 100; stops (perhaps at once) where a height is not executed yet or pruned.
-        """
+        """Return up to 100 blocks in `range(from_height, until_height)`, stopping at the first missing height."""
 
     async def get_items(self, height: Height) -> tuple[bytes, ...] | None:
-        """Return the bytes of every item of the block, by index; None if pruned or not executed."""
+        """Return a block's items in order, or None if the block is pruned or not yet executed."""
 
     async def get_certificate(self, from_height: Height) -> CommitmentCertificate | None:
         """Return the certificate of the lowest certified height ≥ `from_height`."""
 
     async def get_state(self, rollup: RollupId, key: str, height: Height | None) -> StateReading:
-        """Return what the key held after `height`, or after the newest executed height if it is None.
+        """Return the value of a key at the end of `height`, by default the latest.
 
-        Raises `HeightNotRetainedError` outside the newest 256 heights, `NotExecutedError` for a rollup
-        that this node does not execute.
+        Raises:
+            HeightNotRetainedError: The height is not one of the latest 256.
+            NotExecutedError: This node does not execute the rollup.
         """
 
     async def list_state(self, rollup: RollupId, height: Height | None, prefix: str) -> StateListing:
-        """Return every key of a rollup (0: the system) below a prefix; bounds and errors as `get_state`.
-
-        Visits the whole state: for devnets.
-        """
+        """Scan the state of a rollup (0 for the system state) for keys with a prefix. Raises like `get_state`."""
 
     async def get_account(self, address: Address) -> AccountResponse:
-        """Return deposit and sequences after the newest executed height; zeros for a stranger."""
+        """Return a payer's latest fee balance and sequence numbers. They are zero for an unknown payer."""
 
     async def prove_state(self, height: Height, rollup: RollupId, key: str) -> bytes:
-        """Return the claim of value or absence at `height`, as `Executor.prove_state` does; bound as `get_state`."""
+        """Return an encoded `KeyProof` of a key's value or absence at `height`. Raises like `get_state`."""
 
     async def prove_message(self, source: RollupId, message_id: Digest, max_height: Height) -> MessageDelivery | None:
-        """Return a message with its path to the outbox root of the newest height up to `max_height` that proves it.
+        """Return a cross-rollup message with a Merkle path to its source's outbox root.
 
-        None if none of the newest 256 does. Raises as `prove_state` if the source is not executed here.
+        The path is for the highest retained height up to `max_height` at which the outbox contained the message. If
+        there is no such height, return None. Raises `NotExecutedError` if this node does not execute the source.
         """
 
     async def prove_sequence(self, height: Height, payer: Address, channel: int) -> bytes: ...
@@ -146,13 +141,14 @@ class RpcBackend(Protocol):
     async def prove_fee_balance(self, height: Height, payer: Address) -> bytes: ...
 
     def get_evidence(self) -> tuple[Evidence, ...]:
-        """Return all evidence that the node holds, verified, oldest first; a piece never changes its place."""
+        """Return all verified evidence against validators, oldest first. Indices are stable."""
 
     def get_dev_accounts(self) -> tuple[DevAccount, ...] | None:
-        """Return the accounts of a devnet; None on any other network, where `dev_*` does not exist."""
+        """Return the funded accounts of a devnet, or None on any other network."""
 
     async def wait_for_update(self, seen: int) -> int:
-        """Return the number of blocks executed and certificates stored since start, once it is above `seen`.
+        """Wait until the update count exceeds `seen`, then return it.
 
-        So a stream reads the store at its own pace: nothing is queued for a slow reader.
+        The count increases with every stored block and certificate. Callers then read the store themselves, so no data
+        is queued for a slow client.
         """

@@ -1,7 +1,8 @@
-"""Tell the whole course of one bundle: ordered where, who said what, decided when and why.
+"""The lifecycle of one bundle, as collected by a node for `seq_getBundleReceipt`.
 
-What this node only remembers (what was expected and found, who waited for whom, what took whose
-place) may be missing; the rest follows from the log and survives every restart.
+A bundle is first ordered in a block. It is decided (committed or aborted) in that block or, if it has to wait for the
+verdicts of external rollups, in a later one. The fields `dropped`, `waits` and `failures` come from bounded in-memory
+tables and may be missing. The other fields of an ordered bundle survive a restart.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from sequencer.types.primitives import Digest, Height
 
 @dataclass(frozen=True, slots=True)
 class OrderedCertificate:
-    """A certificate of the log about the bundle, with its place. # A9"""
+    """A verdict certificate from a rollup's executors, with its position and result in the log (A9)."""
 
     height: Height
     index: int
@@ -33,32 +34,32 @@ class OrderedCertificate:
 
 @dataclass(frozen=True, slots=True)
 class BundleTrace:
-    """All that a node can tell of one bundle."""
+    """A node's information about one bundle. Fields keep their defaults until they are known."""
 
     bundle_id: Digest
     bundle: Bundle | None = None
-    """None if it is not held and its block is pruned."""
+    """None if the bundle is neither in the mempool nor in a stored block."""
     height: Height | None = None
-    """Where it was ordered."""
+    """The height at which the bundle was ordered."""
     result: ItemResult | None = None
-    """What it came to; PENDING until it is decided."""
+    """Its status is PENDING until the bundle is decided."""
     decided_height: Height | None = None
     deadline: Height | None = None
-    """Height at whose end it is decided at the latest; of what is ordered only."""
+    """The last height at which an ordered, undecided bundle can be decided."""
     dropped: DroppedTx | None = None
-    """How it left this node's mempool without having been ordered."""
+    """Set if the mempool dropped the bundle before it was ordered."""
     decision: Decision | None = None
     roots: tuple[ExecutionEntry, ...] = ()
-    """Of the rollups that it touches, as they stand under the commitment of the height that decided it."""
+    """The roots of the bundle's rollups at `decided_height`."""
     certificates: tuple[OrderedCertificate, ...] = ()
     """In log order."""
     waits: tuple[Wait, ...] = ()
+    """The earlier, unresolved items that the bundle had to wait for."""
     failures: tuple[LegFailure, ...] = ()
-    """What rollups expected and found, as far as this node executed them."""
+    """The failed conditions and operations on the rollups that this node executes."""
 
     @property
     def status(self) -> BundleStatus:
-        """What became of it."""
         if self.result is None:
             return self._get_unordered_status()
         match self.result.status:
@@ -69,16 +70,16 @@ class BundleTrace:
             case Status.PENDING:
                 return BundleStatus.PENDING
             case Status.INADMISSIBLE:
-                return _INADMISSIBLE.get(self.result.reason, BundleStatus.INADMISSIBLE)
+                return _STATUS_BY_REJECTION.get(self.result.reason, BundleStatus.INADMISSIBLE)
 
     def _get_unordered_status(self) -> BundleStatus:
         if self.dropped is not None:
-            return _FATES[self.dropped.reason]
+            return _STATUS_BY_DROP_REASON[self.dropped.reason]
         return BundleStatus.UNKNOWN if self.bundle is None else BundleStatus.PENDING
 
 
-_INADMISSIBLE = {
+_STATUS_BY_REJECTION = {
     Reason.EXPIRED.value: BundleStatus.EXPIRED,
     Reason.SEQUENCE_USED.value: BundleStatus.REPLACED,
 }
-_FATES = {DropReason.REPLACED: BundleStatus.REPLACED, DropReason.EXPIRED: BundleStatus.EXPIRED}
+_STATUS_BY_DROP_REASON = {DropReason.REPLACED: BundleStatus.REPLACED, DropReason.EXPIRED: BundleStatus.EXPIRED}

@@ -1,9 +1,8 @@
-"""Accept connections for hypercorn, at most so many, none of them slow for long.
+"""Connection management for the HTTP server, which protects the node from slow or numerous clients.
 
-Hypercorn speaks HTTP; this keeps the table of connections and their time. What it leaves open
-is closed here: the number of connections; a write to a client that does not read (hypercorn
-shields it from cancellation); HTTP/2, and requests sent ahead, after which it watches no idle
-time. So its own idle timer is off, and every connection has a deadline here.
+Hypercorn parses HTTP, but it does not limit the number of connections, it shields blocked writes from cancellation, and
+its idle timer stops after a pipelined request or an HTTP/2 upgrade. `serve_rpc` therefore accepts connections through
+`ConnectionManager`, which caps their number, allows only HTTP/1 and gives each connection its own deadline.
 """
 
 from __future__ import annotations
@@ -29,13 +28,13 @@ from sequencer.rpc.metrics import RpcMetrics
 _LOG = logging.getLogger(__name__)
 
 EVENTS_PATH = "/events"
-"""The only route whose answer may last."""
+"""The only route whose response has no deadline."""
 
 ClientAddress: TypeAlias = tuple[str, int]
 
 
 class WriteTimeoutStream:
-    """A socket stream whose writes end in time; what hypercorn's `TCPServer` asks of a stream."""
+    """A socket stream with a timeout on each write. It implements the methods that hypercorn's `TCPServer` uses."""
 
     def __init__(self, stream: trio.SocketStream, max_write_seconds: float) -> None:
         self._stream = stream
@@ -43,37 +42,34 @@ class WriteTimeoutStream:
         self.socket = stream.socket
 
     async def receive_some(self, max_bytes: int) -> bytes:
-        """Return what came, empty at the end."""
         return bytes(await self._stream.receive_some(max_bytes))
 
     async def send_all(self, data: bytes) -> None:
-        """Send all, or close and raise `BrokenResourceError` when the client does not read in time."""
+        """Send the data. On timeout, close the socket and raise `BrokenResourceError`."""
         with trio.move_on_after(self._max_write_seconds):
             await self._stream.send_all(data)
             return
         self.close()
-        raise trio.BrokenResourceError("client does not read")
+        raise trio.BrokenResourceError("write timed out")
 
     async def send_eof(self) -> None:
-        """Do nothing: hypercorn closes right after, and two tasks may get here at once."""
+        """Do nothing. Hypercorn closes the stream next, and two tasks may call this concurrently."""
         await trio.lowlevel.cancel_shielded_checkpoint()
 
     def close(self) -> None:
-        """Close at once; a pending read ends with `ClosedResourceError`."""
+        """Close the socket immediately. A pending read raises `ClosedResourceError`."""
         self._stream.socket.close()
 
     async def aclose(self) -> None:
-        """Close."""
         self.close()
         await trio.lowlevel.cancel_shielded_checkpoint()
 
 
 class Http1Server(TCPServer):
-    """Hypercorn's connection without its switch to HTTP/2, which knows no idle limit."""
+    """Hypercorn's connection handler, without the protocol wrapper that would upgrade to HTTP/2."""
 
     @property  # type: ignore[override] # an H11Protocol takes the same calls as its wrapper
     def protocol(self) -> H11Protocol:
-        """What reads the bytes: HTTP/1.1, whatever the client asks for."""
         return self._protocol
 
     @protocol.setter
@@ -82,7 +78,7 @@ class Http1Server(TCPServer):
 
 
 class HttpConnection:
-    """One open connection: its socket, and the time at which it ends unless something happens."""
+    """An open connection and the cancel scope that enforces its deadline."""
 
     def __init__(self, stream: WriteTimeoutStream, seconds: float) -> None:
         self.stream = stream
@@ -90,12 +86,12 @@ class HttpConnection:
         self.extend(seconds)
 
     def extend(self, seconds: float) -> None:
-        """Let it live for so long from now."""
+        """Move the deadline to `seconds` from now."""
         self.scope.deadline = trio.current_time() + seconds
 
 
 class ConnectionManager:
-    """The open connections, those that were idle longest first."""
+    """Serves an ASGI application on a bounded number of connections. When full, it evicts the longest idle one."""
 
     def __init__(self, app: ASGIApp, limits: RpcLimits, metrics: RpcMetrics) -> None:
         self._app = ASGIWrapper(cast(ASGIFramework, self._track))
@@ -112,20 +108,20 @@ class ConnectionManager:
         return len(self._idle) + len(self._busy)
 
     async def serve(self, listeners: list[trio.SocketListener]) -> None:
-        """Accept and serve until cancelled; then every connection is closed."""
+        """Accept and serve connections until cancelled."""
         await trio.serve_listeners(self._handle, listeners)
 
     async def _handle(self, raw: trio.SocketStream) -> None:
         stream = WriteTimeoutStream(raw, self._limits.max_write_seconds)
         client = _get_client(raw)
-        if client is None or not self._make_room():
+        if client is None or not self._ensure_capacity():
             stream.close()
             return
         connection = self._idle[client] = HttpConnection(stream, self._limits.max_idle_seconds)
         try:
             with connection.scope:
-                await self._speak_http1(stream)
-        except Exception:  # noqa: BLE001 # edge of one connection: counted and closed; the others go on
+                await self._serve_http1(stream)
+        except Exception:  # noqa: BLE001 # One connection must not stop the server.
             self._metrics.connections_broken.inc()
             _LOG.debug("connection ended by an error in the HTTP library", exc_info=True)
         finally:
@@ -133,14 +129,14 @@ class ConnectionManager:
             self._busy.pop(client, None)
             stream.close()
 
-    async def _speak_http1(self, stream: WriteTimeoutStream) -> None:
+    async def _serve_http1(self, stream: WriteTimeoutStream) -> None:
         try:
             await Http1Server(self._app, self._config, self._context, {}, stream)  # type: ignore[arg-type] # duck-typed
         except* (H2CProtocolRequiredError, H2ProtocolAssumedError):
             self._metrics.connections_dropped.inc()
 
-    def _make_room(self) -> bool:
-        """End the connection that was idle longest if the table is full; tell whether there is room."""
+    def _ensure_capacity(self) -> bool:
+        """Evict the longest idle connection if necessary, and return whether a new connection fits."""
         if len(self) < self._limits.max_connections:
             return True
         self._metrics.connections_dropped.inc()
@@ -151,10 +147,10 @@ class ConnectionManager:
         return True
 
     async def _track(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Run the application; its connection is not idle meanwhile."""
+        """Run the application for one request, and mark the connection as busy in the meantime."""
         client = scope["client"]
         connection = self._idle.pop(client, None)
-        if connection is None:  # dropped in this very moment
+        if connection is None:  # The connection has just been evicted.
             return
         self._busy[client] = connection
         connection.extend(self._get_busy_seconds(scope))
@@ -166,14 +162,14 @@ class ConnectionManager:
                 self._idle[client] = connection
 
     def _get_busy_seconds(self, scope: Scope) -> float:
-        """Return the most that a request may take: its body, its answer, writing it; a stream has no end."""
+        """Return the time allowed to read the body, handle it, and write the response headers and body."""
         if scope.get("path") == EVENTS_PATH:
             return math.inf
         return 2 * self._limits.max_request_seconds + 2 * self._limits.max_write_seconds
 
 
 def make_config(limits: RpcLimits) -> Config:
-    """Return hypercorn's settings: quiet, no server header, no timer of its own."""
+    """Return hypercorn's configuration, with its logging, server header and idle timer disabled."""
     config = Config()
     config.accesslog = None
     config.errorlog = None
@@ -187,7 +183,7 @@ def make_config(limits: RpcLimits) -> Config:
 
 
 def _get_client(stream: trio.SocketStream) -> ClientAddress | None:
-    """Return who is at the other end, as hypercorn names it in the scope; None if they left already."""
+    """Return the remote address as it appears in the ASGI scope, or None if the client has disconnected."""
     try:
         address = stream.socket.getpeername()
     except OSError:

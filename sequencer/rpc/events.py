@@ -1,7 +1,7 @@
-"""Stream blocks and certificates as server-sent events, from a height on, without a gap.
+"""The `GET /events` route, which streams blocks and their finality certificates as server-sent events.
 
-The stream reads the store at the client's pace, so a slow client costs no memory; one that
-does not read at all is closed by the bound on a single write.
+The stream reads from the store at the client's pace, so nothing is buffered for a slow client. A client that stops
+reading is disconnected by the connection's write timeout.
 """
 
 from __future__ import annotations
@@ -23,28 +23,28 @@ from sequencer.rpc.methods.blocks import BLOCKS_PER_READ, make_block_response, m
 from sequencer.types.primitives import Height
 
 KEEP_ALIVE_SECONDS = 5.0
-"""A comment is sent after this long without news, so that both sides notice a dead connection."""
+"""An idle stream sends a comment at this interval, so that both sides can detect a dead connection."""
 
 
 class EventStream(StreamingResponse):
-    """An endless answer; gives its place back when it ends, however it ends."""
+    """An endless streaming response. It calls `on_close` when it ends for any reason."""
 
-    def __init__(self, queries: RpcBackend, start: Height, give_back: Callable[[], None]) -> None:
-        self._events = generate_events(queries, start)
+    def __init__(self, backend: RpcBackend, start: Height, on_close: Callable[[], None]) -> None:
+        self._events = generate_events(backend, start)
         super().__init__(self._events, media_type="text/event-stream")
         self.headers["cache-control"] = "no-store"
-        self._give_back = give_back
+        self._on_close = on_close
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         try:
             await super().__call__(scope, receive, send)
         finally:
-            self._give_back()
+            self._on_close()
             await self._events.aclose()
 
 
 def read_start_height(request: Request) -> Height:
-    """Return the first height wanted: after `Last-Event-ID` if the client resumes, else `from` (default 1)."""
+    """Return the height after `Last-Event-ID` if the client is resuming, and otherwise `from` (default 1)."""
     seen = request.headers.get("last-event-id")
     text = request.query_params.get("from", "1") if seen is None else seen
     if not (text.isascii() and text.isdigit() and len(text) < 20):
@@ -52,43 +52,35 @@ def read_start_height(request: Request) -> Height:
     return min(int(text) + (seen is not None), U64_MAX)
 
 
-async def generate_events(queries: RpcBackend, start: Height) -> AsyncGenerator[str, None]:
-    """Yield `block` events from `start` on, `certificate` events, comments; `pruned` where a gap cannot be helped."""
+async def generate_events(backend: RpcBackend, start: Height) -> AsyncGenerator[str, None]:
+    """Yield `block` events from `start`, each `certificate` after the blocks it covers, and `pruned` for a gap."""
     height, certified, seen = max(start, 1), 0, 0
-    yield ": follows blocks and certificates\n\n"
+    yield ": connected\n\n"
     while True:
-        records = await queries.get_blocks(height, height + BLOCKS_PER_READ)
+        records = await backend.get_blocks(height, height + BLOCKS_PER_READ)
         for record in records:
-            yield _format("block", make_block_response(record, queries.genesis), record.block.header.height)
+            yield _format("block", make_block_response(record, backend.genesis), record.block.header.height)
         height += len(records)
-        status = await queries.get_status()
+        status = await backend.get_status()
         if not records and status.oldest_height > height:
             yield _format("pruned", PrunedEvent(height, status.oldest_height))
             height = status.oldest_height
             continue
         if certified < status.certified_height < height:
-            certificate = await queries.get_certificate(status.certified_height)
-            if certificate is not None:  # else it is known and not on disk yet: there will be news
+            certificate = await backend.get_certificate(status.certified_height)
+            if certificate is not None:  # A certificate that is not yet on disk triggers another update later.
                 certified = certificate.height
                 yield _format("certificate", make_certificate_info(certificate))
         if not records:
-            news = await _wait_for_news(queries, seen)
-            if news is None:
-                yield ": nothing new\n\n"
-            else:
-                seen = news
-
-
-async def _wait_for_news(queries: RpcBackend, seen: int) -> int | None:
-    """Return the count of news once it is above `seen`, or None when it is time for a sign of life."""
-    with trio.move_on_after(KEEP_ALIVE_SECONDS):
-        try:
-            return await queries.wait_for_update(seen)
-        except UnavailableError:
-            await trio.sleep_forever()
-    return None
+            with trio.move_on_after(KEEP_ALIVE_SECONDS) as timeout:
+                try:
+                    seen = await backend.wait_for_update(seen)
+                except UnavailableError:
+                    await trio.sleep_forever()
+            if timeout.cancelled_caught:
+                yield ": keep-alive\n\n"
 
 
 def _format(event: str, data: object, height: Height | None = None) -> str:
-    marker = "" if height is None else f"id: {height}\n"
-    return f"event: {event}\n{marker}data: {encode_json(data)}\n\n"
+    id_line = "" if height is None else f"id: {height}\n"
+    return f"event: {event}\n{id_line}data: {encode_json(data)}\n\n"

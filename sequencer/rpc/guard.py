@@ -1,8 +1,8 @@
-"""Refuse HTTP requests that a browser or a stranger sends in a user's name.
+"""Protection against cross-site request forgery and DNS rebinding, applied to every HTTP request.
 
-A page on another site can make a browser send requests to 127.0.0.1. What it cannot do is
-send `application/json` without a preflight (which is not answered), forge `Host` or omit
-`Origin`; so these three are checked.
+Any web page can make a browser send requests to 127.0.0.1. However, the page cannot forge `Host`, omit `Origin`, or
+post `application/json` without a CORS preflight, which this server never approves. The guard checks those three
+headers.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ LOOPBACK_HOSTS = frozenset({"127.0.0.1", "localhost", "[::1]"})
 
 
 class HttpError(RpcError):
-    """The request is refused before it is read; `http_status` is the answer's."""
+    """A request was rejected at the HTTP level, before its calls were parsed."""
 
     def __init__(
         self,
@@ -31,20 +31,20 @@ class HttpError(RpcError):
 
 
 class RequestGuard:
-    """Checks version, host, origin and content type of every request."""
+    """Validates the HTTP version and the `Host`, `Origin` and `Content-Type` headers."""
 
     def __init__(self, hosts: Iterable[str]) -> None:
-        """`hosts` are names under which the node is reached besides the loopback ones, without port."""
+        """Allow the loopback names and `hosts`, which are given without ports."""
         self._hosts = LOOPBACK_HOSTS | frozenset(host.lower() for host in hosts)
 
     def check(self, request: Request) -> None:
-        """Raise `RefusedError` for a request that may not be served."""
+        """Raise `HttpError` if the request must not be served."""
         if request.scope.get("http_version") not in ("1.0", "1.1"):
-            raise HttpError(505, "HTTP/1.1 only")
+            raise HttpError(505, "unsupported HTTP version; use HTTP/1.1")
         host = self._check_host(request)
         for origin in request.headers.getlist("origin"):
             if origin.lower() != f"http://{host}":
-                raise HttpError(403, "requests of another origin are refused")
+                raise HttpError(403, "Origin: cross-origin requests are not allowed")
         if request.method == "POST":
             _check_content_type(request)
 
@@ -57,7 +57,7 @@ class RequestGuard:
         if not colon or host.endswith("]"):
             name, port = host, ""
         if name not in self._hosts or (port and not port.isascii()) or (port and not port.isdigit()):
-            raise HttpError(403, "this Host is not served; the operator can add it")
+            raise HttpError(403, "Host: this name is not allowed; the operator can add it to the node's settings")
         return host
 
 

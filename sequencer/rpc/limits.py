@@ -1,49 +1,48 @@
-"""Bound what clients may cost: sizes, rates, times and counts, in one place."""
+"""The RPC server's resource limits. The server shares a thread with consensus, so all client work is bounded."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
 MAX_ADDRESSES = 4_096
-"""Source addresses whose rate is remembered; beyond it the one that was quiet longest is forgotten."""
+"""The number of IP addresses that the rate limiter tracks. The least recently used is evicted first."""
 
 
 @dataclass(frozen=True, slots=True)
 class RpcLimits:
-    """What one node grants all its clients together, or each source address."""
+    """Limits on all clients together, except the rate limit, which applies per IP address."""
 
     max_connections: int = 640
-    """Open connections; at the limit the one that was idle longest is closed, if none is the new one is. 1..4,096."""
+    """At the limit, the longest idle connection is closed. If none is idle, the new connection is closed."""
     max_idle_seconds: float = 10.0
-    """A connection without a complete request header for this long is closed (covers slow headers). 0.1..600."""
+    """The time allowed for complete request headers to arrive. It also stops slowloris attacks."""
     max_request_seconds: float = 10.0
-    """From the header to the answer; then error -32002. 0.1..600."""
+    """The time allowed to read a body (HTTP 408), and again to run its calls (error -32002)."""
     max_write_seconds: float = 10.0
-    """One write to a client that does not read; then the connection is closed. 0.1..600."""
+    """The time allowed for one write before the connection is closed."""
     max_header_bytes: int = 16_384
-    """Request line and headers; beyond it HTTP 431. 1,024..65,536."""
+    """The size of the request line and headers (HTTP 431)."""
     max_body_bytes: int = 1 << 20
-    """Request body; beyond it HTTP 413. 1,024..16 MiB."""
+    """The size of a request body (HTTP 413)."""
     large_body_bytes: int = 16_384
-    """A body above this takes a share of `body_budget_bytes` while it is read."""
+    """A body above this size counts against `body_budget_bytes` while it is being read."""
     body_budget_bytes: int = 16 << 20
-    """Bytes of large bodies being read at one time; beyond it HTTP 503. ≥ `max_body_bytes`."""
+    """The total size of the large bodies being read (HTTP 503). It must be at least `max_body_bytes`."""
     max_requests: int = 64
-    """Requests being answered at one time, a batch counts once; beyond it HTTP 503. 1..1,024."""
+    """Concurrent JSON-RPC requests, counting a batch as one (HTTP 503)."""
     max_streams: int = 64
-    """Open event streams; beyond it HTTP 503. 1..1,024."""
+    """Concurrent event streams (HTTP 503)."""
     rate_per_second: float = 2_000.0
-    """Units granted to a source address per second: one per call, per item and per started KiB of body. > 0."""
+    """The token bucket's refill rate. A request, a call, a transaction and a KiB of body each cost one unit."""
     rate_burst: float = 8_000.0
-    """Units that a quiet address saves up; ≥ 2,026, so that one full submission passes."""
+    """The token bucket's capacity. The largest possible submission costs 2,026 units."""
     max_batch_calls: int = 100
-    """Calls of one JSON-RPC batch."""
     max_response_bytes: int = 2 << 20
-    """Bytes of one answer, about 20 ms of work; further calls of a batch get -32005, lists are cut and say `next`."""
+    """A soft limit of about 20 ms of work. Lists are truncated, and further calls of a batch get error -32005."""
 
 
 class CapacityCounter:
-    """Counts something that is in use, up to a limit; `take` refuses beyond it and counts refusals."""
+    """A non-blocking counting semaphore that also counts failed acquisitions."""
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
@@ -51,7 +50,7 @@ class CapacityCounter:
         self.rejected = 0
 
     def try_acquire(self, amount: int = 1) -> bool:
-        """Take `amount` and tell whether it was there."""
+        """Acquire `amount` if it fits within the limit, and return whether it did."""
         if self.used + amount > self._limit:
             self.rejected += 1
             return False
@@ -59,5 +58,4 @@ class CapacityCounter:
         return True
 
     def release(self, amount: int = 1) -> None:
-        """Return what was taken."""
         self.used -= amount

@@ -1,4 +1,4 @@
-"""Serve RPC on one TCP port, bound to the loopback address unless the operator says otherwise."""
+"""The entry point of the RPC server. A node runs `serve_rpc` as one of its trio tasks."""
 
 from __future__ import annotations
 
@@ -20,40 +20,44 @@ from sequencer.rpc.methods import HANDLERS
 from sequencer.rpc.metrics import RpcMetrics
 
 if TYPE_CHECKING:
-    from trio_typing import TaskStatus  # the type stubs of trio that libp2p brings lack trio.TaskStatus
+    from trio_typing import TaskStatus  # The trio stubs that libp2p installs lack trio.TaskStatus.
 
 LISTEN_BACKLOG = 1_024
 
 
 @dataclass(frozen=True, slots=True)
 class RpcAddress:
-    """Where to listen."""
+    """The address that the server listens on."""
 
     host: str = "127.0.0.1"
-    """IP address of the interface. There is no authentication: other than loopback only behind a proxy."""
+    """The interface's IP address. The server has no authentication, so expose it only through a proxy."""
     port: int = 0
-    """0..65,535; 0 lets the system choose, `serve_rpc` reports the choice."""
+    """With 0, the operating system chooses a free port."""
     allowed_hosts: Sequence[str] = field(default=())
-    """Further values of the Host header that are served, without port."""
+    """Additional host names, without ports, that are accepted in the `Host` header."""
 
 
 async def serve_rpc(
-    queries: RpcBackend,
+    backend: RpcBackend,
     address: RpcAddress,
     limits: RpcLimits | None = None,
     *,
     registry: CollectorRegistry | None = None,
     task_status: TaskStatus[int] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Serve until cancelled; reports the port once it listens.
+    """Serve until cancelled. With `nursery.start`, return the port once the server is listening.
 
-    Raises `LocalError` if the port cannot be bound, `InvariantViolation` if an answer met one.
+    `GET /metrics` exposes `registry`, to which the server adds its own metrics.
+
+    Raises:
+        LocalError: The port cannot be bound.
+        InvariantViolation: A handler detected an inconsistency, so the node must stop.
     """
     limits = limits or RpcLimits()
     metrics = RpcMetrics(registry or CollectorRegistry())
-    dispatcher = RpcDispatcher(queries, HANDLERS, limits, metrics)
+    dispatcher = RpcDispatcher(backend, HANDLERS, limits, metrics)
     guard = RequestGuard((*address.allowed_hosts, f"[{address.host}]" if ":" in address.host else address.host))
-    application = RpcApplication(queries, dispatcher, guard, limits, metrics)
+    application = RpcApplication(backend, dispatcher, guard, limits, metrics)
     try:
         listeners = await trio.open_tcp_listeners(address.port, host=address.host, backlog=LISTEN_BACKLOG)
     except OSError as error:

@@ -1,4 +1,8 @@
-"""Build bundles and sign them where the keys are; nothing here talks to a node."""
+"""Offline construction and signing of bundles.
+
+A bundle is a list of legs that take effect together or not at all. Each leg checks conditions and runs operations on
+one rollup on behalf of its signer. The payer and every leg's signer sign the whole bundle.
+"""
 
 from __future__ import annotations
 
@@ -14,18 +18,18 @@ from sequencer.types.item import SignedBundle
 from sequencer.types.primitives import Address, Digest, Height
 
 DEFAULT_VALID_HEIGHTS = 1_000
-"""Heights for which a bundle is valid unless the caller says otherwise."""
+"""The default length of the window in which a bundle can be included, in blocks."""
 DEFAULT_DECIDE_WITHIN = 64
-"""Heights to the timeout of a bundle that touches a split rollup."""
+"""The default number of blocks that a bundle waits for the verdicts of external rollups."""
 
 
 class Account:
-    """A key pair; the public key is the address."""
+    """An Ed25519 key pair. The public key is the address."""
 
     def __init__(self, seed: bytes, name: str = "") -> None:
-        """`seed` has 32 bytes; raises `LocalError` otherwise."""
+        """Derive the key pair from a 32-byte seed, or raise `LocalError`."""
         if len(seed) != 32:
-            raise LocalError(f"an account's seed has 32 bytes, not {len(seed)}")
+            raise LocalError(f"seed: must have 32 bytes, not {len(seed)}")
         self._signer = Ed25519Signer(seed)
         self.name = name
 
@@ -45,12 +49,12 @@ def operation(name: str, *arguments: Argument) -> Operation:
 
 
 def conditional(fields: Mapping[str, object]) -> tuple[Condition, ...]:
-    """Return the conditions of a leg that ERC-7796's fields ask for; raises `DecodeError` for what cannot be kept."""
+    """Translate ERC-7796 options into leg conditions. Invalid or unsupported fields raise `DecodeError`."""
     return from_json(dict(fields), ConditionalOptions, "conditional").to_conditions("conditional")
 
 
 class BundleBuilder:
-    """Collects legs; `build` gives the bundle that all of them stand in."""
+    """Collects legs and dependencies through chainable calls, then builds an unsigned bundle."""
 
     def __init__(self, genesis: Genesis) -> None:
         self._genesis = genesis
@@ -65,14 +69,18 @@ class BundleBuilder:
         conditions: Iterable[Condition] = (),
         access: AccessSet | None = None,
     ) -> BundleBuilder:
-        """Append a leg on the rollup called `rollup`; raises `LocalError` if there is none."""
+        """Append a leg on the named rollup, or raise `LocalError` if there is no such rollup.
+
+        `access` declares the keys that the leg may use, in ascending order. The default declares the whole rollup, so
+        all later transactions on that rollup wait for as long as this bundle is undecided (A7).
+        """
         address = signer.address if isinstance(signer, Account) else signer
         rollup_id = self._genesis.get_rollup_by_name(rollup).id
         self._legs.append(Leg(rollup_id, address, tuple(conditions), tuple(operations), access))
         return self
 
     def add_dependency(self, bundle_id: Digest) -> BundleBuilder:
-        """Demand that an earlier bundle has committed. # A16"""
+        """Make the bundle abort unless the given earlier bundle commits (A16)."""
         self._deps.append(bundle_id)
         return self
 
@@ -86,9 +94,18 @@ class BundleBuilder:
         valid_until: Height | None = None,
         decide_within: int | None = None,
     ) -> Bundle:
-        """Return the bundle; by default valid for 1,000 heights, and decided at once if no rollup is split."""
+        """Return the unsigned bundle.
+
+        Args:
+            payer: The account that pays the fee.
+            sequence: The payer's next sequence number on `channel`, from `Client.get_account`.
+            valid_from: The first height at which the bundle can be included, usually the current height.
+            channel: One of the payer's 16 independent sequences.
+            valid_until: The last height at which it can be included. The default is `valid_from` + 1,000.
+            decide_within: The timeout for verdicts, in blocks. The default is 64, or 0 if no rollup is external.
+        """
         kinds = {self._genesis.get_rollup(leg.rollup).kind for leg in self._legs}
-        heights = DEFAULT_DECIDE_WITHIN if RollupKind.EXTERNAL in kinds else 0
+        default_timeout = DEFAULT_DECIDE_WITHIN if RollupKind.EXTERNAL in kinds else 0
         return Bundle(
             chain_id=self._genesis.chain_id,
             payer=payer.address if isinstance(payer, Account) else payer,
@@ -96,16 +113,16 @@ class BundleBuilder:
             sequence=sequence,
             valid_from=valid_from,
             valid_until=valid_from + DEFAULT_VALID_HEIGHTS if valid_until is None else valid_until,
-            decide_within=heights if decide_within is None else decide_within,
+            decide_within=default_timeout if decide_within is None else decide_within,
             deps=tuple(self._deps),
             legs=tuple(self._legs),
         )
 
 
 def sign_bundle(bundle: Bundle, accounts: Sequence[Account]) -> SignedBundle:
-    """Return the bundle with the signatures of payer and legs' signers; raises `LocalError` if a key is missing."""
+    """Sign for the payer and every leg's signer. Raise `LocalError` if `accounts` lacks one of them."""
     by_address = {account.address: account for account in accounts}
     missing = [signer.hex() for signer in bundle.signers if signer not in by_address]
     if missing:
-        raise LocalError(f"no key given for {', '.join(missing)}")
+        raise LocalError(f"no key for signer {', '.join(missing)}; provide the key of every signer")
     return SignedBundle(bundle, tuple(by_address[signer].sign(bundle) for signer in bundle.signers))

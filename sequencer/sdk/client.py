@@ -1,4 +1,9 @@
-"""Talk to one node, or to several that stand in for each other; believe only what is proven."""
+"""The high-level client, which adds failover, resending and proof verification to JSON-RPC calls.
+
+A transaction is final once a quorum of validators has signed a commitment to its outcome. The methods that wait for
+finality check those signatures against the genesis, so a faulty node cannot forge an outcome. Methods that return a
+`*Response` struct pass on the node's report unverified.
+"""
 
 from __future__ import annotations
 
@@ -42,21 +47,31 @@ from sequencer.types.genesis import Genesis
 from sequencer.types.item import SignedBundle
 from sequencer.types.primitives import Address, Digest, Height
 
-RESEND_SECONDS = 3.0
-"""A transaction that is not final this long after it was sent goes to the next node, the same bytes."""
+DEFAULT_FAILOVER_SECONDS = 3.0
 POLL_SECONDS = 0.05
-"""Between two questions whether something is final."""
 DEFAULT_WAIT_SECONDS = 30.0
-"""How long `send_and_wait` waits unless told otherwise."""
-_BUSY = (ErrorCode.UNAVAILABLE, ErrorCode.LIMIT_EXCEEDED)
-"""Refusals that another moment or another node may not repeat."""
+_RETRYABLE_CODES = (ErrorCode.UNAVAILABLE, ErrorCode.LIMIT_EXCEEDED)
+"""Errors after which a retry, or another node, may succeed."""
 
 
 class Client(RpcCaller):
-    """Calls one node at a time and moves on to the next when it does not answer."""
+    """A client for one or more nodes of a network. It uses one node at a time and fails over to the next."""
 
-    def __init__(self, urls: str | Sequence[str], genesis: Genesis | None = None) -> None:
-        """`genesis` is what proofs are checked against; without it, `fetch_genesis` can be asked for one."""
+    def __init__(
+        self,
+        urls: str | Sequence[str],
+        genesis: Genesis | None = None,
+        *,
+        failover_seconds: float = DEFAULT_FAILOVER_SECONDS,
+    ) -> None:
+        """Create a client without connecting.
+
+        Args:
+            urls: The RPC URLs, in order of preference.
+            genesis: The trust root for proofs. If it is omitted, call `fetch_genesis` before verifying anything.
+            failover_seconds: How long to wait for finality on one node before trying the next.
+        """
+        self.failover_seconds = failover_seconds
         self._endpoints = [Endpoint(url) for url in ([urls] if isinstance(urls, str) else urls)]
         if not self._endpoints:
             raise LocalError("a client needs at least one URL")
@@ -70,33 +85,29 @@ class Client(RpcCaller):
 
     @property
     def endpoint_count(self) -> int:
-        """Nodes that stand in for each other."""
         return len(self._endpoints)
 
     @property
     def genesis(self) -> Genesis:
-        """The network that proofs are checked against; raises `LocalError` if none is known."""
+        """The genesis that proofs are verified against. Raises `LocalError` if it is not set."""
         if self._genesis is None:
-            raise LocalError("no genesis: give one to the client, or await fetch_genesis(chain_id)")
+            raise LocalError("the client has no genesis; pass one to Client() or await fetch_genesis(chain_id)")
         return self._genesis
 
     async def fetch_genesis(self, chain_id: Digest | None = None) -> Genesis:
-        """Ask for the genesis and use it; without `chain_id` the node is trusted to name its own network.
+        """Download the genesis and use it from now on. Without `chain_id`, this trusts the node.
 
-        Raises `VerificationError` if it is not the network of `chain_id`.
+        Raises:
+            VerificationError: The genesis does not hash to `chain_id`.
         """
         genesis = Genesis.from_bytes((await self.request(methods.GENESIS, methods.NoParams())).genesis)
         if chain_id is not None and genesis.chain_id != chain_id:
-            raise VerificationError(f"genesis: is of chain {genesis.chain_id.hex()}, not {chain_id.hex()}")
+            raise VerificationError(f"genesis: has chain id {genesis.chain_id.hex()}, not {chain_id.hex()}")
         self._genesis = genesis
         return genesis
 
     async def call(self, method: str, parameters: Params) -> Any:
-        """Return the result of one method from the first node that answers.
-
-        Raises `AnswerError` if a node refuses, `UnreachableError` if none answers. A call may
-        reach more than one node: sending a transaction twice is harmless.
-        """
+        """Try each node once and return the first response. A call may reach several nodes, which is harmless."""
         failure = UnreachableError("no endpoint")
         for _ in self._endpoints:
             try:
@@ -179,23 +190,31 @@ class Client(RpcCaller):
         return tuple(verify_evidence(evidence.bytes, self.genesis, verify_ed25519) for evidence in page)
 
     async def send_and_wait(self, signed: SignedBundle, seconds: float = DEFAULT_WAIT_SECONDS) -> VerifiedReceipt:
-        """Send until it is final and return the verified outcome, COMMIT or ABORT.
+        """Submit a transaction, wait until it is final, and return the verified receipt (COMMIT or ABORT).
 
-        Not final after 3 s, the same bytes go to the next node, and so on. Raises
-        `RejectedError` if a node does not take it in, `UnreachableError` if none answers the
-        first time, `NotFinalError` after `seconds`.
+        The same bytes are resent to the next node every `failover_seconds`. The sequence number prevents a second
+        execution.
+
+        Raises:
+            RejectedError: The transaction was rejected before any node accepted it.
+            UnreachableError: No node responded to the first attempt.
+            NotFinalError: The transaction is not final after `seconds`.
         """
         is_sent = False
         with trio.move_on_after(seconds):
             while True:
-                with trio.move_on_after(RESEND_SECONDS):
+                with trio.move_on_after(self.failover_seconds):
                     is_sent = await self._send_once(signed, is_sent)
                     return await self._poll_receipt(signed.id)
                 self.switch_endpoint()
         raise NotFinalError(signed.id, seconds)
 
     async def _send_once(self, signed: SignedBundle, is_sent: bool) -> bool:
-        """Hand it in, and tell whether a node may have it now; that one knows it already, or is busy, is no failure."""
+        """Submit once and return whether any node may now have the transaction.
+
+        `is_sent` is the previous result. While it is true, failures are ignored, because the earlier copy can still
+        commit.
+        """
         try:
             await self.send(signed)
         except RejectedError as error:
@@ -206,23 +225,23 @@ class Client(RpcCaller):
             if not is_sent:
                 raise
         except ResponseError as error:
-            if error.code not in _BUSY:
+            if error.code not in _RETRYABLE_CODES:
                 raise
             self.switch_endpoint()
             return is_sent or error.code != ErrorCode.LIMIT_EXCEEDED
         return True
 
     async def wait_for_final(self, bundle_id: Digest, seconds: float = DEFAULT_WAIT_SECONDS) -> VerifiedReceipt:
-        """Return the verified outcome of what was sent before; raises `NotFinalError` after `seconds`."""
+        """Return the verified receipt of a submitted transaction, or raise `NotFinalError` after `seconds`."""
         with trio.move_on_after(seconds):
             while True:
-                with trio.move_on_after(RESEND_SECONDS):
+                with trio.move_on_after(self.failover_seconds):
                     return await self._poll_receipt(bundle_id)
                 self.switch_endpoint()
         raise NotFinalError(bundle_id, seconds)
 
     async def _poll_receipt(self, bundle_id: Digest) -> VerifiedReceipt:
-        """Ask until there is a proof; a node that lies, refuses or does not answer is left for the next."""
+        """Poll until a valid proof arrives, switching nodes after any error or invalid proof."""
         while True:
             try:
                 receipt = await self.get_receipt(bundle_id)
@@ -233,13 +252,15 @@ class Client(RpcCaller):
             await trio.sleep(POLL_SECONDS)
 
     async def get_blocks(self, start: Height) -> BlocksResponse:
-        """Return blocks from `start` on, at most 100, with the newest certificate; nothing is checked here."""
+        """Return up to 100 blocks from `start` and the latest certificate, unverified."""
         return await self.request(methods.GET_BLOCKS, methods.BlocksParams(start))
 
     async def follow_final(self, start: Height, poll_seconds: float = POLL_SECONDS) -> AsyncGenerator[FinalBlock, None]:
-        """Yield every block from `start` on once it is proven final, without end; close it after use.
+        """Yield each block from `start` once it is verified as final. Use `contextlib.aclosing` to stop.
 
-        Raises `AnswerError` if blocks are pruned, `VerificationError` if each node in turn fails to verify.
+        Raises:
+            ResponseError: The blocks have been pruned.
+            VerificationError: Every node returned invalid data.
         """
         follower = BlockFollower(self, start)
         while True:
@@ -251,48 +272,49 @@ class Client(RpcCaller):
 
 
 class BlockFollower:
-    """Asks for the next blocks and proves them; leaves a node that does not help."""
+    """Downloads blocks for `Client.follow_final` and verifies their finality."""
 
     def __init__(self, client: Client, start: Height) -> None:
         self._client = client
         self._tracker = FinalityTracker(client.genesis, verify_ed25519, start)
         self._failures = 0
-        self._deadline = trio.current_time() + RESEND_SECONDS
+        self._deadline = trio.current_time() + self._client.failover_seconds
 
     async def poll(self) -> tuple[FinalBlock, ...]:
-        """Return what has become final since; empty if nothing has.
+        """Make one request and return the blocks that have become final.
 
-        A node that is busy or does not answer, whose blocks do not verify, or where nothing becomes final for
-        3 s is left for the next. Raises as `Client.follow_final` does.
+        The follower fails over if the node is busy, is unreachable, returns invalid data, or shows no progress for
+        `failover_seconds`. It raises the same errors as `Client.follow_final`.
         """
         try:
             final = await self._read()
         except (UnreachableError, ResponseError) as error:
-            if isinstance(error, ResponseError) and error.code not in _BUSY:
+            if isinstance(error, ResponseError) and error.code not in _RETRYABLE_CODES:
                 raise
-            self._leave()
+            self._fail_over()
             return ()
         except (VerificationError, DecodeError):
             self._failures += 1
             if self._failures > self._client.endpoint_count:
                 raise
-            self._leave()
+            self._fail_over()
             return ()
         if final:
-            self._failures, self._deadline = 0, trio.current_time() + RESEND_SECONDS
+            self._failures, self._deadline = 0, trio.current_time() + self._client.failover_seconds
         elif trio.current_time() >= self._deadline:
-            self._leave()
+            self._fail_over()
         return final
 
-    def _leave(self) -> None:
+    def _fail_over(self) -> None:
         self._tracker.reset()
         self._client.switch_endpoint()
-        self._deadline = trio.current_time() + RESEND_SECONDS
+        self._deadline = trio.current_time() + self._client.failover_seconds
 
     async def _read(self) -> tuple[FinalBlock, ...]:
-        answer = await self._client.get_blocks(self._tracker.next_height)
-        for block in answer.blocks:
+        page = await self._client.get_blocks(self._tracker.next_height)
+        for block in page.blocks:
             self._tracker.add_block(block)
-        own = next((block.certificate for block in reversed(answer.blocks) if block.certificate is not None), None)
-        certificates = [certificate.bytes for certificate in (own, answer.certificate) if certificate is not None]
+        # The latest certificate may be far beyond this page, so the page's own last certificate is tried first.
+        last = next((block.certificate for block in reversed(page.blocks) if block.certificate is not None), None)
+        certificates = [certificate.bytes for certificate in (last, page.certificate) if certificate is not None]
         return tuple(block for certificate in certificates for block in self._tracker.add_certificate(certificate))

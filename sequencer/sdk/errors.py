@@ -1,4 +1,4 @@
-"""Name what can go wrong for a client."""
+"""The exceptions that the SDK raises when a call fails."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ from sequencer.types.primitives import Digest
 
 
 class ClientError(SequencerError):
-    """Base of what the SDK raises about a node's behaviour."""
+    """Base class of the SDK's exceptions."""
 
 
 class UnreachableError(ClientError):
-    """No endpoint answered: refused, closed, too slow, or not with JSON-RPC."""
+    """The connection failed or timed out, or the response was not JSON-RPC."""
 
 
 class ResponseError(ClientError):
-    """A node answered with a JSON-RPC error."""
+    """A node returned a JSON-RPC error. `sequencer.api.errors.ErrorCode` lists the codes."""
 
     def __init__(self, code: int, message: str, data: Mapping[str, object]) -> None:
         super().__init__(f"{message} (code {code})")
@@ -27,22 +27,22 @@ class ResponseError(ClientError):
 
 
 class RejectedError(ResponseError):
-    """The transaction was not taken in; `reason` is one of `types.outcome.Reason`, `path` the wrong field."""
+    """A node rejected the transaction."""
 
     @property
     def reason(self) -> str:
-        """Why."""
+        """A value of `sequencer.types.outcome.Reason`, such as `BAD_SIGNATURE`."""
         return str(self.data.get("reason", ""))
 
     @property
     def path(self) -> str:
-        """Which field, from `$`, the transaction."""
+        """The offending field of the transaction, such as `$.signatures[0]`."""
         return str(self.data.get("path", "$"))
 
 
 class NotFinalError(ClientError):
-    """The transaction did not become final in time; it still may. `bundle_id` lets the caller go on waiting."""
+    """The wait for finality timed out. Pass `bundle_id` to `Client.wait_for_final` to keep waiting."""
 
     def __init__(self, bundle_id: Digest, seconds: float) -> None:
-        super().__init__(f"{bundle_id.hex()} is not final after {seconds:g} s; it still may become so")
+        super().__init__(f"{bundle_id.hex()} is not final after {seconds:g} s; it may still become final")
         self.bundle_id = bundle_id

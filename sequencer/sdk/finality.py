@@ -1,9 +1,9 @@
-"""Prove which transactions are final, block by block, with one certificate for many blocks.
+"""Light-client verification of a run of blocks, used by `Client.follow_final`. This module does no I/O.
 
-The tracker takes blocks in order of height. It recomputes each block's batch root and
-outcome root from the listed leaves, links each commitment to the one before, and calls
-everything up to a certified commitment final once that certificate is verified against
-the genesis. It does no IO and trusts no node.
+Each block has a commitment, which contains the Merkle root of its items (the batch root), the root of its outcomes and
+the hash of the previous commitment. The tracker recomputes both roots from untrusted RPC data and checks the hash
+chain. One certificate, a quorum of validator signatures on a commitment, then makes that block and all earlier ones
+final.
 """
 
 from __future__ import annotations
@@ -24,24 +24,24 @@ from sequencer.types.outcome import OutcomeLeaf, Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height
 
 _UNDECIDED = {"pending": Status.PENDING, "inadmissible": Status.INADMISSIBLE}
-"""What RPC says of an item that has no outcome in its block."""
+"""The reported statuses that need no matching outcome in the block."""
 _WITHOUT_OUTCOME = (ItemKind.VERDICTS, ItemKind.HEARTBEAT, ItemKind.ROOT)
-"""Kinds of items that take effect without an outcome of their own."""
+"""The kinds of executor certificates, which take effect without adding a leaf to the outcome tree."""
 MAX_UNCERTIFIED_BLOCKS = 4_096
-"""Blocks that wait for a certificate; a node that lists more without one is refused."""
+"""Bounds the memory that a node can make the tracker use by withholding certificates."""
 
 
 @dataclass(frozen=True, slots=True)
 class FinalTransaction:
-    """One item of a final block."""
+    """An item that a final block ordered or decided."""
 
     item_id: Digest
     index: int | None
-    """Place among the block's items; None for the outcome of an item that was listed undecided, here or before."""
+    """The index in the block. None for the outcome of an item that was earlier reported as undecided."""
     status: Status
-    """COMMIT and ABORT of bundles and deliveries are proven; PENDING, INADMISSIBLE are what the node says."""
+    """COMMIT and ABORT are proven for bundles and message deliveries. Other statuses are the node's report."""
     reason: str
-    """Proven for ABORT; of an inadmissible item it is only what the node says."""
+    """Proven only for ABORT."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,71 +53,74 @@ class FinalBlock:
     commitment: Digest
     certified_height: Height
     transactions: tuple[FinalTransaction, ...]
-    """Items in order, then what was ordered before and is decided here; what was ordered twice appears twice."""
+    """The block's items in order, including duplicates, followed by the outcomes of earlier items."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Unproven:
+class _UncertifiedBlock:
     commitment: Commitment
     transactions: tuple[FinalTransaction, ...]
 
 
 class FinalityTracker:
-    """Turns what one node (or several in turn) lists into what the committee signed."""
+    """Checks consecutive blocks from untrusted nodes, and releases them once a valid certificate covers them."""
 
     def __init__(self, genesis: Genesis, verifier: Verifier, next_height: Height = 1) -> None:
-        """Blocks are expected from `next_height` ≥ 1 on; nothing before it is looked at."""
+        """Start at `next_height`, which is at least 1. Earlier blocks are not needed."""
         self._genesis = genesis
         self._verifier = verifier
-        self._unproven: deque[_Unproven] = deque()
+        self._uncertified: deque[_UncertifiedBlock] = deque()
         self._parent: Commitment | None = None
-        self._proven: Commitment | None = None
+        self._last_final: Commitment | None = None
         self.next_height = next_height
 
     def reset(self) -> None:
-        """Forget blocks that wait for a certificate, to take them from another node."""
-        self.next_height -= len(self._unproven)
-        self._unproven.clear()
-        self._parent = self._proven
+        """Discard the uncertified blocks, so that they can be fetched again from another node."""
+        self.next_height -= len(self._uncertified)
+        self._uncertified.clear()
+        self._parent = self._last_final
 
     def add_block(self, block: BlockResponse) -> None:
-        """Take the block of `next_height`; raises `VerificationError` if it contradicts itself or its parent."""
+        """Add the block at `next_height`. Raise `VerificationError` if it does not match its roots or its parent."""
         commitment = _read_commitment(block.commitment.bytes)
-        self._verify_place(commitment)
+        self._verify_chain(commitment)
         _verify_roots(block, commitment)
-        if len(self._unproven) >= MAX_UNCERTIFIED_BLOCKS:
+        if len(self._uncertified) >= MAX_UNCERTIFIED_BLOCKS:
             raise VerificationError(f"finality: {MAX_UNCERTIFIED_BLOCKS} blocks without a certificate")
-        self._unproven.append(_Unproven(commitment, _list_transactions(block, commitment.height)))
+        self._uncertified.append(_UncertifiedBlock(commitment, _list_transactions(block, commitment.height)))
         self._parent = commitment
         self.next_height += 1
 
     def add_certificate(self, data: bytes) -> tuple[FinalBlock, ...]:
-        """Return what becomes final by this certificate; one that covers nothing new is not looked at further."""
+        """Verify an encoded certificate and return the blocks that it makes final, or raise `VerificationError`.
+
+        A certificate is ignored unless its height is that of an added, uncertified block.
+        """
         certificate = _read_certificate(data)
-        if not self._unproven or certificate.height < self._unproven[0].commitment.height:
+        if not self._uncertified or certificate.height < self._uncertified[0].commitment.height:
             return ()
         if certificate.height >= self.next_height:
             return ()
-        covered = certificate.height - self._unproven[0].commitment.height
-        if self._unproven[covered].commitment.digest != certificate.digest:
-            raise VerificationError(f"certificate: names another commitment than that of height {certificate.height}")
+        covered = certificate.height - self._uncertified[0].commitment.height
+        if self._uncertified[covered].commitment.digest != certificate.digest:
+            raise VerificationError(f"certificate.digest: does not match the commitment at height {certificate.height}")
         try:
             certificate.verify(self._genesis.chain_id, self._genesis.get_committee(certificate.epoch), self._verifier)
         except PeerError as error:
             raise VerificationError(f"certificate: {error}") from None
-        self._proven = self._unproven[covered].commitment
-        return tuple(_make_final(self._unproven.popleft(), certificate.height) for _ in range(covered + 1))
+        self._last_final = self._uncertified[covered].commitment
+        return tuple(_make_final(self._uncertified.popleft(), certificate.height) for _ in range(covered + 1))
 
-    def _verify_place(self, commitment: Commitment) -> None:
+    def _verify_chain(self, commitment: Commitment) -> None:
         committee = self._genesis.get_committee(commitment.epoch)
         if commitment.height != self.next_height:
-            raise VerificationError(f"chain: height {commitment.height} instead of {self.next_height}")
+            raise VerificationError(f"commitment.height: is {commitment.height}, expected {self.next_height}")
         if commitment.chain_id != self._genesis.chain_id:
-            raise VerificationError(f"chain: height {commitment.height} is of another network")
+            raise VerificationError(f"commitment.chain_id: block {commitment.height} belongs to another network")
         if (commitment.epoch, commitment.validators_hash) != (committee.epoch, committee.digest):
-            raise VerificationError(f"chain: height {commitment.height} names another committee")
+            raise VerificationError(f"commitment.validators_hash: block {commitment.height} has another committee")
         if self._parent is not None and commitment.parent != self._parent.digest:
-            raise VerificationError(f"chain: height {commitment.height} does not follow the one before")
+            raise VerificationError(f"commitment.parent: block {commitment.height} does not extend the previous block")
 
 
 def _read_commitment(data: bytes) -> Commitment:
@@ -135,41 +138,45 @@ def _read_certificate(data: bytes) -> CommitmentCertificate:
 
 
 def _verify_roots(block: BlockResponse, commitment: Commitment) -> None:
-    """Recompute batch root and outcome root from what is listed."""
-    rows = [
+    entries = [
         encode_namespace_entry(entry.id, len(entry.leaves), compute_root(entry.leaves))
         for entry in block.rollups
         if entry.leaves
     ]
-    if compute_root(rows) != commitment.batch_root:
-        raise VerificationError(f"batch: the leaves of height {commitment.height} do not give its batch root")
+    if compute_root(entries) != commitment.batch_root:
+        raise VerificationError(f"batch: the leaves of height {commitment.height} do not match its batch root")
     outcomes = [OutcomeLeaf(leaf.id, Status[leaf.outcome], leaf.reason).to_bytes() for leaf in block.outcomes]
     if compute_root(outcomes) != commitment.outcome_root:
-        raise VerificationError(f"outcome: the outcomes of height {commitment.height} do not give its outcome root")
+        raise VerificationError(f"outcome: the outcomes of height {commitment.height} do not match its outcome root")
 
 
 def _list_transactions(block: BlockResponse, height: Height) -> tuple[FinalTransaction, ...]:
-    """Join the envelopes, which fix the order, with the outcomes; the results only say which copy was taken in."""
+    """Pair each item with its proven outcome.
+
+    The envelopes (the leaves of namespace 0) prove the kind, id and order of the items. The node's unproven `results`
+    only select which copy of a duplicated item gets the outcome. Unmatched outcomes are appended, so none can be
+    hidden.
+    """
     # Entries without leaves are not covered by the batch root, so they must not hide the real one.
     envelopes = next((entry.leaves for entry in block.rollups if entry.id == SYSTEM_NAMESPACE and entry.leaves), ())
     if len(envelopes) != len(block.results):
-        raise VerificationError(f"batch: height {height} lists {len(block.results)} results of {len(envelopes)} items")
+        raise VerificationError(f"batch: height {height} lists {len(block.results)} results for {len(envelopes)} items")
     outcomes = {leaf.id: (Status[leaf.outcome], leaf.reason) for leaf in block.outcomes}
     transactions = []
     for index, (leaf, result) in enumerate(zip(envelopes, block.results, strict=True)):
         kind, item_id = _read_envelope(leaf)
         if result.id != item_id:
-            raise VerificationError(f"batch: result {index} of height {height} is of another item")
+            raise VerificationError(f"batch: result {index} of height {height} has the wrong item id")
         if result.status in _UNDECIDED:
-            told = (_UNDECIDED[result.status], result.reason)
+            outcome = (_UNDECIDED[result.status], result.reason)
         elif kind in _WITHOUT_OUTCOME:
-            told = (Status.COMMIT, result.reason)
+            outcome = (Status.COMMIT, result.reason)
         elif item_id in outcomes:
-            told = outcomes.pop(item_id)
+            outcome = outcomes.pop(item_id)
         else:
             raise VerificationError(f"outcome: result {index} of height {height} has no outcome")
-        transactions.append(FinalTransaction(item_id, index, *told))
-    late = [FinalTransaction(item_id, None, *told) for item_id, told in outcomes.items()]
+        transactions.append(FinalTransaction(item_id, index, *outcome))
+    late = [FinalTransaction(item_id, None, *outcome) for item_id, outcome in outcomes.items()]
     return (*transactions, *late)
 
 
@@ -181,6 +188,6 @@ def _read_envelope(leaf: bytes) -> tuple[int, Digest]:
         raise VerificationError(f"batch: {error}") from None
 
 
-def _make_final(unproven: _Unproven, certified_height: Height) -> FinalBlock:
-    commitment = unproven.commitment
-    return FinalBlock(commitment.height, commitment.time_ms, commitment.digest, certified_height, unproven.transactions)
+def _make_final(block: _UncertifiedBlock, certified_height: Height) -> FinalBlock:
+    commitment = block.commitment
+    return FinalBlock(commitment.height, commitment.time_ms, commitment.digest, certified_height, block.transactions)

@@ -1,4 +1,4 @@
-"""Carry JSON-RPC calls to one endpoint over HTTP with keep-alive."""
+"""JSON-RPC over HTTP to a single node. `Client` builds failover and proof verification on top of `Endpoint`."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ from sequencer.sdk.errors import RejectedError, ResponseError, UnreachableError
 
 CONNECT_TIMEOUT_SECONDS = 2.0
 RESPONSE_TIMEOUT_SECONDS = 12.0
-"""A little more than a node's own deadline of 10 s."""
+"""Slightly longer than a node's own request deadline of 10 s."""
 MAX_CONNECTIONS = 16
-"""Connections to one endpoint."""
+"""The size of the connection pool per endpoint."""
 
 Params: TypeAlias = Mapping[str, object] | Struct
 
 
 class _Body(httpx.AsyncByteStream):
-    """Gives a body in one piece; httpx' own generator complains when a cancelled request leaves it half-way."""
+    """A single-chunk request body. The async generator that httpx uses causes a warning when a request is cancelled."""
 
     def __init__(self, data: bytes) -> None:
         self._chunks = iter((data,))
@@ -59,10 +59,10 @@ class RpcCaller(trio.abc.AsyncResource):
 
 
 class Endpoint(RpcCaller):
-    """One node's RPC; calls may run at the same time."""
+    """A pool of keep-alive connections to one node. Calls may run concurrently."""
 
     def __init__(self, url: str) -> None:
-        """`url` as http://127.0.0.1:8600; proxies of the environment are not used."""
+        """Take a URL such as `http://127.0.0.1:8600`. Proxy settings in the environment are ignored."""
         self.url = url.rstrip("/") + "/"
         self._next_id = 0
         self._http = httpx.AsyncClient(
@@ -73,7 +73,7 @@ class Endpoint(RpcCaller):
         )
 
     async def aclose(self) -> None:
-        """Close the connections, also when cancelled: closing waits for nobody."""
+        """Close the connections, even if the caller is cancelled. This does not block."""
         with trio.CancelScope(shield=True):
             await self._http.aclose()
 
@@ -84,12 +84,12 @@ class Endpoint(RpcCaller):
             body = encode_json(request).encode()
             http_request = self._http.build_request("POST", self.url, content=body)
             http_request.stream = _Body(body)
-            answer = await self._http.send(http_request)
-            value = json.loads(answer.content)
+            response = await self._http.send(http_request)
+            value = json.loads(response.content)
         except (httpx.HTTPError, httpx.InvalidURL, ValueError, RecursionError) as error:
             raise UnreachableError(f"{self.url}: {str(error) or type(error).__name__}") from None
         if not isinstance(value, dict):
-            raise UnreachableError(f"{self.url}: the answer is not JSON-RPC")
+            raise UnreachableError(f"{self.url}: the response is not JSON-RPC")
         if "result" in value and value.get("id") == request["id"]:
             return value["result"]
         raise _make_error(self.url, value.get("error"))
@@ -97,7 +97,7 @@ class Endpoint(RpcCaller):
 
 def _make_error(url: str, error: object) -> Exception:
     if not isinstance(error, dict) or type(error.get("code")) is not int:
-        return UnreachableError(f"{url}: the answer is not JSON-RPC")
+        return UnreachableError(f"{url}: the response is not JSON-RPC")
     data = error.get("data")
-    kind = RejectedError if error["code"] == ErrorCode.REJECTED else ResponseError
-    return kind(error["code"], str(error.get("message")), data if isinstance(data, dict) else {})
+    error_type = RejectedError if error["code"] == ErrorCode.REJECTED else ResponseError
+    return error_type(error["code"], str(error.get("message")), data if isinstance(data, dict) else {})

@@ -1,4 +1,4 @@
-"""A node for RPC tests: the real executor and real signatures over a log that the test advances."""
+"""An in-memory RPC backend with the real execution engine and real signatures, but without consensus or a store."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ VALIDATORS = tuple(make_signer(f"val{index}") for index in range(4))
 
 
 def make_genesis(validators: int = 4, name: str = "test") -> Genesis:
-    """Four validators, two transfer rollups and a key-value one; alice and bob are rich."""
+    """Return a genesis with two transfer rollups, one key-value rollup, and funded accounts for Alice and Bob."""
 
     def balances(*assets: str) -> tuple[tuple[str, StateValue], ...]:
         owners = (ALICE.public_key, BOB.public_key)
@@ -60,7 +60,7 @@ def make_genesis(validators: int = 4, name: str = "test") -> Genesis:
     def host(role: str, index: int) -> HostAddress:
         return HostAddress(f"12D3{role}{index}", f"/ip4/127.0.0.1/tcp/{21_000 + index}")
 
-    deposits = sorted((signer.public_key, 10_000_000) for signer in (ALICE, BOB))
+    fee_balances = sorted((signer.public_key, 10_000_000) for signer in (ALICE, BOB))
     return Genesis(
         name=name,
         time_ms=GENESIS_TIME_MS,
@@ -76,7 +76,7 @@ def make_genesis(validators: int = 4, name: str = "test") -> Genesis:
             Rollup(2, "beta", "transfer", RollupKind.EMBEDDED, balances("silver")),
             Rollup(3, "gamma", "key_value", RollupKind.EMBEDDED, ()),
         ),
-        fee_balances=tuple(deposits),
+        fee_balances=tuple(fee_balances),
         parameters=Parameters(),
     )
 
@@ -91,7 +91,7 @@ def make_transfer(
     conditions: tuple[Condition, ...] = (),
     rollup: int = 1,
 ) -> SignedBundle:
-    """A transfer of gold to bob on alpha."""
+    """Return a signed transfer to Bob, of gold on rollup 1 (alpha) or of silver on rollup 2 (beta)."""
     asset = {1: "gold", 2: "silver"}[rollup]
     operation = Operation("transfer", (asset, BOB.public_key, amount))
     leg = Leg(rollup, signer.public_key, conditions, (operation,), None)
@@ -120,7 +120,7 @@ def make_evidence(genesis: Genesis, view: int, signer: int = 1) -> Evidence:
 
 
 class InMemoryBackend:
-    """Fulfils `Queries`; `advance` orders what was submitted and executes one block."""
+    """Implements `RpcBackend`. Tests produce blocks with `advance`, and set `is_stuck` to make submissions hang."""
 
     def __init__(self, genesis: Genesis | None = None, is_devnet: bool = True) -> None:
         self._genesis = genesis or make_genesis()
@@ -133,17 +133,15 @@ class InMemoryBackend:
         self.oldest_height = 1
         self.is_stuck = False
         self._is_devnet = is_devnet
-        self._news = 0
-        self._wake = trio.Event()
+        self._update_count = 0
+        self._updated = trio.Event()
 
     @property
     def genesis(self) -> Genesis:
         return self._genesis
 
-    # what the test does
-
     def advance(self, *, is_certified: bool = True) -> BlockRecord:
-        """Order and execute what was submitted; sign the commitment unless told otherwise."""
+        """Execute the pending items as the next block and, by default, certify it."""
         parent = self.engine.header
         header = BlockHeader(
             0,
@@ -164,22 +162,20 @@ class InMemoryBackend:
         self.records.append(BlockRecord(block, None))
         if is_certified:
             self.certify(header.height)
-        self._tell()
+        self._notify()
         return self.records[-1]
 
     def certify(self, height: int, signers: Sequence[int] = (0, 1, 3)) -> None:
-        """Keep a certificate of the commitment of `height`."""
+        """Store a certificate for the commitment at `height`."""
         record = self.records[height - 1]
         certificate = sign_commitment(self._genesis, record.block.commitment, signers)
         self.records[height - 1] = BlockRecord(record.block, certificate)
-        self._tell()
+        self._notify()
 
-    def _tell(self) -> None:
-        self._news += 1
-        self._wake.set()
-        self._wake = trio.Event()
-
-    # what the server asks
+    def _notify(self) -> None:
+        self._update_count += 1
+        self._updated.set()
+        self._updated = trio.Event()
 
     async def submit_items(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
         self.submissions += len(items)
@@ -206,8 +202,8 @@ class InMemoryBackend:
 
     @staticmethod
     def _is_same_channel(bundle: SignedBundle, other: CheckedItem) -> bool:
-        mine = bundle.bundle
-        return isinstance(other, SignedBundle) and (mine.payer, mine.channel) == (
+        own = bundle.bundle
+        return isinstance(other, SignedBundle) and (own.payer, own.channel) == (
             other.bundle.payer,
             other.bundle.channel,
         )
@@ -258,20 +254,20 @@ class InMemoryBackend:
     async def get_bundle_trace(self, bundle_id: bytes) -> BundleTrace:
         record = await self.get_transaction(bundle_id)
         held = [checked for _, checked in self.pending if isinstance(checked, SignedBundle)]
-        bundle = next((one.bundle for one in held if one.id == bundle_id), None)
-        story = BundleTrace(bundle_id, bundle, failures=self.get_failures(bundle_id))
+        bundle = next((entry.bundle for entry in held if entry.id == bundle_id), None)
+        trace = BundleTrace(bundle_id, bundle, failures=self.get_failures(bundle_id))
         if record is None or record.height is None or record.result is None:
-            return story
+            return trace
         item = self.items[record.height - 1][record.result.index]
         checked = check_items((item,), self._genesis.item_rules, verify_ed25519)[0]
         block = self.records[record.height - 1].block
         return replace(
-            story,
+            trace,
             bundle=checked.bundle if isinstance(checked, SignedBundle) else None,
             height=record.height,
             result=record.result,
             decided_height=record.height,
-            decision=next((one for one in block.decisions if one.item_id == bundle_id), None),
+            decision=next((entry for entry in block.decisions if entry.item_id == bundle_id), None),
             roots=block.exec_entries[1:],
         )
 
@@ -340,13 +336,13 @@ class InMemoryBackend:
         return (DevAccount("alice", ALICE.public_key, seed),)
 
     async def wait_for_update(self, seen: int) -> int:
-        while self._news <= seen:
-            await self._wake.wait()
-        return self._news
+        while self._update_count <= seen:
+            await self._updated.wait()
+        return self._update_count
 
 
 def sign_commitment(genesis: Genesis, commitment: Commitment, signers: Sequence[int]) -> CommitmentCertificate:
-    """Return the certificate that these validators give."""
+    """Return a certificate signed by the validators with the given indices."""
     message = compute_signing_bytes(
         genesis.chain_id, commitment.epoch, SignatureKind.COMMITMENT, commitment.height, commitment.digest
     )

@@ -1,4 +1,4 @@
-"""Serve a test chain on a free port of the loopback address."""
+"""Fixtures that run the real RPC server over an in-memory backend on a free loopback port."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.support.rpc_backend import InMemoryBackend
 
 @dataclass(frozen=True)
 class RunningServer:
-    """A node and where it answers."""
+    """A server's backend and port, with helpers that send raw JSON instead of using the SDK."""
 
     node: InMemoryBackend
     port: int
@@ -26,29 +26,28 @@ class RunningServer:
         return f"http://127.0.0.1:{self.port}/"
 
     async def post(self, body: bytes, **headers: str) -> httpx.Response:
-        """POST a body as it is."""
         async with httpx.AsyncClient(trust_env=False, timeout=20) as http:
             return await http.post(self.url, content=body, headers={"content-type": "application/json", **headers})
 
     async def call(self, method: str, parameters: object = None) -> dict[str, object]:
-        """Return the whole answer of one call."""
+        """Return the full JSON-RPC response to one call."""
         request = {"jsonrpc": "2.0", "id": 7, "method": method, "params": parameters or {}}
-        answer = (await self.post(json.dumps(request).encode())).json()
-        assert answer["jsonrpc"] == "2.0"
-        assert answer["id"] == 7
-        return dict(answer)
+        response = (await self.post(json.dumps(request).encode())).json()
+        assert response["jsonrpc"] == "2.0"
+        assert response["id"] == 7
+        return dict(response)
 
     async def result(self, method: str, parameters: object = None) -> object:
         """Return the result of a call that must succeed."""
-        answer = await self.call(method, parameters)
-        assert "result" in answer, answer
-        return answer["result"]
+        response = await self.call(method, parameters)
+        assert "result" in response, response
+        return response["result"]
 
     async def error(self, method: str, parameters: object = None) -> dict[str, object]:
         """Return the error of a call that must fail."""
-        answer = await self.call(method, parameters)
-        assert "error" in answer, answer
-        error = answer["error"]
+        response = await self.call(method, parameters)
+        assert "error" in response, response
+        error = response["error"]
         assert isinstance(error, dict)
         return error
 
@@ -59,5 +58,5 @@ async def serve(nursery: trio.Nursery, node: InMemoryBackend, limits: RpcLimits 
 
 
 @pytest.fixture
-async def served(nursery: trio.Nursery) -> RunningServer:
+async def server(nursery: trio.Nursery) -> RunningServer:
     return await serve(nursery, InMemoryBackend())

@@ -1,4 +1,4 @@
-"""Every kind of bad request gets its documented answer and changes nothing."""
+"""Invalid requests get the documented error and have no effect."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.support.rpc_backend import ALICE, InMemoryBackend, make_genesis, make
 
 STATUS = '"jsonrpc":"2.0","id":1,"method":"seq_status"'
 
-UNREADABLE = {
+INVALID_JSON = {
     "empty body": b"",
     "malformed JSON": b'{"jsonrpc":',
     "two values": b"{}{}",
@@ -34,14 +34,13 @@ UNREADABLE = {
 }
 
 
-@pytest.mark.parametrize("kind", UNREADABLE)
-async def test_body_that_is_not_strict_json_gets_a_parse_error(served: RunningServer, kind: str) -> None:
-    """-32700, whatever is wrong with the text."""
-    answer = (await served.post(UNREADABLE[kind])).json()
-    assert (answer["id"], answer["error"]["code"]) == (None, -32700)
+@pytest.mark.parametrize("kind", INVALID_JSON)
+async def test_invalid_json_gets_parse_error(server: RunningServer, kind: str) -> None:
+    response = (await server.post(INVALID_JSON[kind])).json()
+    assert (response["id"], response["error"]["code"]) == (None, -32700)
 
 
-NO_REQUESTS: dict[str, object] = {
+INVALID_REQUESTS: dict[str, object] = {
     "a number": 5,
     "an empty batch": [],
     "a batch of 101": [{"jsonrpc": "2.0", "id": 1, "method": "seq_status"}] * 101,
@@ -56,23 +55,20 @@ NO_REQUESTS: dict[str, object] = {
 }
 
 
-@pytest.mark.parametrize("kind", NO_REQUESTS)
-async def test_json_that_is_no_request_gets_an_invalid_request_error(served: RunningServer, kind: str) -> None:
-    """-32600, for the whole batch if the batch is at fault."""
-    answer = (await served.post(json.dumps(NO_REQUESTS[kind]).encode())).json()
-    assert answer["error"]["code"] == -32600
+@pytest.mark.parametrize("kind", INVALID_REQUESTS)
+async def test_invalid_envelope_gets_invalid_request(server: RunningServer, kind: str) -> None:
+    response = (await server.post(json.dumps(INVALID_REQUESTS[kind]).encode())).json()
+    assert response["error"]["code"] == -32600
 
 
-async def test_unknown_method_is_told(served: RunningServer) -> None:
-    """-32601."""
-    assert (await served.error("seq_doesNotExist"))["code"] == -32601
+async def test_unknown_method_gets_method_not_found(server: RunningServer) -> None:
+    assert (await server.error("seq_doesNotExist"))["code"] == -32601
 
 
-async def test_dev_methods_do_not_exist_off_a_devnet(nursery: trio.Nursery) -> None:
-    """-32601, as if the method had never been there."""
-    served = await serve(nursery, InMemoryBackend(is_devnet=False))
-    assert (await served.error("dev_accounts"))["code"] == -32601
-    assert (await served.error("dev_getEntries", {"rollup": "alpha"}))["code"] == -32601
+async def test_dev_methods_are_not_found_outside_a_devnet(nursery: trio.Nursery) -> None:
+    server = await serve(nursery, InMemoryBackend(is_devnet=False))
+    assert (await server.error("dev_accounts"))["code"] == -32601
+    assert (await server.error("dev_getEntries", {"rollup": "alpha"}))["code"] == -32601
 
 
 PARAMETERS: dict[str, tuple[str, object, str]] = {
@@ -83,7 +79,7 @@ PARAMETERS: dict[str, tuple[str, object, str]] = {
     "upper-case hex": ("seq_getTransactionReceipt", {"id": "0x" + "AB" * 32}, "$.id"),
     "short id": ("seq_getTransactionReceipt", {"id": "0x00"}, "$.id"),
     "float height": ("seq_getBlock", {"height": 1.0}, "$.height"),
-    "true is no height": ("seq_getBlock", {"height": True}, "$.height"),
+    "boolean height": ("seq_getBlock", {"height": True}, "$.height"),
     "height 0": ("seq_getBlock", {"height": 0}, "$.height"),
     "from height 0": ("seq_getBlocks", {"from": 0}, "$.from"),
     "negative height": ("seq_getBlocks", {"from": -1}, "$.from"),
@@ -99,10 +95,9 @@ PARAMETERS: dict[str, tuple[str, object, str]] = {
 
 
 @pytest.mark.parametrize("kind", PARAMETERS)
-async def test_wrong_parameter_is_named_by_its_path(served: RunningServer, kind: str) -> None:
-    """-32602 with the path of the wrong field."""
+async def test_invalid_parameter_is_reported_with_its_path(server: RunningServer, kind: str) -> None:
     method, parameters, path = PARAMETERS[kind]
-    error = await served.error(method, parameters)
+    error = await server.error(method, parameters)
     data = error["data"]
     assert isinstance(data, dict)
     assert (error["code"], data["path"]) == (-32602, path)
@@ -121,7 +116,7 @@ def _set(*path: str | int, value: object) -> Change:
     return change
 
 
-MISSHAPEN: dict[str, tuple[Change, str]] = {
+MALFORMED_TRANSACTIONS: dict[str, tuple[Change, str]] = {
     "unknown field": (_set("bloc", value=1), "$.bloc"),
     "unknown field in a leg": (_set("legs", 0, "gas", value=1), "$.legs[0].gas"),
     "unknown field in a condition": (_set("legs", 0, "conditions", 0, "x", value=1), "$.legs[0].conditions[0].x"),
@@ -148,18 +143,19 @@ MISSHAPEN: dict[str, tuple[Change, str]] = {
 }
 
 
-@pytest.mark.parametrize("kind", MISSHAPEN)
-async def test_misshapen_transaction_is_named_by_path_and_not_submitted(served: RunningServer, kind: str) -> None:
-    """-32602 with the path inside the transaction; the node never sees it."""
-    change, path = MISSHAPEN[kind]
-    genesis = served.node.genesis
+@pytest.mark.parametrize("kind", MALFORMED_TRANSACTIONS)
+async def test_malformed_transaction_is_reported_with_its_path_and_not_submitted(
+    server: RunningServer, kind: str
+) -> None:
+    change, path = MALFORMED_TRANSACTIONS[kind]
+    genesis = server.node.genesis
     signed = make_transfer(genesis, 0, conditions=(AtLeast("balance/gold/x", 1),))
     form = transaction_to_json(signed, genesis)
     change(form)
-    error = await served.error("seq_sendTransaction", {"transaction": form})
+    error = await server.error("seq_sendTransaction", {"transaction": form})
     data = error["data"]
     assert isinstance(data, dict)
-    assert (error["code"], data["path"], served.node.submissions) == (-32602, path, 0)
+    assert (error["code"], data["path"], server.node.submissions) == (-32602, path, 0)
 
 
 def _resign(signed: SignedBundle, **changes: Any) -> SignedBundle:
@@ -169,14 +165,14 @@ def _resign(signed: SignedBundle, **changes: Any) -> SignedBundle:
 
 GENESIS = make_genesis()
 GOOD = make_transfer(GENESIS, 0)
-POOR = make_signer("poor")
+UNFUNDED_SIGNER = make_signer("poor")
 
 REJECTED: dict[str, tuple[bytes, str, str]] = {
     "not an item": (b"\x00", "MALFORMED", "$"),
     "trailing byte": (GOOD.item_bytes + b"\x00", "MALFORMED", "$"),
     "wrong signature": (SignedBundle(GOOD.bundle, (bytes(64),)).item_bytes, "BAD_SIGNATURE", "$.signatures[0]"),
     "signature of another": (
-        SignedBundle(GOOD.bundle, (POOR.sign(GOOD.bundle.signing_bytes),)).item_bytes,
+        SignedBundle(GOOD.bundle, (UNFUNDED_SIGNER.sign(GOOD.bundle.signing_bytes),)).item_bytes,
         "BAD_SIGNATURE",
         "$.signatures[0]",
     ),
@@ -191,54 +187,49 @@ REJECTED: dict[str, tuple[bytes, str, str]] = {
     "sequence gap": (make_transfer(GENESIS, 9).item_bytes, "SEQUENCE_GAP", "$.sequence"),
     "expired": (_resign(GOOD, valid_until=0).item_bytes, "EXPIRED", "$.valid_until"),
     "not yet valid": (_resign(GOOD, valid_from=99).item_bytes, "NOT_YET_VALID", "$.valid_from"),
-    "window upside down": (_resign(GOOD, valid_from=9, valid_until=8).item_bytes, "BAD_WINDOW", "$.valid_from"),
-    "decide_within of a native bundle": (
+    "reversed window": (_resign(GOOD, valid_from=9, valid_until=8).item_bytes, "BAD_WINDOW", "$.valid_from"),
+    "decide_within of an embedded bundle": (
         _resign(GOOD, decide_within=64).item_bytes,
         "BAD_DECIDE_WITHIN",
         "$.decide_within",
     ),
-    "unfunded": (make_transfer(GENESIS, 0, signer=POOR).item_bytes, "UNFUNDED", "$.payer"),
+    "unfunded": (make_transfer(GENESIS, 0, signer=UNFUNDED_SIGNER).item_bytes, "UNFUNDED", "$.payer"),
 }
 
 
 @pytest.mark.parametrize("kind", REJECTED)
-async def test_inadmissible_transaction_is_rejected_with_reason_and_path(served: RunningServer, kind: str) -> None:
-    """-32003 with the protocol's reason and the path of the wrong field; nothing is ordered, no root moves."""
+async def test_inadmissible_transaction_is_rejected_and_changes_no_state(server: RunningServer, kind: str) -> None:
     item, reason, path = REJECTED[kind]
-    await served.node.submit_items((make_transfer(GENESIS, 0, channel=1).item_bytes,))
-    before = served.node.advance().block.exec_entries
-    error = await served.error("seq_sendTransaction", {"transaction": {"item": to_hex(item)}})
+    await server.node.submit_items((make_transfer(GENESIS, 0, channel=1).item_bytes,))
+    before = server.node.advance().block.exec_entries
+    error = await server.error("seq_sendTransaction", {"transaction": {"item": to_hex(item)}})
     data = error["data"]
     assert isinstance(data, dict)
     assert (error["code"], data["reason"], data["path"]) == (-32003, reason, path)
-    after = served.node.advance().block
+    after = server.node.advance().block
     assert after.results == ()
-    assert [row.state_root for row in after.exec_entries] == [row.state_root for row in before]
+    assert [entry.state_root for entry in after.exec_entries] == [entry.state_root for entry in before]
 
 
-async def test_oversize_item_is_refused_before_it_is_read(served: RunningServer) -> None:
-    """An item has at most 65,536 bytes."""
-    error = await served.error("seq_sendTransaction", {"transaction": {"item": "0x" + "00" * 65_537}})
+async def test_oversized_item_gets_invalid_params(server: RunningServer) -> None:
+    error = await server.error("seq_sendTransaction", {"transaction": {"item": "0x" + "00" * 65_537}})
     assert error["code"] == -32602
 
 
-async def test_batch_answers_each_call_on_its_own(served: RunningServer) -> None:
-    """One wrong call does not spoil the others, and a notification gets no answer."""
+async def test_batch_calls_fail_independently_and_notifications_get_no_response(server: RunningServer) -> None:
     body = f'[{{{STATUS}}},5,{{"jsonrpc":"2.0","method":"seq_status"}},{{"jsonrpc":"2.0","id":2,"method":"x"}}]'
-    answers = (await served.post(body.encode())).json()
-    assert [answer["id"] for answer in answers] == [1, None, 2]
-    assert [answer.get("error", {}).get("code") for answer in answers] == [None, -32600, -32601]
+    responses = (await server.post(body.encode())).json()
+    assert [response["id"] for response in responses] == [1, None, 2]
+    assert [response.get("error", {}).get("code") for response in responses] == [None, -32600, -32601]
 
 
-async def test_notification_alone_gets_no_content(served: RunningServer) -> None:
-    """JSON-RPC demands that a notification is not answered."""
-    response = await served.post(b'{"jsonrpc":"2.0","method":"seq_status"}')
+async def test_single_notification_gets_http_204(server: RunningServer) -> None:
+    response = await server.post(b'{"jsonrpc":"2.0","method":"seq_status"}')
     assert (response.status_code, response.content) == (204, b"")
 
 
-async def test_mixed_submission_is_answered_item_by_item(served: RunningServer) -> None:
-    """Good, unreadable, misshapen and wrongly signed side by side; only the good one is taken."""
-    genesis = served.node.genesis
+async def test_bulk_submission_reports_each_transaction_separately(server: RunningServer) -> None:
+    genesis = server.node.genesis
     bad_form = transaction_to_json(GOOD, genesis)
     bad_form["channel"] = 99
     transactions: list[object] = [
@@ -247,7 +238,7 @@ async def test_mixed_submission_is_answered_item_by_item(served: RunningServer) 
         bad_form,
         {"item": to_hex(SignedBundle(GOOD.bundle, (bytes(64),)).item_bytes)},
     ]
-    result = await served.result("seq_sendTransactions", {"transactions": transactions})
+    result = await server.result("seq_sendTransactions", {"transactions": transactions})
     assert isinstance(result, dict)
     assert [entry["status"] for entry in result["results"]] == ["accepted", "rejected", "rejected", "rejected"]
     assert [entry.get("path") for entry in result["results"]] == [None, "$", "$.channel", "$.signatures[0]"]

@@ -1,4 +1,4 @@
-"""`seq_getBundleReceipt` tells the whole course of a bundle, from held to proven."""
+"""Tests of `seq_getBundleReceipt`."""
 
 from __future__ import annotations
 
@@ -23,48 +23,46 @@ from tests.support.rpc_backend import ALICE, make_transfer
 GOLD = f"balance/gold/{ALICE.public_key.hex()}"
 
 
-async def ask(served: RunningServer, signed: SignedBundle) -> Any:
-    return await served.result("seq_getBundleReceipt", {"id": to_hex(signed.id)})
+async def get_receipt(server: RunningServer, signed: SignedBundle) -> Any:
+    return await server.result("seq_getBundleReceipt", {"id": to_hex(signed.id)})
 
 
-async def submit(served: RunningServer, signed: SignedBundle) -> None:
-    await served.result("seq_sendBundle", {"transaction": {"item": to_hex(signed.item_bytes)}})
+async def submit(server: RunningServer, signed: SignedBundle) -> None:
+    await server.result("seq_sendBundle", {"transaction": {"item": to_hex(signed.item_bytes)}})
 
 
-async def test_bundle_goes_from_unknown_over_pending_to_committed_and_proven(served: RunningServer) -> None:
-    """Each step adds what is known by then."""
-    signed = make_transfer(served.node.genesis, 0)
-    answers = [await ask(served, signed)]
-    await submit(served, signed)
-    answers.append(await ask(served, signed))
-    served.node.advance(is_certified=False)
-    answers.append(await ask(served, signed))
-    served.node.certify(1)
-    answers.append(await ask(served, signed))
-    assert [one["status"] for one in answers] == ["unknown", "pending", "committed", "committed"]
-    assert [one["ordered_at"] for one in answers] == [None, None] + [{"height": 1, "index": 0}] * 2
-    assert [one["decided_at"] for one in answers] == [None, None] + [{"height": 1}] * 2
-    assert [one["is_final"] for one in answers] == [False, False, False, True]
-    assert [one["sequence"] for one in answers] == [None, 0, 0, 0]
-    view = verify_receipt(bytes.fromhex(answers[3]["proof"][2:]), served.node.genesis, verify_ed25519)
-    (leg,) = answers[3]["legs"]
-    assert (view.status, view.bundle_id, leg["position"]) == (Status.COMMIT, signed.id, 0)
+async def test_receipt_progresses_from_unknown_to_pending_to_committed_to_final(server: RunningServer) -> None:
+    signed = make_transfer(server.node.genesis, 0)
+    responses = [await get_receipt(server, signed)]
+    await submit(server, signed)
+    responses.append(await get_receipt(server, signed))
+    server.node.advance(is_certified=False)
+    responses.append(await get_receipt(server, signed))
+    server.node.certify(1)
+    responses.append(await get_receipt(server, signed))
+    assert [entry["status"] for entry in responses] == ["unknown", "pending", "committed", "committed"]
+    assert [entry["ordered_at"] for entry in responses] == [None, None] + [{"height": 1, "index": 0}] * 2
+    assert [entry["decided_at"] for entry in responses] == [None, None] + [{"height": 1}] * 2
+    assert [entry["is_final"] for entry in responses] == [False, False, False, True]
+    assert [entry["sequence"] for entry in responses] == [None, 0, 0, 0]
+    verified = verify_receipt(bytes.fromhex(responses[3]["proof"][2:]), server.node.genesis, verify_ed25519)
+    (leg,) = responses[3]["legs"]
+    assert (verified.status, verified.bundle_id, leg["position"]) == (Status.COMMIT, signed.id, 0)
     assert leg["roots"]["resolved_height"] == 1
 
 
-async def test_aborted_bundle_has_expected_and_found_at_the_leg(served: RunningServer) -> None:
-    """The reason is that of the outcome proof."""
-    signed = make_transfer(served.node.genesis, 0, conditions=(AtLeast(GOLD, 5_000),))
-    await submit(served, signed)
-    served.node.advance()
-    answer = await ask(served, signed)
-    (leg,) = answer["legs"]
-    assert (answer["status"], answer["reason"]) == ("aborted", "NO:alpha:TOO_LOW@legs[0].conditions[0]")
+async def test_aborted_bundle_reports_expected_and_actual_on_the_failing_leg(server: RunningServer) -> None:
+    signed = make_transfer(server.node.genesis, 0, conditions=(AtLeast(GOLD, 5_000),))
+    await submit(server, signed)
+    server.node.advance()
+    response = await get_receipt(server, signed)
+    (leg,) = response["legs"]
+    assert (response["status"], response["reason"]) == ("aborted", "NO:alpha:TOO_LOW@legs[0].conditions[0]")
     assert (leg["expected"], leg["actual"]) == ("at least 5000", "1000")
 
 
-def make_split_story() -> BundleTrace:
-    """Delta says no by a certificate of two executors, after one that came too early; alpha says yes."""
+def make_external_trace() -> BundleTrace:
+    """Return a trace in which alpha votes yes, and delta certifies a yes on a wrong assumption and then a no."""
     legs = (Leg(ALPHA, PAYER, (), (), None), Leg(DELTA, PAYER, (), (), None))
     bundle = Bundle(EXTERNAL_GENESIS.chain_id, PAYER, 0, 0, 0, 99, 64, (), legs)
     yes = VerdictAttestation(DELTA, bundle.id, Verdict.YES, "", (), bytes(32))
@@ -74,7 +72,7 @@ def make_split_story() -> BundleTrace:
         RollupVerdict(ALPHA, Verdict.YES, "", VerdictSource.EMBEDDED),
         RollupVerdict(DELTA, Verdict.NO, no.reason, VerdictSource.CERTIFICATE),
     )
-    taken = ItemResult(4, bytes(32), Status.COMMIT, "", 0)
+    accepted = ItemResult(4, bytes(32), Status.COMMIT, "", 0)
     return BundleTrace(
         bundle.id,
         bundle,
@@ -83,17 +81,16 @@ def make_split_story() -> BundleTrace:
         9,
         decision=Decision(bundle.id, 7, 2, Status.ABORT, reason, 12, verdicts),
         certificates=(
-            OrderedCertificate(8, 4, bytes(32), sign_attestation(yes, (0, 1)), taken),
-            OrderedCertificate(9, 4, bytes(32), sign_attestation(no, (0, 2)), taken),
+            OrderedCertificate(8, 4, bytes(32), sign_attestation(yes, (0, 1)), accepted),
+            OrderedCertificate(9, 4, bytes(32), sign_attestation(no, (0, 2)), accepted),
         ),
     )
 
 
-def test_verdict_of_a_split_rollup_names_the_signers_of_the_certificate_that_counted() -> None:
-    """Both certificates are listed, the counted one stands at the leg."""
-    answer: Any = to_json(make_bundle_receipt(make_split_story(), None, EXTERNAL_GENESIS))
-    alpha, delta = answer["legs"]
+def test_external_leg_lists_the_signers_of_the_certificate_that_counted() -> None:
+    response: Any = to_json(make_bundle_receipt(make_external_trace(), None, EXTERNAL_GENESIS))
+    alpha, delta = response["legs"]
     assert (alpha["verdict"], alpha["source"], alpha["signers"]) == ("yes", "embedded", None)
     assert (delta["verdict"], delta["source"], delta["signers"]) == ("no", "certificate", ["executor-0", "executor-2"])
-    assert [(one["height"], one["verdict"]) for one in answer["certificates"]] == [(8, "yes"), (9, "no")]
-    assert (answer["ordered_at"], answer["decided_at"]) == ({"height": 7, "index": 2}, {"height": 9})
+    assert [(entry["height"], entry["verdict"]) for entry in response["certificates"]] == [(8, "yes"), (9, "no")]
+    assert (response["ordered_at"], response["decided_at"]) == ({"height": 7, "index": 2}, {"height": 9})

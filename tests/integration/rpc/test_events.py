@@ -1,4 +1,4 @@
-"""The event stream starts at a height, resumes after one, and ends with its client."""
+"""Tests of the server-sent event stream."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.support.rpc_backend import InMemoryBackend
 
 
 class Events:
-    """Reads one event at a time; each is one chunk of the body, so that its lines are whole."""
+    """Parses events from a raw socket. Each event is one HTTP chunk, so chunk headers never split its lines."""
 
     def __init__(self, stream: trio.SocketStream) -> None:
         self._stream = stream
@@ -44,96 +44,89 @@ class Events:
 
 
 @asynccontextmanager
-async def listen(served: RunningServer, query: str = "", header: str = "") -> AsyncIterator[Events]:
-    """Open the stream."""
-    stream = await trio.open_tcp_stream("127.0.0.1", served.port)
+async def listen(server: RunningServer, query: str = "", header: str = "") -> AsyncIterator[Events]:
+    stream = await trio.open_tcp_stream("127.0.0.1", server.port)
     async with stream:
-        request = f"GET /events{query} HTTP/1.1\r\nHost: 127.0.0.1:{served.port}\r\n{header}\r\n"
+        request = f"GET /events{query} HTTP/1.1\r\nHost: 127.0.0.1:{server.port}\r\n{header}\r\n"
         await stream.send_all(request.encode())
         yield Events(stream)
 
 
-async def test_stream_gives_the_past_and_goes_on_with_the_present(served: RunningServer) -> None:
-    """From a height on, without a gap; the certificate follows the blocks that it covers."""
-    served.node.advance()
-    served.node.advance()
-    async with listen(served, "?from=2") as stream:
+async def test_stream_sends_stored_then_new_blocks_each_before_its_certificate(server: RunningServer) -> None:
+    server.node.advance()
+    server.node.advance()
+    async with listen(server, "?from=2") as stream:
         past = [await stream.next(), await stream.next()]
-        served.node.advance(is_certified=False)
+        server.node.advance(is_certified=False)
         present = await stream.next()
-        served.node.certify(3)
+        server.node.certify(3)
         certificate = await stream.next()
     assert past == [("block", 2), ("certificate", 2)]
     assert (present, certificate) == (("block", 3), ("certificate", 3))
 
 
 class SlowDisk(InMemoryBackend):
-    """Knows of certificates before it has them on disk."""
+    """Reports a certified height before the certificate can be read."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.asked = trio.Event()
+        self.requested = trio.Event()
         self.is_written = False
 
     async def get_certificate(self, from_height: int) -> CommitmentCertificate | None:
-        self.asked.set()
+        self.requested.set()
         return await super().get_certificate(from_height) if self.is_written else None
 
 
-async def test_certificate_that_is_not_on_disk_yet_is_streamed_once_it_is(nursery: trio.Nursery) -> None:
-    """No event without a certificate takes its place."""
+async def test_certificate_is_streamed_only_after_it_is_stored(nursery: trio.Nursery) -> None:
     node = SlowDisk()
-    served = await serve(nursery, node)
+    server = await serve(nursery, node)
     node.advance()
-    async with listen(served) as stream:
+    async with listen(server) as stream:
         assert await stream.next() == ("block", 1)
-        await node.asked.wait()
+        await node.requested.wait()
         node.is_written = True
         node.certify(1)
         assert await stream.next() == ("certificate", 1)
 
 
-async def test_stream_resumes_after_the_last_event_seen(served: RunningServer) -> None:
-    """`Last-Event-ID` wins over `from`, as browsers resend the same URL."""
+async def test_last_event_id_overrides_the_start_height(server: RunningServer) -> None:
+    """Browsers reconnect with the original URL."""
     for _ in range(3):
-        served.node.advance()
-    async with listen(served, "?from=1", "Last-Event-ID: 2\r\n") as stream:
+        server.node.advance()
+    async with listen(server, "?from=1", "Last-Event-ID: 2\r\n") as stream:
         assert await stream.next() == ("block", 3)
 
 
-async def test_stream_tells_a_gap_that_it_cannot_fill(served: RunningServer) -> None:
-    """Pruned blocks are said, then the oldest kept one follows."""
+async def test_stream_reports_pruned_blocks_and_continues_at_the_oldest(server: RunningServer) -> None:
     for _ in range(4):
-        served.node.advance()
-    served.node.oldest_height = 3
-    async with listen(served, "?from=1") as stream:
+        server.node.advance()
+    server.node.oldest_height = 3
+    async with listen(server, "?from=1") as stream:
         assert [await stream.next(), await stream.next()] == [("pruned", 3), ("block", 3)]
 
 
-async def test_bad_start_is_refused(served: RunningServer) -> None:
-    """400, and no stream is opened."""
+async def test_invalid_start_height_gets_http_400(server: RunningServer) -> None:
     async with httpx.AsyncClient(trust_env=False) as http:
         for query in ("?from=-1", "?from=x", "?from=" + "9" * 30):
-            assert (await http.get(served.url + "events" + query)).status_code == 400
+            assert (await http.get(server.url + "events" + query)).status_code == 400
 
 
-async def test_head_of_a_stream_is_refused(served: RunningServer) -> None:
-    """It would read the whole chain for a client that takes no byte of it, and keep its place."""
+async def test_head_request_is_rejected_without_opening_a_stream(server: RunningServer) -> None:
     async with httpx.AsyncClient(trust_env=False) as http:
-        assert (await http.head(served.url + "events")).status_code == 405
-        assert "sequencer_rpc_streams 0" in (await http.get(served.url + "metrics")).text
+        assert (await http.head(server.url + "events")).status_code == 405
+        assert "sequencer_rpc_streams 0" in (await http.get(server.url + "metrics")).text
 
 
-async def test_streams_are_bounded_and_give_their_place_back(nursery: trio.Nursery) -> None:
-    """One too many gets 503; when one ends, the next is served."""
-    served = await serve(nursery, InMemoryBackend(), RpcLimits(max_streams=1))
-    served.node.advance()
+async def test_stream_beyond_the_limit_is_rejected_until_another_closes(nursery: trio.Nursery) -> None:
+    server = await serve(nursery, InMemoryBackend(), RpcLimits(max_streams=1))
+    server.node.advance()
     async with httpx.AsyncClient(trust_env=False) as http:
-        async with listen(served) as stream:
+        async with listen(server) as stream:
             await stream.next()
-            assert (await http.get(served.url + "events")).status_code == 503
+            assert (await http.get(server.url + "events")).status_code == 503
         with trio.fail_after(5):
-            while "sequencer_rpc_streams 0" not in (await http.get(served.url + "metrics")).text:
+            while "sequencer_rpc_streams 0" not in (await http.get(server.url + "metrics")).text:
                 pass
-    async with listen(served) as stream:
+    async with listen(server) as stream:
         assert await stream.next() == ("block", 1)

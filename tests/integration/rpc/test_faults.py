@@ -1,4 +1,4 @@
-"""A fault of the node is answered and counted; a broken invariant stops the server."""
+"""Tests of how the server handles exceptions from the backend."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.support.rpc_backend import InMemoryBackend
 
 
 class FaultyNode(InMemoryBackend):
-    """Raises what it is told to."""
+    """Raises the given exception from `get_status`."""
 
     def __init__(self, fault: Exception) -> None:
         super().__init__()
@@ -28,27 +28,24 @@ class FaultyNode(InMemoryBackend):
         raise self.fault
 
 
-async def test_unexpected_error_is_an_internal_error_and_the_server_goes_on(nursery: trio.Nursery) -> None:
-    """-32603 names the kind of error and nothing more."""
-    served = await serve(nursery, FaultyNode(ZeroDivisionError("secret")))
-    error = await served.error("seq_status")
+async def test_unexpected_exception_gets_internal_error_without_leaking_its_message(nursery: trio.Nursery) -> None:
+    server = await serve(nursery, FaultyNode(ZeroDivisionError("secret")))
+    error = await server.error("seq_status")
     assert (error["code"], "secret" in json.dumps(error)) == (-32603, False)
-    assert await served.result("seq_rollups")
+    assert await server.result("seq_rollups")
 
 
-async def test_unavailable_node_says_so(nursery: trio.Nursery) -> None:
-    """-32002, and `/health` is 503."""
-    served = await serve(nursery, FaultyNode(UnavailableError("catches up")))
+async def test_unavailable_backend_fails_calls_and_the_health_check(nursery: trio.Nursery) -> None:
+    server = await serve(nursery, FaultyNode(UnavailableError("catches up")))
     async with httpx.AsyncClient(trust_env=False) as http:
-        health = await http.get(served.url + "health")
-    assert ((await served.error("seq_status"))["code"], health.status_code) == (-32002, 503)
+        health = await http.get(server.url + "health")
+    assert ((await server.error("seq_status"))["code"], health.status_code) == (-32002, 503)
 
 
-async def test_broken_invariant_stops_the_server() -> None:
-    """The node that runs the server must stop signing: the error leaves `serve_rpc`, answered or not."""
+async def test_invariant_violation_stops_the_server() -> None:
     node = FaultyNode(InvariantViolation("two blocks at one height"))
 
-    async def ask(port: int) -> None:
+    async def request_status(port: int) -> None:
         request = {"jsonrpc": "2.0", "id": 1, "method": "seq_status"}
         with suppress(httpx.RemoteProtocolError, httpx.ReadError):
             async with httpx.AsyncClient(trust_env=False) as http:
@@ -56,5 +53,5 @@ async def test_broken_invariant_stops_the_server() -> None:
 
     with pytest.RaisesGroup(InvariantViolation, flatten_subgroups=True), trio.fail_after(10):
         async with trio.open_nursery() as nursery:
-            await ask(await nursery.start(serve_rpc, node, RpcAddress()))
+            await request_status(await nursery.start(serve_rpc, node, RpcAddress()))
             await trio.sleep_forever()

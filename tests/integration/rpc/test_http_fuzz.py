@@ -1,4 +1,4 @@
-"""Garbled HTTP ends its own connection at most, and leaves nothing behind."""
+"""Fuzzes the HTTP layer with mutated requests."""
 
 from __future__ import annotations
 
@@ -16,7 +16,6 @@ from tests.support.rpc_backend import InMemoryBackend
 STATUS = b'{"jsonrpc":"2.0","id":1,"method":"seq_status"}'
 HOST = b"Host: 127.0.0.1\r\n"
 JSON = HOST + b"Content-Type: application/json\r\n"
-CHUNKED = b"2e\r\n" + STATUS + b"\r\n0\r\n\r\n"
 REQUESTS = (
     b"POST / HTTP/1.1\r\n" + JSON + b"Content-Length: 46\r\n\r\n" + STATUS,
     b"POST / HTTP/1.1\r\n"
@@ -34,19 +33,19 @@ LIMITS = RpcLimits(
 )
 
 
-def garble(chance: random.Random) -> bytes:
-    """Return one or two requests sent ahead, with up to three bytes changed, cut out, put in or repeated."""
-    text = bytearray(chance.choice(REQUESTS) * chance.choice((1, 1, 2)))
-    for _ in range(chance.randrange(4)):
-        at = chance.randrange(len(text))
-        piece = chance.choice((chance.randbytes(1), b"", chance.randbytes(9), bytes(text[:40])))
-        text[at : at + chance.randrange(12)] = piece
+def mutate_request(rng: random.Random) -> bytes:
+    """Return one request, or two pipelined ones, with up to three random edits."""
+    text = bytearray(rng.choice(REQUESTS) * rng.choice((1, 1, 2)))
+    for _ in range(rng.randrange(4)):
+        at = rng.randrange(len(text))
+        piece = rng.choice((rng.randbytes(1), b"", rng.randbytes(9), bytes(text[:40])))
+        text[at : at + rng.randrange(12)] = piece
         text = text or bytearray(b"x")
     return bytes(text)
 
 
-async def send_and_leave(port: int, text: bytes, seconds: float) -> None:
-    """Send, listen for a moment, and close, whatever the answer."""
+async def send_and_disconnect(port: int, text: bytes, seconds: float) -> None:
+    """Send the bytes, read for `seconds`, and disconnect."""
     async with await trio.open_tcp_stream("127.0.0.1", port) as stream:
         try:
             await stream.send_all(text)
@@ -57,26 +56,25 @@ async def send_and_leave(port: int, text: bytes, seconds: float) -> None:
             return
 
 
-async def count_connections(served: RunningServer) -> float:
-    """Return the open connections, that of this question not counted."""
+async def count_connections(server: RunningServer) -> float:
+    """Return the number of open connections, excluding the one that fetches the metric."""
     async with httpx.AsyncClient(trust_env=False) as http:
-        lines = (await http.get(served.url + "metrics")).text.splitlines()
+        lines = (await http.get(server.url + "metrics")).text.splitlines()
     return next(float(line.split()[1]) for line in lines if line.startswith("sequencer_rpc_connections ")) - 1
 
 
 @pytest.mark.parametrize("seed", [1, 2])
-async def test_garbled_requests_leave_no_connection_behind(
+async def test_mutated_requests_leak_no_connections(
     nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:
-    """After 150 of them the node answers, and every connection has ended."""
     monkeypatch.setattr(events, "KEEP_ALIVE_SECONDS", 0.1)
-    served = await serve(nursery, InMemoryBackend(), LIMITS)
-    chance = random.Random(seed)
+    server = await serve(nursery, InMemoryBackend(), LIMITS)
+    rng = random.Random(seed)
     for _ in range(15):
         async with trio.open_nursery() as clients:
             for _ in range(10):
-                clients.start_soon(send_and_leave, served.port, garble(chance), chance.random() / 20)
-    assert await served.result("seq_status")
+                clients.start_soon(send_and_disconnect, server.port, mutate_request(rng), rng.random() / 20)
+    assert await server.result("seq_status")
     with trio.fail_after(20):
-        while await count_connections(served) > 0:
+        while await count_connections(server) > 0:
             await trio.lowlevel.checkpoint()

@@ -1,4 +1,4 @@
-"""`seq_simulateBundle` foretells what the next block makes of a transaction, and changes nothing."""
+"""Tests of `seq_simulateBundle` and of the `preflight` option of submissions."""
 
 from __future__ import annotations
 
@@ -40,71 +40,69 @@ FALSE_CONDITIONS = (
 )
 
 
-async def check(served: RunningServer, signed: SignedBundle) -> Any:
-    return await served.result("seq_simulateBundle", {"transaction": {"item": to_hex(signed.item_bytes)}})
+async def simulate(server: RunningServer, signed: SignedBundle) -> Any:
+    return await server.result("seq_simulateBundle", {"transaction": {"item": to_hex(signed.item_bytes)}})
 
 
-async def execute(served: RunningServer, signed: SignedBundle) -> Any:
-    """Submit and execute; returns the receipt."""
-    await served.result("seq_sendTransaction", {"transaction": {"item": to_hex(signed.item_bytes)}})
-    served.node.advance()
-    return await served.result("seq_getTransactionReceipt", {"id": to_hex(signed.id)})
+async def execute(server: RunningServer, signed: SignedBundle) -> Any:
+    """Submit and execute a transaction, and return its receipt."""
+    await server.result("seq_sendTransaction", {"transaction": {"item": to_hex(signed.item_bytes)}})
+    server.node.advance()
+    return await server.result("seq_getTransactionReceipt", {"id": to_hex(signed.id)})
 
 
 @pytest.mark.parametrize("condition", TRUE_CONDITIONS, ids=str)
-async def test_check_of_true_condition_foretells_the_commit(served: RunningServer, condition: Condition) -> None:
-    """Each kind of condition, then the real thing."""
-    signed = make_transfer(served.node.genesis, 0, conditions=(condition,))
-    foretold, receipt = await check(served, signed), await execute(served, signed)
-    assert (foretold["predicted_status"], foretold["failures"], receipt["status"]) == ("commit", [], "committed")
-    assert foretold["fee"] == receipt["fee"]
+async def test_true_condition_predicts_the_commit_and_fee(server: RunningServer, condition: Condition) -> None:
+    signed = make_transfer(server.node.genesis, 0, conditions=(condition,))
+    prediction, receipt = await simulate(server, signed), await execute(server, signed)
+    assert (prediction["predicted_status"], prediction["failures"], receipt["status"]) == ("commit", [], "committed")
+    assert prediction["fee"] == receipt["fee"]
 
 
 @pytest.mark.parametrize(("condition", "code", "expected", "actual"), FALSE_CONDITIONS, ids=str)
-async def test_check_of_false_condition_names_it_with_expected_and_found(
-    served: RunningServer, condition: Condition, code: str, expected: str, found: str
+async def test_false_condition_predicts_the_abort_with_expected_and_actual(
+    server: RunningServer, condition: Condition, code: str, expected: str, actual: str
 ) -> None:
-    """The first true condition passes, the second is named; reason and fee are those of the receipt."""
-    signed = make_transfer(served.node.genesis, 0, conditions=(Equals(GOLD, 1_000), condition))
-    foretold, receipt = await check(served, signed), await execute(served, signed)
+    signed = make_transfer(server.node.genesis, 0, conditions=(Equals(GOLD, 1_000), condition))
+    prediction, receipt = await simulate(server, signed), await execute(server, signed)
     path = "$.legs[0].conditions[1]"
-    assert foretold["failures"] == [
-        {"rollup": "alpha", "code": code, "path": path, "expected": expected, "actual": found}
+    assert prediction["failures"] == [
+        {"rollup": "alpha", "code": code, "path": path, "expected": expected, "actual": actual}
     ]
-    assert (foretold["predicted_status"], receipt["status"]) == ("abort", "aborted")
-    assert (foretold["reason"], foretold["fee"]) == (receipt["reason"], receipt["fee"])
+    assert (prediction["predicted_status"], receipt["status"]) == ("abort", "aborted")
+    assert (prediction["reason"], prediction["fee"]) == (receipt["reason"], receipt["fee"])
 
 
-async def test_check_of_draft_without_signatures_is_about_the_rest(served: RunningServer) -> None:
-    """The same object with a wrong signature is refused for it, without signatures it would commit."""
-    signed = make_transfer(served.node.genesis, 0)
-    draft = transaction_to_json(signed, served.node.genesis)
-    wrong: Any = await served.result("seq_simulateBundle", {"transaction": {**draft, "signatures": ["0x" + "11" * 64]}})
+async def test_signatures_are_verified_only_if_present(server: RunningServer) -> None:
+    signed = make_transfer(server.node.genesis, 0)
+    draft = transaction_to_json(signed, server.node.genesis)
+    wrong: Any = await server.result("seq_simulateBundle", {"transaction": {**draft, "signatures": ["0x" + "11" * 64]}})
     del draft["signatures"]
-    right: Any = await served.result("seq_simulateBundle", {"transaction": draft})
+    right: Any = await server.result("seq_simulateBundle", {"transaction": draft})
     assert (wrong["predicted_status"], wrong["rejection"]["reason"]) == ("inadmissible", "BAD_SIGNATURE")
     assert (right["predicted_status"], right["rejection"], right["height"]) == ("commit", None, 0)
 
 
-async def test_check_of_inadmissible_transaction_names_the_field(served: RunningServer) -> None:
-    """A sequence that is not the next."""
-    foretold = await check(served, make_transfer(served.node.genesis, 4))
-    assert (foretold["predicted_status"], foretold["reason"], foretold["fee"]) == ("inadmissible", "SEQUENCE_GAP", "0")
-    assert foretold["rejection"]["path"] == "$.sequence"
+async def test_inadmissible_transaction_is_reported_with_its_path(server: RunningServer) -> None:
+    prediction = await simulate(server, make_transfer(server.node.genesis, 4))
+    assert (prediction["predicted_status"], prediction["reason"], prediction["fee"]) == (
+        "inadmissible",
+        "SEQUENCE_GAP",
+        "0",
+    )
+    assert prediction["rejection"]["path"] == "$.sequence"
 
 
-async def test_check_changes_nothing(served: RunningServer) -> None:
-    """State, sequence and deposit are as before."""
-    before = served.node.engine.take_snapshot()
-    await check(served, make_transfer(served.node.genesis, 0))
-    assert served.node.engine.take_snapshot() == before
+async def test_simulation_changes_no_state(server: RunningServer) -> None:
+    before = server.node.engine.take_snapshot()
+    await simulate(server, make_transfer(server.node.genesis, 0))
+    assert server.node.engine.take_snapshot() == before
 
 
-async def test_checked_sending_refuses_what_would_abort_with_the_condition(served: RunningServer) -> None:
-    """-32003 with path, expected and found, and nothing is taken in; unchecked the same is taken in."""
-    signed = make_transfer(served.node.genesis, 0, conditions=(AtLeast(GOLD, 1_001),))
+async def test_transaction_that_would_abort_is_rejected_only_with_preflight(server: RunningServer) -> None:
+    signed = make_transfer(server.node.genesis, 0, conditions=(AtLeast(GOLD, 1_001),))
     transaction = {"item": to_hex(signed.item_bytes)}
-    error: Any = await served.error("seq_sendBundle", {"transaction": transaction, "preflight": True})
+    error: Any = await server.error("seq_sendBundle", {"transaction": transaction, "preflight": True})
     shown = {name: error["data"][name] for name in ("path", "expected", "actual", "rollup", "code")}
     assert error["code"] == -32003
     assert shown == {
@@ -114,39 +112,39 @@ async def test_checked_sending_refuses_what_would_abort_with_the_condition(serve
         "rollup": "alpha",
         "code": "TOO_LOW",
     }
-    assert served.node.pending == []
-    answer: Any = await served.result("seq_sendBundle", {"transaction": transaction})
-    assert answer["status"] == "accepted"
+    assert server.node.pending == []
+    response: Any = await server.result("seq_sendBundle", {"transaction": transaction})
+    assert response["status"] == "accepted"
 
 
-async def test_checked_sending_takes_what_would_commit(served: RunningServer) -> None:
-    """Control of the refusal."""
-    transaction = {"item": to_hex(make_transfer(served.node.genesis, 0).item_bytes)}
-    answer: Any = await served.result("seq_sendBundle", {"transaction": transaction, "preflight": True})
-    assert answer["status"] == "accepted"
+async def test_preflight_accepts_a_transaction_that_would_commit(server: RunningServer) -> None:
+    transaction = {"item": to_hex(make_transfer(server.node.genesis, 0).item_bytes)}
+    response: Any = await server.result("seq_sendBundle", {"transaction": transaction, "preflight": True})
+    assert response["status"] == "accepted"
 
 
-async def test_draft_in_the_words_of_erc_7796_is_checked(served: RunningServer) -> None:
-    """A false slot is found at the place behind the leg's own conditions; too many slots are a limit."""
-    draft = transaction_to_json(make_transfer(served.node.genesis, 0), served.node.genesis)
+async def test_erc_7796_conditions_are_evaluated_and_limited(server: RunningServer) -> None:
+    draft = transaction_to_json(make_transfer(server.node.genesis, 0), server.node.genesis)
     del draft["signatures"]
     legs: Any = draft["legs"]
     account = to_hex(BOB.public_key)
     legs[0]["conditional"] = {"knownAccounts": {account: {"balance": {"gold": "0x1"}}}, "blockNumberMax": 9}
-    foretold: Any = await served.result("seq_simulateBundle", {"transaction": draft})
-    assert [(one["path"], one["actual"]) for one in foretold["failures"]] == [("$.legs[0].conditions[0]", "1000")]
+    prediction: Any = await server.result("seq_simulateBundle", {"transaction": draft})
+    assert [(entry["path"], entry["actual"]) for entry in prediction["failures"]] == [
+        ("$.legs[0].conditions[0]", "1000")
+    ]
     legs[0]["conditional"] = {"knownAccounts": {account: {f"kv/{number}": "1" for number in range(65)}}}
-    error: Any = await served.error("seq_simulateBundle", {"transaction": draft})
+    error: Any = await server.error("seq_simulateBundle", {"transaction": draft})
     assert (error["code"], error["data"]["limit"]) == (-32005, "conditions")
 
 
-async def test_check_of_many_operations_costs_more_of_the_rate(nursery: trio.Nursery) -> None:
-    """A thousand of them run for 15 ms or more on the thread that votes."""
-    served = await serve(nursery, InMemoryBackend(), RpcLimits(rate_per_second=0.01, rate_burst=300))
-    small = make_transfer(served.node.genesis, 0)
+async def test_large_simulation_exceeds_the_rate_limit(nursery: trio.Nursery) -> None:
+    """A thousand operations block the consensus thread for about 15 ms."""
+    server = await serve(nursery, InMemoryBackend(), RpcLimits(rate_per_second=0.01, rate_burst=300))
+    small = make_transfer(server.node.genesis, 0)
     (leg,) = small.bundle.legs
     large = replace(small.bundle, legs=(replace(leg, operations=leg.operations * 64),) * 16)
-    await check(served, small)
+    await simulate(server, small)
     item = SignedBundle(large, small.signatures).item_bytes
-    error: Any = await served.error("seq_simulateBundle", {"transaction": {"item": to_hex(item)}})
+    error: Any = await server.error("seq_simulateBundle", {"transaction": {"item": to_hex(item)}})
     assert (error["code"], error["data"]["limit"]) == (-32005, "rate")

@@ -1,4 +1,4 @@
-"""`specs/rpc.md` is true: its tables equal the code, its examples run, its client works."""
+"""Checks the tables of `specs/rpc.md` against the code, and runs its examples and its standalone client."""
 
 from __future__ import annotations
 
@@ -10,10 +10,14 @@ from dataclasses import fields
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 import trio
 
+from sequencer.api import methods
+from sequencer.api.encoding import from_json, to_json
 from sequencer.api.errors import ErrorCode
+from sequencer.execution.vm.builtin.interpreter import OPERATION_TABLES
 from sequencer.rpc.limits import RpcLimits
 from sequencer.rpc.methods import HANDLERS
 from tests.integration.rpc.conftest import RunningServer
@@ -30,7 +34,7 @@ EXPECTED_ERRORS = {
 
 
 def get_examples() -> dict[str, Any]:
-    """Return method → the request of its curl example."""
+    """Return the request of each method's curl example, by method name."""
     examples = {}
     for section in split_sections(DOCUMENT):
         if section.level == 3 and section.title in HANDLERS:
@@ -39,21 +43,32 @@ def get_examples() -> dict[str, Any]:
     return examples
 
 
-def test_every_method_has_a_section_with_an_example_and_no_other() -> None:
-    """The document knows the table of methods."""
+def test_every_method_has_a_section_with_an_example() -> None:
     examples = get_examples()
     assert examples.keys() == HANDLERS.keys()
     assert all(request["method"] == name for name, request in examples.items())
 
 
-def test_error_codes_are_those_of_the_code() -> None:
-    """Number and name of each."""
+def test_every_declared_method_has_a_handler_and_a_json_schema() -> None:
+    declared = [method for method in vars(methods).values() if isinstance(method, methods.Method)]
+    assert {method.name for method in declared} == HANDLERS.keys()
+    types = [schema for method in declared for schema in (method.params, method.result)]
+    schemas, _ = msgspec.json.schema_components(types, schema_hook=lambda scalar: {"title": scalar.__name__})
+    assert all(schemas)
+
+
+def test_documented_operations_match_the_vms() -> None:
+    (table,) = read_tables(get_section(DOCUMENT, "Operations"))
+    for vm, operations in OPERATION_TABLES.items():
+        assert {strip_code(row[1]) for row in table if row[0] == "all" or vm in row[0]} == operations.keys()
+
+
+def test_documented_error_codes_match_the_enum() -> None:
     (table,) = read_tables(get_section(DOCUMENT, "Errors"))
     assert {strip_code(row[1]): int(row[0]) for row in table} == {code.name: int(code) for code in ErrorCode}
 
 
-def test_limits_are_the_defaults() -> None:
-    """Each listed limit has the default of the code."""
+def test_documented_limits_match_the_defaults() -> None:
     (table,) = read_tables(get_section(DOCUMENT, "Limits"))
     listed = {strip_code(row[0]): float(row[1]) for row in table}
     defaults = RpcLimits()
@@ -62,34 +77,36 @@ def test_limits_are_the_defaults() -> None:
 
 
 @pytest.mark.parametrize("method", sorted(HANDLERS))
-async def test_example_gets_the_answer_that_is_written(served: RunningServer, method: str) -> None:
-    """As it stands in the document, against a chain with a block."""
-    await served.node.submit_items((make_transfer(served.node.genesis, 0).item_bytes,))
-    served.node.advance()
-    answer = (await served.post(json.dumps(get_examples()[method]).encode())).json()
-    assert answer.get("error", {}).get("code") == EXPECTED_ERRORS.get(method)
-
-
-async def test_client_from_nothing_proves_its_transaction_final(
-    served: RunningServer, nursery: trio.Nursery, tmp_path: Path
+async def test_example_returns_the_documented_error_or_the_declared_result_type(
+    server: RunningServer, method: str
 ) -> None:
-    """The program in the document imports nothing of this project and ends with a proven COMMIT."""
+    await server.node.submit_items((make_transfer(server.node.genesis, 0).item_bytes,))
+    server.node.advance()
+    response = (await server.post(json.dumps(get_examples()[method]).encode())).json()
+    assert response.get("error", {}).get("code") == EXPECTED_ERRORS.get(method)
+    if "result" in response:
+        assert to_json(from_json(response["result"], HANDLERS[method].method.result)) == response["result"]
+
+
+async def test_standalone_client_verifies_that_its_transaction_is_final(
+    server: RunningServer, nursery: trio.Nursery, tmp_path: Path
+) -> None:
     (program,) = read_fenced(DOCUMENT, "python client")
     path = tmp_path / "client.py"
     path.write_text(program)
     assert "sequencer" not in program
 
     async def execute() -> None:
-        served.node.advance()
-        while not served.node.pending:
+        server.node.advance()
+        while not server.node.pending:
             await trio.lowlevel.checkpoint()
-        served.node.advance(is_certified=False)
-        served.node.advance()
+        server.node.advance(is_certified=False)
+        server.node.advance()
 
     nursery.start_soon(execute)
     with trio.fail_after(30):
         done = await trio.run_process(
-            [sys.executable, str(path), served.url], capture_stdout=True, stderr=subprocess.STDOUT, check=False
+            [sys.executable, str(path), server.url], capture_stdout=True, stderr=subprocess.STDOUT, check=False
         )
     assert done.returncode == 0, done.stdout.decode()
     assert "final at height 2 COMMIT" in done.stdout.decode()

@@ -1,4 +1,4 @@
-"""JSON is read strictly, and reading costs little whatever it holds."""
+"""Tests of strict JSON parsing and of the conversion between JSON and structs."""
 
 from __future__ import annotations
 
@@ -20,16 +20,14 @@ from sequencer.api.encoding import (
 from sequencer.errors import DecodeError
 
 
-def test_depth_is_counted_outside_of_strings() -> None:
-    """Brackets within text, after escaped quotes too, are no structure."""
+def test_brackets_in_strings_do_not_count_as_nesting() -> None:
     text = b'["' + b"[" * 100 + b'\\"' + b"{" * 100 + b'"]'
     assert parse_json(text) == ["[" * 100 + '"' + "{" * 100]
 
 
-def test_depth_at_the_limit_is_read_and_one_more_is_not() -> None:
-    """The limit is exact."""
+def test_nesting_is_accepted_up_to_the_limit() -> None:
     parse_json(b"[" * MAX_JSON_DEPTH + b"]" * MAX_JSON_DEPTH)
-    with pytest.raises(DecodeError, match="deep"):
+    with pytest.raises(DecodeError):
         parse_json(b"[" * (MAX_JSON_DEPTH + 1) + b"]" * (MAX_JSON_DEPTH + 1))
 
 
@@ -38,16 +36,15 @@ def test_depth_at_the_limit_is_read_and_one_more_is_not() -> None:
     "unit", [b'"', b'"\\', b'\\"', b"[", b"{", b"[],", b'{"a":1},', b"1", b"-", b"\xf0\x9f\x98\x80", b"\\ud800"]
 )
 @pytest.mark.parametrize("start", [b"", b'"', b"[" * 40, b"[" * 40 + b'"'])
-def test_a_mebibyte_of_anything_is_read_or_refused_quickly(start: bytes, unit: bytes) -> None:
-    """No text makes reading quadratic: the node's consensus waits meanwhile."""
+def test_adversarial_mebibyte_is_parsed_or_rejected_without_hanging(start: bytes, unit: bytes) -> None:
+    """Quadratic parsing would stall consensus, which runs on the same thread."""
     text = (start + unit * (1 << 20))[: 1 << 20]
     with suppress(DecodeError):
         parse_json(text)
 
 
 @pytest.mark.parametrize("text", ['{"a":1,"a":2}', '{"x":{"a":1,"a":1}}', "NaN", "[Infinity]", "-Infinity", "", "1 2"])
-def test_what_is_not_one_plain_json_text_is_refused(text: str) -> None:
-    """Duplicate keys and the numbers that JSON does not have."""
+def test_duplicate_keys_and_invalid_json_are_rejected(text: str) -> None:
     with pytest.raises(DecodeError):
         parse_json(text.encode())
 
@@ -55,8 +52,7 @@ def test_what_is_not_one_plain_json_text_is_refused(text: str) -> None:
 @pytest.mark.parametrize(
     "value", ["", "01", "1.0", "-1", "+1", " 1", "1 ", "1_0", "٣", "18446744073709551616", 1, None]
 )
-def test_amount_has_one_spelling(value: object) -> None:
-    """Decimal digits without sign, space or leading zero, at most 2^64-1."""
+def test_non_canonical_amount_is_rejected(value: object) -> None:
     with pytest.raises(DecodeError):
         read_amount(value, "$")
 

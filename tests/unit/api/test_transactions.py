@@ -1,4 +1,4 @@
-"""A transaction's JSON form and its bytes say the same."""
+"""Tests of the conversion between a transaction's JSON forms and its canonical bytes."""
 
 from __future__ import annotations
 
@@ -73,41 +73,40 @@ SIGNATURES = st.lists(st.binary(min_size=64, max_size=64), min_size=1, max_size=
 
 @settings(max_examples=40, deadline=None)
 @given(st.builds(SignedBundle, BUNDLES, SIGNATURES))
-def test_form_of_any_transaction_reads_back_to_its_bytes(signed: SignedBundle) -> None:
-    """Through JSON text and back, every byte of the item is the same."""
+def test_object_form_round_trips_to_the_same_bytes(signed: SignedBundle) -> None:
     text = json.dumps(transaction_to_json(signed, GENESIS)).encode()
     assert read_item(parse_json(text), GENESIS) == signed.item_bytes
 
 
 @settings(max_examples=40, deadline=None)
 @given(st.builds(SignedBundle, BUNDLES, SIGNATURES))
-def test_item_form_is_passed_on_as_it_is(signed: SignedBundle) -> None:
-    """The server does not look into canonical bytes; the core does."""
+def test_raw_form_is_passed_through_unchanged(signed: SignedBundle) -> None:
     assert read_item({"item": "0x" + signed.item_bytes.hex()}, GENESIS) == signed.item_bytes
 
 
 LEAVES = st.none() | st.booleans() | st.integers() | st.text(max_size=5)
-ANY_JSON = st.recursive(LEAVES, lambda one: st.lists(one) | st.dictionaries(st.text(max_size=5), one), max_leaves=5)
+ANY_JSON = st.recursive(
+    LEAVES, lambda entry: st.lists(entry) | st.dictionaries(st.text(max_size=5), entry), max_leaves=5
+)
 
 
-def list_places(value: object) -> list[tuple[Any, Any]]:
+def list_fields(value: object) -> list[tuple[Any, Any]]:
     """Return every (container, key) within a form."""
-    places: list[tuple[Any, Any]] = []
+    fields: list[tuple[Any, Any]] = []
     entries = value.items() if isinstance(value, dict) else enumerate(value) if isinstance(value, list) else ()
     for key, inner in entries:
-        places += [(value, key), *list_places(inner)]
-    return places
+        fields += [(value, key), *list_fields(inner)]
+    return fields
 
 
 @settings(max_examples=40, deadline=None)
 @given(st.builds(SignedBundle, BUNDLES, SIGNATURES), st.integers(0, 10_000), ANY_JSON)
-def test_any_value_in_any_place_is_read_or_refused_with_its_path(
-    signed: SignedBundle, place: int, value: object
+def test_arbitrary_field_value_is_accepted_or_rejected_with_a_path(
+    signed: SignedBundle, index: int, value: object
 ) -> None:
-    """Whatever stands in a field, the reader raises nothing but `DecodeError`, which starts at `$`."""
     form = transaction_to_json(signed, GENESIS)
-    places = list_places(form)
-    container, key = places[place % len(places)]
+    fields = list_fields(form)
+    container, key = fields[index % len(fields)]
     container[key] = value
     path = _read_path(form)
     assert path is None or path.startswith("$")
@@ -146,21 +145,18 @@ def read_arguments(*arguments: object) -> tuple[object, ...]:
         ({"leg": 0, "output": "out"}, OutputReference(0, "out")),
     ],
 )
-def test_argument_has_the_type_that_its_spelling_says(value: object, argument: object) -> None:
-    """Decimal strings are amounts, 0x is bytes, the rest is text unless an object says otherwise."""
+def test_argument_type_follows_from_its_spelling(value: object, argument: object) -> None:
     assert read_arguments(value) == (argument,)
 
 
 @pytest.mark.parametrize("value", ["00", "1.5", "1x", "18446744073709551616", "0xF", "0xFF", 5, None, True, ["a"], {}])
-def test_argument_that_could_mean_two_things_is_refused(value: object) -> None:
-    """A string that starts with a digit is an amount or bytes, or wrong; it never turns into text."""
+def test_ambiguous_or_malformed_argument_is_rejected(value: object) -> None:
     with pytest.raises(DecodeError) as caught:
         read_arguments(value)
     assert caught.value.path == "$.legs[0].operations[0].arguments[0]"
 
 
-def test_limits_of_the_form_are_those_of_the_bytes() -> None:
-    """Both readers share the constants; this fails if one of them gets its own."""
+def test_argument_count_is_limited_as_in_the_binary_form() -> None:
     arguments = ["a"] * bundles.MAX_ARGUMENTS_PER_OPERATION
     read_arguments(*arguments)
     with pytest.raises(DecodeError) as caught:

@@ -9,12 +9,12 @@ import pytest
 from sequencer.api.encoding import to_json
 from sequencer.cli.bundle_trace import explain, format_steps
 from sequencer.rpc.methods.bundles import make_bundle_receipt
-from tests.integration.rpc.test_bundle_receipt import make_split_story
+from tests.integration.rpc.test_bundle_receipt import make_external_trace
 from tests.support.external_rollups import EXTERNAL_GENESIS
 
 
 def test_external_bundle_lists_ordering_waits_verdicts_and_decision_in_order() -> None:
-    receipt: Any = to_json(make_bundle_receipt(make_split_story(), None, EXTERNAL_GENESIS))
+    receipt: Any = to_json(make_bundle_receipt(make_external_trace(), None, EXTERNAL_GENESIS))
     receipt["waited_for"] = [{"rollup": "delta", "id": "0x12"}]
     expected = [
         ("height 7", "index 2"),

@@ -1,4 +1,4 @@
-"""The course of a bundle is read from the store alone: item, decision, certificates, receipt; also after a restart."""
+"""Tests that bundle traces and receipts can be built from the store alone."""
 
 from __future__ import annotations
 
@@ -34,22 +34,21 @@ def run_stored(chain: ExternalHarness, store: NodeStore, *items: Item) -> None:
     """Execute one block and store it with its items in one batch."""
     executed = chain.run(*items)
     payload = encode_payload([chain.make_item(item)[0] for item in items])
-    place = BatchHeader(
+    header = BatchHeader(
         0, 0, executed.header.height, ZERO_DIGEST, compute_payload_hash(payload), len(payload), len(items)
     )
-    block = FinalizedBlock(executed.header, None, (Batch(place, bytes(64), payload),) if items else ())
+    block = FinalizedBlock(executed.header, None, (Batch(header, bytes(64), payload),) if items else ())
     store.perform([PersistBlock(block), StoreExecution(executed)])
 
 
-def tell(store: NodeStore, bundle: Bundle) -> tuple[BundleStatus, object, object]:
-    """Return status, place of the order and height of the decision."""
-    story = read_bundle_trace(store.reader, EXTERNAL_GENESIS, bundle.id)
-    assert story is not None
-    return story.status, story.height, story.decided_height
+def read_progress(store: NodeStore, bundle: Bundle) -> tuple[BundleStatus, object, object]:
+    """Return the bundle's status and the heights at which it was ordered and decided."""
+    trace = read_bundle_trace(store.reader, EXTERNAL_GENESIS, bundle.id)
+    assert trace is not None
+    return trace.status, trace.height, trace.decided_height
 
 
-def test_bundle_decided_later_is_told_and_proven_after_a_restart(tmp_path: Path) -> None:
-    """Ordered at 2, certified and decided at 4; its receipt verifies with the commitments between."""
+def test_trace_and_receipt_of_a_late_decision_survive_a_restart(tmp_path: Path) -> None:
     home, chain = make_home(tmp_path), ExternalHarness()
     store = open_store(home)
     bundle, other = (
@@ -58,7 +57,7 @@ def test_bundle_decided_later_is_told_and_proven_after_a_restart(tmp_path: Path)
     )
     run_stored(chain, store)
     run_stored(chain, store, other, bundle)
-    waiting = tell(store, bundle)
+    waiting = read_progress(store, bundle)
     run_stored(chain, store)
     run_stored(chain, store, yes_verdict(bundle))
     unproven = build_stored_receipt(store.reader, bundle.id)
@@ -67,37 +66,35 @@ def test_bundle_decided_later_is_told_and_proven_after_a_restart(tmp_path: Path)
     store.close()
 
     reader = open_store(home).reader
-    story = read_bundle_trace(reader, EXTERNAL_GENESIS, bundle.id)
+    trace = read_bundle_trace(reader, EXTERNAL_GENESIS, bundle.id)
     receipt = build_stored_receipt(reader, bundle.id)
 
     assert waiting == (BundleStatus.PENDING, 2, None)
-    assert story is not None
-    assert (story.status, story.height, story.decided_height) == (BundleStatus.COMMITTED, 2, 4)
-    assert story.bundle == bundle
-    assert [row.namespace for row in story.roots] == [ALPHA, DELTA]
-    assert [(one.height, one.index, one.certificate.signers) for one in story.certificates] == [(4, 0, (0, 1))]
-    assert story.decision is not None
-    assert [said.verdict for said in story.decision.verdicts] == [Verdict.YES, Verdict.YES]
+    assert trace is not None
+    assert (trace.status, trace.height, trace.decided_height) == (BundleStatus.COMMITTED, 2, 4)
+    assert trace.bundle == bundle
+    assert [entry.namespace for entry in trace.roots] == [ALPHA, DELTA]
+    assert [(entry.height, entry.index, entry.certificate.signers) for entry in trace.certificates] == [(4, 0, (0, 1))]
+    assert trace.decision is not None
+    assert [verdict.verdict for verdict in trace.decision.verdicts] == [Verdict.YES, Verdict.YES]
     assert unproven is None
     assert receipt is not None
-    view = verify_receipt(receipt, EXTERNAL_GENESIS, verify_ed25519)
-    assert (view.bundle_id, view.status) == (bundle.id, Status.COMMIT)
+    verified = verify_receipt(receipt, EXTERNAL_GENESIS, verify_ed25519)
+    assert (verified.bundle_id, verified.status) == (bundle.id, Status.COMMIT)
 
 
-def test_certificates_that_did_not_count_are_told_with_their_result(tmp_path: Path) -> None:
-    """The second comes too late."""
+def test_stale_certificate_is_listed_with_its_rejection_reason(tmp_path: Path) -> None:
     chain, store = ExternalHarness(), open_store(make_home(tmp_path))
     bundle = chain.bundle(write_leg(DELTA, "m"))
     run_stored(chain, store, bundle)
     run_stored(chain, store, no_verdict(bundle), yes_verdict(bundle))
-    story = read_bundle_trace(store.reader, EXTERNAL_GENESIS, bundle.id)
-    assert story is not None
-    assert [one.result.reason for one in story.certificates] == ["", "STALE"]
-    assert story.status is BundleStatus.ABORTED
+    trace = read_bundle_trace(store.reader, EXTERNAL_GENESIS, bundle.id)
+    assert trace is not None
+    assert [entry.result.reason for entry in trace.certificates] == ["", "STALE"]
+    assert trace.status is BundleStatus.ABORTED
 
 
-def test_certificate_has_no_receipt_of_its_own(tmp_path: Path) -> None:
-    """It took effect, but no outcome leaf names it."""
+def test_executor_certificate_has_no_receipt(tmp_path: Path) -> None:
     chain, store = ExternalHarness(), open_store(make_home(tmp_path))
     bundle = chain.bundle(write_leg(DELTA, "m"))
     run_stored(chain, store, bundle)
@@ -109,6 +106,5 @@ def test_certificate_has_no_receipt_of_its_own(tmp_path: Path) -> None:
     assert build_stored_receipt(store.reader, bundle.id) is not None
 
 
-def test_unknown_bundle_has_no_story(tmp_path: Path) -> None:
-    """Control."""
+def test_unknown_bundle_has_no_trace(tmp_path: Path) -> None:
     assert read_bundle_trace(open_store(make_home(tmp_path)).reader, EXTERNAL_GENESIS, bytes(32)) is None

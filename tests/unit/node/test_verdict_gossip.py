@@ -1,4 +1,4 @@
-"""Votes of executors travel in their own envelopes; what is no vote is not forwarded, and a lie is properly signed."""
+"""Tests of the gossip of executor votes, and of the fault injection that falsifies them."""
 
 from __future__ import annotations
 
@@ -30,19 +30,18 @@ CHAIN_ID = bytes(range(32))
 IDENTITY = ExecutorIdentity(3, 1, Ed25519Signer(bytes(32)))
 YES = VerdictAttestation(3, b"b" * 32, Verdict.YES, "", ((0, "amount_out", 7),), b"a" * 32)
 NO = VerdictAttestation(3, b"c" * 32, Verdict.NO, "FALSE@legs[1].conditions[0]", (), b"a" * 32)
-STATEMENTS = (YES, NO, RootAttestation(3, 9, 8, b"s" * 32, b"r" * 32, b"o" * 32), HeartbeatAttestation(3, 12))
+ATTESTATIONS = (YES, NO, RootAttestation(3, 9, 8, b"s" * 32, b"r" * 32, b"o" * 32), HeartbeatAttestation(3, 12))
 
 
-def sign(statement: Attestation) -> ExecutorVote:
-    signature = IDENTITY.signer.sign(compute_attestation_signing_bytes(CHAIN_ID, statement))
-    return ExecutorVote(statement, IDENTITY.index, signature)
+def sign(attestation: Attestation) -> ExecutorVote:
+    signature = IDENTITY.signer.sign(compute_attestation_signing_bytes(CHAIN_ID, attestation))
+    return ExecutorVote(attestation, IDENTITY.index, signature)
 
 
-VOTES = tuple(sign(statement) for statement in STATEMENTS)
+VOTES = tuple(sign(attestation) for attestation in ATTESTATIONS)
 
 
-async def test_votes_of_one_block_share_an_envelope(autojump_clock: trio.testing.MockClock) -> None:
-    """They arrive as they were signed."""
+async def test_votes_published_together_share_an_envelope(autojump_clock: trio.testing.MockClock) -> None:
     sink = Sink()
     gossip = VerdictGossip(sink)
     gossip.publish(VOTES)
@@ -51,8 +50,8 @@ async def test_votes_of_one_block_share_an_envelope(autojump_clock: trio.testing
     assert gossip.unpack("executor", sink.published[0]) == VOTES
 
 
-async def test_vote_said_again_is_another_message(autojump_clock: trio.testing.MockClock) -> None:
-    """The network carries no content twice, so an equal envelope would be lost."""
+async def test_retransmitted_votes_get_a_distinct_envelope(autojump_clock: trio.testing.MockClock) -> None:
+    """Gossip would drop an identical message as a duplicate."""
     sink = Sink()
     gossip = VerdictGossip(sink)
     for _ in range(2):
@@ -75,47 +74,47 @@ async def test_vote_said_again_is_another_message(autojump_clock: trio.testing.M
         encode((encode(VOTES[0]),)),
     ],
 )
-def test_bytes_that_are_no_votes_are_not_forwarded_and_mark_their_origin(data: bytes) -> None:
-    """One wrong entry spoils the envelope: an honest node never sends it."""
+def test_malformed_envelope_is_dropped_and_its_origin_reported(data: bytes) -> None:
     sink = Sink()
     assert not is_verdict_message(data)
-    assert VerdictGossip(sink).unpack("stranger", data) == ()
-    assert sink.strikes["stranger"] == 1
+    assert VerdictGossip(sink).unpack("peer", data) == ()
+    assert sink.strikes["peer"] == 1
 
 
-def test_envelope_of_votes_is_worth_forwarding() -> None:
-    """Control of the above: number and votes, all in their one form."""
+def test_canonical_envelope_is_accepted() -> None:
     assert is_verdict_message(encode((bytes(8), *(encode(vote) for vote in VOTES))))
 
 
-def test_envelope_of_made_up_votes_is_not_forwarded() -> None:
-    """A stranger needs no key to write 800 votes; the first node that hears them drops them and marks the origin."""
+def test_envelope_of_forged_votes_is_not_forwarded() -> None:
     executors = (GenesisExecutor("executor", IDENTITY.signer.public_key),)
     genesis = replace(GENESIS, rollups=(Rollup(3, "external", "transfer", RollupKind.EXTERNAL, (), executors),))
-    judge = make_verdict_validator(genesis)
-    statement = HeartbeatAttestation(3, 7)
-    signature = IDENTITY.signer.sign(compute_attestation_signing_bytes(genesis.chain_id, statement))
-    right = ExecutorVote(statement, 0, signature)
-    wrong = [
-        replace(right, signature=bytes(64)),
-        replace(right, executor=1),
-        replace(right, attestation=HeartbeatAttestation(4, 7)),
+    validate = make_verdict_validator(genesis)
+    attestation = HeartbeatAttestation(3, 7)
+    signature = IDENTITY.signer.sign(compute_attestation_signing_bytes(genesis.chain_id, attestation))
+    valid = ExecutorVote(attestation, 0, signature)
+    forged = [
+        replace(valid, signature=bytes(64)),
+        replace(valid, executor=1),
+        replace(valid, attestation=HeartbeatAttestation(4, 7)),
     ]
-    assert judge(encode((bytes(8), encode(right))))
-    for vote in wrong:
-        assert not judge(encode((bytes(8), *[encode(vote)] * 3)))
-    assert not judge(encode((bytes(8),)))
+    assert validate(encode((bytes(8), encode(valid))))
+    for vote in forged:
+        assert not validate(encode((bytes(8), *[encode(vote)] * 3)))
+    assert not validate(encode((bytes(8),)))
 
 
-def test_lie_is_signed_by_the_liar_and_says_the_opposite() -> None:
-    """Nobody can tell from its form that it is one."""
-    lies = falsify_votes(CHAIN_ID, IDENTITY, VOTES)
-    for vote, lie in zip(VOTES, lies, strict=True):
-        assert lie.attestation == falsify(vote.attestation) != vote.attestation
-        assert decode(encode(lie), ExecutorVote, "lie") == lie
-        message = compute_attestation_signing_bytes(CHAIN_ID, lie.attestation)
-        assert verify_ed25519(IDENTITY.signer.public_key, message, lie.signature)
-    assert [lie.attestation.verdict for lie in lies if isinstance(lie.attestation, VerdictAttestation)] == [
+def test_falsified_votes_are_validly_signed_and_invert_the_verdict() -> None:
+    falsified_votes = falsify_votes(CHAIN_ID, IDENTITY, VOTES)
+    for vote, falsified in zip(VOTES, falsified_votes, strict=True):
+        assert falsified.attestation == falsify(vote.attestation) != vote.attestation
+        assert decode(encode(falsified), ExecutorVote, "vote") == falsified
+        message = compute_attestation_signing_bytes(CHAIN_ID, falsified.attestation)
+        assert verify_ed25519(IDENTITY.signer.public_key, message, falsified.signature)
+    assert [
+        falsified.attestation.verdict
+        for falsified in falsified_votes
+        if isinstance(falsified.attestation, VerdictAttestation)
+    ] == [
         Verdict.NO,
         Verdict.YES,
     ]

@@ -1,4 +1,4 @@
-"""What became of a bundle has one word, whatever happened to it; "partial" is none of them."""
+"""Tests of how a bundle's status is derived from its trace."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def make_result(status: Status, reason: str = "") -> ItemResult:
 
 
 @pytest.mark.parametrize(
-    ("story", "status"),
+    ("trace", "status"),
     [
         (BundleTrace(ID), BundleStatus.UNKNOWN),
         (BundleTrace(ID, BUNDLE), BundleStatus.PENDING),
@@ -33,14 +33,12 @@ def make_result(status: Status, reason: str = "") -> ItemResult:
         (BundleTrace(ID, None, 4, make_result(Status.INADMISSIBLE, "SEQUENCE_GAP")), BundleStatus.INADMISSIBLE),
     ],
 )
-def test_status_is_the_word_for_what_happened(story: BundleTrace, status: BundleStatus) -> None:
-    """One row per way in which a bundle can stand."""
-    assert story.status is status
+def test_trace_maps_to_the_expected_status(trace: BundleTrace, status: BundleStatus) -> None:
+    assert trace.status is status
 
 
 @pytest.mark.parametrize("reason", [reason.value for reason in Reason])
 @pytest.mark.parametrize("status", Status)
-def test_no_bundle_is_ever_partial(status: Status, reason: str) -> None:
-    """A8: every result has one of the stated words."""
-    told = BundleTrace(ID, BUNDLE, 1, make_result(status, reason)).status.value
-    assert told in {"pending", "committed", "aborted", "expired", "replaced", "inadmissible"}
+def test_A8_every_result_maps_to_a_status_and_none_is_partial(status: Status, reason: str) -> None:
+    name = BundleTrace(ID, BUNDLE, 1, make_result(status, reason)).status.value
+    assert name in {"pending", "committed", "aborted", "expired", "replaced", "inadmissible"}

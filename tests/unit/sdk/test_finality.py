@@ -1,4 +1,4 @@
-"""The tracker calls final what the committee signed, and nothing that a node adds, drops or changes."""
+"""Tests that the finality tracker accepts certified blocks and rejects any data that a node has tampered with."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ GENESIS = make_genesis()
 async def make_chain() -> InMemoryBackend:
     """Block 1 commits two transfers and aborts one, block 2 repeats one of them, block 3 is empty."""
     node = InMemoryBackend(GENESIS)
-    false = AtLeast(f"balance/gold/{ALICE.public_key.hex()}", 5_000)
-    signed = [make_transfer(GENESIS, 0), make_transfer(GENESIS, 1), make_transfer(GENESIS, 2, conditions=(false,))]
-    await node.submit_items([one.item_bytes for one in signed])
+    failing = AtLeast(f"balance/gold/{ALICE.public_key.hex()}", 5_000)
+    signed = [make_transfer(GENESIS, 0), make_transfer(GENESIS, 1), make_transfer(GENESIS, 2, conditions=(failing,))]
+    await node.submit_items([entry.item_bytes for entry in signed])
     node.advance(is_certified=False)
     node.pending = [(signed[0].item_bytes, signed[0])]
     node.advance(is_certified=False)
@@ -36,7 +36,7 @@ async def make_chain() -> InMemoryBackend:
 
 
 def list_blocks(node: InMemoryBackend) -> list[BlockResponse]:
-    """Return the blocks as the RPC lists them."""
+    """Return the node's blocks as a client would decode them."""
     return [from_json(to_json(make_block_response(record, node.genesis)), BlockResponse) for record in node.records]
 
 
@@ -51,20 +51,18 @@ def make_tracker() -> FinalityTracker:
     return FinalityTracker(GENESIS, verify_ed25519)
 
 
-async def test_one_certificate_makes_all_blocks_below_final() -> None:
-    """Outcomes are joined to the order of the items; a repeated bundle is inadmissible where it is repeated."""
+async def test_one_certificate_finalizes_all_earlier_blocks() -> None:
     node, tracker = await make_chain(), make_tracker()
     for block in list_blocks(node):
         tracker.add_block(block)
     final = tracker.add_certificate(certify(node, 3))
     assert [block.height for block in final] == [1, 2, 3]
-    assert [one.status for one in final[0].transactions] == [Status.COMMIT, Status.COMMIT, Status.ABORT]
-    assert [one.status for one in final[1].transactions] == [Status.INADMISSIBLE]
+    assert [entry.status for entry in final[0].transactions] == [Status.COMMIT, Status.COMMIT, Status.ABORT]
+    assert [entry.status for entry in final[1].transactions] == [Status.INADMISSIBLE]
     assert final[0].transactions[2].reason.startswith("NO:alpha:")
 
 
-async def test_nothing_is_final_before_a_certificate_or_above_it() -> None:
-    """A certificate at height 2 leaves height 3 open."""
+async def test_certificate_finalizes_only_new_blocks_up_to_its_height() -> None:
     node, tracker = await make_chain(), make_tracker()
     for block in list_blocks(node):
         tracker.add_block(block)
@@ -106,26 +104,23 @@ async def test_block_with_an_unknown_outcome_does_not_decode() -> None:
 
 
 @pytest.mark.parametrize("kind", TAMPERINGS)
-async def test_tampered_block_is_refused(kind: str) -> None:
-    """Whatever a node changes in what it lists no longer fits the commitment's roots."""
+async def test_tampered_block_is_rejected(kind: str) -> None:
     block = list_blocks(await make_chain())[0]
     with pytest.raises(VerificationError):
         make_tracker().add_block(TAMPERINGS[kind](block))
 
 
-async def test_commit_that_a_node_calls_inadmissible_is_shown_all_the_same() -> None:
-    """The word is proven by nothing, the outcome by the certificate."""
+async def test_commit_is_reported_even_if_the_node_calls_it_inadmissible() -> None:
     node, tracker = await make_chain(), make_tracker()
     first = list_blocks(node)[0]
     committed = first.results[0].id
     tracker.add_block(replace_first(first, "results", status="inadmissible"))
     (final,) = tracker.add_certificate(certify(node, 1))
-    told = [(one.index, one.status) for one in final.transactions if one.item_id == committed]
-    assert told == [(0, Status.INADMISSIBLE), (None, Status.COMMIT)]
+    reported = [(entry.index, entry.status) for entry in final.transactions if entry.item_id == committed]
+    assert reported == [(0, Status.INADMISSIBLE), (None, Status.COMMIT)]
 
 
-async def test_inadmissible_copy_cannot_be_passed_off_as_decided() -> None:
-    """Block 2 repeats a bundle of block 1; saying that it committed there needs an outcome there."""
+async def test_duplicate_reported_as_committed_is_rejected() -> None:
     first, second, _ = list_blocks(await make_chain())
     tracker = make_tracker()
     tracker.add_block(first)
@@ -133,51 +128,46 @@ async def test_inadmissible_copy_cannot_be_passed_off_as_decided() -> None:
         tracker.add_block(replace_first(second, "results", status="committed", reason=""))
 
 
-async def test_changed_commitment_fits_no_certificate() -> None:
-    """A block that is consistent in itself but was never signed stays unproven."""
+async def test_certificate_for_a_different_commitment_is_rejected() -> None:
     node, tracker = await make_chain(), make_tracker()
     other = InMemoryBackend(GENESIS)
     for _ in range(3):
         other.advance(is_certified=False)
     for block in list_blocks(other):
         tracker.add_block(block)
-    with pytest.raises(VerificationError, match="another commitment"):
+    with pytest.raises(VerificationError, match=r"certificate\.digest"):
         tracker.add_certificate(certify(node, 3))
 
 
 @pytest.mark.parametrize("signers", [(), (0, 1), (0, 0, 1), (0, 2, 1)])
-async def test_certificate_without_a_strong_set_is_refused(signers: tuple[int, ...]) -> None:
-    """Too few, one twice, out of order."""
+async def test_certificate_without_a_valid_quorum_is_rejected(signers: tuple[int, ...]) -> None:
     node, tracker = await make_chain(), make_tracker()
     tracker.add_block(list_blocks(node)[0])
     with pytest.raises(VerificationError):
         tracker.add_certificate(certify(node, 1, signers))
 
 
-async def test_gap_and_foreign_network_are_refused() -> None:
-    """Blocks come one after the other, of the network of the genesis."""
+async def test_block_with_the_wrong_height_or_chain_id_is_rejected() -> None:
     first, _, third = list_blocks(await make_chain())
     tracker = make_tracker()
     tracker.add_block(first)
-    with pytest.raises(VerificationError, match="instead of 2"):
+    with pytest.raises(VerificationError, match=r"commitment\.height"):
         tracker.add_block(third)
-    with pytest.raises(VerificationError, match="another network"):
+    with pytest.raises(VerificationError, match=r"commitment\.chain_id"):
         FinalityTracker(make_genesis(name="other"), verify_ed25519).add_block(first)
 
 
-async def test_block_that_does_not_follow_its_parent_is_refused() -> None:
-    """Two histories cannot be spliced."""
+async def test_block_from_a_different_fork_is_rejected() -> None:
     other = InMemoryBackend(GENESIS)
     other.advance(is_certified=False)
     other.advance(is_certified=False)
     tracker = make_tracker()
     tracker.add_block(list_blocks(await make_chain())[0])
-    with pytest.raises(VerificationError, match="does not follow"):
+    with pytest.raises(VerificationError, match=r"commitment\.parent"):
         tracker.add_block(list_blocks(other)[1])
 
 
-async def test_reset_keeps_what_is_proven() -> None:
-    """After leaving a node, the next one continues at the first unproven height, linked to the last proven one."""
+async def test_reset_resumes_from_the_last_final_block() -> None:
     node, tracker = await make_chain(), make_tracker()
     blocks = list_blocks(node)
     for block in blocks:
@@ -188,6 +178,6 @@ async def test_reset_keeps_what_is_proven() -> None:
     other = InMemoryBackend(GENESIS)
     other.advance(is_certified=False)
     other.advance(is_certified=False)
-    with pytest.raises(VerificationError, match="does not follow"):
+    with pytest.raises(VerificationError, match=r"commitment\.parent"):
         tracker.add_block(list_blocks(other)[1])
     tracker.add_block(blocks[1])

@@ -1,4 +1,4 @@
-"""Bundles over split rollups are ordered in one block and decided in a later one; the tracker follows both."""
+"""Tests of the finality tracker with bundles on external rollups, which are decided after they are ordered."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.unit.sdk.test_finality import certify, list_blocks, replace_first
 
 DELTA = 4
 WITHIN = 6
-"""Heights to the TIMEOUT that decides the bundle, for no executor ever speaks."""
+"""The bundle's timeout in blocks. It always expires, because no executor sends a verdict."""
 EXECUTOR = Ed25519Signer(b"executor".ljust(32))
 _SET = (GenesisExecutor("delta-0", EXECUTOR.public_key),)
 GENESIS = replace(
@@ -35,16 +35,16 @@ GENESIS = replace(
 )
 
 
-def make_split_bundle() -> SignedBundle:
-    """Set a key on the split rollup."""
+def make_external_bundle() -> SignedBundle:
+    """Return a bundle that sets a key on the external rollup."""
     leg = Leg(DELTA, ALICE.public_key, (), (Operation("set", ("kv/x", 1)),), None)
     bundle = Bundle(GENESIS.chain_id, ALICE.public_key, 0, 0, 0, 1_000, WITHIN, (), (leg,))
     return SignedBundle(bundle, (ALICE.sign(bundle.signing_bytes),))
 
 
 async def make_chain() -> tuple[InMemoryBackend, bytes]:
-    """Block 1 orders a bundle and a transfer, block 3 certifies a root, block 7 decides; returns the bundle's id."""
-    node, waiting = InMemoryBackend(GENESIS), make_split_bundle()
+    """Order a bundle in block 1, certify a root in block 3 and time out in block 7. Also return the bundle's id."""
+    node, waiting = InMemoryBackend(GENESIS), make_external_bundle()
     await node.submit_items([waiting.item_bytes, make_transfer(GENESIS, 1).item_bytes])
     for height in range(1, 2 + WITHIN):
         if height == 3:
@@ -56,33 +56,31 @@ async def make_chain() -> tuple[InMemoryBackend, bytes]:
     return node, waiting.id
 
 
-async def test_bundle_is_pending_where_it_is_ordered_and_final_where_it_is_decided() -> None:
-    """A certificate of executors takes effect without an outcome of its own."""
+async def test_bundle_is_pending_when_ordered_and_aborted_when_it_times_out() -> None:
     node, waiting_id = await make_chain()
     tracker = FinalityTracker(GENESIS, verify_ed25519)
     for block in list_blocks(node):
         tracker.add_block(block)
-    final = tracker.add_certificate(certify_of(node))
-    assert [one.status for one in final[0].transactions] == [Status.PENDING, Status.COMMIT]
-    assert [one.status for one in final[2].transactions] == [Status.COMMIT]
+    final = tracker.add_certificate(certify_last_block(node))
+    assert [entry.status for entry in final[0].transactions] == [Status.PENDING, Status.COMMIT]
+    assert [entry.status for entry in final[2].transactions] == [Status.COMMIT]
     (late,) = final[WITHIN].transactions
     assert (late.item_id, late.index, late.status) == (waiting_id, None, Status.ABORT)
     assert late.reason == "TIMEOUT:delta"
 
 
-async def test_outcome_of_what_a_node_called_inadmissible_is_taken() -> None:
-    """What became of an undecided item is proven by nothing: one lie must not make liars of all honest nodes."""
+async def test_late_outcome_is_accepted_after_a_false_inadmissible_status() -> None:
+    """An unproven status from a Byzantine node must not invalidate later blocks from honest nodes."""
     node, waiting_id = await make_chain()
     blocks = list_blocks(node)
     tracker = FinalityTracker(GENESIS, verify_ed25519)
     for block in (replace_first(blocks[0], "results", status="inadmissible"), *blocks[1:]):
         tracker.add_block(block)
-    final = tracker.add_certificate(certify_of(node))
-    assert [one.item_id for one in final[WITHIN].transactions] == [waiting_id]
+    final = tracker.add_certificate(certify_last_block(node))
+    assert [entry.item_id for entry in final[WITHIN].transactions] == [waiting_id]
 
 
-def test_bundle_that_a_later_item_of_its_own_block_decides_is_final() -> None:
-    """It waits for a bundle of the block before, whose certificate stands behind it."""
+def test_bundle_decided_by_a_later_item_of_its_own_block_is_final() -> None:
     chain = ExternalHarness()
     first = chain.bundle(write_leg(ALPHA, "x"), write_leg(DELTA, "y"))
     second = chain.bundle(write_leg(ALPHA, "x", value=2))
@@ -93,12 +91,11 @@ def test_bundle_that_a_later_item_of_its_own_block_decides_is_final() -> None:
         tracker.add_block(make_block_response(BlockRecord(block, None), EXTERNAL_GENESIS))
     certificate = sign_certificate(chain.blocks[-1].commitment, genesis=EXTERNAL_GENESIS)
     final = tracker.add_certificate(encode(certificate))
-    late = [one for one in final[1].transactions if one.index is None]
-    assert {(one.item_id, one.status) for one in late} == {(first.id, Status.COMMIT), (second.id, Status.COMMIT)}
+    late = [entry for entry in final[1].transactions if entry.index is None]
+    assert {(entry.item_id, entry.status) for entry in late} == {(first.id, Status.COMMIT), (second.id, Status.COMMIT)}
 
 
-async def test_blocks_taken_again_from_another_node_still_know_what_waits() -> None:
-    """Forgetting unproven blocks forgets what they opened and closed."""
+async def test_late_outcome_is_reported_after_a_reset() -> None:
     node, waiting_id = await make_chain()
     tracker = FinalityTracker(GENESIS, verify_ed25519)
     for _ in range(2):
@@ -107,10 +104,9 @@ async def test_blocks_taken_again_from_another_node_still_know_what_waits() -> N
         tracker.reset()
     for block in list_blocks(node):
         tracker.add_block(block)
-    final = tracker.add_certificate(certify_of(node))
-    assert [one.item_id for one in final[WITHIN].transactions] == [waiting_id]
+    final = tracker.add_certificate(certify_last_block(node))
+    assert [entry.item_id for entry in final[WITHIN].transactions] == [waiting_id]
 
 
-def certify_of(node: InMemoryBackend) -> bytes:
-    """Return a certificate of the newest block."""
+def certify_last_block(node: InMemoryBackend) -> bytes:
     return certify(node, WITHIN + 1, genesis=GENESIS)
