@@ -1,22 +1,10 @@
-"""Agree on one cut of lane tips per view, with Simplex voting.
+"""Simplex consensus on one cut per view (specs/ordering.md).
 
-core            events in, effects out: dispatch, and bring everything to rest
-state           what one validator knows and has said; the parts below act on it
-leading         propose in the views that this validator leads
-voting          notarize or give up the current view
-view_change     votes become certificates, certificates move the view and finality
-voting_rules    the safety rules alone: may I notarize, nullify, finalize
-proposer        what a leader builds on, and when it proposes
-own_votes       log and sign what this validator says
-view_record     votes, certificates and own acts of one view
-block_tree      headers by digest, and the finalized chain
-finality        what is final, and the chain that is handed out because of it
-header_fetch    ask for headers that a certificate names
-forwarding      which certificates go to whom, so that nobody waits for ever
-timeouts        how long a view may take
-view_clock      the times of one view
-suspicion       what one validator says that excludes something else it said
-bounds          every table with its size and bound
-counters        how often bounds were reached
-availability    what consensus asks of the lanes
+A cut names the newest batch (the tip) of each validator's lane. The leader of a view proposes a block with a cut.
+Validators vote to notarize it, or to nullify the view on a timeout. A quorum of either vote ends the view. Validators
+that see the notarization before they time out also vote to finalize the block.
+
+Start with `core.Consensus`, which the replica drives. It delegates to `leader`, `voter` and `view_change`, which share
+one `state`. The safety rules are isolated in `voting_rules`. The replica separately drives `certifier`, which certifies
+execution results, and `evidence_pool`, which stores proofs of misbehaviour.
 """

@@ -1,4 +1,8 @@
-"""State what consensus asks of the lanes, without knowing them."""
+"""The interface through which consensus queries the lanes. `lanes.Lanes` implements it.
+
+A lane is one validator's chain of batches, a tip identifies one batch, and a cut holds one tip per lane. Validators
+announce the batches that they hold with HAVE messages. A tip is supported once a quorum has announced it (L5).
+"""
 
 from __future__ import annotations
 
@@ -9,34 +13,35 @@ from sequencer.types.primitives import Cut, Height, LaneLimits, SupportedPositio
 
 
 class Availability(Protocol):
-    """Answers from what is held and heard now; never blocks, never changes its mind on what it holds."""
+    """Non-blocking queries about the batches held by this node and its peers."""
 
     def is_available(self, lane: ValidatorIndex, tip: Tip, floor: Tip) -> bool:
-        """Tell whether the chain (floor, tip] is held, or weak power of others has it. # V6"""
+        """Return whether this node holds (floor, tip] or a weak quorum of peers has announced the tip (V6)."""
 
     def has_supported_tips_above(self, parent: Cut) -> bool:
-        """Tell whether a lane has a supported tip above the one in `parent`. # L5"""
+        """Return whether any lane has a supported tip above the parent's cut (L5)."""
 
     def get_supported_tips(self) -> dict[ValidatorIndex, SupportedPosition]:
-        """Return the lanes that have supported tips above the finalized ones. # L5 V8"""
+        """Return the highest supported position of each lane where it is not yet finalized (L5, V8)."""
 
-    def get_proposable_cut(self, parent: Cut, limits: Sequence[int], is_calm: bool, now_ms: int) -> Cut:
-        """Return the highest cut above `parent`, within `limits`, that this validator proposes as leader.
+    def get_proposable_cut(self, parent: Cut, limits: Sequence[int], is_stable: bool, now_ms: int) -> Cut:
+        """Return the highest cut that this validator may propose on `parent` (P2, L8).
 
-        Beside supported tips: the own lane's, and while `is_calm` those held of lanes in good standing. # P2 L8
+        Lane i advances by at most `limits[i]` batches. Supported tips and the validator's own tip are always eligible.
+        While `is_stable` (recent views have succeeded), so is any held tip of a lane without a penalty.
         """
 
     def has_weakly_held_batches_above(self, parent: Cut) -> bool:
-        """Tell whether weak power, this validator included, holds batches of some lane above `parent`. # P4"""
+        """Return whether a weak quorum, counting this validator, holds batches above the parent's cut (P4)."""
 
     def get_lane_limits(self, parent: Height) -> LaneLimits:
-        """Return how far a block on a parent of height `parent` may lead into each lane. # L9"""
+        """Return how many batches per lane a child of the block at height `parent` may add (L9)."""
 
     def fetch(self, lane: ValidatorIndex, tip: Tip, floor: Tip, sources: Sequence[ValidatorIndex], now_ms: int) -> None:
-        """Ask `sources` for the batches (floor, tip] that a valid proposal names. # L6"""
+        """Request the batches (floor, tip] of a valid proposal from `sources` (L6)."""
 
     def on_view_entered(self) -> None:
-        """What was fetched for earlier votes gives way, should there be too much. # L6"""
+        """Allow fetches for earlier views to be evicted (L6)."""
 
     def report_late(self, lane: ValidatorIndex) -> None:
-        """The lane's tip delayed the own vote by more than T_LATE. # L8"""
+        """Penalize a lane whose missing batches delayed this validator's vote (L8)."""

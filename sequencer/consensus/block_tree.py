@@ -1,8 +1,7 @@
-"""Keep headers by digest and follow the finalized chain through them. # C4
+"""An in-memory index of block headers that tracks the finalized chain (C4).
 
-Promises: `finalized` headers come out once each, by height, linked by parent digest.
-Memory: unfinalized headers are bounded by 4,096 and those that were notarized, one per view; of the
-finalized ones the newest 1,024 stay to answer GET_BLOCKS.
+Consensus adds every header that it receives and calls `finalize` once a finalized block's ancestors are all known.
+Recent finalized headers are retained to serve peers.
 """
 
 from __future__ import annotations
@@ -14,52 +13,51 @@ from sequencer.types.block import BlockHeader
 from sequencer.types.primitives import Digest, View
 
 MAX_FINALIZED_HEADERS = 1_024
-"""Finalized headers kept in memory."""
 MAX_UNFINALIZED_HEADERS = 4_096
-"""Headers above the finalized one that are kept; the one that came longest ago goes first."""
+"""Limit on unfinalized headers that are not pinned. The least recently added one is evicted first."""
 
 
 class BlockTree:
-    """Headers above and around the newest delivered block."""
+    """Headers by digest, both above the finalized head and recently finalized."""
 
     def __init__(self, head: BlockHeader, retain_heights: int | None = None) -> None:
-        """`retain_heights`: of how many finalized blocks the headers are kept at most; None sets no such limit. # L7"""
+        """Start at `head`. If given, `retain_heights` further limits the finalized headers retained (L7)."""
         self._max_finalized = min(retain_heights or MAX_FINALIZED_HEADERS, MAX_FINALIZED_HEADERS)
         self.head = head
-        """Newest header that came out as finalized with all its ancestors."""
+        """The newest finalized header whose ancestors are all known."""
         self._finalized: OrderedDict[Digest, BlockHeader] = OrderedDict({head.digest: head})
         self._unfinalized: OrderedDict[Digest, BlockHeader] = OrderedDict()
         self._pinned: dict[Digest, BlockHeader | None] = {}
-        """Headers that may become final at any time, None until they come; they are never pushed out."""
+        """Headers of notarized blocks, exempt from eviction. The value is None until the header arrives."""
 
     @property
     def sizes(self) -> tuple[int, int]:
-        """Return how many headers are held above the finalized chain, and of it."""
+        """The numbers of unfinalized and of finalized headers."""
         return len(self._unfinalized), len(self._finalized)
 
     def add(self, header: BlockHeader) -> None:
-        """Keep a header; its digest names it, so it needs no other proof."""
+        """Store a header. It needs no authentication, because it is only ever looked up by its digest."""
         if header.digest in self._finalized:
             return
         if header.digest in self._pinned:
             self._pinned[header.digest] = header
             return
         self._unfinalized[header.digest] = header
-        self._unfinalized.move_to_end(header.digest)  # else the rest of a catch-up answer could push it out
+        self._unfinalized.move_to_end(header.digest)  # Protect it from eviction by the rest of a sync response.
         if len(self._unfinalized) > MAX_UNFINALIZED_HEADERS:
             self._unfinalized.popitem(last=False)
 
     def pin(self, digest: Digest) -> None:
-        """A block was notarized above the finalized view: once it is final, somebody must still hold its header."""
+        """Exempt a notarized block's header from eviction, because the block may be finalized at any time."""
         if digest not in self._finalized and digest not in self._pinned:
             self._pinned[digest] = self._unfinalized.pop(digest, None)
 
     def get(self, digest: Digest) -> BlockHeader | None:
-        """Return the header named `digest`, if it is held."""
+        """Return the header with this digest, or None if it is unknown."""
         return self._unfinalized.get(digest) or self._pinned.get(digest) or self._finalized.get(digest)
 
     def get_ancestors(self, digest: Digest, count: int) -> tuple[BlockHeader, ...]:
-        """Return up to `count` held headers from `digest` downwards."""
+        """Return the header `digest` and its known ancestors, newest first and at most `count` in total."""
         headers: list[BlockHeader] = []
         header = self.get(digest)
         while header is not None and len(headers) < count:
@@ -68,7 +66,7 @@ class BlockTree:
         return tuple(headers)
 
     def find_missing_ancestor(self, digest: Digest) -> Digest | None:
-        """Return the first unknown digest on the way from `digest` down to the head, or None."""
+        """Return the first digest without a header on the path from `digest` down to the head, or None."""
         header = self.get(digest)
         while header is not None:
             if header.height <= self.head.height:
@@ -78,10 +76,10 @@ class BlockTree:
         return digest
 
     def finalize(self, digest: Digest) -> tuple[BlockHeader, ...]:
-        """Move the chain from the head (exclusive) to `digest` to the finalized side; return it by height.
+        """Advance the head to `digest` and return the newly finalized headers in height order.
 
-        All headers must be known. Raises `InvariantViolation` if the chain does not pass through the
-        head, or if a block at or below the head is not one of those handed out.
+        Raises:
+            InvariantViolation: An ancestor is unknown, or the block conflicts with the finalized chain.
         """
         chain = []
         header = self.get(digest)
@@ -92,11 +90,11 @@ class BlockTree:
             raise InvariantViolation(f"finalized block {digest.hex()} has an unknown ancestor")
         if not chain:
             if digest not in self._finalized and header.height >= self._lowest_height:
-                raise InvariantViolation(f"finalized block {digest.hex()} contradicts the finalized chain")
+                raise InvariantViolation(f"finalized block {digest.hex()} conflicts with the finalized chain")
             return ()
         if header.digest != self.head.digest:
             raise InvariantViolation(
-                f"finalized block {digest.hex()} does not descend from the finalized {self.head.digest.hex()}"
+                f"finalized block {digest.hex()} does not descend from the head {self.head.digest.hex()}"
             )
         chain.reverse()
         for newer in chain:
@@ -110,13 +108,13 @@ class BlockTree:
 
     @property
     def _lowest_height(self) -> int:
-        """Return the height below which finalized headers are no longer remembered."""
+        """The height of the oldest finalized header in memory."""
         return next(iter(self._finalized.values())).height
 
     def prune(self, finalized_view: View) -> None:
-        """Forget unfinalized headers of views at or below `finalized_view`, once the head has reached it.
+        """Discard unfinalized headers of views up to `finalized_view`.
 
-        While the finalized chain is not connected, any of them may be on it.
+        This does nothing until the head reaches that view, because any of them could still be a missing ancestor.
         """
         if self.head.view < finalized_view:
             return
@@ -130,7 +128,7 @@ class BlockTree:
 
 
 def get_linked_prefix(headers: tuple[BlockHeader, ...]) -> tuple[BlockHeader, ...]:
-    """Return the headers from the first on as far as each is the parent of the one before."""
+    """Return the longest prefix in which each header is followed by its parent. `headers` must not be empty."""
     linked = [headers[0]]
     for header in headers[1:]:
         if header.digest != linked[-1].parent_digest:

@@ -1,8 +1,8 @@
-"""Run one view after the other: hand each event to the part that it concerns, then bring all to rest.
+"""The entry point of Simplex consensus.
 
-Promises: `take_effects` returns effects in the order in which they must be performed, every
-signature behind the record that it rests on; `take_finalized` returns each finalized header
-once, by height. A peer's wrong message raises `PeerError` and changes nothing that counts.
+The replica passes peer messages and timer events to `Consensus`, which updates its state and then proposes and votes as
+far as the rules allow. It performs no I/O. The replica must perform the resulting effects in order, so that each vote
+is persisted before it is sent (G5). Handlers raise `PeerError` for an invalid message.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class ConsensusOutput:
 
 
 class Consensus:
-    """One validator's (or follower's) view of the agreement in one epoch."""
+    """The consensus state machine for one epoch. `own_index` is None on a full node, which only follows."""
 
     def __init__(
         self,
@@ -58,20 +58,18 @@ class Consensus:
         committee: Committee,
         parameters: Parameters,
         own_index: ValidatorIndex | None,
-        own_votes: VoteSigner,
+        signer: VoteSigner,
         verifier: Verifier,
         availability: Availability,
         anchor: Anchor,
     ) -> None:
-        self._state = ConsensusState(
-            chain_id, committee, parameters, own_index, own_votes, verifier, availability, anchor
-        )
+        self._state = ConsensusState(chain_id, committee, parameters, own_index, signer, verifier, availability, anchor)
         self.output = ConsensusOutput(self._state.effects, self._state.finality.output, self._state.unverified_evidence)
         self._view_change = ViewChange(self._state)
         self._voter = Voter(self._state, self._view_change)
         self._leader = Leader(self._state, self._voter)
 
-    # --- what the replica reads ---------------------------------------------------------
+    # Queries
 
     @property
     def view(self) -> View:
@@ -80,31 +78,32 @@ class Consensus:
 
     @property
     def alarm(self) -> str | None:
-        """Why this node stopped signing; None while all is well. # C2"""
+        """The safety violation that made this node stop signing, or None (C2)."""
         return self._state.alarm
 
     @property
     def views_nullified(self) -> int:
-        """Nullifications seen; for the statistics."""
+        """The number of nullification certificates seen."""
         return self._state.views_nullified
 
     @property
     def counters(self) -> ConsensusCounters:
-        """How often bounds were reached."""
+        """Diagnostic counters."""
         return self._state.counters
 
     def get_bounds(self) -> TableBounds:
-        """Return (size, bound) of every table. # I11"""
+        """Return the size and bound of every table (I11)."""
         return compute_bounds(self._state)
 
     @property
     def head(self) -> BlockHeader:
-        """Newest header handed out as finalized (or executed before the start)."""
+        """The newest finalized header whose ancestors are all known."""
         return self._state.tree.head
 
     def is_due(self, now: Instant) -> bool:
-        """Tell whether time alone may let this node act: a proposal waits for its time, which comes early when the
-        wall clock jumps, so every input tests it again; or the time to propose or to fetch has come. # V7 P4
+        """Return whether the passage of time may allow a vote, a proposal or a fetch (V7, P4).
+
+        A proposal that waits for its timestamp is always due, because the wall clock can jump forward.
         """
         if self._state.clock.recheck_ms is not None:
             return True
@@ -113,64 +112,69 @@ class Consensus:
 
     @property
     def is_finalized_chain_complete(self) -> bool:
-        """Tell whether the newest finalized block and all its ancestors were handed out."""
+        """Whether the headers of the newest finalized block and all its ancestors are known."""
         return self._state.finality.is_chain_complete
 
     @property
     def finalized_view(self) -> View:
-        """Newest view known to be finalized."""
+        """The newest view known to be finalized."""
         return self._state.finality.view
 
     @property
     def finalized_digest(self) -> Digest:
-        """Block of the newest finalized view."""
+        """The digest of the block finalized in `finalized_view`."""
         return self._state.finality.digest
 
     @property
     def finalization(self) -> Certificate | None:
-        """F certificate of the newest finalized view; None at genesis."""
+        """The certificate of `finalized_view`. It is None at genesis and may be None after state sync."""
         return self._state.finality.certificate
 
     def get_finalizers(self) -> tuple[tuple[ValidatorIndex, ...], Height]:
-        """Return who finalized the newest finalized view, and its height; 0 while its header is not held."""
+        """Return the signers and height of the newest finalization, or ((), 0) if it or its header is missing."""
         certificate, header = self._state.finality.certificate, self._state.tree.get(self._state.finality.digest)
         return ((), 0) if certificate is None or header is None else (certificate.signers, header.height)
 
     def freeze_cut(self, is_halted: bool, is_lagging: bool) -> bool:
-        """Propose no batches in a safe halt or while this node's delivery lags; tell whether that is new. # O1 E2"""
+        """Propose only empty blocks while either flag is set. Return whether the setting changed.
+
+        Args:
+            is_halted: Too many commitments lack a certificate (E2).
+            is_lagging: This node's delivery is too far behind finality (O1).
+        """
         state, is_frozen = self._state, is_halted or is_lagging
         is_new = (state.is_halted, state.is_cut_frozen) != (is_halted, is_frozen)
         state.is_halted, state.is_cut_frozen = is_halted, is_frozen
         return is_new
 
-    def find_conflicts(self, statement: SignedDigest) -> list[SignedDigest]:
-        """Return what is held here of the statement's signer and view that may exclude it."""
-        return find_conflicts(self._state, statement)
+    def find_conflicts(self, signed: SignedDigest) -> list[SignedDigest]:
+        """Return stored signatures of the same signer and view that may conflict with `signed`."""
+        return find_conflicts(self._state, signed)
 
     def get_timer(self) -> int | None:
-        """Return the monotonic millisecond at which `on_timer` must be called."""
+        """Return the monotonic time in ms at which to call `on_timer`, or None."""
         state, clock = self._state, self._state.clock
-        closing_ms = clock.get_next_timeout(state.record.proposal is not None) if state.signer.can_sign else None
-        return get_earliest(clock.recheck_ms, clock.propose_ms, clock.forward_ms, state.fetcher.get_timer(), closing_ms)
+        timeout_ms = clock.get_next_timeout(state.record.proposal is not None) if state.signer.can_sign else None
+        return get_earliest(clock.recheck_ms, clock.propose_ms, clock.forward_ms, state.fetcher.get_timer(), timeout_ms)
 
     def get_hello_certificates(self) -> tuple[Certificate, ...]:
-        """Return F of the finalized view, then the newest N and Z above it, ascending. # F5"""
+        """Return the newest finalization and the newest certificates above it, in view order (F5)."""
         state = self._state
         return collect_hello_certificates(state.records, state.finality.view, state.finality.certificate)
 
     def get_hello_votes(self) -> tuple[Vote, ...]:
-        """Return the own logged votes above the finalized view. # F5"""
+        """Return this validator's logged votes above the finalized view (F5)."""
         return self._state.signer.collect_hello_votes(self._state.records, self.finalized_view)
 
     def get_own_proposal(self) -> Proposal | None:
-        """Return what this validator has proposed in the current view: who connects now could else not vote. # F5"""
+        """Return this validator's proposal for the current view, to send to a peer that connects (F5)."""
         state = self._state
         return state.record.proposal if state.leader == state.own_index else None
 
-    # --- events -------------------------------------------------------------------------
+    # Events
 
     def start(self, now: Instant) -> None:
-        """Begin where the log ends: own votes count again, timers run. # R1"""
+        """Start the timers and replay the certificates and votes in the vote log (R1)."""
         state = self._state
         self._view_change.enter_view(state.view, None, now)
         if RecordKind.NULLIFY in state.record.signed:
@@ -182,7 +186,7 @@ class Consensus:
         self._advance(now)
 
     def on_proposal(self, peer: ValidatorIndex, proposal: Proposal, now: Instant) -> None:
-        """A leader proposed a block. # V2 P3"""
+        """Verify a proposal, apply the certificates that it carries, and vote if possible (V2, P3)."""
         state, header = self._state, proposal.header
         self._verify_epoch(header.epoch)
         state.peers.record_view(peer, header.view)
@@ -193,112 +197,115 @@ class Consensus:
             return
         # mutant: non_leader_proposal.1
         if peer != state.committee.get_leader(header.view):
-            raise PeerError(f"validator {peer} proposed in view {header.view} of another leader")
+            raise PeerError(f"validator {peer} proposed in view {header.view}, which it does not lead")
         rules.verify_proposal(proposal, state.chain_id, state.committee, state.verifier)
         state.activity.record_verified((peer,))
         self._accept_justification(proposal, now)
         if len(proposal.justification) >= state.parameters.max_justification_certificates:
-            state.request_certificates(
-                peer, state.find_missing_justification(header), header.view - 1, now.mono_ms
-            )  # P3
+            # A full justification may have been truncated (P3).
+            state.request_certificates(peer, state.find_missing_justification(header), header.view - 1, now.mono_ms)
         self._leader.store_proposal(proposal, now)
         self._advance(now)
 
     def on_vote(self, peer: ValidatorIndex, vote: Vote, now: Instant) -> bool:
-        """A validator voted; its channel says who it is. Tell whether anything follows from it. # G4 C1 F3 F4"""
+        """Count a vote signed by `peer`, and help the peer if it is stuck in an old view (G4, C1, F3, F4).
+
+        Return whether the vote may have produced output.
+        """
         self._verify_epoch(vote.epoch)
         self._state.activity.record_unverified(peer, vote)
-        # Who finalizes a view holds its notarization, so it has moved on. # V12 C3
+        # A finalize vote implies that its sender holds the notarization and has left the view (V12, C3).
         self._state.peers.record_view(peer, vote.view + (vote.kind is VoteKind.FINALIZE))
-        is_news = self.is_due(now)
+        has_progress = self.is_due(now)
         if vote.entry_certificate is not None and vote.entry_certificate.view + 1 > self.view:
-            is_news = True
+            has_progress = True
             self._view_change.verify_and_apply(vote.entry_certificate, now)
         if vote.view < self.view and (vote.kind is VoteKind.NULLIFY or vote.is_resend):
             self._respond_to_stale_vote(peer, vote.view, now)
-            is_news = True
+            has_progress = True
         # mutant: future_views_unbounded
         if self.finalized_view < vote.view <= self.view + MAX_FUTURE_VIEWS:
-            is_news |= self._view_change.count_vote(peer, vote, now)
+            has_progress |= self._view_change.count_vote(peer, vote, now)
         elif vote.view == self.finalized_view and vote.view in self._state.records:
-            inspect_vote(self._state, self._state.records[vote.view], peer, vote)  # X3
+            inspect_vote(self._state, self._state.records[vote.view], peer, vote)  # A late vote can still equivocate.
         elif vote.view > self.view:
             self._state.counters.votes_beyond_window += 1
             self._state.request_certificates_up_to(peer, vote.view, now.mono_ms)
-        if is_news:
+        if has_progress:
             self._advance(now)
-        return is_news or bool(self._state.unverified_evidence or self._state.effects)
+        return has_progress or bool(self._state.unverified_evidence or self._state.effects)
 
     def on_certificate(self, certificate: Certificate, now: Instant) -> bool:
-        """A peer or the catch-up handed in a certificate; tell whether anything follows from it.
+        """Verify and apply a certificate (C2). Return whether it may have produced output.
 
-        Raises `PeerError` if it is wrong. # C2
+        Raises:
+            PeerError: The certificate is invalid or belongs to another epoch.
         """
         self._verify_epoch(certificate.epoch)
-        is_news = self._view_change.verify_and_apply(certificate, now) or self.is_due(now)
-        if is_news:
+        has_progress = self._view_change.verify_and_apply(certificate, now) or self.is_due(now)
+        if has_progress:
             self._advance(now)
-        return is_news
+        return has_progress
 
     def on_get_certificates(self, peer: ValidatorIndex, request: GetCertificates, now: Instant) -> None:
-        """A peer lacks certificates; answer with what is held of the range, the newest finalization first. # P3"""
+        """Send the peer the held certificates of the requested views, starting with the newest finalization (P3)."""
         state = self._state
         if not state.peers.allow_response(peer, ALL_VIEWS, now.mono_ms, state.retry_ms):
             return
         low, high = max(state.finality.view + 1, request.low), min(request.high, state.view + MAX_FUTURE_VIEWS)
         above = collect_certificates(state.records, low, high, MAX_CERTIFICATES_PER_RESPONSE)
-        final = state.finality.certificate
-        if final is not None and final.view >= request.low:
-            state.effects.append(Send(peer, final))
+        finalization = state.finality.certificate
+        if finalization is not None and finalization.view >= request.low:
+            state.effects.append(Send(peer, finalization))
         state.effects.extend(Send(peer, certificate) for certificate in above)
 
     def on_get_blocks(self, peer: ValidatorIndex, request: GetBlockHeaders) -> None:
-        """A peer lacks a header; answer from it downwards as far as asked and held."""
+        """Send the peer the requested header and its ancestors, as far as they are known."""
         headers = self._state.tree.get_ancestors(request.digest, request.count)
         if headers:
             self._state.effects.append(Send(peer, BlockHeaders(headers)))
 
-    def on_block_headers(self, reply: BlockHeaders, now: Instant) -> None:
-        """Headers came; only a chain that starts with a wanted digest is kept."""
-        if reply.headers and self._state.fetcher.is_requested(reply.headers[0].digest):
-            self.add_headers(get_linked_prefix(reply.headers), now)
+    def on_block_headers(self, response: BlockHeaders, now: Instant) -> None:
+        """Store fetched headers if they form a chain that starts at a requested digest."""
+        if response.headers and self._state.fetcher.is_requested(response.headers[0].digest):
+            self.add_headers(get_linked_prefix(response.headers), now)
 
     def add_headers(self, headers: tuple[BlockHeader, ...], now: Instant) -> None:
-        """Keep headers that digests or certificates vouch for, and go on with them."""
+        """Store headers authenticated by a digest or certificate, and resume any work that needed them."""
         for header in headers:
             self._state.tree.add(header)
             self._state.fetcher.on_received(header.digest)
         self._advance(now)
 
     def on_finalized_chain(self, last: FinalizedHeader, now: Instant) -> None:
-        """Catch-up added the headers from the head up to this block, which is proven to be final. # R2"""
+        """Finalize up to `last`. Block sync must have proven it final and added its ancestors (R2)."""
         self._state.finality.extend_chain_to(last)
         self._advance(now)
 
     def on_disconnected(self, peer: ValidatorIndex) -> None:
-        """What the peer was told may be lost."""
+        """Discard the peer's view and rate limits, because messages to it may have been lost."""
         self._state.peers.remove_peer(peer)
 
     def on_timer(self, now: Instant) -> None:
-        """A time came: give the view up, say it again, forward, fetch. # T2 T3 T4 F1"""
-        state, is_moved = self._state, self.is_due(now)
+        """Handle the view timeout, vote resends, certificate forwarding and fetch retries (T2, T3, T4, F1)."""
+        state, has_progress = self._state, self.is_due(now)
         if state.signer.can_sign and now.mono_ms >= state.clock.get_next_timeout(state.record.proposal is not None):
-            is_moved = True
+            has_progress = True
             state.counters.leaders_skipped += state.clock.is_leader_inactive and state.clock.retry_ms is None
             self._voter.abandon_view(state.record, now)
         if state.clock.forward_ms is not None and now.mono_ms >= state.clock.forward_ms:
             self._forward_entry_certificate()
-        if is_moved:
+        if has_progress:
             self._advance(now)
 
     def recheck(self, now: Instant) -> None:
-        """Lanes, clocks or the frozen flag changed: test again what waits."""
+        """Re-evaluate pending work after a change in the lanes, the clock or `freeze_cut`."""
         self._advance(now)
 
-    # --- inside -------------------------------------------------------------------------
+    # Internals
 
     def _advance(self, now: Instant) -> None:
-        """Do what the state allows until the view stands still."""
+        """Finalize, propose and vote repeatedly until the view stops changing."""
         state, view = self._state, 0
         while view != state.view:
             view = state.view
@@ -310,7 +317,7 @@ class Consensus:
         state.effects.extend(state.fetcher.poll(now.mono_ms))
 
     def _accept_justification(self, proposal: Proposal, now: Instant) -> None:
-        """Take each certificate as if it had come by itself: those before a wrong one have their effect. # F2"""
+        """Apply a proposal's certificates one by one. Those before an invalid one still take effect (F2)."""
         try:
             for certificate in proposal.justification:
                 self._view_change.verify_and_apply(certificate, now)
@@ -319,7 +326,7 @@ class Consensus:
             raise
 
     def _forward_entry_certificate(self) -> None:
-        """Tell the leader how we got here, unless it shows that it knows. # F1"""
+        """Send the leader the certificate that opened this view, unless it has already entered the view (F1)."""
         state = self._state
         state.clock.forward_ms = None
         is_informed = state.peers.get_peer_view(state.leader) >= state.view
@@ -328,7 +335,7 @@ class Consensus:
             state.effects.append(Send(state.leader, state.entry_certificate))
 
     def _respond_to_stale_vote(self, peer: ValidatorIndex, view: View, now: Instant) -> None:
-        """Show a peer that is stuck in an old view the way out of it. # F4"""
+        """Send a peer that is stuck in `view` a certificate that lets it advance (F4)."""
         state = self._state
         certificate = find_exit_certificate(state.records, view, state.finality.view, state.finality.certificate)
         # mutant: no_certificate_forwarding.2, stale_vote_ignored
@@ -339,4 +346,4 @@ class Consensus:
 
     def _verify_epoch(self, epoch: int) -> None:
         if epoch != self._state.committee.epoch:
-            raise PeerError(f"message is of epoch {epoch}, not {self._state.committee.epoch}")
+            raise PeerError(f"message has epoch {epoch}, expected {self._state.committee.epoch}")

@@ -1,7 +1,8 @@
-"""Notice what one validator says that excludes something else it said in the same view. # X1-X4 X7
+"""Detection of conflicting votes and proposals within one view (X1-X4, X7).
 
-Promises: nothing is verified, kept or sent here, and no vote depends on it; what is noticed waits in
-`AgreementState.suspicions` until somebody verifies it. In the good case a look at two tables.
+Consensus calls these functions for each vote, certificate and proposal. They verify no signatures and never affect
+voting. They append findings to `ConsensusState.unverified_evidence` for the evidence pool to verify. A finding is
+either complete evidence or a single `SignedDigest`, whose conflicting counterpart a peer may hold.
 """
 
 from __future__ import annotations
@@ -16,74 +17,74 @@ from sequencer.types.vote import Certificate, Vote, VoteKind
 
 
 def inspect_vote(state: ConsensusState, record: ViewRecord, signer: ValidatorIndex, vote: Vote) -> None:
-    """A vote came, first or late: compare it with its signer's others and with the leader's proposal. # X1 X2 X3"""
+    """Compare a vote with its signer's other votes and with the leader's proposal (X1, X2, X3)."""
     proposal = None if vote.kind is VoteKind.NULLIFY else record.proposal
-    is_odd = proposal is not None and vote.digest != proposal.header.digest
-    rivals = record.find_conflicts(signer, vote.kind, vote.digest)
-    if not (is_odd or rivals):
+    differs_from_proposal = proposal is not None and vote.digest != proposal.header.digest
+    conflicts = record.find_conflicts(signer, vote.kind, vote.digest)
+    if not (differs_from_proposal or conflicts):
         return
-    statement = make_signed_vote_digest(vote.epoch, signer, record.view, vote.kind, vote.digest, vote.signature)
-    _report_equivocations(state, statement, _find_conflicting_votes(record, statement, vote.kind))
-    if proposal is not None and not rivals:
-        # Either the voter or the leader says one thing here and another there; somebody may hold the other half.
-        state.unverified_evidence += [statement, _get_signed_proposal(state, proposal)]
+    signed = make_signed_vote_digest(vote.epoch, signer, record.view, vote.kind, vote.digest, vote.signature)
+    _report_equivocations(state, signed, _find_conflicting_votes(record, signed, vote.kind))
+    if proposal is not None and not conflicts:
+        # The voter or the leader may have equivocated, and a peer may hold the conflicting signature.
+        state.unverified_evidence += [signed, _get_signed_proposal(state, proposal)]
 
 
 def inspect_certificate(state: ConsensusState, record: ViewRecord, certificate: Certificate) -> None:
-    """A verified certificate came: whoever signed it may have told this node something else. # X1 X2 X3 C2"""
+    """Compare a verified certificate with its signers' stored votes and with the proposal (X1, X2, X3, C2)."""
     kind, digest = certificate.kind, certificate.digest
     if record.has_conflict(kind, digest):
         for signer, signature in zip(certificate.signers, certificate.signatures, strict=True):
-            statement = make_signed_vote_digest(certificate.epoch, signer, record.view, kind, digest, signature)
-            _report_equivocations(state, statement, _find_conflicting_votes(record, statement, kind))
+            signed = make_signed_vote_digest(certificate.epoch, signer, record.view, kind, digest, signature)
+            _report_equivocations(state, signed, _find_conflicting_votes(record, signed, kind))
     is_about_block = kind is not VoteKind.NULLIFY and record.proposal is not None
     if is_about_block and record.proposal is not None and record.proposal.header.digest != digest:
         state.unverified_evidence.append(_get_signed_proposal(state, record.proposal))
 
 
 def inspect_proposal(state: ConsensusState, record: ViewRecord, proposal: Proposal) -> None:
-    """A leader's signed proposal came: compare it with the first one of the view, and with the votes. # X4"""
-    statement = _get_signed_proposal(state, proposal)
+    """Compare a proposal with the view's first proposal and with the stored votes (X4)."""
+    signed = _get_signed_proposal(state, proposal)
     first = record.proposal
     if first is not None and first.header.digest != proposal.header.digest:
-        _report_equivocations(state, statement, [_get_signed_proposal(state, first)])
+        _report_equivocations(state, signed, [_get_signed_proposal(state, first)])
     elif record.has_conflict(VoteKind.NOTARIZE, proposal.header.digest):
-        state.unverified_evidence.append(statement)
+        state.unverified_evidence.append(signed)
 
 
 def report_invalid_cut(state: ConsensusState, proposal: Proposal, parent: BlockHeader) -> None:
-    """A signed proposal breaks V5 on its parent, for ever. # X7"""
+    """Report a signed proposal whose cut is invalid relative to its parent's (V5, X7)."""
     leader = state.committee.get_leader(proposal.header.view)
     state.unverified_evidence.append(InvalidProposal(leader, proposal.header, proposal.signature, parent))
 
 
-def find_conflicts(state: ConsensusState, statement: SignedDigest) -> list[SignedDigest]:
-    """Return what this node holds of the statement's signer and view that may exclude it."""
-    record = state.records.get(statement.number)
+def find_conflicts(state: ConsensusState, signed: SignedDigest) -> list[SignedDigest]:
+    """Return stored signatures of the same signer and view that may conflict with `signed`."""
+    record = state.records.get(signed.number)
     if record is None:
         return []
-    if statement.kind is SignatureKind.PROPOSAL:
-        is_leader = state.committee.get_leader(record.view) == statement.signer
+    if signed.kind is SignatureKind.PROPOSAL:
+        is_leader = state.committee.get_leader(record.view) == signed.signer
         return [_get_signed_proposal(state, record.proposal)] if is_leader and record.proposal is not None else []
-    return _find_conflicting_votes(record, statement, VoteKind(statement.kind))
+    return _find_conflicting_votes(record, signed, VoteKind(signed.kind))
 
 
 def make_signed_vote_digest(
     epoch: Epoch, signer: ValidatorIndex, view: int, kind: VoteKind, digest: Digest, signature: Signature
 ) -> SignedDigest:
-    """Return what a signature on a vote states."""
+    """Convert a vote to the form used in evidence."""
     return SignedDigest(SignatureKind(kind), epoch, signer, view, digest, signature)
 
 
-def _find_conflicting_votes(record: ViewRecord, statement: SignedDigest, kind: VoteKind) -> list[SignedDigest]:
+def _find_conflicting_votes(record: ViewRecord, signed: SignedDigest, kind: VoteKind) -> list[SignedDigest]:
     return [
-        make_signed_vote_digest(statement.epoch, statement.signer, record.view, *rival)
-        for rival in record.find_conflicts(statement.signer, kind, statement.digest)
+        make_signed_vote_digest(signed.epoch, signed.signer, record.view, *conflict)
+        for conflict in record.find_conflicts(signed.signer, kind, signed.digest)
     ]
 
 
-def _report_equivocations(state: ConsensusState, statement: SignedDigest, rivals: list[SignedDigest]) -> None:
-    found = (find_equivocation(statement, rival) for rival in rivals)
+def _report_equivocations(state: ConsensusState, signed: SignedDigest, conflicts: list[SignedDigest]) -> None:
+    found = (find_equivocation(signed, conflict) for conflict in conflicts)
     state.unverified_evidence.extend(pair for pair in found if pair is not None)
 
 

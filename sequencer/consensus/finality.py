@@ -1,4 +1,8 @@
-"""Follow finality: the newest finalized view, and the chain that is handed out because of it. # C4"""
+"""Tracking of the newest finalization and output of finalized headers in height order (C4).
+
+A finalization certificate makes a block and all its ancestors final, but it can arrive before their headers. The
+finalized view therefore advances immediately, whereas headers are output only once the chain has no gaps.
+"""
 
 from __future__ import annotations
 
@@ -13,28 +17,28 @@ from sequencer.types.vote import Certificate
 
 @dataclass(frozen=True, slots=True)
 class Anchor:
-    """Where a replica stands when it starts. # R1"""
+    """The recovered chain state from which consensus starts (R1)."""
 
     head: BlockHeader
-    """Newest block that is executed already."""
+    """The newest executed block."""
     finalized: BlockHeader
-    """Newest block known to be finalized with its certificate; the head or another."""
+    """The newest block with a known finalization. It may be above or below the head."""
     finalization: Certificate | None
-    """F of `finalized`; None at genesis."""
+    """The certificate of `finalized`. It is None at genesis and may be None after state sync."""
     headers: tuple[BlockHeader, ...] = ()
-    """Headers of blocks that this validator voted for above the finalized one."""
+    """Unfinalized headers that this validator voted for."""
 
 
 @dataclass(frozen=True, slots=True)
 class FinalizedHeader:
-    """A finalized header, with its own F certificate if one is held."""
+    """A finalized header. `finalization` is None if the block is final only through a descendant."""
 
     header: BlockHeader
     finalization: Certificate | None
 
 
 class FinalityTracker:
-    """What is final. A view's certificate counts at once; headers come out when their chain is held."""
+    """The finalized view and the queue of finalized headers for the replica."""
 
     def __init__(self, anchor: Anchor, retain_heights: int | None = None) -> None:
         self.tree = BlockTree(anchor.head, retain_heights)
@@ -43,29 +47,29 @@ class FinalityTracker:
             self.tree.pin(header.digest)
             self.tree.add(header)
         self.view: View = anchor.finalized.view
-        """fin_view: nothing is signed at or below it."""
+        """The newest finalized view. The validator signs nothing at or below it."""
         self.digest: Digest = anchor.finalized.digest
         self.certificate = anchor.finalization
         self._pending_certificates = {} if anchor.finalization is None else {self.digest: anchor.finalization}
-        """Finalizations whose blocks were not handed out yet, by digest; the oldest goes first."""
+        """Finalizations of blocks that have not been output yet, by digest."""
         self._missing: Digest | None = None
-        """Header that the chain was found to lack: until it comes there is no need to walk down to it again."""
+        """The ancestor last found missing, cached to avoid walking the chain on every event."""
         self.output: OutputQueue[FinalizedHeader] = OutputQueue()
 
     @property
     def is_chain_complete(self) -> bool:
-        """Tell whether the newest finalized block and all its ancestors were handed out."""
+        """Whether the headers of the newest finalized block and all its ancestors are known."""
         return self.digest == self.tree.head.digest or self.tree.head.view > self.view
 
     @property
     def certificates_waiting(self) -> int:
-        """Return how many finalizations are held of blocks that were not handed out yet."""
+        """The number of finalizations whose blocks have not been output yet."""
         return len(self._pending_certificates)
 
     def advance(self, certificate: Certificate) -> None:
-        """Take a verified F certificate; an older one changes nothing."""
+        """Record a verified finalization. One for an older view is ignored."""
         if certificate.digest == self.digest and self.certificate is None:
-            self.certificate = certificate  # a snapshot came without it # R2
+            self.certificate = certificate  # A snapshot does not include its block's finalization (R2).
         if certificate.view <= self.view:
             return
         self.view = certificate.view
@@ -73,13 +77,12 @@ class FinalityTracker:
         self.certificate = certificate
         self._pending_certificates[certificate.digest] = certificate
         if len(self._pending_certificates) > MAX_UNFINALIZED_HEADERS:
-            del self._pending_certificates[
-                next(iter(self._pending_certificates))
-            ]  # its block comes by catch-up, which brings proof of its own
+            # Block sync will deliver the oldest block together with a proof.
+            del self._pending_certificates[next(iter(self._pending_certificates))]
         self._missing = None
 
     def extend_chain(self) -> Digest | None:
-        """Hand out the chain up to the finalized block, or return the digest of a header that is missing."""
+        """Queue the headers up to the finalized block for output, or return the digest of a missing one."""
         if self._missing is None or self.tree.get(self._missing) is not None:
             self._missing = self.tree.find_missing_ancestor(self.digest)
         if self._missing is not None:
@@ -91,10 +94,10 @@ class FinalityTracker:
         return None
 
     def extend_chain_to(self, last: FinalizedHeader) -> None:
-        """Hand out the chain up to a block below the newest finalized one, if all its headers are held. # R2
+        """Queue the headers up to `last`, an older block that block sync has proven final (R2).
 
-        The headers between may not be had from anybody: peers keep only the newest ones in memory.
-        What was pushed out meanwhile comes again with the next answer.
+        This allows progress when the gap to the newest finalization is longer than peers can serve from memory. It does
+        nothing if a header has been evicted, because the next sync response brings it again.
         """
         digest = last.header.digest
         if self.tree.get(digest) is None or last.header.height <= self.tree.head.height:

@@ -1,4 +1,7 @@
-"""Remember who was told what, so that certificates reach those who wait and nobody is flooded. # F1 F4"""
+"""Selection and rate limiting of the certificates that consensus sends to lagging peers (F1, F4, F5).
+
+Notarizations and finalizations are not broadcast, so a validator that missed votes depends on a peer to forward them.
+"""
 
 from __future__ import annotations
 
@@ -12,13 +15,13 @@ from sequencer.types.primitives import ValidatorIndex, View
 from sequencer.types.vote import Certificate, VoteKind
 
 MAX_TRACKED_RESPONSES = 1_024
-"""(peer, view) pairs whose last answer is remembered; the oldest goes first."""
+"""Limit on (peer, view) pairs in the response rate limiter. The oldest is evicted first."""
 ALL_VIEWS: View = -1
-"""Stands for the view in the memory of answers to GET_CERTS."""
+"""The rate-limiter key used in place of a view for responses to GetCertificates."""
 
 
 class PeerTracker:
-    """What is known of the peers' views, and when each was answered last."""
+    """Each peer's highest known view, and the times of the last certificate requests and responses."""
 
     def __init__(self) -> None:
         self._peer_views: dict[ValidatorIndex, View] = {}
@@ -27,16 +30,16 @@ class PeerTracker:
 
     @property
     def peer_count(self) -> int:
-        """Return of how many peers a view is remembered."""
+        """The number of peers with a known view."""
         return len(self._peer_views)
 
     @property
     def responses_tracked(self) -> int:
-        """Return how many answers are remembered."""
+        """The number of entries in the response rate limiter."""
         return len(self._responded_ms)
 
     def allow_request(self, peer: ValidatorIndex, now_ms: int, retry_ms: int) -> bool:
-        """Tell whether the peer may be asked for certificates now: once per T_RETRY; if so, remember it."""
+        """Return whether a request may be sent to the peer, and record it if so. One is allowed per `retry_ms`."""
         last_ms = self._requested_ms.get(peer)
         if last_ms is not None and now_ms - last_ms < retry_ms:
             return False
@@ -44,7 +47,7 @@ class PeerTracker:
         return True
 
     def record_view(self, peer: ValidatorIndex, view: View) -> None:
-        """A message shows that the peer has reached `view`."""
+        """Record that the peer has reached `view`."""
         if view > self._peer_views.get(peer, 0):
             self._peer_views[peer] = view
 
@@ -53,14 +56,17 @@ class PeerTracker:
         return self._peer_views.get(peer, 0)
 
     def remove_peer(self, peer: ValidatorIndex) -> None:
-        """The connection broke: the peer may have lost what it knew."""
+        """Discard all state about a disconnected peer."""
         self._peer_views.pop(peer, None)
         self._requested_ms.pop(peer, None)
         for key in [key for key in self._responded_ms if key[0] == peer]:
             del self._responded_ms[key]
 
     def allow_response(self, peer: ValidatorIndex, view: View, now_ms: int, retry_ms: int) -> bool:
-        """Tell whether the peer may be answered for `view` now: once per T_RETRY; if so, remember it. # F4"""
+        """Return whether a response may be sent, and record it if so.
+
+        One response is allowed per peer, view and `retry_ms` (F4).
+        """
         last_ms = self._responded_ms.get((peer, view))
         if last_ms is not None and now_ms - last_ms < retry_ms:
             return False
@@ -74,13 +80,13 @@ class PeerTracker:
 def collect_certificates(
     records: Mapping[View, ViewRecord], low: View, high: View, max_count: int
 ) -> tuple[Certificate, ...]:
-    """Return the lowest N and Z held of the views from `low` to `high`, ascending."""
+    """Return the first `max_count` notarizations and nullifications of the views `low` to `high`, inclusive."""
     held = (records[view] for view in range(low, high + 1) if view in records)
     return tuple(islice((certificate for record in held for certificate in _get_justification(record)), max_count))
 
 
 def _get_justification(record: ViewRecord) -> tuple[Certificate, ...]:
-    """Return Z and N of a view, as far as they are held."""
+    """Return the view's nullification and notarization, omitting any that is missing."""
     held = (record.get_certificate(kind) for kind in (VoteKind.NULLIFY, VoteKind.NOTARIZE))
     return tuple(certificate for certificate in held if certificate is not None)
 
@@ -88,11 +94,11 @@ def _get_justification(record: ViewRecord) -> tuple[Certificate, ...]:
 def collect_hello_certificates(
     records: Mapping[View, ViewRecord], finalized_view: View, finalization: Certificate | None
 ) -> tuple[Certificate, ...]:
-    """Return F of the finalized view, then the newest N and Z above it, ascending. # F5"""
+    """Return the finalization, then the newest certificates above it in view order, for a HELLO (F5)."""
     above: tuple[Certificate, ...] = ()
     for view in sorted((view for view in records if view > finalized_view), reverse=True):
         above = (*_get_justification(records[view]), *above)
-        if len(above) >= MAX_HELLO_CERTIFICATES:  # while nothing becomes final, views pile up
+        if len(above) >= MAX_HELLO_CERTIFICATES:  # Views accumulate while finality is stalled.
             break
     anchor = () if finalization is None else (finalization,)
     # mutant: no_certificate_forwarding.3
@@ -102,7 +108,7 @@ def collect_hello_certificates(
 def find_exit_certificate(
     records: Mapping[View, ViewRecord], view: View, finalized_view: View, finalization: Certificate | None
 ) -> Certificate | None:
-    """Return the certificate that leads out of an old view, if one is held. # F4"""
+    """Return a certificate that lets a peer leave `view`, or None if none is held (F4)."""
     if view <= finalized_view:
         return finalization
     record = records.get(view)

@@ -1,4 +1,8 @@
-"""Ask for headers that a certificate names but nobody sent. # C2 C4 L6"""
+"""Fetching of missing block headers (C2, C4, L6).
+
+Consensus requests a header when a certificate or proposal refers to an unknown block. The fetcher retries with
+different peers until the header arrives.
+"""
 
 from __future__ import annotations
 
@@ -11,13 +15,12 @@ from sequencer.types.peer_messages import MAX_HEADERS_PER_RESPONSE, GetBlockHead
 from sequencer.types.primitives import Digest, ValidatorIndex
 
 MAX_HEADER_FETCHES = 64
-"""Headers asked for at once; the oldest request is given up for a newer one."""
+"""Limit on concurrent fetches. A new fetch evicts the oldest."""
 PEERS_PER_ATTEMPT = 2
-"""Peers asked in parallel."""
 ATTEMPTS_BEFORE_BACKOFF = 8
-"""Tries at the shortest interval; then it doubles, for perhaps nobody keeps the header any more. # L7"""
+"""After this many attempts the retry interval starts doubling, because all peers may have pruned the header (L7)."""
 MAX_BACKOFF_EXPONENT = 3
-"""The interval is at most 2^3 times the shortest."""
+"""The retry interval doubles at most this many times."""
 
 
 @dataclass(slots=True)
@@ -26,11 +29,11 @@ class _HeaderFetch:
     attempts: int
     due_ms: int
     preferred: dict[ValidatorIndex, bool]
-    """Who surely had it, by what it said, and whether it was asked for that."""
+    """Peers that should hold the header, each mapped to whether it has been sent a request."""
 
 
 class HeaderFetcher:
-    """Outstanding requests for headers, each rotated over those who should have it."""
+    """Outstanding header fetches, each rotating through its source peers."""
 
     def __init__(self, retry_ms: int) -> None:
         self._retry_ms = retry_ms
@@ -38,54 +41,55 @@ class HeaderFetcher:
 
     @property
     def size(self) -> int:
-        """Return how many headers are being asked for."""
+        """The number of outstanding fetches."""
         return len(self._fetches)
 
     def request(self, digest: Digest, sources: Sequence[ValidatorIndex], now_ms: int) -> None:
-        """Start to ask `sources` for the header; if that is done already, only the first of them, at once.
+        """Start fetching a header from `sources`, listed with the most likely holder first.
 
-        Certificates may name many that do not answer, before the few that do.
+        If the fetch is already running, the first source gets an immediate request, once. It could otherwise wait
+        behind many unresponsive peers.
         """
-        held = self._fetches.get(digest)
-        if held is not None and sources and sources[0] not in held.preferred:
-            held.preferred[sources[0]] = False
-            held.due_ms = now_ms
-        if held is not None or not sources:
+        existing = self._fetches.get(digest)
+        if existing is not None and sources and sources[0] not in existing.preferred:
+            existing.preferred[sources[0]] = False
+            existing.due_ms = now_ms
+        if existing is not None or not sources:
             return
         self._fetches[digest] = _HeaderFetch(tuple(sources), 0, now_ms, {sources[0]: True})
         if len(self._fetches) > MAX_HEADER_FETCHES:
             self._fetches.popitem(last=False)
 
     def is_requested(self, digest: Digest) -> bool:
-        """Tell whether an answer that starts with this header was asked for."""
+        """Return whether a fetch for this header is outstanding."""
         return digest in self._fetches
 
     def on_received(self, digest: Digest) -> None:
-        """The header is held now."""
+        """End the fetch for a header that has arrived."""
         self._fetches.pop(digest, None)
 
     def cancel_all(self) -> None:
-        """Give up every request; what is still missing will be wanted again."""
+        """Cancel every fetch."""
         self._fetches.clear()
 
     def poll(self, now_ms: int) -> list[Send]:
-        """Return the requests that are due, and schedule their repetition."""
+        """Return the requests that are due and schedule their retries."""
         sends: list[Send] = []
-        for digest, wanted in self._fetches.items():
-            if wanted.due_ms > now_ms:
+        for digest, fetch in self._fetches.items():
+            if fetch.due_ms > now_ms:
                 continue
-            first = wanted.attempts * PEERS_PER_ATTEMPT
-            peers = {wanted.sources[(first + step) % len(wanted.sources)] for step in range(PEERS_PER_ATTEMPT)}
-            peers.update(peer for peer, is_asked in wanted.preferred.items() if not is_asked)
-            wanted.preferred = dict.fromkeys(wanted.preferred, True)
+            first = fetch.attempts * PEERS_PER_ATTEMPT
+            peers = {fetch.sources[(first + step) % len(fetch.sources)] for step in range(PEERS_PER_ATTEMPT)}
+            peers.update(peer for peer, is_requested in fetch.preferred.items() if not is_requested)
+            fetch.preferred = dict.fromkeys(fetch.preferred, True)
             sends.extend(Send(peer, GetBlockHeaders(digest, MAX_HEADERS_PER_RESPONSE)) for peer in sorted(peers))
-            wanted.attempts += 1
+            fetch.attempts += 1
             # mutant: header_fetch_without_backoff
-            wanted.due_ms = now_ms + (
-                self._retry_ms << min(max(0, wanted.attempts - ATTEMPTS_BEFORE_BACKOFF), MAX_BACKOFF_EXPONENT)
+            fetch.due_ms = now_ms + (
+                self._retry_ms << min(max(0, fetch.attempts - ATTEMPTS_BEFORE_BACKOFF), MAX_BACKOFF_EXPONENT)
             )
         return sends
 
     def get_timer(self) -> int | None:
-        """Return when the next request is due."""
-        return min([wanted.due_ms for wanted in self._fetches.values()]) if self._fetches else None
+        """Return the monotonic time in ms of the next attempt, or None."""
+        return min([fetch.due_ms for fetch in self._fetches.values()]) if self._fetches else None

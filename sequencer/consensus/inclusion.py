@@ -1,6 +1,7 @@
-"""Remember what has long been fit for inclusion, and find the lane that a proposal leaves out. # V8
+"""Detection of proposals that censor a lane (V8).
 
-Memory: what was supported when each of the last few views was entered, and until when nothing is asked for.
+A lane is one validator's chain of batches. Its tip is supported once a quorum has announced that it holds the batch.
+The voter withholds its vote if a proposal omits a lane whose tip has been supported for `inclusion_views` views.
 """
 
 from __future__ import annotations
@@ -11,16 +12,16 @@ from collections.abc import Mapping
 from sequencer.types.primitives import Cut, SupportedPosition, ValidatorIndex, View
 
 SUSPENSION_ROUNDS = 64
-"""Rounds of n views for which a validator asks for nothing after asking has cost a view.
+"""How long the rule is suspended after it has cost a view, in rounds of one view per validator.
 
-So all validators together cost at most one view in so many, whoever deceives them.
+A Byzantine peer can make a correct leader look like a censor. Suspension limits the cost to one view in this many.
 """
 
 SupportedTips = Mapping[ValidatorIndex, SupportedPosition]
 
 
 class InclusionRule:
-    """What leaders must include by now; empty where the rule is switched off."""
+    """The supported tips seen on entering each recent view, and the rule's suspension state."""
 
     def __init__(self, inclusion_views: int, validators: int) -> None:
         self._inclusion_views = inclusion_views
@@ -30,30 +31,32 @@ class InclusionRule:
 
     @property
     def is_enabled(self) -> bool:
-        """Tell whether the rule is applied."""
+        """Whether the genesis enables the rule."""
         return self._inclusion_views > 0
 
     def on_view_entered(self, view: View, supported: SupportedTips) -> None:
-        """A view was entered; these tips are supported now."""
+        """Record the tips that are supported on entry into `view`."""
         self._history.append((view, supported))
 
     def suspend(self, view: View) -> None:
-        """Asking cost this view or held it up: the leader censors, or was not told what this validator was told."""
+        """Suspend the rule because withholding a vote made `view` fail or delayed it."""
         self._suspended_until = view + self._suspension_views
 
     def find_omitted_lane(
-        self, view: View, leader: ValidatorIndex, cut: Cut, parent: Cut, now: SupportedTips
+        self, view: View, leader: ValidatorIndex, cut: Cut, parent: Cut, supported: SupportedTips
     ) -> ValidatorIndex | None:
-        """Return a lane that `cut` leaves where it is below a tip supported, and held by the leader, T_INCL views ago.
+        """Return a lane that `cut` should have advanced beyond `parent`, or None.
 
-        One batch is asked for, for more may be forbidden (L9); none of a lane that is no longer supported: it forked.
+        A lane must advance if a quorum that includes the leader held its next batch `inclusion_views` views ago. One
+        batch is enough, because throttling may forbid more (L9). A lane that is no longer in `supported` has forked and
+        is exempt.
         """
         if view < self._suspended_until:
             return None
-        long_ago = [seen for entered, seen in self._history if entered + self._inclusion_views <= view]
-        for lane, tip in long_ago[-1].items() if long_ago else ():
-            wanted = min(tip.position, parent[lane].position + 1)
-            is_still = lane in now and now[lane].position >= wanted
-            if leader in tip.holders and is_still and cut[lane].position < wanted:
+        old_enough = [tips for entered, tips in self._history if entered + self._inclusion_views <= view]
+        for lane, tip in old_enough[-1].items() if old_enough else ():
+            required = min(tip.position, parent[lane].position + 1)
+            is_still_supported = lane in supported and supported[lane].position >= required
+            if leader in tip.holders and is_still_supported and cut[lane].position < required:
                 return lane
         return None

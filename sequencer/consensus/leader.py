@@ -1,6 +1,7 @@
-"""Lead a view: choose what to build on and what to order, and propose it once. # P1-P6
+"""The leader's role in consensus: choosing a parent and a cut, and proposing one block per view (P1-P6).
 
-Choose what a leader builds on, and when it proposes. # P1 P3 P4
+A cut names the newest batch of each validator's lane that the block orders. `Consensus` calls `Leader.try_propose`
+whenever its state may have changed.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from sequencer.types.vote import Certificate, VoteKind
 
 
 class Parent(NamedTuple):
-    """What a proposal of a view may build on, with the certificates that justify it."""
+    """The block that a proposal extends, with the certificates that justify the choice."""
 
     view: View
     digest: Digest
@@ -36,10 +37,10 @@ def choose_parent(
     finalization: Certificate | None,
     get_record: Callable[[View], ViewRecord | None],
 ) -> Parent | None:
-    """Return the highest notarized view below `view` over which every view is nullified, or None. # P1
+    """Return the highest notarized or finalized block separated from `view` only by nullified views (P1).
 
-    If both N(u) and Z(u) are held, N is taken. The finalized block needs no notarization, but its finalization: a node
-    that stands on a snapshot (R2) may not hold it yet.
+    A view that is both notarized and nullified counts as notarized. The result is None if a certificate is missing,
+    including the finalization, which a node may lack after state sync (R2).
     """
     skipped: list[Certificate] = []
     for below in range(view - 1, finalized_view, -1):
@@ -61,7 +62,7 @@ def choose_parent(
 def compute_proposal_time(
     is_cut_advanced: bool, parent_received_ms: int, entered_ms: int, parameters: Parameters
 ) -> int:
-    """Return the monotonic time at which the leader proposes what it has now. # P4"""
+    """Return the monotonic time in ms at which to propose. An empty block waits for `idle_ms` (P4)."""
     if is_cut_advanced:
         # mutant: pace_ignored
         return max(entered_ms, parent_received_ms + parameters.pace_ms)
@@ -70,7 +71,7 @@ def compute_proposal_time(
 
 
 def make_header(parent_header: BlockHeader, cut: Cut, parent: Parent, view: View, now: Instant) -> BlockHeader:
-    """Return the header of `view` on `parent` with `cut`; its time is above the parent's. # P5"""
+    """Build the header for `view`, with a timestamp later than the parent's (P5)."""
     # mutant: block_time_ignores_clock, height_skipped.2
     return replace(
         parent_header,
@@ -84,14 +85,14 @@ def make_header(parent_header: BlockHeader, cut: Cut, parent: Parent, view: View
 
 
 class Leader:
-    """What this validator does with the views that it leads, and the proposals of all views."""
+    """Proposes in the views that this validator leads, and stores the proposals of all leaders."""
 
-    def __init__(self, state: ConsensusState, voting: Voter) -> None:
+    def __init__(self, state: ConsensusState, voter: Voter) -> None:
         self._state = state
-        self._voter = voting
+        self._voter = voter
 
     def store_proposal(self, proposal: Proposal, now: Instant) -> None:
-        """Consider the first valid proposal of a view; a second one changes no vote. # V2"""
+        """Store the first valid proposal of a view. Later ones are only checked for equivocation (V2)."""
         state = self._state
         if proposal.header.view <= state.finality.view:
             return
@@ -107,13 +108,13 @@ class Leader:
             state.counters.proposals_redundant += 1
 
     def start_timeout_if_work(self, now: Instant) -> None:
-        """Remember since when a leader could have ordered something; timeouts run from there. # T2 T3"""
+        """Start the view's timeouts once there is a proposal or a batch to order (T2, T3)."""
         clock = self._state.clock
         if clock.work_since_ms is None and (self._state.record.proposal is not None or self._has_work()):
             clock.work_since_ms = now.mono_ms
 
     def _has_work(self) -> bool:
-        """Tell whether a leader that knows what this node knows would order something."""
+        """Return whether a quorum is known to hold batches that the next block could order."""
         state = self._state
         if state.is_cut_frozen:
             return False
@@ -122,7 +123,7 @@ class Leader:
         return state.availability.has_supported_tips_above((header or state.tree.head).cut)
 
     def try_propose(self, now: Instant) -> None:
-        """Propose as soon as this leader may and its time has come. # P1 P2 P4 P5"""
+        """Propose if this validator leads the view, has a justified parent, and the time has come (P1, P2, P4, P5)."""
         state, record = self._state, self._state.record
         state.clock.propose_ms = None
         is_leader = state.leader == state.own_index and state.signer.can_sign
@@ -137,18 +138,19 @@ class Leader:
             self._propose_when_due(record, parent, header, now)
 
     def _propose_when_due(self, record: ViewRecord, parent: Parent, parent_header: BlockHeader, now: Instant) -> None:
-        """Propose now, or note when. # P2 P4"""
+        """Choose the cut, then propose it or set the proposal timer (P2, P4)."""
         state, cut = self._state, parent_header.cut
         if not state.is_cut_frozen:
             limits = state.availability.get_lane_limits(parent_header.height).proposing
             if not state.is_stable:
-                limits = (1,) * len(limits)  # votable for those, too, who have not executed what L9 reads
+                # One batch per lane is acceptable even to voters that have not executed the spam window (L9).
+                limits = (1,) * len(limits)
             cut = state.availability.get_proposable_cut(cut, limits, state.is_stable, now.mono_ms)
         received_ms = state.get_record(parent.view).proposal_received_ms
         is_advanced = cut != parent_header.cut
         due_ms = compute_proposal_time(is_advanced, received_ms, state.clock.entered_ms, state.parameters)
         if not is_advanced and not state.is_halted and state.availability.has_weakly_held_batches_above(cut):
-            # The others see work, so they wait 3 T for this proposal and not T_IDLE. # T2 P4
+            # Peers that hold these batches have started their timeouts and will not wait for `idle_ms` (T2, P4).
             due_ms = min(due_ms, state.clock.entered_ms + state.clock.timeout_ms)
         if now.mono_ms < due_ms:
             state.clock.propose_ms = due_ms
@@ -156,7 +158,7 @@ class Leader:
             self._propose(record, parent, make_header(parent_header, cut, parent, state.view, now), now)
 
     def _wait_for_parent(self, record: ViewRecord, parent: Parent | None, now: Instant) -> None:
-        """Give what is missing one message delay to come; then say that there will be no proposal. # P1 P6"""
+        """Request the missing header or certificates, and nullify the view after one view timeout (P1, P6)."""
         state = self._state
         if parent is not None:
             self._request_parent(parent, now)
@@ -170,7 +172,10 @@ class Leader:
             self._voter.abandon_view(record, now)
 
     def _request_parent(self, parent: Parent, now: Instant) -> None:
-        """Ask so many of its signers at once that one is honest: there is no time for a second try. # P6 C2"""
+        """Request the parent's header from a weak quorum of its signers (P6, C2).
+
+        A weak quorum includes a correct validator, and the leader has no time for a second attempt.
+        """
         state = self._state
         state.get_or_fetch_header(parent.digest, range(state.committee.size), now.mono_ms)
         signers = next((each.signers for each in parent.justification if each.digest == parent.digest), ())

@@ -1,11 +1,7 @@
-"""Name every table of the agreement with its size now and its bound. # I11
+"""The mutable state shared by the `Leader`, `Voter` and `ViewChange` parts of consensus.
 
-Hold what one validator knows and has said in the current epoch; the other parts act on it.
-
-Promises: `effects` are in the order in which they must be performed. Only `view_change` moves
-`view`, and only `own_votes` signs.
-
-Count how often bounds of the agreement were reached, for the statistics.
+Only `ViewChange` advances the view, and only `VoteSigner` signs. All parts append to `effects` in the order in which
+the replica must perform them. `compute_bounds` reports the size of every table that peers can fill (I11).
 """
 
 from __future__ import annotations
@@ -43,33 +39,33 @@ from sequencer.types.vote import Certificate, Vote, VoteKind
 
 @dataclass(slots=True)
 class ConsensusCounters:
-    """Nothing in the protocol depends on these."""
+    """Diagnostic counters. They do not affect the protocol."""
 
     votes_beyond_window: int = 0
-    """Votes for views too far ahead: only the view that their sender has reached is remembered."""
+    """Votes dropped because their view was too far ahead."""
     votes_redundant: int = 0
-    """Votes of which the same or two others of the kind are kept, or whose kind is certified."""
+    """Votes that were duplicates, exceeded the per-signer limit, or arrived after the certificate."""
     proposals_beyond_window: int = 0
     proposals_redundant: int = 0
-    """Proposals after the first one of their view."""
+    """Proposals received after the first one of their view."""
     proposals_omitting_lane: int = 0
-    """Proposals held back because they leave out what has long been supported. # V8"""
+    """Proposals from which the vote was withheld because they omitted an overdue lane (V8)."""
     leaders_skipped: int = 0
-    """Views given up at once, because their leader was silent. # T5"""
+    """Views abandoned immediately because the leader was inactive (T5)."""
     certificate_requests: int = 0
-    """Requests to peers that are ahead, or that proposed without all grounds. # P3 C2"""
+    """GetCertificates requests sent (P3, C2)."""
 
 
 MAX_FUTURE_VIEWS = 16
-"""Votes and proposals are kept for views up to this far ahead; a certificate may lead further."""
+"""Votes and proposals are stored for at most this many views ahead. Certificates have no such limit."""
 MAX_GAP_VIEWS = MAX_CERTIFICATES_PER_RESPONSE // 2
-"""Views whose certificates a leader asks for at once: each may have two, and one answer brings so many. # P1"""
+"""The number of views that one certificate response can cover, at two certificates per view (P1)."""
 MAX_STABLE_VIEW_GAP = 3
-"""Views above the finalized one up to which leaders propose tips that are not supported; 2 is normal. # P2 V8"""
+"""The largest distance from the finalized view that counts as stable. The normal distance is 2 (P2, V8)."""
 
 
 class ConsensusState:
-    """One validator's (or follower's) side of the agreement in one epoch."""
+    """One node's consensus state for one epoch."""
 
     def __init__(
         self,
@@ -77,7 +73,7 @@ class ConsensusState:
         committee: Committee,
         parameters: Parameters,
         own_index: ValidatorIndex | None,
-        own_votes: VoteSigner,
+        signer: VoteSigner,
         verifier: Verifier,
         availability: Availability,
         anchor: Anchor,
@@ -86,79 +82,79 @@ class ConsensusState:
         self.committee = committee
         self.parameters = parameters
         self.own_index = own_index
-        self.signer = own_votes
+        self.signer = signer
         self.verifier = verifier
         self.availability = availability
         self.finality = FinalityTracker(anchor, parameters.retain_heights)
         self.tree: BlockTree = self.finality.tree
-        """Headers by digest."""
         self.fetcher = HeaderFetcher(parameters.fetch_retry_ms)
         self.peers = PeerTracker()
         self.backoff = TimeoutBackoff()
         self.records: dict[View, ViewRecord] = {}
         self.effects: OutputQueue[Effect] = OutputQueue()
-        for logged in own_votes.logged:
+        for logged in signer.logged:
             if logged.number > self.finality.view:
-                self.get_record(logged.number).signed[logged.kind] = logged.digest  # R1
+                # Votes from before a restart still bind (R1).
+                self.get_record(logged.number).signed[logged.kind] = logged.digest
         self.view: View
         self.leader: ValidatorIndex
-        """Who leads the current view. # E7"""
+        """The leader of the current view (E7)."""
         self.record: ViewRecord
-        """What is known of the current view."""
-        self.move_to(max(self.finality.view + 1, own_votes.highest_view))
+        """The record of the current view."""
+        self.move_to(max(self.finality.view + 1, signer.highest_view))
         self.entry_certificate: Certificate | None = None
-        """What let this node enter the view; None in the first one. # F1 F3"""
+        """The certificate that made this node enter the current view, or None at startup (F1, F3)."""
         self.clock: ViewClock = make_view_clock(self.view, self.finality.view, committee, parameters, 0, 0)
         self.is_cut_frozen = False
-        """Set by the replica: propose no batches (safe halt, or delivery lags). # O1"""
+        """Whether to propose only empty blocks, because of `is_halted` or because delivery lags (O1)."""
         self.is_halted = False
-        """Set by the replica: the cut is frozen for a reason that all share. # E2"""
+        """Whether too many commitments lack a certificate. Unlike delivery lag, this affects all validators (E2)."""
         self.alarm: str | None = None
-        """Why this node stopped signing: more than F validators are faulty. # C2"""
+        """The safety violation that made this node stop signing (C2)."""
         self.unverified_evidence: OutputQueue[Evidence | SignedDigest] = OutputQueue()
-        """What was noticed and nobody has verified: see `suspicion`. # X1-X4 X7"""
+        """Possible misbehaviour, queued for the evidence pool to verify (X1-X4, X7)."""
         self.counters = ConsensusCounters()
         self.activity = ActivityTracker(committee, own_index)
         self.inclusion = InclusionRule(parameters.inclusion_views, committee.size)
         self._uncertified_view: View = 0
-        """All between the finalized view and this one are decided; what is decided stays so."""
+        """The cached result of `find_uncertified_view`, which never decreases."""
         self.views_nullified = 0
-        """Nullifications seen; for the statistics."""
 
     @property
     def is_stable(self) -> bool:
-        """Tell whether views succeed: only then more is asked and risked than progress needs. # P2 V8"""
+        """Whether recent views have been finalized. Optimistic tips and the inclusion rule require this (P2, V8)."""
         return self.view - self.finality.view <= MAX_STABLE_VIEW_GAP
 
     def move_to(self, view: View) -> None:
-        """Make `view` the current one."""
+        """Make `view` the current view."""
         self.view = view
         self.leader = self.committee.get_leader(view)
         self.record = self.get_record(view)
 
     def get_record(self, view: View) -> ViewRecord:
-        """Return the record of a view, a new one if nothing was heard of it."""
+        """Return the record of a view, creating it if necessary."""
         record = self.records.get(view)
         if record is None:
             record = self.records[view] = ViewRecord(view)
         return record
 
     def verify_vote(self, signer: ValidatorIndex, vote: Vote) -> bool:
-        """Verify a vote of the channel's peer. # T5"""
+        """Return whether the vote has a valid signature from `signer`."""
         message = compute_signing_bytes(self.chain_id, vote.epoch, SignatureKind(vote.kind), vote.view, vote.digest)
         return self.verifier(self.committee.validators[signer].public_key, message, vote.signature)
 
     def find_uncertified_view(self) -> View:
-        """Return the lowest view above the finalized one of which neither N nor Z is held. # V3"""
+        """Return the lowest view above the finalized one for which no certificate is held (V3)."""
         self._uncertified_view = max(self._uncertified_view, self.finality.view + 1)
         while self._is_certified(self._uncertified_view):
             self._uncertified_view += 1
         return self._uncertified_view
 
     def find_parent_gap(self) -> tuple[View, View]:
-        """Return the lowest and the highest view without a certificate that keep a leader from every parent. # P1
+        """Return the range (low, high) of views whose missing certificates prevent the choice of a parent (P1).
 
-        They are less than 32 apart. If none is missing but the finalization itself, both are its view.
+        The range covers at most the newest `MAX_GAP_VIEWS` views. If only the finalization itself is missing, both
+        bounds are the finalized view.
         """
         high = self.view - 1
         while high > self.finality.view and self._is_certified(high):
@@ -171,9 +167,9 @@ class ConsensusState:
         return record is not None and record.is_certified
 
     def find_missing_justification(self, header: BlockHeader) -> View:
-        """Return the lowest view of which a vote for `header` lacks a certificate, its own view if of none. # V3
+        """Return the lowest view whose certificate is missing for a vote on `header`, or else `header.view` (V3).
 
-        Of the parent's view that is N, of each skipped one Z: who holds N of a skipped view may still lack its Z.
+        The parent's view needs a notarization. Each skipped view needs a nullification, even if it is also notarized.
         """
         for view in range(max(header.parent_view, self.finality.view + 1), header.view):
             kind = VoteKind.NOTARIZE if view == header.parent_view else VoteKind.NULLIFY
@@ -183,23 +179,23 @@ class ConsensusState:
         return header.view
 
     def exclude_self(self, peers: Iterable[ValidatorIndex]) -> tuple[ValidatorIndex, ...]:
-        """Return the peers among `peers`."""
+        """Return `peers` without this validator."""
         return tuple(peer for peer in peers if peer != self.own_index)
 
     def get_or_fetch_header(self, digest: Digest, sources: Iterable[ValidatorIndex], now_ms: int) -> BlockHeader | None:
-        """Return a header that a certificate or valid proposal names; ask `sources` if it is not held. # C2 V4"""
+        """Return a header, or start fetching it from `sources` and return None (C2, V4)."""
         header = self.tree.get(digest)
         if header is None:
             self.fetcher.request(digest, self.exclude_self(sources), now_ms)
         return header
 
     def request_certificates(self, peer: ValidatorIndex, low: View, high: View, now_ms: int) -> None:
-        """Ask a peer for the certificates of the views from `low` to `high`; once per T_RETRY. # P1 P3 C2"""
+        """Request the certificates of the views `low` to `high`, at most once per peer and `retry_ms` (P1, P3)."""
         if low <= high and self.peers.allow_request(peer, now_ms, self.retry_ms):
             self._send_request(peer, low, high)
 
     def request_certificates_up_to(self, peer: ValidatorIndex, high: View, now_ms: int) -> None:
-        """Ask a peer that is far ahead how it got there; once per T_RETRY. # P1 C2"""
+        """Request all missing certificates from a peer that is far ahead, at most once per `retry_ms` (C1)."""
         if self.peers.allow_request(peer, now_ms, self.retry_ms):
             self._send_request(peer, self.find_uncertified_view(), high)
 
@@ -209,11 +205,11 @@ class ConsensusState:
 
     @property
     def retry_ms(self) -> int:
-        """T_RETRY."""
+        """The minimum interval between certificate requests to a peer, and between repeated responses (T4)."""
         return ADVANCE_TIMEOUT_FACTOR * self.parameters.view_timeout_base_ms
 
     def stop_signing(self, reason: str) -> None:
-        """More than F validators are faulty: sign nothing more and say so. # C2"""
+        """Stop signing permanently and raise the alarm after a safety violation (C2)."""
         if self.alarm is None:
             self.alarm = reason
             self.signer.stop()
@@ -221,11 +217,11 @@ class ConsensusState:
 
 
 MAX_FUTURE_VOTES_PER_SIGNER = MAX_FUTURE_VIEWS * (2 * MAX_DIGESTS_PER_SIGNER + 1)
-"""In each view of the window notarizes and finalizes for two digests each, and one nullify."""
+"""Each future view can hold two notarize votes, two finalize votes and one nullify vote per signer."""
 
 
 def compute_bounds(state: ConsensusState) -> TableBounds:
-    """Return (size, bound) of every table; of tables per validator that of the largest one."""
+    """Return the size and bound of every table. For per-validator tables, the largest is reported."""
     open_views = state.view - state.finality.view + 1
     headers, finalized = state.tree.sizes
     return {
@@ -243,7 +239,7 @@ def compute_bounds(state: ConsensusState) -> TableBounds:
 
 
 def _count_future_votes(state: ConsensusState) -> int:
-    """Return the votes kept for views above the current one, of the signer that has most there."""
+    """Return the largest number of future-view votes stored for any one peer."""
     counts: Counter[ValidatorIndex] = Counter()
     for view, record in state.records.items():
         if view > state.view:
@@ -252,11 +248,11 @@ def _count_future_votes(state: ConsensusState) -> int:
 
 
 def _count_future_proposals(state: ConsensusState) -> tuple[int, int]:
-    """Return proposals kept for views above the current one, and views led there, of the leader with most."""
-    kept: Counter[ValidatorIndex] = Counter()
+    """Return the per-leader maxima of stored future proposals and of future views led."""
+    stored: Counter[ValidatorIndex] = Counter()
     led: Counter[ValidatorIndex] = Counter()
     for view in range(state.view + 1, state.view + 1 + MAX_FUTURE_VIEWS):
         record = state.records.get(view)
         led[state.committee.get_leader(view)] += 1
-        kept[state.committee.get_leader(view)] += record is not None and record.proposal is not None
-    return max(kept.values()), max(led.values())
+        stored[state.committee.get_leader(view)] += record is not None and record.proposal is not None
+    return max(stored.values()), max(led.values())

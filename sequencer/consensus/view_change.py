@@ -1,7 +1,7 @@
-"""Turn votes into certificates, and certificates into the next view and finality. # C1 C2 C3 C4
+"""Aggregation of votes into certificates, and the view changes and finality that follow (C1-C4).
 
-Own votes pass through here too: they are logged, sent and counted like everybody's, and the
-moment at which a notarization is first held is the one moment to finalize. # V12
+Every vote and certificate passes through `ViewChange`, including this validator's own. It also casts the finalize vote,
+which is allowed only at the moment when a notarization is first obtained (V12).
 """
 
 from __future__ import annotations
@@ -20,28 +20,29 @@ from sequencer.types.vote import Certificate, Vote, VoteKind
 
 
 class ViewChange:
-    """Counts votes and moves from view to view."""
+    """Counts votes, applies certificates and enters views."""
 
     def __init__(self, state: ConsensusState) -> None:
         self._state = state
 
-    # --- votes --------------------------------------------------------------------------
+    # Votes
 
     def count_vote(self, peer: ValidatorIndex, vote: Vote, now: Instant) -> bool:
-        """Keep a peer's vote, unverified, and certify if it completes a strong set; tell if it changes more. # C1"""
+        """Store a peer's vote unverified and try to form a certificate. Return whether action may follow (C1)."""
         record = self._state.get_record(vote.view)
         inspect_vote(self._state, record, peer, vote)
         if record.get_certificate(vote.kind) is not None or not record.add_vote(peer, vote, is_verified=False):
             self._state.counters.votes_redundant += 1
             return False
-        is_decided = self._try_certify(record, vote.kind, vote.digest, now)
+        has_progress = self._try_certify(record, vote.kind, vote.digest, now)
         is_leader = peer == self._state.committee.get_leader(vote.view)
-        return is_decided or (is_leader and vote.kind is VoteKind.NULLIFY)  # that one is followed # V11
+        # The voter follows a leader that nullifies its own view (V11).
+        return has_progress or (is_leader and vote.kind is VoteKind.NULLIFY)
 
     def cast_vote(
         self, record: ViewRecord, kind: VoteKind, digest: Digest, now: Instant, header: BlockHeader | None = None
     ) -> None:
-        """Log, send and count an own vote. # V10 V11 V12"""
+        """Persist, broadcast and count this validator's vote, in that order (V10, V11, V12)."""
         state = self._state
         vote = state.signer.cast(record, kind, digest, state.effects, header)
         sent = (
@@ -54,7 +55,7 @@ class ViewChange:
         self._count_own(record, vote, now)
 
     def recount_logged(self, now: Instant) -> None:
-        """Count own votes from before the start again. # R1 F5"""
+        """Count the votes that this validator logged before a restart (R1, F5)."""
         if not self._state.signer.can_sign:
             return
         for record in list(self._state.records.values()):
@@ -62,27 +63,34 @@ class ViewChange:
                 self._count_own(record, vote, now)
 
     def _count_own(self, record: ViewRecord, vote: Vote, now: Instant) -> None:
-        assert self._state.own_index is not None  # whoever can sign has an index
+        assert self._state.own_index is not None  # Only validators sign.
         record.add_vote(self._state.own_index, vote, is_verified=True)
         self._try_certify(record, vote.kind, vote.digest, now)
 
     def _try_certify(self, record: ViewRecord, kind: VoteKind, digest: Digest, now: Instant) -> bool:
+        """Form and apply a certificate if possible. Return whether one formed or a signer was banned."""
         state = self._state
-        certificate, wrong = record.assemble_certificate(kind, digest, state.chain_id, state.committee, state.verifier)
-        for signer in wrong:
-            state.effects.append(BanPeer(signer, f"wrong signature on a vote of view {record.view}"))
+        certificate, invalid_signers = record.assemble_certificate(
+            kind, digest, state.chain_id, state.committee, state.verifier
+        )
+        for signer in invalid_signers:
+            state.effects.append(BanPeer(signer, f"invalid signature on a vote for view {record.view}"))
         if certificate is None:
-            return bool(wrong)
+            return bool(invalid_signers)
         # mutant: nullification_not_broadcast
         if kind is VoteKind.NULLIFY:
-            state.effects.append(Broadcast(certificate))  # F6
+            state.effects.append(Broadcast(certificate))  # Only nullifications are broadcast (F6).
         self.apply(certificate, now)
         return True
 
-    # --- certificates -------------------------------------------------------------------
+    # Certificates
 
     def verify_and_apply(self, certificate: Certificate, now: Instant) -> bool:
-        """Verify a certificate from outside and apply it, unless it says nothing new; tell whether it does. # C2"""
+        """Verify and apply a received certificate. Return False if it is stale or already held (C2).
+
+        Raises:
+            PeerError: The certificate is invalid.
+        """
         state = self._state
         if certificate.view < state.finality.view:
             return False
@@ -95,12 +103,12 @@ class ViewChange:
         return True
 
     def apply(self, certificate: Certificate, now: Instant) -> None:
-        """Take in a verified certificate: vote, move on, finalize. # C3 C4"""
+        """Store a verified certificate, act on it, and enter the next view if it ends the current one (C3, C4)."""
         record = self._state.get_record(certificate.view)
         inspect_certificate(self._state, record, certificate)
-        contradiction = find_safety_violation(record, certificate)
-        if contradiction is not None:
-            self._state.stop_signing(contradiction)
+        violation = find_safety_violation(record, certificate)
+        if violation is not None:
+            self._state.stop_signing(violation)
             return
         if record.has_certificate(certificate):
             return
@@ -119,7 +127,7 @@ class ViewChange:
             self.enter_view(certificate.view + 1, certificate, now)
 
     def _on_notarized(self, record: ViewRecord, certificate: Certificate, now: Instant) -> None:
-        """Finalize at this moment or never; learn the header that the certificate names. # V12 C2"""
+        """Vote to finalize if the rules allow it, and fetch the block's header if it is missing (V12, C2)."""
         state = self._state
         highest_view = state.signer.highest_view
         if state.signer.can_sign and rules.may_finalize(record, state.view, state.finality.view, highest_view):
@@ -129,14 +137,15 @@ class ViewChange:
         state.get_or_fetch_header(certificate.digest, certificate.signers, now.mono_ms)
 
     def _on_finalized(self, record: ViewRecord, certificate: Certificate, now: Instant) -> None:
-        """Learn from the views that it took, and forget what is below. # C4 T6"""
+        """Update the timeout backoff, advance finality and prune older views (C4, T6)."""
         passed = range(self._state.finality.view + 1, certificate.view + 1)
-        given_up = sum(
+        abandoned_views = sum(
             RecordKind.NULLIFY in other.signed for view, other in self._state.records.items() if view in passed
         )
-        is_late = certificate.view < self._state.view - 1  # others were certified since: votes were missing, not time
-        took_ms = 0 if record.seen_ms is None or is_late else now.mono_ms - record.seen_ms
-        self._state.backoff.on_finalized(given_up, took_ms, self._state.committee, self._state.parameters)
+        # If a later view ended first, missing votes caused the delay, so it does not measure the network.
+        is_late = certificate.view < self._state.view - 1
+        latency_ms = 0 if record.seen_ms is None or is_late else now.mono_ms - record.seen_ms
+        self._state.backoff.on_finalized(abandoned_views, latency_ms, self._state.committee, self._state.parameters)
         self._state.finality.advance(certificate)
         self._state.signer.prune_justification(self._state.finality.view)
         for view in [view for view in self._state.records if view < self._state.finality.view]:
@@ -145,17 +154,17 @@ class ViewChange:
             self._shorten_view(now)
 
     def _shorten_view(self, now: Instant) -> None:
-        """Give the current view no more time than it would have had, were it entered now. # T1"""
+        """Recompute the current view's timeout after an earlier view was finalized (T1)."""
         state = self._state
         timeout_ms = compute_view_timeout(
             state.view, state.finality.view, state.committee, state.parameters, state.backoff.exponent
         )
         state.clock.shorten(timeout_ms, now.mono_ms)
 
-    # --- views --------------------------------------------------------------------------
+    # Views
 
     def enter_view(self, view: View, entry: Certificate | None, now: Instant) -> None:
-        """Enter `view` by `entry`. # C3"""
+        """Enter `view` and start its timers. `entry` is the previous view's certificate, or None at startup (C3)."""
         state = self._state
         self._suspend_inclusion_if_costly(now)
         state.move_to(view)
@@ -174,16 +183,16 @@ class ViewChange:
         )
 
     def _suspend_inclusion_if_costly(self, now: Instant) -> None:
-        """Ask for no lane for a while if that lost the view that ends, or held it up, whoever gave it up first. # V8"""
+        """Suspend the inclusion rule if it withheld a vote in this view and the view failed or was delayed (V8)."""
         state, record = self._state, self._state.record
         if record.omitted_lane is None:
             return
-        is_lost = not record.certificates.keys() & {VoteKind.NOTARIZE, VoteKind.FINALIZE}
-        if is_lost or now.mono_ms - record.proposal_received_ms > state.clock.timeout_ms:
+        has_failed = not record.certificates.keys() & {VoteKind.NOTARIZE, VoteKind.FINALIZE}
+        if has_failed or now.mono_ms - record.proposal_received_ms > state.clock.timeout_ms:
             state.inclusion.suspend(record.view)
 
     def extend_finalized_chain(self, now: Instant) -> None:
-        """Hand out the finalized chain once all its headers are held. # C4"""
+        """Output the newly finalized headers, or fetch the first missing ancestor (C4)."""
         state = self._state
         if state.finality.is_chain_complete:
             return
@@ -192,4 +201,5 @@ class ViewChange:
             signers = state.finality.certificate.signers if state.finality.certificate else ()
             state.fetcher.request(missing, state.exclude_self(signers), now.mono_ms)
             return
-        state.fetcher.cancel_all()  # nobody may hold what was skipped; what is needed is wanted again at once
+        # Headers of abandoned blocks may be unobtainable. Any that are still needed will be requested again.
+        state.fetcher.cancel_all()

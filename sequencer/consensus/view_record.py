@@ -1,7 +1,7 @@
-"""Record what is known of one view: the proposal, votes, certificates and own acts. # C1
+"""The proposal, votes and certificates that consensus holds for one view (C1).
 
-Votes are kept unverified, at most two digests per signer and kind; they are verified when
-their power reaches strong. A certificate ends the counting of its kind.
+Votes are stored unverified. Their signatures are checked only when they would form a quorum, which avoids verifying
+votes that no certificate needs.
 """
 
 from __future__ import annotations
@@ -18,92 +18,90 @@ from sequencer.types.signing import SignatureKind, compute_signing_bytes, encode
 from sequencer.types.vote import Certificate, Vote, VoteKind
 
 MAX_DIGESTS_PER_SIGNER = 2
-"""Digests kept per signer and kind: two prove an equivocation, more prove nothing new."""
+"""Limit per signer and vote kind. Two digests are enough to prove an equivocation."""
 
 
 @dataclass(slots=True)
 class _StoredVote:
-    """One signer's vote for one digest."""
-
     signature: Signature
     is_verified: bool
 
 
 @dataclass(slots=True)
 class ViewRecord:
-    """One view, from the first message about it until it is pruned."""
+    """The state of one view, from its first message until a later view is finalized."""
 
     view: View
     proposal: Proposal | None = None
-    """First valid proposal of the leader. # V2"""
+    """The leader's first valid proposal (V2)."""
     proposal_received_ms: int = 0
     seen_ms: int | None = None
-    """When the proposal or its notarization came, whichever was first. # T6"""
+    """When the proposal or its notarization first arrived (T6)."""
     signed: dict[RecordKind, Digest] = field(default_factory=dict)
-    """What this validator has logged in this view. # V1 V11 V12"""
+    """The proposal and votes that this validator has logged in the view (V1, V11, V12)."""
     certificates: dict[VoteKind, Certificate] = field(default_factory=dict)
     missing_since_ms: int | None = None
-    """Since when the vote waits for batches. # V6 L8"""
+    """When the vote started waiting for batches (V6, L8)."""
     omitted_lane: ValidatorIndex | None = None
-    """Lane that the proposal should include. # V8"""
+    """An overdue lane that the proposal fails to advance (V8)."""
     late_lanes: set[ValidatorIndex] = field(default_factory=set)
-    """Lanes whose batches were still missing T_LATE after the proposal. # L8"""
+    """Lanes whose missing batches delayed the vote long enough to earn a penalty (L8)."""
     _votes: dict[tuple[VoteKind, Digest], dict[ValidatorIndex, _StoredVote]] = field(default_factory=dict)
 
     def mark_seen(self, now_ms: int) -> None:
-        """The block was heard of: by a liar's proposal that comes late nobody takes it for a quick one. # T6"""
+        """Record the block's first arrival, so that a deliberately late proposal cannot understate latency (T6)."""
         if self.seen_ms is None:
             self.seen_ms = now_ms
 
     def get_certificate(self, kind: VoteKind) -> Certificate | None:
-        """Return N, Z or F of this view, if held."""
+        """Return the view's certificate of this kind, or None."""
         return self.certificates.get(kind)
 
     @property
     def is_certified(self) -> bool:
-        """Tell whether the view is known to be notarized or nullified."""
+        """Whether any certificate is held for the view."""
         return bool(self.certificates)
 
     def count_votes(self) -> Counter[ValidatorIndex]:
-        """Return how many votes of each signer are kept."""
-        return Counter(signer for ballots in self._votes.values() for signer in ballots)
+        """Return the number of stored votes per signer."""
+        return Counter(signer for votes in self._votes.values() for signer in votes)
 
     def has_certificate(self, certificate: Certificate) -> bool:
-        """Tell whether the same kind is certified for the same block already."""
+        """Return whether a certificate with the same kind and digest is held."""
         held = self.certificates.get(certificate.kind)
         return held is not None and held.digest == certificate.digest
 
     def add_vote(self, signer: ValidatorIndex, vote: Vote, is_verified: bool) -> bool:
-        """Keep a vote; return False if it adds nothing."""
-        named = [digest for (kind, digest), others in self._votes.items() if kind is vote.kind and signer in others]
-        if vote.digest in named or len(named) >= MAX_DIGESTS_PER_SIGNER:
+        """Store a vote. Return False if it is a duplicate or exceeds the signer's limit."""
+        digests = [digest for (kind, digest), others in self._votes.items() if kind is vote.kind and signer in others]
+        if vote.digest in digests or len(digests) >= MAX_DIGESTS_PER_SIGNER:
             return False
         self._votes.setdefault((vote.kind, vote.digest), {})[signer] = _StoredVote(vote.signature, is_verified)
         return True
 
     def has_vote(self, signer: ValidatorIndex, kind: VoteKind, digest: Digest) -> bool:
-        """Tell whether this vote is kept, verified or not."""
+        """Return whether the vote is stored, verified or not."""
         return signer in self._votes.get((kind, digest), {})
 
     def find_conflicts(
         self, signer: ValidatorIndex, kind: VoteKind, digest: Digest
     ) -> list[tuple[VoteKind, Digest, Signature]]:
-        """Return the signer's votes here that exclude the given one. # X1 X2 X3
+        """Return the signer's votes that conflict with the given one (X1, X2, X3).
 
-        Kept votes may be unverified; those in certificates are good.
+        They come from both certificates and stored votes, so their signatures may be unverified.
         """
-        rivals = [
-            (held_kind, held_digest, ballots[signer].signature)
-            for (held_kind, held_digest), ballots in self._votes.items()
-            if signer in ballots and _is_conflicting(kind, digest, held_kind, held_digest)
+        conflicts = [
+            (held_kind, held_digest, votes[signer].signature)
+            for (held_kind, held_digest), votes in self._votes.items()
+            if signer in votes and _is_conflicting(kind, digest, held_kind, held_digest)
         ]
         for held in self.certificates.values():
             if _is_conflicting(kind, digest, held.kind, held.digest) and signer in held.signers:
-                rivals.append((held.kind, held.digest, held.signatures[held.signers.index(signer)]))
-        return rivals
+                conflicts.append((held.kind, held.digest, held.signatures[held.signers.index(signer)]))
+        return conflicts
 
     def has_conflict(self, kind: VoteKind, digest: Digest) -> bool:
-        """Tell whether anybody's vote or certificate here excludes the given one. # X1 X2 X3"""
+        """Return whether any signer's vote, or any certificate, conflicts with this kind and digest (X1, X2, X3)."""
         held = [*self._votes, *((certificate.kind, certificate.digest) for certificate in self.certificates.values())]
         return any(_is_conflicting(kind, digest, *other) for other in held)
 
@@ -116,52 +114,60 @@ class ViewRecord:
         committee: Committee,
         verifier: Verifier,
     ) -> bool:
-        """Verify one kept vote now; forget it if it is wrong."""
-        ballot = self._votes.get((kind, digest), {}).get(signer)
-        if ballot is None:
+        """Return whether the vote is stored and has a valid signature. An invalid vote is discarded."""
+        stored = self._votes.get((kind, digest), {}).get(signer)
+        if stored is None:
             return False
-        if not ballot.is_verified:
+        if not stored.is_verified:
             key = committee.validators[signer].public_key
             message = compute_signing_bytes(chain_id, committee.epoch, SignatureKind(kind), self.view, digest)
-            ballot.is_verified = verifier(key, message, ballot.signature)
-        if not ballot.is_verified:
+            stored.is_verified = verifier(key, message, stored.signature)
+        if not stored.is_verified:
             del self._votes[(kind, digest)][signer]
-        return ballot.is_verified
+        return stored.is_verified
 
     def assemble_certificate(
         self, kind: VoteKind, digest: Digest, chain_id: Digest, committee: Committee, verifier: Verifier
     ) -> tuple[Certificate | None, tuple[ValidatorIndex, ...]]:
-        """Return a certificate if strong power voted, and the signers whose signatures proved wrong. # C1"""
-        ballots = self._votes.get((kind, digest), {})
-        if not committee.is_quorum(ballots):
+        """Verify the votes for `digest` if they reach a quorum, and discard the invalid ones (C1).
+
+        Return the certificate, or None without a valid quorum, and the signers of the invalid votes.
+        """
+        votes = self._votes.get((kind, digest), {})
+        if not committee.is_quorum(votes):
             return None, ()
         message = compute_signing_bytes(chain_id, committee.epoch, SignatureKind(kind), self.view, digest)
-        wrong = []
-        for signer in sorted(ballots):
-            ballot = ballots[signer]
-            if not ballot.is_verified:
+        invalid_signers = []
+        for signer in sorted(votes):
+            stored = votes[signer]
+            if not stored.is_verified:
                 # mutant: relayed_vote_accepted
-                ballot.is_verified = verifier(committee.validators[signer].public_key, message, ballot.signature)
-                if not ballot.is_verified:
-                    wrong.append(signer)
-        for signer in wrong:
-            del ballots[signer]
-        if not committee.is_quorum(ballots):
-            return None, tuple(wrong)
-        signers = tuple(sorted(ballots))
-        signatures = tuple(ballots[signer].signature for signer in signers)
-        return Certificate(kind, committee.epoch, self.view, digest, encode_signers(signers), signatures), tuple(wrong)
+                stored.is_verified = verifier(committee.validators[signer].public_key, message, stored.signature)
+                if not stored.is_verified:
+                    invalid_signers.append(signer)
+        for signer in invalid_signers:
+            del votes[signer]
+        if not committee.is_quorum(votes):
+            return None, tuple(invalid_signers)
+        signers = tuple(sorted(votes))
+        signatures = tuple(votes[signer].signature for signer in signers)
+        return Certificate(kind, committee.epoch, self.view, digest, encode_signers(signers), signatures), tuple(
+            invalid_signers
+        )
 
 
 def _is_conflicting(one: VoteKind, digest: Digest, other: VoteKind, other_digest: Digest) -> bool:
-    """Tell whether no correct validator sends both votes in one view. # X1 X2 X3"""
+    """Return whether casting both votes in one view is an equivocation (X1, X2, X3)."""
     if one is other:
         return digest != other_digest
     return VoteKind.NOTARIZE not in (one, other)
 
 
 def find_safety_violation(record: ViewRecord, certificate: Certificate) -> str | None:
-    """Name two certificates that cannot both exist with at most F faulty power. # C2 I2 I3 I4"""
+    """Describe a conflict between `certificate` and one already held, or return None (C2, I2, I3, I4).
+
+    Such a conflict is possible only if at least a third of the voting power is Byzantine.
+    """
     notarization = record.get_certificate(VoteKind.NOTARIZE)
     finalization = record.get_certificate(VoteKind.FINALIZE)
     nullification = record.get_certificate(VoteKind.NULLIFY)

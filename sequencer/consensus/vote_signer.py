@@ -1,4 +1,9 @@
-"""Log and sign what this validator says; nothing is signed that was not logged first. # V10 V11 V12 P5"""
+"""Signing of this validator's votes and proposals (V10, V11, V12, P5).
+
+Each new signature is preceded by an effect that appends it to the vote log, so a restart cannot cause an equivocation.
+The record includes its justification: the notarizations and nullifications that led to the view. The caller checks
+`voting_rules` first and broadcasts the result.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +23,7 @@ _VOTE_KINDS = (VoteKind.NOTARIZE, VoteKind.NULLIFY, VoteKind.FINALIZE)
 
 
 class VoteSigner:
-    """The vote key of one validator in one epoch, or of an observer, which signs nothing."""
+    """The consensus key and recovered vote log for one epoch. `signer` is None on a node that does not vote."""
 
     def __init__(
         self,
@@ -32,39 +37,39 @@ class VoteSigner:
         self._epoch = epoch
         self._signer = signer
         self.can_sign = signer is not None
-        """Whether this node is a validator in order."""
+        """False on full nodes and observers, and after an alarm."""
         # mutant: old_epoch_wal, vote_log_not_restored
         self.logged = tuple(
             record for record in log if record.epoch == epoch and record.kind in RecordKind and _is_view_record(record)
         )
-        """What was logged before the start, in this epoch. # R1"""
+        """This epoch's votes and proposals from before the restart (R1)."""
         self.highest_view: View = max((record.number for record in self.logged), default=0)
-        """Nothing new is signed in views below this. # R1"""
+        """Nothing new may be signed below this view (R1)."""
         # mutant: nullify_after_finalize.2, votes_not_resent.2
         self.logged_certificates = tuple(certificates)
-        """N and Z that were logged with votes before the start; verified before they were logged. # R1"""
+        """Certificates recovered from the vote log. They were verified before they were logged (R1)."""
         self._logged_keys = frozenset((certificate.view, certificate.kind) for certificate in self.logged_certificates)
         self._unlogged: dict[tuple[View, VoteKind], Certificate] = {}
-        """N and Z above the finalized view that no own vote was logged with."""
+        """Notarizations and nullifications of unfinalized views that are not in the log yet."""
 
     def raise_highest_view(self, view: View) -> None:
-        """Sign nothing new in views below this one: the node has been there. # C3 R2"""
+        """Forbid new signatures below `view`, which the node had reached before state sync (C3, R2)."""
         self.highest_view = max(self.highest_view, view)
 
     def add_justification(self, certificate: Certificate) -> None:
-        """N or Z came: the next own vote above it is logged with it. # R1"""
+        """Queue a notarization or nullification to be logged with the next vote that depends on it (R1)."""
         key = (certificate.view, certificate.kind)
         # mutant: certificates_not_logged
         if self.can_sign and key not in self._logged_keys:
             self._unlogged[key] = certificate
 
     def prune_justification(self, finalized_view: View) -> None:
-        """Votes need no certificate up to the finalized view. # R1"""
+        """Discard queued certificates up to the finalized view, which no vote needs any more (R1)."""
         for key in [key for key in self._unlogged if key[0] <= finalized_view]:
             del self._unlogged[key]
 
     def stop(self) -> None:
-        """Sign nothing more, for ever. # C2"""
+        """Stop signing permanently (C2)."""
         self._signer, self.can_sign = None, False
 
     def cast(
@@ -75,33 +80,32 @@ class VoteSigner:
         effects: list[Effect],
         header: BlockHeader | None = None,
     ) -> Vote:
-        """Log the vote, note it in `record` and return it signed; the caller sends it afterwards.
+        """Append the vote's log record to `effects`, add it to `record`, and return the signed vote.
 
-        A notarize is logged with its `header`: should all validators restart at once, the votes
-        certify the block again, and somebody must still know what it is. Every vote is logged with
-        the certificates that it rests on, for votes alone may not give them again. # R1
+        A notarize vote is logged with its `header`, and every vote with its justification. If all validators crash at
+        once, their logs may hold the only remaining copies (R1).
         """
         logged = RecordKind(kind)
-        fresh = self._pop_justification(record.view if kind is VoteKind.FINALIZE else record.view - 1)
+        justification = self._pop_justification(record.view if kind is VoteKind.FINALIZE else record.view - 1)
         # mutant: vote_not_logged
-        effects.append(PersistVote(VoteRecord(logged, self._epoch, record.view, digest), header, fresh))
+        effects.append(PersistVote(VoteRecord(logged, self._epoch, record.view, digest), header, justification))
         record.signed[logged] = digest
         return self.sign_vote(record.view, kind, digest)
 
     def sign_vote(self, view: View, kind: VoteKind, digest: Digest) -> Vote:
-        """Return the vote over what is logged already; the same inputs give the same bytes."""
+        """Sign a vote that is already logged. Signing is deterministic, so a resent vote is identical."""
         signature = self._sign(SignatureKind(kind), view, digest)
         return Vote(kind, self._epoch, view, digest, signature)
 
     def sign_proposal(self, record: ViewRecord, header: BlockHeader, effects: list[Effect]) -> bytes:
-        """Log the proposal and return the leader's signature. # P5"""
+        """Append the proposal's log record to `effects` and return the signature (P5)."""
         logged = VoteRecord(RecordKind.PROPOSAL, self._epoch, header.view, header.digest)
         effects.append(PersistVote(logged, header, self._pop_justification(record.view - 1)))
         record.signed[RecordKind.PROPOSAL] = header.digest
         return self._sign(SignatureKind.PROPOSAL, header.view, header.digest)
 
     def sign_logged_votes(self, record: ViewRecord) -> list[Vote]:
-        """Return the votes that `record` says were logged, signed again. # F5"""
+        """Recreate the votes that this validator has cast in the view (F5)."""
         return [
             self.sign_vote(record.view, kind, record.signed[RecordKind(kind)])
             for kind in _VOTE_KINDS
@@ -109,29 +113,29 @@ class VoteSigner:
         ]
 
     def collect_hello_votes(self, records: Mapping[View, ViewRecord], finalized_view: View) -> tuple[Vote, ...]:
-        """Return the newest own votes above the finalized view, ascending. # F5"""
+        """Return this validator's newest votes above the finalized view, in view order, for a HELLO (F5)."""
         # mutant: votes_not_resent.1
         if not self.can_sign:
             return ()
         newest: list[Vote] = []
         for view in sorted((view for view in records if view > finalized_view), reverse=True):
             newest = [*self.sign_logged_votes(records[view]), *newest]
-            if len(newest) >= MAX_HELLO_VOTES:  # while nothing becomes final, views pile up
+            if len(newest) >= MAX_HELLO_VOTES:  # Views accumulate while finality is stalled.
                 break
         return tuple(newest[-MAX_HELLO_VOTES:])
 
     def _pop_justification(self, last_view: View) -> tuple[Certificate, ...]:
-        """Return the certificates up to `last_view` that are not in the log yet, Z before N; now they will be."""
+        """Remove and return the unlogged certificates up to `last_view`, by view and with nullifications first."""
         keys = [key for key in self._unlogged if key[0] <= last_view]
         return tuple(self._unlogged.pop(key) for key in sorted(keys, key=lambda key: (key[0], -key[1])))
 
     def _sign(self, kind: SignatureKind, view: View, digest: Digest) -> bytes:
-        assert self._signer is not None  # callers ask can_sign first
+        assert self._signer is not None  # Callers check `can_sign`.
         return self._signer.sign(compute_signing_bytes(self._chain_id, self._epoch, kind, view, digest))
 
 
 def attach_entry_certificate(vote: Vote, entry: Certificate | None, is_resend: bool) -> Vote:
-    """Return a nullify with the certificate that let its sender in. # F3 V11"""
+    """Return the vote with the resend flag and the certificate that opened its view (F3, V11)."""
     # mutant: no_certificate_forwarding.4, entry_not_attached
     return Vote(vote.kind, vote.epoch, vote.view, vote.digest, vote.signature, is_resend, entry)
 

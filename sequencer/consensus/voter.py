@@ -1,4 +1,8 @@
-"""Vote in the current view: notarize what the rules allow, give up what takes too long. # V1-V11"""
+"""The voter's role in consensus: notarizing the current proposal or nullifying the view (V1-V11).
+
+`voting_rules` decides whether a vote is allowed. `Voter` acts on the result by voting, or by fetching the headers and
+batches that are missing. `Consensus` calls it on timeouts and whenever its state may have changed.
+"""
 
 from __future__ import annotations
 
@@ -16,18 +20,18 @@ from sequencer.types.recovery import RecordKind
 from sequencer.types.vote import VoteKind
 
 LATE_DIVISOR = 2
-"""T_LATE is `view_timeout_base_ms` divided by this: who delays a vote longer loses its standing. # L8"""
+"""A lane is penalized if its batches delay a vote by `view_timeout_base_ms` divided by this value (L8)."""
 
 
 class Voter:
-    """What this validator says to the proposal of the current view, or to its absence."""
+    """Casts this validator's notarize and nullify votes."""
 
     def __init__(self, state: ConsensusState, view_change: ViewChange) -> None:
         self._state = state
         self._view_change = view_change
 
     def try_notarize(self, now: Instant) -> None:
-        """Notarize the proposal of the current view iff all of V1-V9 hold. # V1 V10"""
+        """Evaluate the current proposal, then vote for it, nullify the view, or wait for missing data (V1, V10)."""
         state, record = self._state, self._state.record
         state.clock.recheck_ms = None
         if record.proposal is None or not state.signer.can_sign:
@@ -35,36 +39,36 @@ class Voter:
         if not rules.may_notarize(record, state.view, state.finality.view, state.signer.highest_view):
             return
         header = record.proposal.header
-        verdict = self._check_proposal(header, now)
-        if isinstance(verdict, rules.Accept):
+        result = self._check_proposal(header, now)
+        if isinstance(result, rules.Accept):
             for lane in sorted(record.late_lanes):
                 state.availability.report_late(lane)
             self._view_change.cast_vote(record, VoteKind.NOTARIZE, header.digest, now, header)
-        elif isinstance(verdict, rules.Reject):
+        elif isinstance(result, rules.Reject):
             if state.clock.retry_ms is None:
                 self.abandon_view(record, now)
         else:
-            state.clock.recheck_ms = verdict.recheck_ms
-            self._fetch_batches(header, verdict, now)
-            self._record_late_lanes(record, verdict, now)
+            state.clock.recheck_ms = result.recheck_ms
+            self._fetch_batches(header, result, now)
+            self._record_late_lanes(record, result, now)
 
     def _check_proposal(self, header: BlockHeader, now: Instant) -> rules.RuleResult:
-        """Apply V3-V9 in order; the first that does not accept decides."""
+        """Apply V3-V9 and return the first result that is not `Accept`."""
         state = self._state
-        verdict = rules.check_parent_certified(header, state.finality.view, state.finality.digest, state.records.get)
-        if not isinstance(verdict, rules.Accept):
-            return verdict
-        likely_first = (state.leader, *range(state.committee.size))  # it built on the parent
-        parent = state.get_or_fetch_header(header.parent_digest, likely_first, now.mono_ms)
+        result = rules.check_parent_certified(header, state.finality.view, state.finality.digest, state.records.get)
+        if not isinstance(result, rules.Accept):
+            return result
+        sources = (state.leader, *range(state.committee.size))  # The leader must hold the parent.
+        parent = state.get_or_fetch_header(header.parent_digest, sources, now.mono_ms)
         if parent is None:
             return rules.Wait("header of the parent")  # V4
-        verdict = rules.check_against_parent(header, parent, state.parameters, state.availability, now)
-        if isinstance(verdict, rules.Reject) and verdict.rule == "V5" and state.record.proposal is not None:
+        result = rules.check_against_parent(header, parent, state.parameters, state.availability, now)
+        if isinstance(result, rules.Reject) and result.rule == "V5" and state.record.proposal is not None:
             report_invalid_cut(state, state.record.proposal, parent)
-        return self._check_inclusion(header, parent) if isinstance(verdict, rules.Accept) else verdict
+        return self._check_inclusion(header, parent) if isinstance(result, rules.Accept) else result
 
     def _check_inclusion(self, header: BlockHeader, parent: BlockHeader) -> rules.RuleResult:
-        """Wait with a proposal that leaves out what has long been supported, as long as views succeed. # V8"""
+        """Withhold the vote if the proposal omits an overdue lane. This applies only while views succeed (V8)."""
         state, record = self._state, self._state.record
         if (
             not state.inclusion.is_enabled
@@ -81,21 +85,21 @@ class Voter:
         record.omitted_lane = omitted
         return rules.Wait(f"lane {omitted}")
 
-    def _fetch_batches(self, header: BlockHeader, verdict: rules.Wait, now: Instant) -> None:
-        """Ask owner and leader for the batches that block the vote. # L6"""
+    def _fetch_batches(self, header: BlockHeader, result: rules.Wait, now: Instant) -> None:
+        """Request the missing batches from each lane's owner and from the leader (L6)."""
         state = self._state
         leader = state.committee.get_leader(header.view)
-        for lane, floor in verdict.missing_batches:
+        for lane, floor in result.missing_batches:
             sources = state.exclude_self(dict.fromkeys((lane, leader)))
             state.availability.fetch(lane, header.cut[lane], floor, sources, now.mono_ms)
 
-    def _record_late_lanes(self, record: ViewRecord, verdict: rules.Wait, now: Instant) -> None:
-        """Remember whose batches delay the vote by T_LATE; it is held against them if they come. # L8
+    def _record_late_lanes(self, record: ViewRecord, result: rules.Wait, now: Instant) -> None:
+        """Record the lanes whose batches have been missing for too long (L8).
 
-        What never comes may have been made up by the leader.
+        The penalty applies only if the batches eventually arrive, because the leader may have invented the tip.
         """
         state = self._state
-        if not verdict.missing_batches:
+        if not result.missing_batches:
             return
         if record.missing_since_ms is None:
             record.missing_since_ms = now.mono_ms
@@ -103,10 +107,10 @@ class Voter:
         if now.mono_ms < late_ms:
             state.clock.recheck_ms = late_ms
             return
-        record.late_lanes.update(lane for lane, _ in verdict.missing_batches)
+        record.late_lanes.update(lane for lane, _ in result.missing_batches)
 
     def abandon_view(self, record: ViewRecord, now: Instant) -> None:
-        """Nullify the current view, or repeat the vote that forbids it. # V11"""
+        """Vote to nullify the view, or resend the nullify or finalize vote that was already cast (V11)."""
         state = self._state
         state.clock.start_retry(now.mono_ms)
         if rules.may_nullify(record, state.view, state.finality.view, state.signer.highest_view):
@@ -115,7 +119,7 @@ class Voter:
             self._resend_vote(record)
 
     def _resend_vote(self, record: ViewRecord) -> None:
-        """Send the vote that closes this view once more. # V11 T4"""
+        """Broadcast the view's logged finalize or nullify vote again (V11, T4)."""
         state = self._state
         for kind in (VoteKind.FINALIZE, VoteKind.NULLIFY):
             if RecordKind(kind) in record.signed:
@@ -125,12 +129,12 @@ class Voter:
                 return
 
     def follow_leader_nullify(self, now: Instant) -> None:
-        """Do not wait for a leader that nullifies its own view. # V11"""
+        """Abandon the view immediately if its leader has voted to nullify it (V11)."""
         state, record, leader = self._state, self._state.record, self._state.leader
-        is_given_up = not state.signer.can_sign or state.clock.retry_ms is not None
-        if is_given_up or not record.has_vote(leader, VoteKind.NULLIFY, ZERO_DIGEST):
+        is_abandoned = not state.signer.can_sign or state.clock.retry_ms is not None
+        if is_abandoned or not record.has_vote(leader, VoteKind.NULLIFY, ZERO_DIGEST):
             return
         if record.verify_vote(leader, VoteKind.NULLIFY, ZERO_DIGEST, state.chain_id, state.committee, state.verifier):
             self.abandon_view(record, now)
         else:
-            state.effects.append(BanPeer(leader, f"wrong signature on a nullify of view {state.view}"))
+            state.effects.append(BanPeer(leader, f"invalid signature on a nullify vote for view {state.view}"))

@@ -1,7 +1,10 @@
-"""Decide whether this validator may vote: the safety rules, and nothing else.
+"""The safety rules of consensus, as functions without side effects.
 
-Every function is pure. A verdict says what to do now: vote, wait (with the time of the next
-test if time alone can change it), or give the view up for ever.
+The `may_*` functions stop this validator from signing conflicting messages. All of them forbid signing below
+`highest_logged_view`, the view reached before a restart (R1). The `check_*` functions validate a proposal and return
+`Accept`, `Wait` or `Reject`.
+
+A block's cut holds one tip (batch position and digest) for each validator's lane of batches.
 """
 
 from __future__ import annotations
@@ -24,23 +27,23 @@ from sequencer.types.vote import VoteKind
 
 @dataclass(frozen=True, slots=True)
 class Accept:
-    """All of V1-V9 hold: notarize."""
+    """The proposal satisfies the rule."""
 
 
 @dataclass(frozen=True, slots=True)
 class Wait:
-    """Something is missing now; test again on every input."""
+    """The proposal may become acceptable and must be checked again on later events."""
 
     missing: str
     recheck_ms: int | None = None
-    """Monotonic time at which the passing of time alone makes a difference."""
+    """The monotonic time at which the result changes even without new input."""
     missing_batches: tuple[tuple[ValidatorIndex, Tip], ...] = ()
-    """Lanes whose batches are missing, each with the parent's tip. # V6"""
+    """Each unavailable lane, with its tip in the parent block (V6)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Reject:
-    """The proposal breaks a rule for ever: nullify."""
+    """The proposal permanently violates the rule with this id, so the view should be nullified."""
 
     rule: str
 
@@ -49,19 +52,23 @@ RuleResult = Accept | Wait | Reject
 
 
 def verify_proposal(proposal: Proposal, chain_id: Digest, committee: Committee, verifier: Verifier) -> None:
-    """V2: one cut entry per lane and the leader's signature; raises `PeerError`. # V2"""
+    """Check that the cut has one tip per lane and that the view's leader signed the proposal (V2).
+
+    Raises:
+        PeerError: Either check fails.
+    """
     header = proposal.header
     if len(header.cut) != committee.size:
-        raise PeerError(f"proposal of view {header.view} has {len(header.cut)} cut entries")
+        raise PeerError(f"proposal for view {header.view} has {len(header.cut)} cut entries, expected {committee.size}")
     message = compute_signing_bytes(chain_id, header.epoch, SignatureKind.PROPOSAL, header.view, header.digest)
     leader = committee.validators[committee.get_leader(header.view)]
     # mutant: non_leader_proposal.2
     if not verifier(leader.public_key, message, proposal.signature):
-        raise PeerError(f"proposal of view {header.view} has a wrong signature")
+        raise PeerError(f"proposal for view {header.view} has an invalid signature")
 
 
 def may_propose(record: ViewRecord, highest_logged_view: View) -> bool:
-    """P1: once per view, never after nullify, and after a restart not below the log. # P1 R1"""
+    """Allow one proposal per view, and none after a nullify vote (P1)."""
     # mutant: second_proposal
     return (
         record.proposal is None
@@ -72,7 +79,7 @@ def may_propose(record: ViewRecord, highest_logged_view: View) -> bool:
 
 
 def may_notarize(record: ViewRecord, current_view: View, finalized_view: View, highest_logged_view: View) -> bool:
-    """V1: only in the current view, once, and never after nullify; after a restart not below the log. # V1 R1"""
+    """Allow one notarize vote, only in the current view and never after a nullify vote (V1)."""
     # mutant: notarize_twice, notarize_after_nullify
     return (
         record.view == current_view
@@ -84,7 +91,7 @@ def may_notarize(record: ViewRecord, current_view: View, finalized_view: View, h
 
 
 def may_nullify(record: ViewRecord, current_view: View, finalized_view: View, highest_logged_view: View) -> bool:
-    """V11: only in the current view, once, and never after finalize. # V11 R1"""
+    """Allow one nullify vote, only in the current view and never after a finalize vote (V11)."""
     # mutant: nullify_after_finalize.1
     return (
         record.view == current_view
@@ -96,7 +103,10 @@ def may_nullify(record: ViewRecord, current_view: View, finalized_view: View, hi
 
 
 def may_finalize(record: ViewRecord, current_view: View, finalized_view: View, highest_logged_view: View) -> bool:
-    """V12: at the moment N(v,d) is first obtained, unless nullified here or by a certificate. # V12 R1"""
+    """Allow one finalize vote, unless the validator has left the view, voted to nullify it or seen it nullified.
+
+    Call this only at the moment when the view's notarization is first obtained (V12).
+    """
     # mutant: finalize_after_nullify, finalize_rederived.1, finalize_rederived.2
     return (
         current_view <= record.view
@@ -114,7 +124,7 @@ def check_parent_certified(
     finalized_digest: Digest,
     get_record: Callable[[View], ViewRecord | None],
 ) -> RuleResult:
-    """V3: the parent is notarized or finalized, and every skipped view is nullified. # V3 V9"""
+    """Require a notarized or finalized parent, a nullification of each skipped view (V3), and no flags (V9)."""
     # mutant: unknown_flags
     if header.flags:
         return Reject("V9")
@@ -137,7 +147,7 @@ def check_parent_certified(
 
 
 def check_cut(cut: Cut, parent: Cut, max_advance: int) -> RuleResult:
-    """V5: no lane goes back, forks in place, or advances too far. # V5"""
+    """Reject a cut that moves a lane back, changes a digest in place, or advances a lane too far (V5)."""
     if len(cut) != len(parent):
         return Reject("V2")
     for tip, before in zip(cut, parent, strict=True):
@@ -150,31 +160,31 @@ def check_cut(cut: Cut, parent: Cut, max_advance: int) -> RuleResult:
 
 
 def check_lane_limits(cut: Cut, parent: Cut, limits: LaneLimits) -> RuleResult:
-    """L9: no lane that was filled with what is inadmissible advances by more than it may. # L9"""
+    """Reject a cut that advances a lane beyond its spam limit. One batch is always allowed (L9)."""
     steps = [tip.position - before.position for tip, before in zip(cut, parent, strict=True)]
     if max(steps) <= 1:
         return Accept()
     if limits.voting is None:
-        return Wait("execution of the blocks that the limits of lanes rest on")
+        return Wait("execution of the spam window")
     is_within = all(step <= limit for step, limit in zip(steps, limits.voting, strict=True))
     return Accept() if is_within else Reject("L9")
 
 
 def check_time(header: BlockHeader, parent: BlockHeader, drift_ms: int, now: Instant) -> RuleResult:
-    """V7: later than the parent, and not too far ahead of the wall clock, or as early as it can be. # V7"""
+    """Require a timestamp after the parent's, and wait while it is more than `drift_ms` in the future (V7)."""
     if header.time_ms <= parent.time_ms:
         return Reject("V7")
     if header.time_ms == parent.time_ms + 1:
-        return Accept()  # all clocks may have been set back: the network would else wait until they come here again
+        return Accept()  # This keeps the chain live if all clocks are set back.
     early_ms = header.time_ms - (now.wall_ms + drift_ms)
     # mutant: early_block_accepted
     if early_ms > 0:
-        return Wait("its time", now.mono_ms + early_ms)
+        return Wait("timestamp", now.mono_ms + early_ms)
     return Accept()
 
 
 def check_availability(cut: Cut, parent: Cut, availability: Availability) -> RuleResult:
-    """V6: of every advanced lane the chain is held, or weak power of others has it. # V6"""
+    """Wait until this node or a weak quorum of peers holds the new batches of every lane (V6)."""
     missing = tuple(
         (lane, before)
         for lane, (tip, before) in enumerate(zip(cut, parent, strict=True))
@@ -187,12 +197,12 @@ def check_availability(cut: Cut, parent: Cut, availability: Availability) -> Rul
 def check_against_parent(
     header: BlockHeader, parent: BlockHeader, parameters: Parameters, availability: Availability, now: Instant
 ) -> RuleResult:
-    """V4-V7 L9: apply each rule that needs the parent's header; the first that does not accept decides."""
+    """Apply the rules that need the parent's header and return the first result that is not `Accept` (V4-V7, L9)."""
     # mutant: height_skipped.1
     if header.height != parent.height + 1:
         return Reject("V4")
-    verdicts = _apply_in_order(header, parent, parameters, availability, now)
-    return next((verdict for verdict in verdicts if not isinstance(verdict, Accept)), Accept())
+    results = _apply_in_order(header, parent, parameters, availability, now)
+    return next((result for result in results if not isinstance(result, Accept)), Accept())
 
 
 def _apply_in_order(

@@ -1,15 +1,9 @@
-"""Disseminate batches and know who holds them.
+"""Batch dissemination in per-validator lanes, following Autobahn (specs/ordering.md, L1-L9).
 
-lanes         events in, effects out: dispatch, the own lane, HAVE
-held          every lane as held here, and what is to be said of it
-lane          one validator's hash-chain as held here
-holdings      who said HAVE for what: supported and weakly held tips
-receiving     check what peers send of lanes, and answer who fetches
-fork_watch    notice that an owner signed two batches for one position
-tips          choose how far a leader leads into each lane; what a voter may rely on
-spam          slow down lanes that fill blocks with what cannot be admitted
-standing      which lanes a leader trusts to be held by all
-own_lane      build this validator's batches and push them to everybody
-bounds        every table with its size and bound
-batch_fetch   ask for batches that a valid proposal or a finalized block names
+Each validator owns a lane, a hash chain of signed batches that it pushes to all peers. Peers persist the batches and
+acknowledge them to everyone with HAVE messages. Consensus then only has to agree on a cut, which is one tip (position
+and digest) per lane. A lane's finalized tip is its floor.
+
+Start with `lanes.Lanes`, which the replica drives. `own_lane` creates and pushes batches, `receiver` validates incoming
+ones, and `tips` selects the batches that a leader proposes.
 """

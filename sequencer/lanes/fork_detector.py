@@ -1,7 +1,7 @@
-"""Remember which batch headers owners signed, so that a second one for a position is noticed. # X5
+"""Detection of lane owners that sign conflicting or invalid batches (X5, X7).
 
-Promises: only batches whose signature was verified are noted; the first header of a position stays,
-also after the batch itself was let go; what is remembered per lane is bounded.
+The lanes record every verified batch here. The first signed header at each position is retained even after the batch is
+pruned. Findings are queued for the evidence pool, which verifies them.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from sequencer.types.evidence import (
 from sequencer.types.primitives import Digest, Position, ValidatorIndex
 
 MAX_TRACKED_POSITIONS = 256
-"""Positions per lane whose header is remembered; the oldest goes first."""
+"""Limit per lane. The oldest position is evicted first."""
 
 
 class ForkDetector:
-    """Signed headers of all lanes, by position."""
+    """The first signed header seen at each recent position of each lane."""
 
     def __init__(self, lanes: int) -> None:
         self._signed: list[OrderedDict[Position, SignedDigest]] = [OrderedDict() for _ in range(lanes)]
@@ -32,11 +32,11 @@ class ForkDetector:
 
     @property
     def largest_size(self) -> int:
-        """Return for how many positions of one lane the header is remembered."""
+        """The largest number of positions tracked for any lane."""
         return max(map(len, self._signed))
 
     def record(self, batch: Batch) -> None:
-        """A batch whose owner's signature is good was seen. # X5"""
+        """Record a batch with a verified signature, and report it if its position already has another digest (X5)."""
         header, signed = batch.header, self._signed[batch.header.lane]
         first = signed.get(header.position)
         if first is None:
@@ -47,28 +47,28 @@ class ForkDetector:
             found = find_equivocation(first, make_signed_batch_digest(header, batch.signature))
             self.evidence.extend([found] if found is not None else [])
 
-    def report_invalid(self, batch: Batch, largest: int) -> None:
-        """A batch is not what its header says, or above `largest` bytes; its signature was not looked at. # X7
+    def report_invalid(self, batch: Batch, max_bytes: int) -> None:
+        """Report a batch that exceeds `max_bytes` or contradicts its header. Its signature is unverified (X7).
 
-        With another hash the payload is not the owner's word, so that proves nothing.
+        A payload with the wrong hash proves nothing, because the owner did not sign it.
         """
-        if batch.header.payload_bytes > largest:
+        if batch.header.payload_bytes > max_bytes:
             self.evidence.append(InvalidBatch(batch.header, batch.signature, b""))
         elif compute_payload_hash(batch.payload) == batch.header.payload_hash:
             self.evidence.append(InvalidBatch(batch.header, batch.signature, batch.payload))
 
     def inspect_have(self, lane: ValidatorIndex, position: Position, digest: Digest) -> None:
-        """A peer says HAVE for another batch than the one seen here: it may hold the other half of a proof. # X5"""
+        """Report the local header if a peer announces another digest. That peer can then prove the fork (X5)."""
         first = self._signed[lane].get(position)
         if first is not None and first.digest != digest:
             self.evidence.append(first)
 
-    def find_conflicts(self, statement: SignedDigest) -> list[SignedDigest]:
-        """Return the header seen at the position that a statement is about."""
-        first = self._signed[statement.signer].get(statement.number) if statement.signer < len(self._signed) else None
+    def find_conflicts(self, signed: SignedDigest) -> list[SignedDigest]:
+        """Return the header recorded at the lane and position of `signed`, if any."""
+        first = self._signed[signed.signer].get(signed.number) if signed.signer < len(self._signed) else None
         return [] if first is None else [first]
 
     @property
     def has_evidence(self) -> bool:
-        """Tell whether something was noticed that nobody has taken."""
+        """Whether any findings are queued."""
         return bool(self.evidence)

@@ -1,8 +1,8 @@
-"""Hold one validator's lane: its chain above the finalized position, forks and early batches. # L3 L4
+"""The local copy of one validator's lane, a hash chain of batches (L3, L4).
 
-`chain` maps each position above the finalized one to the digest that this node vouches for;
-it has no gaps, so whatever is on it is complete. A digest, once there, never changes (never
-HAVE two digests for one position), except that finality may overrule it.
+The floor is the lane's finalized tip. The chain is the gapless run of batches above the floor that this node announces
+in HAVE messages. A digest on the chain is never replaced, so the node never announces two batches for one position.
+Forks from a Byzantine owner are stored beside the chain, because consensus may still finalize them.
 """
 
 from __future__ import annotations
@@ -15,58 +15,58 @@ from sequencer.types.parameters import BATCH_OVERHEAD_BYTES, MAX_LANES_MEMORY_BY
 from sequencer.types.primitives import Digest, Position, Tip
 
 MAX_REORDER_BATCHES = 4
-"""Early batches kept per lane until their parent comes. # L3"""
+"""Limit per lane on batches buffered until their parent arrives (L3)."""
 MAX_FORK_BATCHES = 96
-"""Batches held per lane above the floor that are not on the chain: fetched, not yet complete, or forks."""
+"""Limit per lane on unfinalized batches outside the chain: forks, and fetched batches above a gap."""
 
 
 class Lane:
-    """Batches of one lane as this node holds them."""
+    """The batches of one lane that are held in memory."""
 
     def __init__(self, floor: Tip, max_memory_bytes: int = MAX_LANES_MEMORY_BYTES) -> None:
         self._max_memory_bytes = max_memory_bytes
         self.floor = floor
-        """Finalized tip; what is at or below it is decided."""
+        """The finalized tip."""
         self.chain: dict[Position, Digest] = {}
         self.version = 0
-        """Counts changes of chain and floor: what was computed from them holds until the next one."""
+        """Incremented whenever the chain or floor changes, to invalidate caches."""
         self.top = floor
-        """Highest complete tip held, or the floor."""
+        """The highest tip on the chain, or the floor if the chain is empty."""
         self.restored_position = floor.position
-        """How far the chain reached at the start, with what the store held. # I11"""
+        """The top position restored at startup, which may exceed the normal window (I11)."""
         self._added_ms: dict[Position, int] = {}
         self.reorder_buffer: OrderedDict[Digest, Batch] = OrderedDict()
         self._batches: OrderedDict[Digest, Batch] = OrderedDict()
         self._retained: OrderedDict[Digest, Batch] = OrderedDict()
         self._retained_bytes = 0
         self._first: dict[Position, Digest] = {}
-        """The digest that was kept first at each position above the floor."""
+        """The first digest stored at each unfinalized position."""
         self._forked: set[Position] = set()
-        """Positions above the floor at which more than one digest was kept."""
+        """Unfinalized positions at which more than one digest has been stored."""
         self._chosen: dict[Position, Digest] = {}
-        """What alone may stand on the chain at a position: what was chosen, or was there at the start. # L4"""
+        """The only digest allowed on the chain at each forked or restored position (L4)."""
         self._logged: set[Position] = set()
-        """Positions whose choice is logged."""
+        """Positions whose chosen digest is in the vote log."""
         self._pushed: dict[Digest, tuple[Position, int]] = {}
         self.pushed_bytes = 0
-        """Bytes of pushed batches that are not delivered. # L3"""
+        """The size of the pushed batches that are not delivered yet (L3)."""
         self.forks_evicted = 0
 
     def get_batch(self, digest: Digest) -> Batch | None:
-        """Return a held batch, undelivered or lately delivered."""
+        """Return an undelivered or recently delivered batch, or None."""
         return self._batches.get(digest) or self._retained.get(digest)
 
     def is_on_chain(self, position: Position, digest: Digest) -> bool:
-        """Tell whether the chain from `digest` at `position` down to the floor is held."""
+        """Return whether the batch is on the chain, which implies that its unfinalized ancestors are held."""
         return self.chain.get(position) == digest
 
     def get_conflict(self, batch: Batch) -> Digest | None:
-        """Return the digest held at the batch's position, if it is another one. # X5"""
+        """Return the chain's digest at the batch's position if it differs from the batch's (X5)."""
         held = self.chain.get(batch.header.position)
         return held if held is not None and held != batch.digest else None
 
     def may_extend(self, batch: Batch) -> bool:
-        """Tell whether the batch stands right above the chain: its parent is complete. # L3"""
+        """Return whether the batch can be appended to the chain (L3)."""
         header = batch.header
         # mutant: have_with_gap.1
         if header.position != self.top.position + 1:
@@ -74,36 +74,36 @@ class Lane:
             return False
         if self._chosen.get(header.position, batch.digest) != batch.digest:
             return False
-        # At the first position above the floor any parent will do: position decides. # O2
+        # The first batch above the floor may have any parent, because blocks select batches by position (O2).
         return not self.chain or header.parent == self.top.digest
 
     def has_capacity(self, batch: Batch, reserve_bytes: int = 0) -> bool:
-        """Tell whether another pushed batch fits the lane's share of memory, and leaves so much of it free. # L3"""
+        """Return whether a pushed batch fits the lane's memory budget with `reserve_bytes` to spare (L3)."""
         return self.pushed_bytes + _compute_size(batch) + reserve_bytes <= self._max_memory_bytes
 
     def buffer(self, batch: Batch) -> None:
-        """Keep a pushed batch until its parent comes; the caller asked for room. # L3"""
+        """Buffer a pushed batch until its parent arrives. The caller checks the capacity (L3)."""
         self.reorder_buffer[batch.digest] = batch
         self.count_pushed(batch)
 
     def count_pushed(self, batch: Batch) -> None:
-        """Count a pushed batch until it is delivered or passed over."""
+        """Charge a pushed batch to the memory budget until its position is delivered."""
         self._pushed[batch.digest] = batch.header.position, _compute_size(batch)
         self.pushed_bytes += _compute_size(batch)
 
     def store(self, batch: Batch) -> None:
-        """Keep a batch by its digest, without vouching for it; `extend` follows, and drops what is too much."""
+        """Store a batch without adding it to the chain. Call `extend` afterwards."""
         position = batch.header.position
         self._batches[batch.digest] = batch
         if self._first.setdefault(position, batch.digest) != batch.digest and position > self.floor.position:
             self._forked.add(position)
 
     def restore(self, batches: Iterable[Batch], choices: Mapping[Position, Digest]) -> list[Batch]:
-        """Keep batches that were durable before the start; return those that complete the chain.
+        """Load persisted batches, given in write order, and return those that form the chain (R1).
 
-        `batches` come in the order of writing; where nothing else is among `choices`, the first of a position was
-        vouched for, if any was. It alone may stand there, even if now it does not fit: it was vouched for above a fork
-        that finality took, and that this start knows nothing of. # R1
+        Each position is bound to its digest in `choices`, or else to the first batch written, because that batch may
+        have been announced. This holds even if it does not fit the chain now. It may extend a fork whose finalization
+        was lost in the restart.
         """
         for batch in batches:
             self.store(batch)
@@ -116,9 +116,9 @@ class Lane:
         return added
 
     def extend(self, now_ms: int = 0) -> list[Batch]:
-        """Put held batches that continue the chain on it; return them in order. # L4
+        """Append all stored batches that continue the chain and return them in order (L4).
 
-        Only then are forks told from what catch-up brought in one answer, and the oldest dropped.
+        Excess forks are evicted only afterwards, so that a long sync response is not mistaken for forks.
         """
         added = []
         following = self._find_next()
@@ -132,7 +132,10 @@ class Lane:
         return added
 
     def choose(self, position: Position) -> Digest | None:
-        """Return what alone may stand on the chain at a contested position, once: it must be logged. # L4"""
+        """Fix the digest announced at a forked position and return it for the caller to log (L4).
+
+        Return None if the position is not forked, has no digest yet, or is already logged.
+        """
         digest = self._chosen.get(position) or self.chain.get(position)
         if digest is None or position not in self._forked or position in self._logged:
             return None
@@ -141,14 +144,14 @@ class Lane:
         return digest
 
     def get_aged_position(self, latest_ms: int) -> Position:
-        """Return the highest position of the chain that stands on it since `latest_ms` or longer. # P2"""
+        """Return the highest position that joined the chain at or before `latest_ms` (P2)."""
         position = self.top.position
         while position > self.floor.position and self._added_ms[position] > latest_ms:
             position -= 1
         return position
 
     def get_chain(self, tip: Tip, floor: Position) -> list[Batch] | None:
-        """Return the batches (floor, tip] by position, following parent digests; None if one is missing. # O2"""
+        """Return the batches (floor, tip] in position order, or None if one is missing (O2)."""
         found: list[Batch] = []
         digest = tip.digest
         for position in range(tip.position, floor, -1):
@@ -161,9 +164,9 @@ class Lane:
         return found
 
     def find_missing(self, tip: Tip, floor: Position) -> Tip | None:
-        """Return the highest missing element on the way from `tip` down to `floor`. # L6
+        """Return the highest missing batch in (floor, tip] (L6).
 
-        None also for a chain that can never be whole, because a batch on it has another position.
+        Return None if none is missing, or if a batch has the wrong position and the range can never be completed.
         """
         digest = tip.digest
         for position in range(tip.position, floor, -1):
@@ -176,7 +179,7 @@ class Lane:
         return None
 
     def advance_floor(self, tip: Tip) -> None:
-        """The lane is finalized up to `tip`: what contradicts it goes."""
+        """Move the floor to a newly finalized tip and prune the chain up to it."""
         if tip.position <= self.floor.position:
             return
         self.chain = {position: digest for position, digest in self.chain.items() if position > tip.position}
@@ -193,9 +196,9 @@ class Lane:
             del self.reorder_buffer[digest]
 
     def release(self, delivered: Position) -> list[Digest]:
-        """Move delivered batches, and forks beside them, to the bounded part that only answers fetches. # L7"""
-        done = [digest for digest, batch in self._batches.items() if batch.header.position <= delivered]
-        for digest in done:
+        """Move all batches up to `delivered` to a bounded cache that serves fetches, and return their digests (L7)."""
+        released = [digest for digest, batch in self._batches.items() if batch.header.position <= delivered]
+        for digest in released:
             batch = self._batches.pop(digest)
             self._retained[digest] = batch
             self._retained_bytes += _compute_size(batch)
@@ -204,11 +207,11 @@ class Lane:
             self._retained_bytes -= _compute_size(oldest)
         for digest in [digest for digest, (position, _) in self._pushed.items() if position <= delivered]:
             self.pushed_bytes -= self._pushed.pop(digest)[1]
-        return done
+        return released
 
     @property
     def sizes(self) -> tuple[int, int]:
-        """Return how many forks lie above the floor, and retained bytes."""
+        """The number of unfinalized batches outside the chain, and the bytes of cached delivered batches."""
         above = sum(batch.header.position > self.floor.position for batch in self._batches.values())
         return above - len(self.chain), self._retained_bytes
 
@@ -225,14 +228,14 @@ class Lane:
         return None
 
     def _evict_forks(self) -> None:
-        """Keep at most MAX_FORK_BATCHES above the floor that are not on the chain; the oldest goes first."""
+        """Evict the oldest unfinalized batches outside the chain until `MAX_FORK_BATCHES` remain."""
         if len(self._batches) <= len(self.chain) + MAX_FORK_BATCHES:
             return
-        vouched = set(self.chain.values())
+        on_chain = set(self.chain.values())
         forks = [
             digest
             for digest, batch in self._batches.items()
-            if batch.header.position > self.floor.position and digest not in vouched
+            if batch.header.position > self.floor.position and digest not in on_chain
         ]
         for digest in forks[: max(0, len(forks) - MAX_FORK_BATCHES)]:
             del self._batches[digest]

@@ -1,9 +1,11 @@
-"""Take in batches and HAVEs, answer what is available, and keep the own lane going. # L1-L7
+"""The entry point of batch dissemination (L1-L9).
 
-Promises: nothing is vouched for (HAVE) before the effect that makes it durable; never two
-digests for one position of a lane; every table is bounded.
+A lane is one validator's hash chain of batches. A tip identifies one batch, a cut holds one tip per lane, and a lane's
+floor is its finalized tip. Validators announce their batches in HAVE messages, and a tip is supported once a quorum has
+announced it.
 
-Name every table of the lanes with its size now and its bound. # I11
+The replica passes batches, HAVEs and timer events to `Lanes` and performs the resulting effects in order, so that a
+batch is durable before it is sent or announced. Handlers raise `PeerError` for an invalid message.
 """
 
 from __future__ import annotations
@@ -46,42 +48,43 @@ from sequencer.types.recovery import RecordKind, VoteRecord
 
 
 def _compute_bounds(
-    held: LanesState, fetch: BatchFetcher, own: OwnLane | None, parameters: Parameters, now_ms: int, views_open: int
+    state: LanesState, fetcher: BatchFetcher, own: OwnLane | None, parameters: Parameters, now_ms: int, views_open: int
 ) -> TableBounds:
-    """Return (size, bound) of every table; of tables per lane or peer that of the largest one."""
-    sizes = [lane.sizes for lane in held.lanes]
+    sizes = [lane.sizes for lane in state.lanes]
     max_waiting = MAX_WAITING_BYTES + MAX_ITEM_BYTES + ITEM_OVERHEAD_BYTES + parameters.max_batch_bytes // 2
     max_pushed = parameters.lane_window + parameters.lane_window_slack
     return {
-        "lane_chain": _find_fullest_chain(held, max(max_pushed, parameters.max_lane_advance * views_open)),
-        "lane_reorder_buffer": (max(len(lane.reorder_buffer) for lane in held.lanes), MAX_REORDER_BATCHES),
+        "lane_chain": _find_fullest_chain(state, max(max_pushed, parameters.max_lane_advance * views_open)),
+        "lane_reorder_buffer": (max(len(lane.reorder_buffer) for lane in state.lanes), MAX_REORDER_BATCHES),
         "lane_forks": (max(forks for forks, _ in sizes), MAX_FORK_BATCHES),
-        "lane_pushed_bytes": (max(lane.pushed_bytes for lane in held.lanes), held.max_memory_bytes),
-        "lane_retained_bytes": (max(retained for _, retained in sizes), held.max_memory_bytes),
-        "lane_positions_signed": (held.fork_detector.largest_size, MAX_TRACKED_POSITIONS),
-        "haves_per_peer": (max(holdings.largest_size for holdings in held.haves), MAX_HAVES_PER_PEER),
-        "batch_fetches": (fetch.size, MAX_BATCH_FETCHES),
-        "batch_requests_per_peer": (max(fetch.count_requests(now_ms).values(), default=0), MAX_REQUESTS_PER_PEER),
+        "lane_pushed_bytes": (max(lane.pushed_bytes for lane in state.lanes), state.max_memory_bytes),
+        "lane_retained_bytes": (max(retained for _, retained in sizes), state.max_memory_bytes),
+        "lane_positions_signed": (state.fork_detector.largest_size, MAX_TRACKED_POSITIONS),
+        "haves_per_peer": (max(haves.largest_size for haves in state.haves), MAX_HAVES_PER_PEER),
+        "batch_fetches": (fetcher.size, MAX_BATCH_FETCHES),
+        "batch_requests_per_peer": (max(fetcher.count_requests(now_ms).values(), default=0), MAX_REQUESTS_PER_PEER),
         "own_lane_waiting_bytes": (own.waiting_bytes if own is not None else 0, max_waiting),
-        "own_lane_receivers": (own.receivers if own is not None else 0, len(held.lanes) - 1),
+        "own_lane_receivers": (own.receivers if own is not None else 0, len(state.lanes) - 1),
     }
 
 
-def _find_fullest_chain(held: LanesState, max_received: int) -> tuple[int, int]:
-    """Return length and bound of the chain that is nearest to its bound.
+def _find_fullest_chain(state: LanesState, max_received: int) -> tuple[int, int]:
+    """Return the length and bound of the chain that is closest to its bound.
 
-    Who has lost a block starts below it, and holds again all that it vouched for above it. # L4 R1
+    A node that lost blocks in a crash restarts with a lower floor, so a restored chain can exceed the window (L4, R1).
     """
-    chains = [(len(lane.chain), max(max_received, lane.restored_position - lane.floor.position)) for lane in held.lanes]
+    chains = [
+        (len(lane.chain), max(max_received, lane.restored_position - lane.floor.position)) for lane in state.lanes
+    ]
     return max(chains, key=lambda chain: chain[0] - chain[1])
 
 
 MAX_TIP_AGE_TIMERS = 1_024
-"""Batches whose coming of age wakes a leader; of more than that the oldest are looked at on any other event."""
+"""Limit on timers for batches reaching `tip_age_ms`. A batch whose timer is evicted is noticed at the next event."""
 
 
 class Lanes:
-    """All lanes of one epoch as one node holds them; fulfils `consensus.Availability`."""
+    """One node's copy of all lanes. Implements `Availability` for consensus and `BatchSource` for delivery."""
 
     def __init__(
         self,
@@ -94,13 +97,17 @@ class Lanes:
         cut: Cut,
         own_top: Tip | None,
         is_optimistic: bool = True,
-        is_logged: bool = True,
+        has_vote_log: bool = True,
         spam: SpamWindow | None = None,
     ) -> None:
-        """`is_logged`: the node has a vote log, as every validator in order."""
+        """Start from the finalized `cut`.
+
+        The node creates batches only if it has a `signer`, continuing after `own_top`, its last logged batch.
+        `is_optimistic` lets it propose tips before they are supported (P2). `has_vote_log` is False on observers.
+        """
         self._parameters = parameters
         self._own_index = own_index
-        self._state = LanesState(committee, cut, is_logged and own_index is not None)
+        self._state = LanesState(committee, cut, has_vote_log and own_index is not None)
         self._fetcher = BatchFetcher(parameters.fetch_retry_ms)
         self._reputation = LaneReputation(committee)
         self._spam = spam or make_spam_window(0, parameters, committee.size)
@@ -109,57 +116,57 @@ class Lanes:
             chain_id, committee, parameters, verifier, self._state, self._reputation, self._fetcher
         )
         self._tip_age_timers_ms: deque[int] = deque(maxlen=MAX_TIP_AGE_TIMERS)
-        """When the pushed batches come of age for leaders, ascending. # P2"""
+        """When each pushed batch becomes old enough to propose, in ascending order (P2)."""
         self.output = self._state.output
         self._have_sent_ms: int | None = None
         self.own: OwnLane | None = None
-        """The own lane; None for followers, observers, `--disable-lane`, and after an alarm."""
+        """This validator's lane. None on full nodes and observers, with `--disable-lane`, and after an alarm."""
         if own_index is not None and signer is not None:
             top = own_top or cut[own_index]
             self.own = OwnLane(chain_id, committee.epoch, own_index, signer, parameters, top)
 
-    # --- what the replica takes ---------------------------------------------------------
+    # Queries
 
     @property
     def counters(self) -> LaneCounters:
-        """What was refused or repeated, for the statistics."""
+        """Diagnostic counters."""
         return self._state.counters
 
-    def find_conflicts(self, statement: SignedDigest) -> list[SignedDigest]:
-        """Return the header seen here at the position that a statement is about."""
-        return self._state.fork_detector.find_conflicts(statement)
+    def find_conflicts(self, signed: SignedDigest) -> list[SignedDigest]:
+        """Return the header recorded at the lane and position of `signed`, if any."""
+        return self._state.fork_detector.find_conflicts(signed)
 
-    # --- Availability -------------------------------------------------------------------
+    # Availability
 
     def is_available(self, lane: ValidatorIndex, tip: Tip, floor: Tip) -> bool:
-        """Tell whether (floor, tip] is held, or weak power of others said HAVE. # V6"""
+        """Return whether this node holds (floor, tip] or a weak quorum of peers has announced the tip (V6)."""
         return self._tips.is_available(lane, tip, floor)
 
     def has_supported_tips_above(self, parent: Cut) -> bool:
-        """Tell whether a lane has a supported tip above the one in `parent`. # L5"""
+        """Return whether any lane has a supported tip above the parent's cut (L5)."""
         return self._tips.has_supported_tips_above(parent)
 
     def get_supported_tips(self) -> dict[ValidatorIndex, SupportedPosition]:
-        """Return the lanes that have supported tips above the finalized ones. # L5 V8"""
+        """Return the highest supported position of each lane where it is not yet finalized (L5, V8)."""
         return self._tips.get_supported_tips()
 
-    def get_proposable_cut(self, parent: Cut, limits: Sequence[int], is_calm: bool, now_ms: int) -> Cut:
-        """Return per lane the highest tip that a leader proposes. # P2"""
-        return self._tips.get_proposable_cut(parent, limits, is_calm, now_ms)
+    def get_proposable_cut(self, parent: Cut, limits: Sequence[int], is_stable: bool, now_ms: int) -> Cut:
+        """Return the highest cut that this validator may propose on `parent` (P2)."""
+        return self._tips.get_proposable_cut(parent, limits, is_stable, now_ms)
 
     def has_weakly_held_batches_above(self, parent: Cut) -> bool:
-        """Tell whether weak power, this validator included, holds batches of some lane above `parent`. # P4"""
+        """Return whether a weak quorum, counting this validator, holds batches above the parent's cut (P4)."""
         return self._tips.has_weakly_held_batches_above(parent)
 
     def get_lane_limits(self, parent: Height) -> LaneLimits:
-        """Return how far a block on a parent of height `parent` may lead into each lane. # L9"""
+        """Return how many batches per lane a child of the block at height `parent` may add (L9)."""
         return self._spam.get_limits(parent)
 
     def fetch(self, lane: ValidatorIndex, tip: Tip, floor: Tip, sources: Sequence[ValidatorIndex], now_ms: int) -> None:
-        """Fetch (floor, tip] from `sources`, after the time in which a push would arrive anyway. # L6
+        """Fetch (floor, tip] for a vote, after a short delay in which a push may still arrive (L6).
 
-        Nothing of a lane that is proven to fork: its owner can sign batches without end that no block will ever name
-        as final, and each would have to be durable. Correct leaders lead no further into it. # L8
+        Forked lanes are skipped. Their owner could fill the disk with batches that are never finalized, and correct
+        leaders no longer advance them (L8).
         """
         if self._reputation.is_frozen(lane):
             return
@@ -167,87 +174,84 @@ class Lanes:
             self._fetcher.request(lane, tip, floor.position, sources, now_ms + self._parameters.have_interval_ms)
 
     def on_view_entered(self) -> None:
-        """Votes need other batches from now on. # L6"""
+        """Allow fetches for earlier views to be evicted (L6)."""
         self._fetcher.on_view_entered()
 
     def report_late(self, lane: ValidatorIndex) -> None:
-        """The lane's tip delayed the own vote by more than T_LATE: remember it, and tell the others. # L8"""
+        """Penalize a lane that delayed this validator's vote, and report it in the next HAVE (L8)."""
         self._reputation.on_late(lane)
         self._state.late[lane] = None
 
-    # --- delivery -----------------------------------------------------------------------
+    # Delivery
 
     def get_chain(self, lane: ValidatorIndex, tip: Tip, floor: Position) -> list[Batch] | None:
-        """Return the batches (floor, tip] of a finalized cut by position, or None if one is missing. # O1 O2"""
+        """Return the batches (floor, tip] in position order, or None if one is missing (O1, O2)."""
         return self._state.lanes[lane].get_chain(tip, floor)
 
     def fetch_for_delivery(
         self, lane: ValidatorIndex, tip: Tip, floor: Position, sources: Sequence[ValidatorIndex], now_ms: int
     ) -> None:
-        """Fetch what a finalized block needs, first from those who said HAVE. # L6 O1"""
+        """Fetch a finalized block's batches, preferring the peers that announced them (L6, O1)."""
         holders = self._state.haves[lane].holders
-        likely_first = sorted(sources, key=lambda peer: peer not in holders)
-        self._fetcher.request(lane, tip, floor, likely_first, now_ms, is_delivery=True)
+        ordered_sources = sorted(sources, key=lambda peer: peer not in holders)
+        self._fetcher.request(lane, tip, floor, ordered_sources, now_ms, is_delivery=True)
 
     def on_finalized(self, cut: Cut, now: Instant) -> bool:
-        """A finalized block moved the lanes' floors; tell whether the own lane moved. # L3"""
-        is_own_moved = False
+        """Advance the floors to a finalized cut. Return whether this validator's lane advanced (L3)."""
+        has_own_lane_advanced = False
         self._reputation.on_block()
         for index, tip in enumerate(cut):
             lane = self._state.lanes[index]
             if tip.position > lane.floor.position:
-                is_own_moved |= index == self._own_index
+                has_own_lane_advanced |= index == self._own_index
                 lane.advance_floor(tip)
                 self._state.haves[index].prune(tip.position)
                 self.output.availability_changed = True
                 self._state.extend(index, now.mono_ms)
-                self._state.dirty[index] = None  # an owner whose window was full waits to hear it # L2b
-        return is_own_moved
+                self._state.dirty[index] = None  # An owner with a full window is waiting for the new floor (L2b).
+        return has_own_lane_advanced
 
     def on_executed(self, items: Iterable[tuple[ValidatorIndex, ItemClass]]) -> None:
-        """The next block was executed: lane of each item, and whether it was inadmissible. # L9"""
+        """Update spam throttling with the lane and class of each item in the next executed block (L9)."""
         self._spam.on_executed(items)
         limits = self._spam.get_limits(self._spam.executed).voting
         if self.own is not None and self._own_index is not None and limits is not None:
             self.own.max_advance = limits[self._own_index]
 
     def on_delivered(self, cut: Cut) -> list[Digest]:
-        """A block was executed and stored: its batches only answer fetches from now on. # L7
-
-        Return the digests of all batches that are decided now, forks too.
-        """
+        """Release the batches up to an executed and stored cut. Return their digests, including forks (L7)."""
         return [digest for index, tip in enumerate(cut) for digest in self._state.lanes[index].release(tip.position)]
 
-    # --- events -------------------------------------------------------------------------
+    # Events
 
     def restore(self, batches: Iterable[Batch], log: Iterable[VoteRecord] = ()) -> None:
-        """Take durable batches from the store; what completes a chain is vouched for again. # L4 R1"""
+        """Load persisted batches at startup and schedule a HAVE for them (L4, R1)."""
         stored = self._state.restore(batches, log)
         if self.own is not None and self._own_index is not None:
-            # A crash between the two syncs leaves a batch without its record, and it will be pushed. # L1 D1
+            # A crash can persist a batch without its log record, so log it before it is pushed (L1, D1).
             for batch in stored.get(self._own_index, ()):
                 self._log(batch)
 
     def stop(self) -> None:
-        """Sign no more batches, for ever; the lanes of the others go on. # C2"""
+        """Stop creating batches permanently. Other lanes are still received and served (C2)."""
         self.own = None
 
     def freeze(self, lane: ValidatorIndex) -> None:
-        """The lane's owner signed two batches for one position: lead no further into it. # X5 L8"""
+        """Stop proposing a lane whose owner signed two batches for one position (X5, L8)."""
         self._reputation.freeze(lane)
         self.output.availability_changed = True
 
     def get_bounds(self, now_ms: int, views_open: int = 0) -> TableBounds:
-        """Return (size, bound) of every table; of tables per lane or peer that of the largest one. # I11
+        """Return the size and bound of every table. For per-lane and per-peer tables, the largest is reported (I11).
 
-        `views_open`: views above the newest final block, whose blocks may name batches beyond the window.
+        `views_open` is the number of unfinalized views, whose blocks may name batches beyond the lane window.
         """
         bounds = _compute_bounds(self._state, self._fetcher, self.own, self._parameters, now_ms, views_open)
         return {**bounds, "spam_window_blocks": (self._spam.size, self._spam.max_size)}
 
     @property
     def bound_counters(self) -> dict[str, int]:
-        """How often bounds were reached, by name."""
+        """How often each limit was reached, by counter name."""
         return {
             "batch_fetches_rejected": self._fetcher.rejected,
             "batch_fetches_postponed": self._fetcher.postponed,
@@ -257,37 +261,40 @@ class Lanes:
         }
 
     def add_item(self, item_id: Digest, item: bytes, now: Instant) -> bool:
-        """Let an item wait for the next own batch; False if there is no own lane or no room."""
+        """Queue an item for this validator's next batch. Return False if it has no lane or the queue is full."""
         if self.own is None or not self.own.has_capacity:
             return False
         self.own.add(item_id, item, now.mono_ms)
         return True
 
     def add_certificate(self, item_id: Digest, item: bytes, now: Instant) -> bool:
-        """Let an item for which others' bundles wait go before what clients sent; False if there is no room. # A14"""
+        """Like `add_item`, but ahead of client items if possible, because pending bundles wait for this one (A14)."""
         is_urgent = self.own is not None and self.own.add_urgent(item_id, item, now.mono_ms)
         return is_urgent or self.add_item(item_id, item, now)
 
     def on_batch(self, peer: ValidatorIndex, batch: Batch, now: Instant) -> None:
-        """A lane's owner pushed a batch. # L3"""
+        """Validate and store a batch pushed by its owner (L3)."""
         self._receiver.on_batch(peer, batch, now)
         if self._parameters.tip_age_ms:
             self._tip_age_timers_ms.append(now.mono_ms + self._parameters.tip_age_ms)
 
-    def on_batches(self, reply: Batches, now: Instant) -> None:
-        """Fetched batches came. # L6"""
-        self._receiver.on_batches(reply, now)
+    def on_batches(self, response: Batches, now: Instant) -> None:
+        """Validate and store the response to a fetch (L6)."""
+        self._receiver.on_batches(response, now)
 
     def add_verified(self, batches: Iterable[Batch], now: Instant) -> None:
-        """Keep batches that their owner signed, or that a finalized block names. # L6 L4"""
+        """Store batches that the caller has already authenticated (L6, L4)."""
         self._receiver.add_verified(batches, now)
 
     def on_get_batches(self, peer: ValidatorIndex, request: GetBatches) -> bool:
-        """A peer lacks batches: answer it; False if none is held. # L6"""
+        """Serve a fetch from memory. Return False if the requested tip is not there (L6)."""
         return self._receiver.on_get_batches(peer, request)
 
     def on_have(self, peer: ValidatorIndex, have: Have, now: Instant) -> bool:
-        """A peer said what it holds; tell whether anything follows from it. # L4 L2b"""
+        """Record a peer's HAVE and push the batches that it now accepts (L4, L2b).
+
+        Return whether this may have produced output.
+        """
         self._verify_have(have)
         for late in have.late:
             self._reputation.on_complaint(peer, late)
@@ -306,11 +313,11 @@ class Lanes:
         return self.output.availability_changed or bool(self._state.effects) or self._state.fork_detector.has_evidence
 
     def announce(self) -> None:
-        """Say HAVE for all lanes soon: the floors have moved at once. # L2b R2"""
+        """Schedule a HAVE for all lanes, after a snapshot has moved their floors (L2b, R2)."""
         self._state.dirty.update(dict.fromkeys(range(len(self._state.lanes))))
 
     def on_hello(self, peer: ValidatorIndex, have: Have, now: Instant) -> None:
-        """A connection to a peer is new: push what it lacks, note what it holds. # F5 L2b"""
+        """Record the HAVE of a newly connected peer and push the batches that it lacks (F5, L2b)."""
         self._verify_have(have)
         if self.own is not None and self._own_index is not None:
             delivered = have.delivered[self._own_index]
@@ -319,12 +326,12 @@ class Lanes:
         self.on_have(peer, have, now)
 
     def on_disconnected(self, peer: ValidatorIndex) -> None:
-        """The connection broke; the next HELLO says where to go on."""
+        """Stop pushing to the peer until its next HELLO."""
         if self.own is not None:
             self.own.on_disconnected(peer)
 
     def on_timer(self, now: Instant) -> None:
-        """Flush the own lane, push again, say HAVE, fetch. # L1 L2b L4 L6"""
+        """Create and push batches, retry fetches and send a HAVE, as far as each is due (L1, L2b, L4, L6)."""
         self._flush(now)
         self._push(now)
         self._state.effects.extend(self._fetcher.poll(self._find_missing, now.mono_ms))
@@ -336,7 +343,7 @@ class Lanes:
             self.flush_have(now)
 
     def flush_have(self, now: Instant) -> None:
-        """Say HAVE for every lane that changed since the last time; called too when a vote leaves. # L4"""
+        """Broadcast a HAVE for the lanes that have changed. The replica also calls this when it sends a vote (L4)."""
         if self._compute_have_time() is None:
             return
         entries = tuple(self._make_entry(index) for index in self._state.dirty if self._state.lanes[index].chain)
@@ -347,12 +354,12 @@ class Lanes:
         self._state.effects.append(Broadcast(Have(entries, self._state.get_floors(), late)))
 
     def make_full_have(self) -> Have:
-        """Return the HAVE of all undelivered tips, for a HELLO. # F5"""
+        """Return a HAVE for all unfinalized tips, to include in a HELLO (F5)."""
         entries = tuple(self._make_entry(index) for index, lane in enumerate(self._state.lanes) if lane.chain)
         return Have(entries if self._own_index is not None else (), self._state.get_floors(), ())
 
     def get_timer(self) -> int | None:
-        """Return when `on_timer` must be called."""
+        """Return the monotonic time in ms at which to call `on_timer`, or None."""
         flush_ms = repush_ms = None
         if self.own is not None and self._own_index is not None:
             flush_ms = self.own.get_flush_time(self._state.lanes[self._own_index].floor.position)
@@ -360,11 +367,11 @@ class Lanes:
         age_ms = self._tip_age_timers_ms[0] if self._tip_age_timers_ms else None
         return get_earliest(self._fetcher.get_timer(), self._compute_have_time(), flush_ms, repush_ms, age_ms)
 
-    # --- inside -------------------------------------------------------------------------
+    # Internals
 
     def _verify_have(self, have: Have) -> None:
         if len(have.delivered) != len(self._state.lanes):
-            raise PeerError(f"HAVE names {len(have.delivered)} lanes of {len(self._state.lanes)}")
+            raise PeerError(f"HAVE reports {len(have.delivered)} lanes, expected {len(self._state.lanes)}")
         if any(lane >= len(self._state.lanes) for lane in (*(entry.lane for entry in have.entries), *have.late)):
             raise PeerError("HAVE names a lane that does not exist")
 
@@ -373,7 +380,7 @@ class Lanes:
         self._state.effects.append(PersistVote(record))
 
     def _flush(self, now: Instant) -> None:
-        """Build own batches as far as time and window allow; durable before they are sent. # L1"""
+        """Build and persist every batch of this validator's lane that is due and fits the window (L1)."""
         if self.own is None or self._own_index is None:
             return
         floor = self._state.lanes[self._own_index].floor.position
@@ -404,7 +411,7 @@ class Lanes:
         return HaveEntry(index, top.position, top.digest)
 
     def _compute_have_time(self) -> int | None:
-        """Return when HAVE is due; None if it has nothing to say."""
+        """Return when the next HAVE is due, or None if nothing has changed."""
         if self._own_index is None or not (self._state.dirty or self._state.late):
             return None
         return 0 if self._have_sent_ms is None else self._have_sent_ms + self._parameters.have_interval_ms

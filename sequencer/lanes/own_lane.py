@@ -1,4 +1,8 @@
-"""Build this validator's batches and push each to everybody, again where it was lost. # L1 L2 L2b"""
+"""Batch creation and retransmission for the lane that this validator owns (L1, L2, L2b).
+
+`OwnLane` packs queued items into a hash chain of signed batches. It treats each peer's HAVE messages as cumulative
+acknowledgements in a sliding window. `Lanes` persists the batches and sends the ones that `poll_pushes` selects.
+"""
 
 from __future__ import annotations
 
@@ -12,31 +16,31 @@ from sequencer.types.primitives import Digest, Epoch, Position, Tip, ValidatorIn
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 
 MAX_WAITING_BYTES = 4 << 20
-"""Bytes of items that wait for a batch; beyond it the mempool keeps them."""
+"""Limit on the items queued for batching. Further items stay in the mempool."""
 MAX_REPUSH_EXPONENT = 5
-"""Repeated pushes to a peer that makes no progress are at most 2^5 fetch intervals apart."""
+"""The retransmission interval starts at `fetch_retry_ms` and doubles at most this many times."""
 MAX_REPUSH_BATCHES = 5
-"""Batches pushed again at once to a peer without progress: it keeps no more early ones anyway."""
+"""Batches per retransmission: the missing one plus as many as the peer's reorder buffer holds."""
 ITEM_OVERHEAD_BYTES = 5
-"""Bytes that msgpack adds to an item, at most."""
+"""The largest msgpack framing overhead per item."""
 
 
 @dataclass(slots=True)
 class _PeerProgress:
-    """What one peer has of the own lane."""
+    """One connected peer's progress on this lane."""
 
     delivered: Position = 0
-    """Its finalized position of this lane; it accepts up to W_LANE above. # L3"""
+    """The finalized position that the peer reported. Its window starts there (L3)."""
     held: Position = 0
-    """Its last HAVE for this lane."""
+    """The highest position that the peer has acknowledged."""
     pushed: Position = 0
-    """Sent on the present connection."""
+    """The highest position sent on the current connection."""
     progress_ms: int = 0
     attempts: int = 0
 
 
 class OwnLane:
-    """The lane that this validator owns."""
+    """The queue of unbatched items and the push state of each peer."""
 
     def __init__(
         self,
@@ -53,49 +57,53 @@ class OwnLane:
         self._signer = signer
         self._parameters = parameters
         self.top = top
-        """Newest batch signed; the next one is right above it. # L1"""
+        """The newest signed batch (L1)."""
         self.max_advance = parameters.max_lane_advance
-        """Batches that the next blocks may take of this lane. # L9"""
+        """How many batches of this lane one block may currently order (L9)."""
         self._waiting: list[tuple[Digest, bytes]] = []
         self._waiting_bytes = 0
         self._urgent = 0
-        """Items at the head of `_waiting` that came by `add_urgent`."""
+        """The number of urgent items at the front of `_waiting`."""
         self._urgent_bytes = 0
         self._waiting_since_ms: int | None = None
         self._receivers: dict[ValidatorIndex, _PeerProgress] = {}
         self._dirty: dict[ValidatorIndex, None] = {}
-        """Receivers to whom something happened since the last look at what they lack."""
+        """Peers that may have become eligible for a push since the last poll."""
         self.repush_ms: int | None = None
-        """When a receiver without progress is pushed to again, as of the last `take_pushes`."""
+        """When the next retransmission is due, as of the last `poll_pushes`."""
 
-    # --- building -----------------------------------------------------------------------
+    # Building
 
     @property
     def has_capacity(self) -> bool:
-        """Tell whether more items may wait for a batch."""
+        """Whether `add` accepts another item."""
         return self._waiting_bytes < MAX_WAITING_BYTES
 
     @property
     def waiting_bytes(self) -> int:
-        """Return the bytes of items that wait for a batch."""
+        """The size of the queued items, including framing."""
         return self._waiting_bytes
 
     @property
     def receivers(self) -> int:
-        """Return to how many peers batches are pushed."""
+        """The number of connected peers."""
         return len(self._receivers)
 
     def add(self, item_id: Digest, item: bytes, now_ms: int) -> None:
-        """Let an item wait for the next batch; the caller asked `has_room`."""
+        """Queue an item for the next batch.
+
+        Raises:
+            LocalError: The queue is full. Check `has_capacity` first.
+        """
         if not self.has_capacity:
-            raise LocalError("the own lane has no room")
+            raise LocalError("the lane's item queue is full")
         self._waiting.append((item_id, item))
         self._waiting_bytes += len(item) + ITEM_OVERHEAD_BYTES
         if self._waiting_since_ms is None:
             self._waiting_since_ms = now_ms
 
     def add_urgent(self, item_id: Digest, item: bytes, now_ms: int) -> bool:
-        """Let an item wait before all that are not urgent; False if half a batch of urgent ones waits already."""
+        """Queue an item ahead of all ordinary ones. Return False if urgent items would exceed half a batch."""
         size = len(item) + ITEM_OVERHEAD_BYTES
         if self._urgent_bytes + size > self._parameters.max_batch_bytes // 2:
             return False
@@ -108,10 +116,10 @@ class OwnLane:
         return True
 
     def get_flush_time(self, floor: Position) -> int | None:
-        """Return when the next batch may be built, or None if nothing waits or the window is full. # L1
+        """Return when to build the next batch, or None if the queue is empty or the window above `floor` is full.
 
-        Small batches come the slower the more blocks those that are there need: made faster than blocks take them, they
-        would fill the window, and each item would wait for all of it.
+        A small batch waits one batch delay for each block needed to order the backlog. Otherwise small batches would
+        fill the window, and every item would wait behind all of them (L1).
         """
         # mutant: lane_window_ignored.1
         if self._waiting_since_ms is None or self.top.position + 1 > floor + self._parameters.lane_window:
@@ -122,10 +130,7 @@ class OwnLane:
         return self._waiting_since_ms + max(1, blocks) * self._parameters.max_batch_delay_ms
 
     def build(self, now_ms: int) -> tuple[Batch, tuple[Digest, ...]]:
-        """Sign the next batch of what waits; return it with the ids of its items.
-
-        The caller makes it durable before it is sent. # L1
-        """
+        """Sign the next batch and return it with its item ids. The caller must persist it before sending it (L1)."""
         # mutant: accepted_item_lost.1
         taken = self._pop_items()
         payload = encode_payload([item for _, item in taken])
@@ -162,12 +167,12 @@ class OwnLane:
         self._waiting_bytes -= sum(len(item) + ITEM_OVERHEAD_BYTES for _, item in taken)
         return taken
 
-    # --- pushing ------------------------------------------------------------------------
+    # Pushing
 
     def on_connected(self, peer: ValidatorIndex, delivered: Position, held: Position, now_ms: int) -> None:
-        """A peer said HELLO: push again whatever it does not hold. # L2b
+        """Start pushing to a peer from the position reported in its HELLO (L2b).
 
-        A second HELLO on one connection is no more than a HAVE: it must not cost a whole window.
+        A repeated HELLO counts only as a HAVE, so that a peer cannot use it to get a whole window sent again.
         """
         if peer in self._receivers:
             self.on_have(peer, delivered, held, now_ms)
@@ -177,13 +182,13 @@ class OwnLane:
         self._dirty[peer] = None
 
     def on_disconnected(self, peer: ValidatorIndex) -> None:
-        """Nothing is pushed to a peer that is not there."""
+        """Stop pushing to the peer."""
         self._receivers.pop(peer, None)
         self._dirty.pop(peer, None)
         self.repush_ms = self._compute_next_repush()
 
     def on_have(self, peer: ValidatorIndex, delivered: Position, held: Position | None, now_ms: int) -> None:
-        """A peer reported its progress on this lane. # L2b L3"""
+        """Record the peer's finalized position and, if announced, its highest held position (L2b, L3)."""
         receiver = self._receivers.get(peer)
         if receiver is None:
             return
@@ -196,7 +201,7 @@ class OwnLane:
             self._dirty[peer] = None
 
     def poll_pushes(self, now_ms: int) -> list[tuple[ValidatorIndex, Position]]:
-        """Return which positions to send to whom now, in order, within each receiver's window. # L2 L2b L3"""
+        """Return the (peer, position) pairs to send now, in order and within each peer's window (L2, L2b, L3)."""
         is_late = self.repush_ms is not None and now_ms >= self.repush_ms
         if not self._dirty and not is_late:
             return []
@@ -207,7 +212,7 @@ class OwnLane:
                 receiver.pushed = receiver.held
                 receiver.attempts += 1
                 receiver.progress_ms = now_ms
-            receiver.pushed = max(receiver.pushed, receiver.held)  # what it got elsewhere it needs no more
+            receiver.pushed = max(receiver.pushed, receiver.held)  # Skip batches that the peer obtained elsewhere.
             # mutant: lane_window_ignored.2
             last = min(self.top.position, receiver.delivered + self._parameters.lane_window)
             if receiver.attempts:

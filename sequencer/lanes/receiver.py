@@ -1,4 +1,8 @@
-"""Take in the batches of others, pushed or fetched, and answer who fetches. # L3 L6"""
+"""Validation of incoming batches, and responses to peers' batch requests (L3, L6).
+
+A batch arrives either pushed by the validator that owns its lane, or in response to a fetch. `Lanes` passes both kinds
+here. An invalid batch raises `PeerError`. A valid one that exceeds a limit is dropped, and its owner retransmits it.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +23,7 @@ from sequencer.types.primitives import Digest, Instant, Tip, ValidatorIndex
 
 
 class BatchReceiver:
-    """What peers send of lanes, checked before it is kept."""
+    """Validates batches and stores them in the shared `LanesState`."""
 
     def __init__(
         self,
@@ -27,23 +31,26 @@ class BatchReceiver:
         committee: Committee,
         parameters: Parameters,
         verifier: Verifier,
-        held: LanesState,
-        standing: LaneReputation,
-        fetch: BatchFetcher,
+        state: LanesState,
+        reputation: LaneReputation,
+        fetcher: BatchFetcher,
     ) -> None:
         self._chain_id = chain_id
         self._committee = committee
         self._parameters = parameters
         self._verifier = verifier
-        self._state = held
-        self._reputation = standing
-        self._fetcher = fetch
+        self._state = state
+        self._reputation = reputation
+        self._fetcher = fetcher
 
     def on_batch(self, peer: ValidatorIndex, batch: Batch, now: Instant) -> None:
-        """A lane's owner pushed a batch. # L3"""
+        """Append a pushed batch to its lane, buffer it until its parent arrives, or drop it (L3)."""
         header, counters = batch.header, self._state.counters
         if header.epoch != self._committee.epoch or header.lane != peer:
-            raise PeerError(f"validator {peer} pushed a batch of lane {header.lane} in epoch {header.epoch}")
+            raise PeerError(
+                f"pushed batch has lane {header.lane} and epoch {header.epoch}, "
+                f"expected lane {peer} and epoch {self._committee.epoch}"
+            )
         lane = self._state.lanes[peer]
         window = self._parameters.lane_window + self._parameters.lane_window_slack
         if not lane.floor.position < header.position <= lane.floor.position + window:
@@ -53,10 +60,10 @@ class BatchReceiver:
             return
         self._verify_batch(batch)
         if lane.get_conflict(batch) is not None:
-            self._reputation.freeze(peer)  # X5
+            self._reputation.freeze(peer)  # The owner has forked its lane (X5).
             counters.batches_rejected += 1
         elif not lane.has_capacity(batch, 0 if lane.may_extend(batch) else self._parameters.max_batch_bytes):
-            counters.batches_over_budget += 1  # an early one leaves room for that which it waits for
+            counters.batches_over_budget += 1  # A buffered batch must leave capacity for its missing parent.
         elif lane.may_extend(batch):
             lane.count_pushed(batch)
             self._state.store(batch)
@@ -66,26 +73,26 @@ class BatchReceiver:
         else:
             counters.batches_rejected += 1
 
-    def on_batches(self, reply: Batches, now: Instant) -> None:
-        """Fetched batches came; only what was asked for is kept: a chain from a wanted tip down. # L6
+    def on_batches(self, response: Batches, now: Instant) -> None:
+        """Store the requested part of a fetch response, which must be a chain from the requested tip down (L6).
 
-        An owner can sign any position: what stands elsewhere than asked would never be passed by the floor, and stay.
+        Positions are checked too. A batch signed for a far higher position would never be finalized or pruned.
         """
-        first = Tip(reply.batches[0].header.position, reply.batches[0].digest) if reply.batches else None
-        low = None if first is None else self._fetcher.get_lowest_requested(reply.lane, first)
+        first = Tip(response.batches[0].header.position, response.batches[0].digest) if response.batches else None
+        low = None if first is None else self._fetcher.get_lowest_requested(response.lane, first)
         if first is None or low is None:
             return
-        batches = reply.batches[: first.position - low + 1]
+        batches = response.batches[: first.position - low + 1]
         expected = first
         for batch in batches:
-            if (batch.header.position, batch.digest, batch.header.lane) != (*expected, reply.lane):
-                raise PeerError(f"fetched batches of lane {reply.lane} are no chain")
+            if (batch.header.position, batch.digest, batch.header.lane) != (*expected, response.lane):
+                raise PeerError(f"fetched batches of lane {response.lane} do not form a chain")
             self._verify_batch(batch)
             expected = Tip(expected.position - 1, batch.header.parent)
         self.add_verified(batches, now)
 
     def add_verified(self, batches: Iterable[Batch], now: Instant) -> None:
-        """Keep batches that their owner signed, or that a finalized block names. # L6 L4"""
+        """Store authenticated batches and extend their lanes (L6, L4)."""
         touched: dict[ValidatorIndex, None] = {}
         for batch in batches:
             if self._state.lanes[batch.header.lane].get_batch(batch.digest) is None:
@@ -96,9 +103,9 @@ class BatchReceiver:
             self._fetcher.on_batches_received(index)
 
     def on_get_batches(self, peer: ValidatorIndex, request: GetBatches) -> bool:
-        """A peer lacks batches: answer from the tip downwards as far as held; False if none is held. # L6"""
+        """Serve a fetch from memory. Return False if the requested tip is not there (L6)."""
         if request.lane >= len(self._state.lanes):
-            raise PeerError(f"fetch of lane {request.lane}, which does not exist")
+            raise PeerError(f"batch request names lane {request.lane}, which does not exist")
         found = self._collect_batches(request)
         if found:
             self._state.effects.append(Send(peer, Batches(request.lane, tuple(found))))
@@ -107,7 +114,7 @@ class BatchReceiver:
         return bool(found)
 
     def _collect_batches(self, request: GetBatches) -> list[Batch]:
-        """Return the held batches of the asked chain that fit one message, from the tip downwards."""
+        """Return as many of the requested batches as are held and fit into one message, newest first."""
         found: list[Batch] = []
         size, digest = 0, request.tip_digest
         for position in range(request.high, request.low - 1, -1):
@@ -122,15 +129,15 @@ class BatchReceiver:
         return found
 
     def _verify_batch(self, batch: Batch) -> None:
-        """Raise `PeerError` unless payload and signature are what the header says; note what its owner signed."""
-        header, largest = batch.header, self._parameters.max_batch_bytes
+        """Check the epoch, payload and signature, and pass the batch to the fork detector."""
+        header, max_bytes = batch.header, self._parameters.max_batch_bytes
         if header.epoch != self._committee.epoch:
-            # Its owner could sign as many for one position as there are epochs, and no two would contradict each other.
-            raise PeerError(f"batch {header.position} of lane {header.lane} is of epoch {header.epoch}")  # L3 X5
-        if header.payload_bytes > largest or not batch.is_payload_intact:
-            self._state.fork_detector.report_invalid(batch, largest)
-            raise PeerError(f"batch {header.position} of lane {header.lane} has a wrong payload")  # X7
+            # Batches of different epochs never count as a fork, so an owner could sign any number per position.
+            raise PeerError(f"batch {header.position} of lane {header.lane} has the wrong epoch {header.epoch}")
+        if header.payload_bytes > max_bytes or not batch.is_payload_intact:
+            self._state.fork_detector.report_invalid(batch, max_bytes)
+            raise PeerError(f"batch {header.position} of lane {header.lane} has an invalid payload")  # X7
         key = self._committee.validators[header.lane].public_key
         if not self._verifier(key, header.compute_signing_bytes(self._chain_id), batch.signature):
-            raise PeerError(f"batch {header.position} of lane {header.lane} has a wrong signature")
+            raise PeerError(f"batch {header.position} of lane {header.lane} has an invalid signature")
         self._state.fork_detector.record(batch)

@@ -1,7 +1,8 @@
-"""Remember which lanes have earned that a leader proposes their batches unsupported. # L8
+"""Local penalties for lanes whose batches arrive late or fork (L8).
 
-Standing is a matter of one leader's speed, never of safety: no two validators need agree on it.
-Memory: one record per lane, and per lane and peer the block of its last complaint.
+A leader normally proposes a batch as soon as it holds it, expecting the voters to hold it too. For a penalized lane it
+waits until a quorum has announced the batch, and it does not advance a frozen (forked) lane at all. Reputation affects
+only latency, so validators need not agree on it. Time is measured in finalized blocks.
 """
 
 from __future__ import annotations
@@ -12,57 +13,57 @@ from sequencer.types.committee import Committee
 from sequencer.types.primitives import ValidatorIndex
 
 COMPLAINT_WINDOW_BLOCKS = 64
-"""A complaint counts for this many finalized blocks."""
+"""How long a peer's complaint counts."""
 MIN_PENALTY_BLOCKS = 64
-"""Finalized blocks for which a lane that came late is proposed only where supported."""
+"""The length of a first penalty."""
 MAX_PENALTY_BLOCKS = 4_096
-"""Longest penalty; each offence after the last penalty has ended doubles it up to here."""
+"""The longest penalty. Each repeated offence doubles the penalty up to this limit."""
 
 
 @dataclass(slots=True)
 class _LaneRecord:
     penalty: int = 0
-    """Length of the last penalty in blocks; 0 if there was none, or all of it was forgiven."""
+    """The length of the last penalty in blocks, or 0 if there was none or it has decayed."""
     until: int = 0
-    """Block from which on the lane is clean again."""
+    """The block count at which the penalty ends."""
     complaints: dict[ValidatorIndex, int] = field(default_factory=dict)
-    """Peers whose votes the lane delayed, with the block at which they said so."""
+    """The block count at each peer's latest complaint."""
     is_frozen: bool = False
 
 
 class LaneReputation:
-    """The standing of every lane, as one validator sees it."""
+    """One validator's penalty records for all lanes."""
 
     def __init__(self, committee: Committee) -> None:
         self._committee = committee
         self._lanes = [_LaneRecord() for _ in committee.validators]
         self._blocks = 0
         self.penalties = 0
-        """Penalties given; for the statistics."""
+        """The total number of penalties imposed."""
 
     def on_block(self) -> None:
-        """A block was finalized: time passes."""
+        """Advance time by one finalized block."""
         self._blocks += 1
 
     def is_trusted(self, lane: ValidatorIndex) -> bool:
-        """Tell whether tips of the lane may be proposed as soon as they are held."""
+        """Return whether the lane's batches may be proposed before a quorum has announced them."""
         # mutant: forked_lane_ordered
         return self._blocks >= self._lanes[lane].until and not self._lanes[lane].is_frozen
 
     def is_frozen(self, lane: ValidatorIndex) -> bool:
-        """Tell whether the lane's owner signed two batches for one position. # X5"""
+        """Return whether the lane's owner has signed two batches for one position (X5)."""
         return self._lanes[lane].is_frozen
 
     def freeze(self, lane: ValidatorIndex) -> None:
-        """The lane forked: propose nothing of it any more in this epoch. # X5"""
+        """Exclude a forked lane from this validator's proposals for the rest of the epoch (X5)."""
         self._lanes[lane].is_frozen = True
 
     def on_late(self, lane: ValidatorIndex) -> None:
-        """The lane's tip delayed the own vote by more than T_LATE."""
+        """Penalize a lane whose missing batches delayed this validator's vote."""
         self._penalize(self._lanes[lane])
 
     def on_complaint(self, peer: ValidatorIndex, lane: ValidatorIndex) -> None:
-        """A peer says that the lane delayed its vote; weak power of them is believed."""
+        """Record that the lane delayed a peer's vote. A weak quorum of recent complaints triggers a penalty."""
         record = self._lanes[lane]
         record.complaints[peer] = self._blocks
         recent = [other for other, block in record.complaints.items() if self._blocks - block < COMPLAINT_WINDOW_BLOCKS]
@@ -71,7 +72,7 @@ class LaneReputation:
             self._penalize(record)
 
     def _penalize(self, record: _LaneRecord) -> None:
-        """Start a penalty; during one, complaints are echoes of the same offence."""
+        """Start a penalty. Reports during a penalty are attributed to the same offence."""
         if self._blocks < record.until:
             return
         self._decay(record)
@@ -80,7 +81,7 @@ class LaneReputation:
         self.penalties += 1
 
     def _decay(self, record: _LaneRecord) -> None:
-        """Halve the penalty for each clean period of its own length since it ended."""
+        """Halve the recorded penalty for each offence-free period of its own length."""
         while record.penalty and self._blocks >= record.until + record.penalty:
             record.until += record.penalty
             record.penalty = record.penalty // 2 if record.penalty > MIN_PENALTY_BLOCKS else 0

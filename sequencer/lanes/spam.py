@@ -1,10 +1,11 @@
-"""Slow down lanes that fill blocks with what has no effect: a rule on the finalized log. # L9
+"""Throttling of lanes that fill blocks with inadmissible items (L9).
 
-Certificates and deliveries go through a second lane when the first seems to fail, so late copies are no spam as long
-as a lane has no more than twice as many of them as took effect in all lanes.
+Inadmissible items pay no fee, so a validator could use its lane to waste every node's resources. `SpamWindow`
+classifies the items of recently executed blocks and limits an offending lane to one batch per block. The result depends
+only on finalized blocks, so all validators that have executed the window agree on it.
 
-Promises: who has executed the whole window decides as everybody else who has. Memory: one entry per
-executed block of the newest window that a proposal may ask about.
+Relayed items are executor certificates and cross-rollup message deliveries. Any validator may submit them, so each lane
+is allowed some duplicates.
 """
 
 from __future__ import annotations
@@ -17,33 +18,35 @@ from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Height, LaneLimits, ValidatorIndex
 
 WINDOW_BLOCKS = 64
-"""Blocks whose items are looked at."""
+"""The number of blocks in the spam window."""
 SPAM_DIVISOR = 10
-"""A lane of whose items in the window more than one in so many was useless is slowed down."""
+"""A lane is throttled if more than one in this many of its items is useless."""
 DUPLICATES_PER_RELAYED = 2
-"""Late copies that a lane may bring per certificate or delivery that took effect in any lane: a bundle that one of its
-rollups refuses leaves the certificates of the others without effect, though nobody did wrong."""
+"""Each lane's allowance of duplicates per relayed item that took effect in any lane.
+
+Correct validators cause duplicates when they resubmit an item, or when another rollup has already aborted its bundle.
+"""
 THROTTLED_ADVANCE = 1
-"""Batches that one block may add to a slow lane."""
+"""The number of batches that a block may add to a throttled lane."""
 
 
 class ItemClass(enum.IntEnum):
-    """What an ordered item tells of the lane that brought it."""
+    """How an executed item counts towards its lane's spam ratio."""
 
     ADMITTED = 0
     REJECTED = 1
-    """It had no effect, and cost its owner nothing."""
+    """The item had no effect and paid no fee."""
     RELAYED = 2
-    """A certificate or delivery that took effect: any lane may have brought it."""
+    """A certificate or delivery that took effect."""
     DUPLICATE = 3
-    """A certificate or delivery of what another item had done before it."""
+    """A certificate or delivery made redundant by an earlier item."""
 
 
 class SpamWindow:
-    """Items per lane of the newest executed blocks, and what follows from them for a block's cut."""
+    """Item counts per lane and class for the most recently executed blocks."""
 
     def __init__(self, base: Height, lag: int, max_advance: int, lanes: int) -> None:
-        """`base` is the newest block of whose items nothing is known; `lag` blocks below the parent the window ends."""
+        """Start recording after height `base`. A block's window ends `lag` heights below its parent."""
         self._lag = lag
         self._max_advance = max_advance
         self._lanes = lanes
@@ -53,38 +56,42 @@ class SpamWindow:
 
     @property
     def executed(self) -> Height:
-        """Height of the newest block that was noted."""
+        """The height of the newest recorded block."""
         return self._base + len(self._blocks)
 
     @property
     def size(self) -> int:
-        """Return how many blocks are remembered."""
+        """The number of recorded blocks."""
         return len(self._blocks)
 
     @property
     def max_size(self) -> int:
-        """Return how many blocks are remembered at most: a parent may be the newest executed block itself."""
+        """The number of blocks needed to cover the window when the parent is the newest executed block."""
         return WINDOW_BLOCKS + self._lag
 
     def on_executed(self, items: Iterable[tuple[ValidatorIndex, ItemClass]]) -> None:
-        """The next block was executed; each item is given as its lane and what it tells of it."""
+        """Record the lane and class of each item in the next executed block."""
         self._blocks.append(Counter(items))
         if len(self._blocks) > self.max_size:
             self._blocks.popleft()
             self._base += 1
 
     def get_limits(self, parent: Height) -> LaneLimits:
-        """Return how far a block on a parent of this height may lead into each lane. # L9"""
+        """Return how many batches per lane a child of the block at height `parent` may add.
+
+        If the window is not fully known, a leader treats every lane as throttled. A voter then waits (`voting` is None)
+        if it has yet to execute the window, and skips the rule if the window predates its snapshot.
+        """
         last = parent - self._lag
         first = max(1, last - WINDOW_BLOCKS + 1)
-        slow = (THROTTLED_ADVANCE,) * self._lanes
-        fast = (self._max_advance,) * self._lanes
+        throttled = (THROTTLED_ADVANCE,) * self._lanes
+        unthrottled = (self._max_advance,) * self._lanes
         if last < 1:
-            return LaneLimits(fast, fast)
+            return LaneLimits(unthrottled, unthrottled)
         if last > self.executed:
-            return LaneLimits(slow, None)
+            return LaneLimits(throttled, None)
         if first <= self._base:
-            return LaneLimits(slow, fast)
+            return LaneLimits(throttled, unthrottled)
         if self._computed is None or self._computed[0] != last:
             self._computed = last, self._compute_limits(first, last)
         return LaneLimits(self._computed[1], self._computed[1])
@@ -93,20 +100,20 @@ class SpamWindow:
         counts: Counter[tuple[ValidatorIndex, ItemClass]] = Counter()
         for height in range(first, last + 1):
             counts.update(self._blocks[height - self._base - 1])
-        shared = sum(counts[lane, ItemClass.RELAYED] for lane in range(self._lanes))
+        relayed = sum(counts[lane, ItemClass.RELAYED] for lane in range(self._lanes))
         return tuple(
-            THROTTLED_ADVANCE if _is_spam(counts, lane, shared) else self._max_advance for lane in range(self._lanes)
+            THROTTLED_ADVANCE if _is_spam(counts, lane, relayed) else self._max_advance for lane in range(self._lanes)
         )
 
 
-def _is_spam(counts: Counter[tuple[ValidatorIndex, ItemClass]], lane: ValidatorIndex, shared: int) -> bool:
-    total = sum(counts[lane, mark] for mark in ItemClass)
+def _is_spam(counts: Counter[tuple[ValidatorIndex, ItemClass]], lane: ValidatorIndex, relayed: int) -> bool:
+    total = sum(counts[lane, item_class] for item_class in ItemClass)
     useless = counts[lane, ItemClass.REJECTED] + max(
-        0, counts[lane, ItemClass.DUPLICATE] - DUPLICATES_PER_RELAYED * shared
+        0, counts[lane, ItemClass.DUPLICATE] - DUPLICATES_PER_RELAYED * relayed
     )
     return SPAM_DIVISOR * useless > total
 
 
 def make_spam_window(base: Height, parameters: Parameters, lanes: int) -> SpamWindow:
-    """Return the window of a node that knows nothing of the blocks up to `base`."""
+    """Return an empty window that starts recording after height `base`."""
     return SpamWindow(base, parameters.max_delivery_lag, parameters.max_lane_advance, lanes)

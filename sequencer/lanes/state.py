@@ -1,7 +1,8 @@
-"""Hold every lane as this node has it, and remember what to say about it. # L3 L4
+"""The mutable state shared by `Lanes`, `BatchReceiver` and `TipSelector` (L3, L4).
 
-Promises: a batch is vouched for (`dirty`) only after the effect that makes it durable; a digest that
-stands on a lane's chain is never exchanged for another.
+It maintains two invariants for HAVE messages, which announce the batches that this node holds. A batch is persisted
+before it is announced. If a lane has forked, the choice of batch is logged first, so that the node announces the same
+one after a restart.
 """
 
 from __future__ import annotations
@@ -23,16 +24,16 @@ from sequencer.types.recovery import RecordKind, VoteRecord, compute_have_number
 
 @dataclass(slots=True)
 class LaneCounters:
-    """What was refused or repeated, for the statistics."""
+    """Diagnostic counters. They do not affect the protocol."""
 
     batches_out_of_window: int = 0
     batches_rejected: int = 0
-    """Another digest is held for the position (evidence X5), or the reorder buffer was full."""
+    """Batches dropped because they forked the lane (X5) or the reorder buffer was full."""
     batches_over_budget: int = 0
-    """Pushed batches for which the lane's share of memory had no room; their owner pushes them again."""
+    """Batches dropped because the lane's memory budget was exhausted."""
     batches_pushed: int = 0
     fetch_cache_misses: int = 0
-    """Fetches of batches that are not in memory; the store is asked."""
+    """Peer requests that could not be served from memory and were passed to the store."""
 
 
 @dataclass(slots=True)
@@ -51,28 +52,27 @@ class LanesOutput:
 
 
 class LanesState:
-    """Batches and HAVEs of all lanes, with the effects that they cause."""
+    """The batches and received HAVEs of all lanes, and the pending effects."""
 
-    def __init__(self, committee: Committee, cut: Cut, is_logged: bool) -> None:
-        """`is_logged`: this node says HAVE and has a vote log, so choices between batches are written down."""
+    def __init__(self, committee: Committee, cut: Cut, has_vote_log: bool) -> None:
+        """Start from the finalized `cut`. Fork choices are logged only if `has_vote_log` is set."""
         self._epoch = committee.epoch
-        self._has_vote_log = is_logged
+        self._has_vote_log = has_vote_log
         self.max_memory_bytes = MAX_LANES_MEMORY_BYTES // len(cut)
-        """Share of one lane. # L3"""
+        """The memory budget of each lane (L3)."""
         self.lanes = [Lane(tip, self.max_memory_bytes) for tip in cut]
         self.haves = [HaveTracker(committee) for _ in cut]
         self.dirty: dict[ValidatorIndex, None] = {}
-        """Lanes to name in the next HAVE."""
+        """Lanes to announce in the next HAVE."""
         self.fork_detector = ForkDetector(len(cut))
-        """Headers that owners signed. # X5"""
         self.late: dict[ValidatorIndex, None] = {}
-        """Lanes that delayed the own vote, to be said in the next HAVE. # L8"""
+        """Lanes that delayed this validator's vote, to report in the next HAVE (L8)."""
         self.counters = LaneCounters()
         self.output = LanesOutput(self.fork_detector.evidence)
         self.effects = self.output.effects
 
     def store(self, batch: Batch) -> None:
-        """Keep a batch, durable before anybody hears of it."""
+        """Store a batch in memory and emit the effect that persists it."""
         self.effects.append(PersistBatch(batch))
         self.lanes[batch.header.lane].store(batch)
         self._log_choices(batch.header.lane, (batch,))
@@ -81,7 +81,7 @@ class LanesState:
         self.output.availability_changed = True
 
     def extend(self, index: ValidatorIndex, now_ms: int) -> None:
-        """Vouch for what has become complete. # L4"""
+        """Extend a lane's chain as far as the stored batches allow, and schedule a HAVE if it grew (L4)."""
         self._store_buffered(self.lanes[index])
         added = self.lanes[index].extend(now_ms)
         if added:
@@ -90,14 +90,14 @@ class LanesState:
             self.output.availability_changed = True
 
     def restore(self, batches: Iterable[Batch], log: Iterable[VoteRecord]) -> dict[ValidatorIndex, list[Batch]]:
-        """Take durable batches from the store; what completes a chain is vouched for again. # L4 R1"""
+        """Load persisted batches and fork choices, and return the batches grouped by lane (L4, R1)."""
         stored: dict[ValidatorIndex, list[Batch]] = {}
         choices = self._read_choices(log)
         for batch in batches:
             stored.setdefault(batch.header.lane, []).append(batch)
             self.fork_detector.record(batch)
             self.output.new_batches.append(batch)
-        for index, lane in enumerate(self.lanes):  # a choice binds also where its batches are lost
+        for index, lane in enumerate(self.lanes):  # A logged choice applies even if its batches were lost.
             added = lane.restore(stored.get(index, ()), choices[index])
             self._log_choices(index, stored.get(index, ()))
             if added:
@@ -106,7 +106,7 @@ class LanesState:
         return stored
 
     def _read_choices(self, log: Iterable[VoteRecord]) -> list[dict[Position, Digest]]:
-        """Return what was chosen per lane before the start. # L4"""
+        """Return each lane's logged fork choices by position (L4)."""
         choices: list[dict[Position, Digest]] = [{} for _ in self.lanes]
         for record in log:
             lane, position = split_have_number(record.number)
@@ -115,7 +115,7 @@ class LanesState:
         return choices
 
     def _log_choices(self, index: ValidatorIndex, batches: Iterable[Batch]) -> None:
-        """Make durable, before it is said, which of several batches of one position HAVE names. # L4"""
+        """Log the digest to announce at each forked position among `batches` (L4)."""
         if not self._has_vote_log:
             return
         for batch in batches:
@@ -129,8 +129,8 @@ class LanesState:
         return tuple(lane.floor.position for lane in self.lanes)
 
     def _store_buffered(self, lane: Lane) -> None:
-        """Batches that came before their parent may fit now, whichever way it came. # L3"""
-        for batch in sorted(lane.reorder_buffer.values(), key=lambda early: early.header.position):
+        """Store the batches in the reorder buffer whose parent has arrived or been finalized (L3)."""
+        for batch in sorted(lane.reorder_buffer.values(), key=lambda buffered: buffered.header.position):
             is_held = lane.get_batch(batch.digest) is not None
             is_first = batch.header.position == lane.floor.position + 1
             if is_held or is_first or lane.get_batch(batch.header.parent) is not None:

@@ -1,11 +1,11 @@
-"""Take transactions in, hand them to the own lane in the payer's order, gossip what stays behind.
+"""Admission of client transactions, and their hand-over to this validator's lane (A5, A6, A18).
 
-Promises: at most 20,000 transactions and 64 MB are held, at most 16 successors per channel;
-whatever is refused is refused with a reason; a transaction leaves when its sequence is consumed or its
-window has passed, or when its predecessor is missing and there is no room for one that lacks none.
-# A5 A6 A18
+A transaction is a signed bundle. Each payer has several channels, which are independent series of sequence numbers
+(nonces). The replica submits transactions here, and the mempool passes them to the lane for batching in sequence order.
+A transaction stays until its sequence number is consumed, or until it expires, is replaced or is evicted.
 
-Rank validators per transaction, so that one of them includes what came by gossip at once.
+If the node has no lane or its lane stalls, it gossips its transactions. Each receiving validator waits in proportion to
+its rank for that transaction, so that usually only one includes it.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from sequencer.types.primitives import Address, Digest, Height, Instant, TableBo
 
 
 def compute_rank(bundle_id: Digest, own_index: ValidatorIndex, size: int) -> int:
-    """Return this validator's rank, 0..size-1, by H(RANK ‖ id ‖ validator)."""
+    """Return this validator's pseudorandom rank for an item, from 0 to the committee `size` - 1."""
     own = _compute_weight(bundle_id, own_index)
     return sum(1 for index in range(size) if _compute_weight(bundle_id, index) < own)
 
@@ -47,25 +47,25 @@ def _compute_weight(bundle_id: Digest, index: ValidatorIndex) -> bytes:
 
 
 MAX_ENTRIES = 20_000
-"""Transactions held at once."""
+"""Limit on the number of transactions."""
 MAX_BYTES = 64 << 20
-"""Bytes of transactions held at once."""
+"""Limit on their total encoded size."""
 MAX_SUCCESSORS = 16
-"""Transactions of one channel held beyond the next one that can be executed."""
+"""How far a sequence number may be ahead of the next one that its channel can execute."""
 MAX_TXS_PER_SEQUENCE = 2
-"""Transactions of one sequence held at once: one and its cancellation. All but one are free of charge. # A18"""
+"""Limit per sequence number, enough for a transaction and its cancellation. Only one of them pays a fee (A18)."""
 LANE_RETRY_MS = 50
-"""After the own lane had no room for a transaction, none is tried for this long."""
+"""How long to wait before retrying a full lane."""
 MAX_GOSSIP_ATTEMPTS = 3
-"""A transaction that stays behind is gossiped this often, T_GOSSIP apart and doubling; without an own lane for ever."""
+"""How often a stalled transaction is gossiped. The limit does not apply to a node without a lane."""
 
 _NO_CONSUMERS: Mapping[tuple[ChannelKey, int], Digest] = {}
 AddToLane: TypeAlias = Callable[[Digest, bytes, Instant], bool]
-"""Lets an item wait for the next own batch; False if there is no room."""
+"""Queues (item id, item bytes, now) for the next batch and returns False if the lane is full."""
 
 
 class AccountState(Protocol):
-    """What admission asks of the newest executed state."""
+    """The part of the latest executed state that admission reads."""
 
     @property
     def height(self) -> Height: ...
@@ -79,20 +79,20 @@ class AccountState(Protocol):
 
 @dataclass(slots=True)
 class MempoolCounters:
-    """What went through, for the statistics."""
+    """Diagnostic counters."""
 
     admitted: int = 0
     rejected: int = 0
     expired: int = 0
-    """Their window passed, or they were ordered and could not be taken in for another reason than a gap."""
+    """Transactions dropped because they expired or became inadmissible."""
     evicted: int = 0
-    """Their predecessor was missing, and the room was needed."""
+    """Transactions behind a sequence gap that were evicted from a full mempool."""
     requeued: int = 0
-    """Ordered before their predecessor, so queued again."""
+    """Transactions queued again because they were ordered before their predecessor."""
     gossip_published: int = 0
     gossip_received: int = 0
     gossip_included: int = 0
-    """Came by gossip and were handed to the own lane."""
+    """Gossiped transactions that this validator added to its lane."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +104,7 @@ class MempoolOutput:
 
 
 class Mempool:
-    """The transactions that one node holds."""
+    """One node's pending transactions."""
 
     def __init__(
         self,
@@ -115,7 +115,7 @@ class Mempool:
         add_to_lane: AddToLane | None,
         is_gossip_enabled: bool,
     ) -> None:
-        """Hold transactions for a node; `add_to_lane` is None for a node without a lane of its own."""
+        """Create an empty mempool. `add_to_lane` is None on a node without a lane."""
         self._parameters = parameters
         self._committee_size = committee_size
         self._own_index = own_index
@@ -123,15 +123,16 @@ class Mempool:
         self._add_to_lane = add_to_lane
         self._is_gossip_enabled = is_gossip_enabled
         self._lane_stalled_ms = 0
+        """The time from which the lane counts as stalled, unless another of its batches is finalized."""
         self._lane_retry_ms = 0
-        """Until then the own lane is taken to be full."""
+        """The time until which the lane is assumed to be full."""
         self._lane_queue: OrderedDict[ChannelKey, None] = OrderedDict()
-        """Channels that wait for room in the own lane, in the order of their turns."""
+        """Channels waiting for lane capacity, in service order."""
         self._entries: OrderedDict[Digest, MempoolEntry] = OrderedDict()
         self._bytes = 0
         self._channels: dict[ChannelKey, dict[int, list[Digest]]] = {}
         self._gapped: OrderedDict[ChannelKey, None] = OrderedDict()
-        """Channels where a predecessor was missing when last looked at, the oldest first; no others have gaps."""
+        """Channels that may have a sequence gap, oldest first. No other channel has one."""
         self._reservations = FeeReservations(parameters)
         self._by_time = TimerQueue()
         self._by_height = TimerQueue()
@@ -141,21 +142,21 @@ class Mempool:
         self.counters = MempoolCounters()
 
     def contains(self, bundle_id: Digest) -> bool:
-        """Tell whether the transaction is held."""
+        """Return whether the transaction is in the mempool."""
         return bundle_id in self._entries
 
     def get(self, bundle_id: Digest) -> SignedBundle | None:
-        """Return the transaction if it is held."""
+        """Return the transaction, or None if it is not in the mempool."""
         entry = self._entries.get(bundle_id)
         return None if entry is None else entry.signed
 
     @property
     def size(self) -> int:
-        """Return how many transactions are held."""
+        """The number of transactions."""
         return len(self._entries)
 
     def get_bounds(self) -> TableBounds:
-        """Return (size, bound) of every table. # I11"""
+        """Return the size and bound of every table (I11)."""
         successors = max(map(len, self._channels.values()), default=0)
         return {
             "mempool_entries": (len(self._entries), MAX_ENTRIES),
@@ -165,13 +166,16 @@ class Mempool:
             "dropped_transactions": (self.dropped.size, MAX_DROPPED_TXS),
         }
 
-    # --- events -------------------------------------------------------------------------
+    # Events
 
     def on_submitted(self, request: int, items: Sequence[bytes], checked: Sequence[CheckedItem], now: Instant) -> None:
-        """A client's items were checked; admit each or say why not."""
+        """Admit or reject each item of a client request. `checked` holds the results of the stateless checks.
+
+        The response is deferred until the items that entered the lane are in a durable batch.
+        """
         submissions: list[SubmissionResult] = []
         pending: dict[Digest, list[int]] = {}
-        for place, (item, result) in enumerate(zip(items, checked, strict=True)):
+        for position, (item, result) in enumerate(zip(items, checked, strict=True)):
             item_id = compute_item_id(item, result)
             rejection = self._admit_checked(result, now)
             if rejection is not None:
@@ -180,7 +184,7 @@ class Mempool:
                 continue
             submissions.append(SubmissionResult(SubmissionStatus.HELD, item_id))
             if self._entries[item_id].stage is EntryStage.IN_LANE:
-                pending.setdefault(item_id, []).append(place)
+                pending.setdefault(item_id, []).append(position)
         self._responses.add(request, submissions, pending, now.mono_ms)
 
     def _admit_checked(self, checked: CheckedItem, now: Instant) -> Rejection | None:
@@ -189,17 +193,17 @@ class Mempool:
             return self._admit(checked, now, is_gossiped=False)
         if isinstance(checked, Rejection):
             return checked
-        return Rejection(Reason.UNKNOWN_KIND, "item.kind", "is not one that clients submit")
+        return Rejection(Reason.UNKNOWN_KIND, "item.kind", "must be a bundle; clients cannot submit other kinds")
 
     def on_gossiped(self, checked: Sequence[CheckedItem], now: Instant) -> None:
-        """Items came by gossip; what is wrong is dropped in silence, nobody waits for it."""
+        """Admit gossiped transactions and silently drop the invalid ones."""
         for result in checked:
             self.counters.gossip_received += 1
             if isinstance(result, SignedBundle) and result.id not in self._entries:
                 self._admit(result, now, is_gossiped=True)
 
     def on_batched(self, item_ids: Sequence[Digest]) -> None:
-        """Items are in a batch that is durable and pushed."""
+        """Report items as accepted now that their batch is durable and pushed."""
         for item_id in item_ids:
             self._responses.on_batched(item_id)
 
@@ -212,11 +216,15 @@ class Mempool:
         consumers: Mapping[tuple[ChannelKey, int], Digest] = _NO_CONSUMERS,
         over_capacity: Container[Digest] = (),
     ) -> None:
-        """A block was executed: what is consumed leaves, what was ordered too early waits again.
+        """Drop consumed and expired transactions after a block, and requeue those that were ordered too early.
 
-        `touched` are the channels of all bundles in the block, `own_delivered` the ids in own batches;
-        `consumers` says of a sequence that the block consumed by which bundle; for `over_capacity` there
-        was no room, so that they leave: their clients may send them again.
+        Args:
+            touched: The channels of all bundles in the block.
+            own_delivered: The ids of the block's items from this validator's lane.
+            height: The block's height.
+            now: The current time.
+            consumers: The bundle that consumed each (channel, sequence number) in the block.
+            over_capacity: Bundles rejected by a rollup's pending limit. They are dropped and may be resubmitted.
         """
         keys = dict.fromkeys(key for key in touched if key in self._channels)
         for key in keys:
@@ -247,20 +255,20 @@ class Mempool:
         if winner != entry.id:
             self.dropped.add(entry.id, DroppedTx(DropReason.REPLACED, height, winner))
         elif (entry.channel_key, entry.sequence) in consumers:
-            self._responses.on_batched(entry.id)  # who sent it again after its batch waits for no other
+            self._responses.on_batched(entry.id)  # A client that resubmitted after batching is still waiting.
         self._drop(entry)
 
     def rebind(self, accounts: AccountState, add_to_lane: AddToLane | None) -> None:
-        """Go on above another state and another own lane; `on_moved` must follow."""
+        """Switch to the state and lane built from a snapshot. Call `on_snapshot_installed` next."""
         self._accounts, self._add_to_lane = accounts, add_to_lane
 
     def on_snapshot_installed(self, now: Instant) -> None:
-        """The state jumped: what it has consumed leaves, and what waited in the lane before waits again. # R2"""
-        laned = [entry.id for entry in self._entries.values() if entry.stage is EntryStage.IN_LANE]
-        self.on_executed(tuple(self._channels), laned, self._accounts.height, now)
+        """Drop the transactions that the snapshot has consumed, and requeue those in the previous lane (R2)."""
+        in_lane = [entry.id for entry in self._entries.values() if entry.stage is EntryStage.IN_LANE]
+        self.on_executed(tuple(self._channels), in_lane, self._accounts.height, now)
 
     def _requeue(self, entry: MempoolEntry, is_over_capacity: bool) -> None:
-        """Ordered, and not consumed: its predecessor was missing, or it is inadmissible for good and leaves. # A4 A6"""
+        """Requeue a transaction that was ordered but not consumed, or drop it if it is inadmissible (A4, A6)."""
         self._gapped[entry.channel_key] = None
         if is_over_capacity or self._is_inadmissible(entry):
             self.counters.expired += 1
@@ -274,11 +282,11 @@ class Mempool:
         return self._check_state(entry.signed.bundle, expected) is not None
 
     def on_lane_finalized(self, now: Instant) -> None:
-        """Finality took batches of the own lane: nobody leaves it out."""
+        """Postpone gossip, because batches of this validator's lane have just been finalized."""
         self._lane_stalled_ms = now.mono_ms + self._parameters.gossip_delay_ms
 
     def on_timer(self, now: Instant) -> None:
-        """Ranks ripen, gossip falls due, clients stop waiting."""
+        """Time out waiting requests, retry the lane, and include or gossip the transactions that are due."""
         self._responses.on_timer(now.mono_ms)
         while self._lane_queue and now.mono_ms >= self._lane_retry_ms:
             self._promote(self._lane_queue.popitem(last=False)[0], now)
@@ -288,11 +296,11 @@ class Mempool:
         self._gossip([entry for entry in due if entry.gossip_ms is not None and entry.gossip_ms <= now.mono_ms], now)
 
     def get_timer(self) -> int | None:
-        """Return when `on_timer` must be called."""
+        """Return the monotonic time in ms at which to call `on_timer`, or None."""
         lane_opens_ms = self._lane_retry_ms if self._lane_queue else None
         return get_earliest(self._responses.get_timer(), self._by_time.next_due, lane_opens_ms)
 
-    # --- inside -------------------------------------------------------------------------
+    # Internals
 
     def _admit(self, signed: SignedBundle, now: Instant, is_gossiped: bool) -> Rejection | None:
         if signed.id in self._entries:
@@ -303,10 +311,10 @@ class Mempool:
         if rejection is not None:
             return rejection
         entry = self._make_entry(signed, now, is_gossiped)
-        rivals = self._channels.get(entry.channel_key, {}).get(entry.sequence, ())
-        for rival in [rival for rival in rivals if self._entries[rival].stage is EntryStage.HELD]:
-            self.dropped.add(rival, DroppedTx(DropReason.REPLACED, self._accounts.height, entry.id))
-            self._drop(self._entries[rival])  # A18
+        conflicts = self._channels.get(entry.channel_key, {}).get(entry.sequence, ())
+        for conflict in [conflict for conflict in conflicts if self._entries[conflict].stage is EntryStage.HELD]:
+            self.dropped.add(conflict, DroppedTx(DropReason.REPLACED, self._accounts.height, entry.id))
+            self._drop(self._entries[conflict])  # The newer transaction replaces one not yet in the lane (A18).
         self._entries[entry.id] = entry
         self._bytes += len(signed.item_bytes)
         self._schedule(entry)
@@ -319,7 +327,7 @@ class Mempool:
         return None
 
     def _expedite(self, entry: MempoolEntry, now: Instant) -> None:
-        """A client asks for what came by gossip before, or was sent on long ago: nobody else is waited for."""
+        """Cancel the rank delay and gossip backoff of a known transaction that a client has submitted again."""
         entry.include_ms = min(entry.include_ms, now.mono_ms)
         self._promote(entry.channel_key, now)
         if self._add_to_lane is None and entry.gossip_ms is not None:
@@ -333,44 +341,44 @@ class Mempool:
             return self._reject_as_full()
         expected = self._accounts.get_sequence(bundle.payer, bundle.channel)
         if bundle.sequence - expected > MAX_SUCCESSORS:
-            detail = f"next is {expected}, at most {MAX_SUCCESSORS} successors wait"
+            detail = f"is more than {MAX_SUCCESSORS} ahead of the next sequence number, {expected}; retry later"
             return Rejection(Reason.QUEUE_FULL, "item.body.sequence", detail)
-        rivals = self._channels.get((bundle.payer, bundle.channel), {}).get(bundle.sequence, ())
-        if sum(self._entries[rival].stage is EntryStage.IN_LANE for rival in rivals) >= MAX_TXS_PER_SEQUENCE:
-            return Rejection(
-                Reason.QUEUE_FULL, "item.body.sequence", f"{MAX_TXS_PER_SEQUENCE} transactions of it wait already"
-            )
+        conflicts = self._channels.get((bundle.payer, bundle.channel), {}).get(bundle.sequence, ())
+        if sum(self._entries[conflict].stage is EntryStage.IN_LANE for conflict in conflicts) >= MAX_TXS_PER_SEQUENCE:
+            detail = f"is already used by {MAX_TXS_PER_SEQUENCE} pending transactions; wait for one to execute"
+            return Rejection(Reason.QUEUE_FULL, "item.body.sequence", detail)
         return self._check_state(bundle, expected)
 
     def _is_full_for(self, signed: SignedBundle) -> bool:
         return len(self._entries) >= MAX_ENTRIES or self._bytes + len(signed.item_bytes) > MAX_BYTES
 
     def _reject_as_full(self) -> Rejection:
-        return Rejection(Reason.QUEUE_FULL, "item", f"{len(self._entries)} transactions are held already")
+        return Rejection(Reason.QUEUE_FULL, "item", f"the mempool is full ({self.size} transactions); retry later")
 
     def _may_evict_for(self, bundle: Bundle) -> bool:
-        """Tell whether the bundle can be executed, and so paid for, before one that is held."""
+        """Return whether the bundle has all its predecessors and could evict a transaction that does not."""
         is_ready = not self._lacks_predecessor((bundle.payer, bundle.channel), bundle.sequence)
         return is_ready and self._find_evictable() is not None
 
     def _evict_for(self, signed: SignedBundle) -> Rejection | None:
-        """Let go what waits for a missing predecessor: it may wait for ever, and until then it costs its payer nothing.
+        """Evict transactions behind sequence gaps until `signed` fits, or return a rejection.
 
-        It leaves as if it had never come, for it has not expired: it may still be ordered through another validator.
+        Such transactions could wait indefinitely without paying a fee. They are not recorded as dropped, because
+        another validator may still order them.
         """
         key = (signed.bundle.payer, signed.bundle.channel)
         if self._is_full_for(signed) and key in self._gapped:
-            self._gapped.move_to_end(key)  # the bundle may be what is missing there
+            self._gapped.move_to_end(key)  # The new bundle may fill this gap, so evict here last.
         while self._is_full_for(signed):
-            stranded = self._find_evictable()
-            if stranded is None:
+            evictable = self._find_evictable()
+            if evictable is None:
                 return self._reject_as_full()
             self.counters.evicted += 1
-            self._drop(stranded)
+            self._drop(evictable)
         return None
 
     def _find_evictable(self) -> MempoolEntry | None:
-        """Return the last transaction of the first channel where a predecessor is missing, or None."""
+        """Return the last transaction of the oldest channel with a sequence gap, or None."""
         while self._gapped:
             key = next(iter(self._gapped))
             last = max(self._channels[key])
@@ -381,12 +389,15 @@ class Mempool:
         return None
 
     def _lacks_predecessor(self, key: ChannelKey, sequence: int) -> bool:
-        """Tell whether a transaction before this one is neither executed nor held; at most 17 are looked at."""
+        """Return whether an earlier sequence number is neither executed nor in the mempool."""
         queue = self._channels.get(key, {})
         return any(earlier not in queue for earlier in range(self._accounts.get_sequence(*key), sequence))
 
     def _check_state(self, bundle: Bundle, expected: int) -> Rejection | None:
-        """Return why the bundle could not be taken in after all that waits before it; `expected` is next now. # A3"""
+        """Return why the bundle would be inadmissible once its predecessors have executed, or None (A3).
+
+        `expected` is the channel's next sequence number in the current state.
+        """
         expected_then = max(expected, bundle.sequence)
         pending_fees = self._reservations.compute_pending_fees(bundle)
         return self._accounts.check_admission(bundle, self._accounts.height + 1, expected_then, pending_fees)
@@ -404,7 +415,7 @@ class Mempool:
         return MempoolEntry(signed, now.mono_ms, is_gossiped, include_ms, gossip_ms)
 
     def _schedule(self, entry: MempoolEntry) -> None:
-        """Look at the entry again when its rank ripens, when it is gossiped, when its window opens and closes."""
+        """Set timers for the entry's validity window, rank delay and gossip."""
         self._add_timer(self._by_height, entry.signed.bundle.valid_until, entry)
         if entry.signed.bundle.valid_from > self._accounts.height + 1:
             self._add_timer(self._by_height, entry.signed.bundle.valid_from - 1, entry)
@@ -413,15 +424,15 @@ class Mempool:
         if entry.gossip_ms is not None:
             self._add_timer(self._by_time, entry.gossip_ms, entry)
 
-    def _add_timer(self, agenda: TimerQueue, at: int, entry: MempoolEntry) -> None:
-        agenda.add(at, entry.id, self._entries)
+    def _add_timer(self, timers: TimerQueue, at: int, entry: MempoolEntry) -> None:
+        timers.add(at, entry.id, self._entries)
 
-    def _pop_due(self, agenda: TimerQueue, limit: int) -> list[MempoolEntry]:
-        """Return the held entries whose time or height has come, each once."""
-        return [self._entries[item_id] for item_id in agenda.pop_due(limit) if item_id in self._entries]
+    def _pop_due(self, timers: TimerQueue, limit: int) -> list[MempoolEntry]:
+        """Pop the timers up to `limit` and return the entries that are still in the mempool."""
+        return [self._entries[item_id] for item_id in timers.pop_due(limit) if item_id in self._entries]
 
     def _promote(self, key: ChannelKey, now: Instant) -> None:
-        """Hand to the lane, in order, what has all its predecessors executed or in this lane. # A6"""
+        """Pass a channel's transactions to the lane in sequence order, until one is missing or has to wait (A6)."""
         queue = self._channels.get(key)
         if queue is None:
             return
@@ -452,11 +463,10 @@ class Mempool:
         return True
 
     def _gossip(self, due: list[MempoolEntry], now: Instant) -> None:
-        """Gossip what is not final T_GOSSIP after its admission, a few times.
+        """Gossip transactions that are still pending, at doubling intervals.
 
-        While the own lane moves, what is in it will be final without help: copies in other
-        lanes would only add load to a network that is slow because it is loaded. Without an
-        own lane nobody else says what was ordered and not taken in: that leaves here.
+        A transaction in a lane that is making progress is skipped, because copies would only add load. A node without a
+        lane does not learn that a transaction was ordered and rejected, so it rechecks admission here.
         """
         items, delay_ms = [], self._parameters.gossip_delay_ms
         for entry in due:
@@ -480,7 +490,10 @@ class Mempool:
             self.output.gossip.append(PublishItems(tuple(items)))
 
     def _drop_inadmissible(self, entry: MempoolEntry) -> bool:
-        """Let go what is inadmissible for the second time, as a deposit may have come back; tell whether it is."""
+        """Drop an entry that fails admission twice in a row, and return whether it was dropped.
+
+        One failure is tolerated because a refund may restore the payer's fee balance.
+        """
         was_inadmissible, entry.is_inadmissible = entry.is_inadmissible, self._is_inadmissible(entry)
         if not (was_inadmissible and entry.is_inadmissible):
             return False
@@ -493,11 +506,11 @@ class Mempool:
         del self._entries[entry.id]
         self._bytes -= len(entry.signed.item_bytes)
         queue = self._channels[entry.channel_key]
-        rivals = queue[entry.sequence]
-        rivals.remove(entry.id)
-        newest = self._entries[rivals[-1]].signed.bundle if rivals else None
+        conflicts = queue[entry.sequence]
+        conflicts.remove(entry.id)
+        newest = self._entries[conflicts[-1]].signed.bundle if conflicts else None
         self._reservations.update(entry.channel_key, entry.sequence, newest)
-        if not rivals:
+        if not conflicts:
             del queue[entry.sequence]
         if not queue:
             del self._channels[entry.channel_key]

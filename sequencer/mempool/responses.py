@@ -1,4 +1,9 @@
-"""Remember which client waits for which transactions, and answer each request once."""
+"""Deferred responses to client submissions.
+
+The mempool reports an item as `accepted` only once it is in a durable batch (O5), so a request waits here until its
+items are batched. After a timeout, the remaining items are reported as `held`, meaning that they are only in memory.
+Every request gets exactly one response.
+"""
 
 from __future__ import annotations
 
@@ -9,9 +14,9 @@ from sequencer.types.effects import OutputQueue, RespondToSubmission, Submission
 from sequencer.types.primitives import Digest
 
 MAX_PENDING_REQUESTS = 4_096
-"""Requests that wait for a batch at once; the oldest is answered `held` beyond that."""
+"""Above this limit, the oldest request gets its response early."""
 MAX_WAIT_MS = 1_000
-"""Longest wait for a batch before a request is answered `held`."""
+"""How long a request waits for its items to be batched."""
 
 
 @dataclass(slots=True)
@@ -22,7 +27,7 @@ class _PendingRequest:
 
 
 class PendingResponses:
-    """Requests whose items are on the way into a batch."""
+    """Client requests whose items are waiting for a batch."""
 
     def __init__(self) -> None:
         self._requests: OrderedDict[int, _PendingRequest] = OrderedDict()
@@ -32,7 +37,10 @@ class PendingResponses:
     def add(
         self, request: int, submissions: list[SubmissionResult], pending: dict[Digest, list[int]], now_ms: int
     ) -> None:
-        """Answer at once if nothing is pending, else when the pending items are in a durable batch."""
+        """Register a request, or respond immediately if `pending` is empty.
+
+        `pending` maps the id of each item that awaits a batch to its indices in `submissions`.
+        """
         if not pending:
             self.ready.append(RespondToSubmission(request, tuple(submissions)))
             return
@@ -43,28 +51,28 @@ class PendingResponses:
             self._respond(next(iter(self._requests)))
 
     def on_batched(self, item_id: Digest) -> None:
-        """The item is in a batch that is durable and pushed before any later effect."""
+        """Mark the item as accepted and respond to the requests that it completes."""
         for request in self._by_item.pop(item_id, ()):
             waiting = self._requests.get(request)
             if waiting is None:
                 continue
-            for place in waiting.unbatched.pop(item_id, ()):
-                waiting.submissions[place] = SubmissionResult(SubmissionStatus.ACCEPTED, item_id)
+            for position in waiting.unbatched.pop(item_id, ()):
+                waiting.submissions[position] = SubmissionResult(SubmissionStatus.ACCEPTED, item_id)
             if not waiting.unbatched:
                 self._respond(request)
 
     def on_timer(self, now_ms: int) -> None:
-        """Answer `held` for what did not get into a batch in time."""
+        """Respond to the requests that have timed out."""
         for request in [request for request, waiting in self._requests.items() if waiting.deadline_ms <= now_ms]:
             self._respond(request)
 
     def get_timer(self) -> int | None:
-        """Return the earliest deadline."""
+        """Return the earliest deadline in monotonic ms, or None."""
         return next(iter(self._requests.values())).deadline_ms if self._requests else None
 
     @property
     def size(self) -> int:
-        """Return how many requests wait for their answer."""
+        """The number of waiting requests."""
         return len(self._requests)
 
     def _respond(self, request: int) -> None:

@@ -1,12 +1,6 @@
-"""Know what the held transactions of a payer may cost, without looking at each again for every new one. # A17
+"""The data structures of `Mempool`: its entries, timers, fee reservations and recently dropped transactions.
 
-Describe one transaction that a mempool holds.
-
-Remember what became of transactions that left this mempool without having been ordered. # A18
-
-Kept in memory only, for the newest: whoever asks later learns from the log what took their place.
-
-Remember when to look at a transaction again, and forget those that left. # I11
+A transaction is a signed bundle. It uses one sequence number (nonce) in one of its payer's independent channels.
 """
 
 from __future__ import annotations
@@ -24,14 +18,13 @@ from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Address, Digest, Height
 
 _MIN_SWEEP_SIZE = 1_024
-"""Tickets that are never swept: sweeping costs more than they do."""
+"""A timer queue smaller than this is not worth sweeping."""
 
 
 class TimerQueue:
-    """Tickets (when, id) in the order of time, or of height; one id may have several.
+    """A heap of transaction timers, keyed by time or by height. A transaction may have several.
 
-    A transaction that leaves early leaves its tickets behind. They are swept out whenever the
-    number of tickets has doubled, so there are at most twice as many as are of use.
+    Timers are cancelled lazily. Those of removed transactions are swept out whenever the heap has doubled (I11).
     """
 
     def __init__(self) -> None:
@@ -41,75 +34,76 @@ class TimerQueue:
 
     @property
     def next_due(self) -> int | None:
-        """Return when the next ticket is due."""
+        """The time or height of the earliest timer, or None."""
         return self._timers[0][0] if self._timers else None
 
-    def add(self, at: int, item_id: Digest, held: Container[Digest]) -> None:
-        """Look at `item_id` again at `at`; `held` are the ids whose tickets are of use."""
+    def add(self, at: int, item_id: Digest, live_ids: Container[Digest]) -> None:
+        """Add a timer for `item_id`. `live_ids` are the transactions whose timers must survive a sweep."""
         if len(self._timers) >= self._sweep_at:
-            self._sweep(held)
+            self._sweep(live_ids)
         self._counter += 1
         heapq.heappush(self._timers, (at, self._counter, item_id))
 
     def pop_due(self, limit: int) -> list[Digest]:
-        """Return the ids whose time or height has come, each once, in the order of their tickets."""
+        """Remove the timers up to and including `limit`, and return their ids in order, without duplicates."""
         due: dict[Digest, None] = {}
         while self._timers and self._timers[0][0] <= limit:
             due[heapq.heappop(self._timers)[2]] = None
         return list(due)
 
-    def _sweep(self, held: Container[Digest]) -> None:
-        kept: dict[tuple[int, Digest], int] = {}
-        for at, ticket, item_id in sorted(self._timers):
-            if item_id in held:
-                kept.setdefault((at, item_id), ticket)
-        self._timers = [(at, ticket, item_id) for (at, item_id), ticket in kept.items()]  # sorted, so it is a heap
+    def _sweep(self, live_ids: Container[Digest]) -> None:
+        live: dict[tuple[int, Digest], int] = {}
+        for at, order, item_id in sorted(self._timers):
+            if item_id in live_ids:
+                live.setdefault((at, item_id), order)
+        # A sorted list is a valid heap.
+        self._timers = [(at, order, item_id) for (at, item_id), order in live.items()]
         self._sweep_at = max(_MIN_SWEEP_SIZE, 2 * len(self._timers))
 
 
 MAX_DROPPED_TXS = 8_192
-"""Departures remembered; the oldest is forgotten first."""
+"""Limit on records of dropped transactions. The oldest is evicted first."""
 
 
 class DropReason(enum.Enum):
-    """Why a transaction left."""
+    """Why a transaction left the mempool without being executed."""
 
     REPLACED = "replaced"
-    """Another one of the same payer, channel and sequence took its place."""
+    """Another transaction used the same payer, channel and sequence number."""
     EXPIRED = "expired"
-    """Its window passed."""
+    """Its validity window ended."""
 
 
 class DroppedTx(NamedTuple):
-    """How and when a transaction left."""
+    """The record of a dropped transaction."""
 
     reason: DropReason
     height: Height
-    """Newest executed height then."""
+    """The executed height when it was dropped."""
     replaced_by: Digest | None
-    """What took its place."""
+    """The id of its replacement, if any."""
 
 
 class DroppedTxs:
-    """The newest departures by bundle id."""
+    """Recently dropped transactions by bundle id, for status queries. The records are not persisted (A18)."""
 
     def __init__(self) -> None:
         self._dropped: OrderedDict[Digest, DroppedTx] = OrderedDict()
 
-    def add(self, bundle_id: Digest, departure: DroppedTx) -> None:
-        """Remember it; a later one takes over."""
+    def add(self, bundle_id: Digest, dropped: DroppedTx) -> None:
+        """Record a dropped transaction, replacing any earlier record of it."""
         self._dropped.pop(bundle_id, None)
-        self._dropped[bundle_id] = departure
+        self._dropped[bundle_id] = dropped
         if len(self._dropped) > MAX_DROPPED_TXS:
             self._dropped.popitem(last=False)
 
     def get(self, bundle_id: Digest) -> DroppedTx | None:
-        """Return it; None for what never left like that, or is forgotten."""
+        """Return the record, or None if the transaction was not dropped recently."""
         return self._dropped.get(bundle_id)
 
     @property
     def size(self) -> int:
-        """Return how many are remembered."""
+        """The number of records."""
         return len(self._dropped)
 
 
@@ -118,35 +112,32 @@ ChannelKey: TypeAlias = tuple[Address, int]
 
 
 class EntryStage(enum.Enum):
-    """How far a held transaction has come."""
+    """The progress of a transaction in the mempool."""
 
     HELD = "held"
-    """Waits for its predecessor, for room, or for its turn by rank."""
+    """Waiting for its predecessor, its validity window, its inclusion delay or lane capacity."""
     IN_LANE = "laned"
-    """Handed to the own lane."""
+    """Passed to this validator's lane for batching."""
 
 
 @dataclass(slots=True)
 class MempoolEntry:
-    """One transaction from admission until it is executed or expired."""
+    """A transaction in the mempool. Times are monotonic milliseconds."""
 
     signed: SignedBundle
     admitted_ms: int
     is_gossiped: bool
-    """It came by gossip, so it is included by rank and not gossiped again, unless a client sends it too."""
+    """Whether it arrived by gossip. It is then not gossiped again unless a client also submits it."""
     include_ms: int
-    """Not handed to the lane before this time."""
+    """The earliest time at which it may enter the lane."""
     gossip_ms: int | None
-    """When it is gossiped, or without an own lane at least judged again; None if never."""
+    """When to gossip it next, or None for never. A node without a lane also rechecks admission then."""
     stage: EntryStage = EntryStage.HELD
     is_inadmissible: bool = False
-    """Without an own lane: it could not have been taken in when it was judged last."""
+    """Whether it failed the last such recheck."""
     id: Digest = field(init=False)
-    """The bundle's id."""
     channel_key: ChannelKey = field(init=False)
-    """The payer's channel."""
     sequence: int = field(init=False)
-    """The place in the payer's channel."""
 
     def __post_init__(self) -> None:
         bundle = self.signed.bundle
@@ -154,7 +145,10 @@ class MempoolEntry:
 
 
 class FeeReservations:
-    """What the newest transaction of each held sequence may cost, and the sum of each channel."""
+    """The maximum fees of the transactions in the mempool, per sequence number and summed per channel (A17).
+
+    Admission uses the sums to check a payer's fee balance without visiting all of its transactions.
+    """
 
     def __init__(self, parameters: Parameters) -> None:
         self._parameters = parameters
@@ -162,23 +156,23 @@ class FeeReservations:
         self._totals: dict[ChannelKey, int] = {}
 
     def update(self, channel_key: ChannelKey, sequence: int, newest: Bundle | None) -> None:
-        """Count `newest` for a sequence, instead of what counted before; None if nothing is held there."""
-        holds = self._by_sequence.setdefault(channel_key, {})
-        self._totals[channel_key] = self._totals.get(channel_key, 0) - holds.pop(sequence, 0)
+        """Reserve the fee of the newest bundle at a sequence number, or release the reservation if it is None."""
+        fees = self._by_sequence.setdefault(channel_key, {})
+        self._totals[channel_key] = self._totals.get(channel_key, 0) - fees.pop(sequence, 0)
         if newest is not None:
-            holds[sequence] = self._compute_max_fee(newest)
-            self._totals[channel_key] += holds[sequence]
-        if not holds:
+            fees[sequence] = self._compute_max_fee(newest)
+            self._totals[channel_key] += fees[sequence]
+        if not fees:
             del self._by_sequence[channel_key], self._totals[channel_key]
 
     def compute_pending_fees(self, bundle: Bundle) -> int:
-        """Return what the payer's held transactions may cost that need not wait for this one, in all channels."""
+        """Return the payer's reserved fees for earlier sequence numbers of this channel and for all other channels."""
         own = self._by_sequence.get((bundle.payer, bundle.channel), {})
-        total = sum(hold for sequence, hold in own.items() if sequence < bundle.sequence)
+        total = sum(fee for sequence, fee in own.items() if sequence < bundle.sequence)
         others = (channel for channel in range(MAX_CHANNEL + 1) if channel != bundle.channel)
         return total + sum(self._totals.get((bundle.payer, channel), 0) for channel in others)
 
     def _compute_max_fee(self, bundle: Bundle) -> int:
-        """Return the most that a bundle can cost: what is kept of the deposit until it is decided."""
+        """Return the fee that the bundle pays if it stays undecided until its deadline."""
         rent = self._parameters.fee_per_rollup_height * len(bundle.rollups) * bundle.decide_within
         return self._parameters.fee_base + self._parameters.fee_per_operation * bundle.operation_count + rent

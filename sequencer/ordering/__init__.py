@@ -1,5 +1,4 @@
-"""Turn finalized cuts into one total order of atomic batches.
+"""Conversion of finalized blocks into one total order of batches (specs/ordering.md, O1-O3).
 
-total_order   which batch comes when: a pure function of the finalized chain
-delivery      hand out blocks by height as soon as their batches are held
+`delivery` collects each block's batches, and `total_order` interleaves them.
 """

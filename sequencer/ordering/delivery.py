@@ -1,6 +1,7 @@
-"""Hand out finalized blocks strictly by height, each with all its batches. # O1
+"""Delivery of finalized blocks to execution, in height order and with all their batches (O1).
 
-Finality does not wait for delivery; delivery waits for batches, and asks for them.
+Consensus finalizes only headers. A header's cut names the newest batch (the tip) of each validator's lane, and this
+node may not hold those batches yet. The replica queues headers here and pops each block once its batches have arrived.
 """
 
 from __future__ import annotations
@@ -17,23 +18,23 @@ from sequencer.types.primitives import Cut, Digest, Height, Instant, Position, T
 from sequencer.types.vote import Certificate
 
 MAX_PREFETCH_BLOCKS = 8
-"""Blocks behind one that lacks batches whose own missing ones are asked for already; else the delays would add up."""
+"""While a block is stalled, batches are also fetched for this many later blocks, so that the round trips overlap."""
 
 
 class BatchSource(Protocol):
-    """What delivery asks of the lanes."""
+    """The part of `Lanes` that delivery uses."""
 
     def get_chain(self, lane: ValidatorIndex, tip: Tip, floor: Position) -> list[Batch] | None:
-        """Return the batches (floor, tip] by position, or None if one is missing."""
+        """Return the batches (floor, tip] in position order, or None if one is missing."""
 
     def fetch_for_delivery(
         self, lane: ValidatorIndex, tip: Tip, floor: Position, sources: Sequence[ValidatorIndex], now_ms: int
     ) -> None:
-        """Ask `sources` for (floor, tip]."""
+        """Request the batches (floor, tip] from `sources`."""
 
 
 class DeliveryQueue:
-    """The queue between finality and execution."""
+    """Finalized headers that are waiting to be executed."""
 
     def __init__(self, epoch_seed: Digest, head: BlockHeader, source: BatchSource) -> None:
         self._epoch_seed = epoch_seed
@@ -41,13 +42,13 @@ class DeliveryQueue:
         self._source = source
         self._waiting: deque[tuple[BlockHeader, Certificate | None]] = deque()
         self.blocked_since_ms: int | None = None
-        """Since when the next block lacks batches; None if it does not."""
+        """When the next block was first found to lack batches, or None if it is not stalled."""
         self._prefetched_height: Height = head.height
-        """Up to where missing batches were asked for once."""
+        """The highest block whose batches have been prefetched."""
 
     @property
     def lag(self) -> int:
-        """Return how many finalized blocks wait."""
+        """The number of finalized blocks that are not delivered yet."""
         return len(self._waiting)
 
     def add(self, header: BlockHeader, finalization: Certificate | None) -> None:
@@ -55,21 +56,21 @@ class DeliveryQueue:
         self._waiting.append((header, finalization))
 
     def pop_ready(self, sources: Sequence[ValidatorIndex], now: Instant) -> FinalizedBlock | None:
-        """Return the next block if all its batches are held; else fetch what is missing from `sources`. # O1 L6"""
+        """Pop the next block if it is complete. Otherwise fetch its batches from `sources` and return None (O1, L6)."""
         if not self._waiting:
             self.blocked_since_ms = None
             return None
         header, finalization = self._waiting[0]
         lanes = [self._get_lane(lane, tip) for lane, tip in enumerate(header.cut)]
         # mutant: delivered_with_gaps
-        whole = [batches for batches in lanes if batches is not None]
-        if len(whole) < len(lanes):
+        complete = [batches for batches in lanes if batches is not None]
+        if len(complete) < len(lanes):
             self._fetch_missing(header, lanes, sources, now)
             return None
         self._waiting.popleft()
         self._cut = header.cut
         self.blocked_since_ms = None
-        return FinalizedBlock(header, finalization, compute_batch_order(self._epoch_seed, header, whole))
+        return FinalizedBlock(header, finalization, compute_batch_order(self._epoch_seed, header, complete))
 
     def _get_lane(self, lane: ValidatorIndex, tip: Tip) -> list[Batch] | None:
         # mutant: order_depends_on_lag

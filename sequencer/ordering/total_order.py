@@ -1,4 +1,8 @@
-"""Order the batches of one block: sweep over the lanes in an order nobody can choose. # O2 O3"""
+"""The deterministic order of the batches within one block (O2, O3).
+
+A block adds zero or more batches from each validator's lane. Delivery interleaves them round-robin, in a lane order
+that changes with every block.
+"""
 
 from __future__ import annotations
 
@@ -11,9 +15,9 @@ from sequencer.types.primitives import Digest, ValidatorIndex
 
 
 def compute_lane_order(epoch_seed: Digest, header: BlockHeader) -> tuple[ValidatorIndex, ...]:
-    """Return the lanes in the order of H("ord" ‖ epoch seed ‖ height ‖ parent digest ‖ lane).
+    """Return the lanes sorted by a hash of the epoch seed, height, parent digest and lane index (O3).
 
-    All of it is fixed before the leader acts, so it cannot be ground. # O3
+    The block's own content does not affect the order. The parent's leader can bias it by grinding the parent digest.
     """
     height = header.height.to_bytes(8, "big")
     # mutant: order_ignores_parent
@@ -26,9 +30,9 @@ def compute_lane_order(epoch_seed: Digest, header: BlockHeader) -> tuple[Validat
 
 
 def compute_batch_order(epoch_seed: Digest, header: BlockHeader, lanes: Sequence[Sequence[Batch]]) -> tuple[Batch, ...]:
-    """Return all batches of a block: for k = 1, 2, … the k-th new batch of each lane. # O3
+    """Return the first new batch of every lane, then the second of every lane, and so on (O3).
 
-    `lanes[i]` are the new batches of lane i by position.
+    `lanes[i]` holds the new batches of lane i in position order.
     """
     # mutant: only_tips_delivered
     longest = max(map(len, lanes), default=0)

@@ -87,7 +87,7 @@ class Components:
             head.cut,
             self.recovered.own_tip,
             config.is_optimistic,
-            is_logged=signer is not None,
+            has_vote_log=signer is not None,
             spam=self._make_spam_window(),
         )
         self.own_votes = VoteSigner(

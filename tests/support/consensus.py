@@ -128,9 +128,9 @@ class FakeLanes:
         """Tell whether the test offers more."""
         return self.proposable_cut is not None and self.proposable_cut != parent
 
-    def get_proposable_cut(self, parent: Cut, limits: Sequence[int], is_calm: bool, now_ms: int) -> Cut:
+    def get_proposable_cut(self, parent: Cut, limits: Sequence[int], is_stable: bool, now_ms: int) -> Cut:
         """Return what the test offers, and remember how it was asked for."""
-        self.cut_requests.append((tuple(limits), is_calm))
+        self.cut_requests.append((tuple(limits), is_stable))
         return parent if self.proposable_cut is None else self.proposable_cut
 
     def get_supported_tips(self) -> dict[ValidatorIndex, SupportedPosition]:

@@ -120,14 +120,14 @@ def test_P4_leader_whose_delivery_lags_proposes_before_the_others_give_it_up(is_
     assert len(find_broadcast(node.drain(), Proposal)) == 1
 
 
-@pytest.mark.parametrize(("view", "is_calm"), [(3, True), (4, False)])
-def test_P2_leader_is_careful_while_views_fail(view: int, is_calm: bool) -> None:
+@pytest.mark.parametrize(("view", "is_stable"), [(3, True), (4, False)])
+def test_P2_leader_is_careful_while_views_fail(view: int, is_stable: bool) -> None:
     """Up to three views above the finalized one it may propose what is not supported."""
     node = ConsensusHarness(leader_of(view))
     for failed in range(1, view):
         node.core.on_certificate(certify(NULLIFY, failed), at(1))
     node.core.recheck(at(2))
-    assert node.lanes.cut_requests[-1][1] is is_calm
+    assert node.lanes.cut_requests[-1][1] is is_stable
 
 
 def test_P4_leader_that_cannot_lead_to_what_others_hold_proposes_in_time_for_them() -> None:

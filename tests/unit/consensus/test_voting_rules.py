@@ -160,7 +160,7 @@ def test_V5_lane_only_grows_and_not_too_far(tip: Tip, allowed: bool) -> None:
         (ROOT.time_ms, Reject("V7")),
         (ROOT.time_ms + 1, Accept()),
         (ROOT.time_ms + 600, Accept()),
-        (ROOT.time_ms + 601, Wait("its time", 101)),
+        (ROOT.time_ms + 601, Wait("timestamp", 101)),
     ],
     ids=["not after the parent", "just after", "at the drift", "beyond the drift"],
 )

@@ -26,7 +26,7 @@ def hold(count: int) -> LanesHarness:
 def propose(holder: LanesHarness, before: Tip = ROOT_CUT[1]) -> Tip:
     """Return the supported tip of lane 1 above `before`."""
     parent = (ROOT_CUT[0], before, *ROOT_CUT[2:])
-    tip_of_lane = holder.lanes.get_proposable_cut(parent, LIMITS, is_calm=False, now_ms=holder.now_ms)[1]
+    tip_of_lane = holder.lanes.get_proposable_cut(parent, LIMITS, is_stable=False, now_ms=holder.now_ms)[1]
     assert holder.lanes.has_supported_tips_above(parent) == (tip_of_lane != before)
     return tip_of_lane
 

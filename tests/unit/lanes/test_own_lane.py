@@ -33,7 +33,7 @@ def get_own(holder: LanesHarness, position: int) -> Batch:
 
 
 def find_own(holder: LanesHarness, position: int) -> bytes:
-    cut = holder.lanes.get_proposable_cut(SIGNERS.root.cut, (position,) * 4, is_calm=True, now_ms=holder.now_ms)
+    cut = holder.lanes.get_proposable_cut(SIGNERS.root.cut, (position,) * 4, is_stable=True, now_ms=holder.now_ms)
     return cut[0].digest
 
 

@@ -24,9 +24,9 @@ def hold(count: int, is_optimistic: bool = True) -> LanesHarness:
     return holder
 
 
-def propose(holder: LanesHarness, is_calm: bool = True) -> Tip:
+def propose(holder: LanesHarness, is_stable: bool = True) -> Tip:
     """Return what validator 0 would propose of lane 1 as leader."""
-    return holder.lanes.get_proposable_cut(ROOT_CUT, LIMITS, is_calm, holder.now_ms)[1]
+    return holder.lanes.get_proposable_cut(ROOT_CUT, LIMITS, is_stable, holder.now_ms)[1]
 
 
 def let_pass(holder: LanesHarness, blocks: int) -> LanesHarness:
@@ -56,15 +56,15 @@ def test_P2_leader_told_to_be_careful_proposes_supported_tips_only() -> None:
 def test_P2_only_supported_tips_count_while_views_fail() -> None:
     """Three views above the finalized one are calm, more are not."""
     holder = hold(2)
-    assert propose(holder, is_calm=False) == ROOT_CUT[1]
+    assert propose(holder, is_stable=False) == ROOT_CUT[1]
     holder.have(1, have_entry(CHAIN[0])).have(2, have_entry(CHAIN[0]))
-    assert propose(holder, is_calm=False) == tip(CHAIN[0])
+    assert propose(holder, is_stable=False) == tip(CHAIN[0])
 
 
 def test_P2_own_lane_needs_no_support() -> None:
     """A leader may propose whatever it holds of its own lane, even if it must be careful."""
     holder = LanesHarness(is_optimistic=False).build(2)
-    cut = holder.lanes.get_proposable_cut(ROOT_CUT, LIMITS, is_calm=False, now_ms=holder.now_ms)
+    cut = holder.lanes.get_proposable_cut(ROOT_CUT, LIMITS, is_stable=False, now_ms=holder.now_ms)
     assert (cut[0].position, holder.lanes.has_supported_tips_above(ROOT_CUT)) == (2, False)
 
 
