@@ -235,7 +235,8 @@ class CustomVM(BuiltinVM):
 
 
 def test_A8_custom_vm_commits_aborts_and_restores_together_with_builtin_ones() -> None:
-    factories = {**make_builtin_factories(GENESIS), GAMMA: partial(CustomVM, {}, ())}
+    factories = make_builtin_factories(GENESIS)
+    factories[GAMMA] = partial(CustomVM, {}, ())
     harness = EngineHarness()
     harness.engine = ExecutionEngine(GENESIS, vm_factories=factories)
     committed = harness.make_bundle(make_leg(GAMMA), LEG)

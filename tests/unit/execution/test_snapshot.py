@@ -104,5 +104,5 @@ def test_R1_snapshot_with_a_missing_height_is_rejected(drop: int) -> None:
 
 def test_R1_truncated_snapshot_is_rejected() -> None:
     harness = make_harness()
-    with pytest.raises(StoreError, match="msgpack"):
+    with pytest.raises(StoreError, match="height 3: snapshot:"):
         restore(harness, harness.engine.take_snapshot()[:-1])
