@@ -174,7 +174,7 @@ def check_false_accusation(cluster: Cluster, home: Home, report: Report) -> None
     assert false is not None
     trio.run(partial(join, home, [("val0", EvidenceMessage(false))], is_ban_awaited=True))
     text = (cluster.get_home("val0") / "events.jsonl").read_text()
-    report.claim("sent false evidence" in text, "val0 bans whoever accuses val1 falsely")
+    report.claim("sent invalid evidence" in text, "val0 bans whoever accuses val1 falsely")
     accused = {name for node in HONEST for _, name in get_proven(cluster, node)}
     report.claim(accused == {LIAR}, f"accused anywhere: {', '.join(sorted(accused))}")
 

@@ -1,8 +1,11 @@
-"""Keep what proves validators faulty, and help the others to prove it. # X1-X7
+"""Verify, store and spread evidence of validator misbehaviour (X1-X7).
 
-Promises: everything kept verifies with the genesis alone, so no honest key is ever in it; a
-signature is checked only if the result would be kept, so nobody can make this node verify
-without being banned for it or being proven faulty; every table is bounded per signer.
+Evidence proves that a validator equivocated or signed an invalid object, and it can be verified with the genesis alone.
+The replica passes in candidates from its own components and evidence from peers.
+
+An equivocator may send its two messages to different nodes. A node therefore also reports a lone signature that
+disagrees with its own data, so that a peer with the other signature can build the evidence. To bound the work that
+peers can cause, evidence is verified only if it would be stored, and storage is limited per signer.
 """
 
 from __future__ import annotations
@@ -27,17 +30,16 @@ from sequencer.types.primitives import Instant, TableBounds, ValidatorIndex
 from sequencer.types.signing import SignatureKind
 
 MAX_EVIDENCE_PER_KIND = 4
-"""Contradictions of one kind kept per signer; more would prove nothing new."""
+"""The limit on stored equivocations per signer and kind."""
 MAX_INVALID_OBJECTS_PER_SIGNER = 1
-"""Pieces of X7 kept per signer: one may carry a whole payload."""
+"""Evidence of an invalid object has a lower limit because it can contain a whole batch payload (X7)."""
 MAX_RELAYED_EVIDENCE_BYTES = 16 << 10
-"""Evidence of up to this size is passed on by who gets it; larger one goes from its finder to everybody once."""
+"""Larger evidence is broadcast once by the node that finds it and is not relayed."""
 MAX_EVIDENCE_ON_CONNECT = 32
-"""Newest pieces that a peer is sent when it connects."""
+"""The number of recent pieces of evidence sent to a newly connected peer."""
 MAX_REPORTS_PER_WINDOW = 4
-"""Statements of one signer that are sent within `TESTIMONY_MS`."""
+"""The limit on suspicious signatures broadcast per signer within `REPORT_WINDOW_MS`."""
 REPORT_WINDOW_MS = 10_000
-"""See `MAX_TESTIMONIES`."""
 
 _VOTE_KINDS = (
     EvidenceKind.DOUBLE_NOTARIZE,
@@ -47,12 +49,12 @@ _VOTE_KINDS = (
 )
 
 EvidenceCandidate = Evidence | SignedDigest
-"""What a part noticed: a contradiction, not verified; or a signed thing that fits badly with what is held here."""
+"""Unverified evidence, or a lone signature that disagrees with this node's data."""
 OffenceKey = tuple[EvidenceKind, ValidatorIndex, int, str]
 
 
 class EvidencePool:
-    """All evidence that one node holds, in the order in which it came to be known."""
+    """The verified evidence known to one node."""
 
     def __init__(
         self,
@@ -62,82 +64,88 @@ class EvidencePool:
         stored: Iterable[Evidence],
         on_fork: Callable[[ValidatorIndex], None],
     ) -> None:
-        """`on_fork` is called with the owner of each lane that is proven to fork. # X5 L8"""
+        """Load the `stored` evidence. `on_fork` is called with each validator proven to have forked its lane (X5)."""
         self._genesis = genesis
         self._own_index = own_index
         self._verifier = verifier
         self._on_fork = on_fork
         self._held: dict[OffenceKey, Evidence] = {}
-        self._testified: dict[ValidatorIndex, deque[tuple[SignatureKind, int, int]]] = {}
+        self._reported: dict[ValidatorIndex, deque[tuple[SignatureKind, int, int]]] = {}
+        """The (kind, number, time in milliseconds) of the latest reports about each signer."""
         self.rejected = 0
-        """Evidence not kept because enough of its kind is held against its signer."""
+        """The number of pieces dropped because their signer had reached the limit."""
         self.corrupt = 0
-        """Stored pieces that did not verify after a restart."""
+        """The number of stored pieces that failed verification at startup."""
         self.undecodable = 0
-        """Contradictions that no bytes can carry; 0 unless a decoder takes in what another one refuses."""
+        """The number of local candidates that failed an encoding round trip. Any such failure is a codec bug."""
         for evidence in stored:
             self._restore(evidence)
 
     @property
     def held(self) -> tuple[Evidence, ...]:
-        """Everything that is kept, oldest first; a piece never changes its place."""
+        """All stored evidence, oldest first. Indices are stable."""
         return tuple(self._held.values())
 
     def get_bounds(self) -> TableBounds:
-        """Return (size, bound) of what is held against the validator with most. # I11"""
+        """Return the largest amount of evidence against one validator, and its limit (I11)."""
         counts = Counter(evidence.signer for evidence in self._held.values())
         kinds = len(EvidenceKind) - 1
         bound = kinds * MAX_EVIDENCE_PER_KIND + MAX_INVALID_OBJECTS_PER_SIGNER
         return {"evidence_per_signer": (max(counts.values(), default=0), bound)}
 
-    def on_candidates(self, suspicions: Iterable[EvidenceCandidate], now: Instant) -> list[Effect]:
-        """Verify and keep what the parts of this node noticed; send what may help others to notice it."""
+    def on_candidates(self, candidates: Iterable[EvidenceCandidate], now: Instant) -> list[Effect]:
+        """Verify locally detected candidates and return the effects that store and broadcast them."""
         effects: list[Effect] = []
-        for suspicion in suspicions:
-            if isinstance(suspicion, SignedDigest):
-                effects.extend(self._testify(suspicion, now))
+        for candidate in candidates:
+            if isinstance(candidate, SignedDigest):
+                effects.extend(self._report(candidate, now))
             else:
-                effects.extend(self._consider(suspicion))
+                effects.extend(self._verify_and_publish(candidate))
         return effects
 
-    def on_accusation(self, peer: ValidatorIndex, accusation: EvidenceMessage) -> list[Effect]:
-        """A peer accuses a validator; raises `PeerError` if its evidence is false. # B20"""
-        evidence = accusation.evidence
+    def on_evidence(self, peer: ValidatorIndex, message: EvidenceMessage) -> list[Effect]:
+        """Store and relay new evidence from a peer (B20).
+
+        Raises:
+            PeerError: The evidence is invalid.
+        """
+        evidence = message.evidence
         # mutant: evidence_dropped.2
         if not self._is_wanted(evidence):
             return []
         try:
             evidence.verify(self._genesis, self._verifier)
         except VerificationError as error:
-            raise PeerError(f"validator {peer} sent false evidence: {error}") from None
-        effects = self._keep(evidence)
+            raise PeerError(f"validator {peer} sent invalid evidence: {error}") from None
+        effects = self._store(evidence)
         if len(encode_evidence(evidence)) <= MAX_RELAYED_EVIDENCE_BYTES:
-            effects.append(Broadcast(accusation))
+            effects.append(Broadcast(message))
         return effects
 
     def on_signed_digest(
-        self, peer: ValidatorIndex, statement: SignedDigest, rivals: Iterable[SignedDigest]
+        self, peer: ValidatorIndex, signed: SignedDigest, conflicts: Iterable[SignedDigest]
     ) -> list[Effect]:
-        """A peer holds a signed statement; `rivals` are those of its signer and number held here.
+        """Build evidence from a signature that a peer reported and the locally known `conflicts`.
 
-        It is no vote and counts for nothing: it is looked at only if it contradicts a rival. # G4
-        Raises `PeerError` if nobody signed it.
+        The reported signature never counts as a vote (G4). It is verified only if it would complete new evidence.
+
+        Raises:
+            PeerError: The reported signature is invalid.
         """
         effects: list[Effect] = []
-        for rival in rivals:
-            found = find_equivocation(statement, rival)
+        for other in conflicts:
+            found = find_equivocation(signed, other)
             if found is None or not self._is_wanted(found):
                 continue
-            if not self._is_authentic(statement):
-                raise PeerError(f"validator {peer} sent a statement that validator {statement.signer} did not sign")
-            effects.extend(self._consider(found))
+            if not self._is_authentic(signed):
+                raise PeerError(f"validator {peer} reported a forged signature of validator {signed.signer}")
+            effects.extend(self._verify_and_publish(found))
         return effects
 
     def on_connected(self, peer: ValidatorIndex) -> list[Effect]:
-        """Return what a peer that connects may lack: the newest pieces; it verifies only what is new to it."""
-        newest = [held for held in self.held if len(encode_evidence(held)) <= MAX_RELAYED_EVIDENCE_BYTES][
-            -MAX_EVIDENCE_ON_CONNECT:
-        ]
+        """Return the effects that send recent evidence to a newly connected peer."""
+        small = [evidence for evidence in self.held if len(encode_evidence(evidence)) <= MAX_RELAYED_EVIDENCE_BYTES]
+        newest = small[-MAX_EVIDENCE_ON_CONNECT:]
         return [Send(peer, EvidenceMessage(evidence)) for evidence in newest]
 
     def _is_authentic(self, signed: SignedDigest) -> bool:
@@ -157,24 +165,24 @@ class EvidencePool:
         else:
             self._add(evidence)
 
-    def _consider(self, evidence: Evidence) -> list[Effect]:
-        """Keep and send what this node noticed, if it proves to be true."""
+    def _verify_and_publish(self, evidence: Evidence) -> list[Effect]:
+        """Store and broadcast locally built evidence if it is new and valid."""
         # mutant: evidence_dropped.1
         if not self._is_wanted(evidence):
             return []
         try:
-            # Others have nothing but the bytes, and ban who sends what they cannot read.
+            # Verify the encoded form, because peers ban a node that sends evidence they cannot decode.
             decode_evidence(encode_evidence(evidence)).verify(self._genesis, self._verifier)
         except DecodeError:
             self.undecodable += 1
             return []
         except VerificationError as error:
-            # Of a pair of votes one half came, unverified, over the signer's own channel. # C1 G4
+            # Unverified votes arrive only on their signer's own channel, so the signer is at fault (C1, G4).
             is_peer = evidence.kind in _VOTE_KINDS and evidence.signer != self._own_index
             return [BanPeer(evidence.signer, str(error))] if is_peer else []
-        return [*self._keep(evidence), Broadcast(EvidenceMessage(evidence))]
+        return [*self._store(evidence), Broadcast(EvidenceMessage(evidence))]
 
-    def _keep(self, evidence: Evidence) -> list[Effect]:
+    def _store(self, evidence: Evidence) -> list[Effect]:
         self._add(evidence)
         return [StoreEvidence(evidence)]
 
@@ -184,32 +192,32 @@ class EvidencePool:
             self._on_fork(evidence.signer)
 
     def _is_wanted(self, evidence: Evidence) -> bool:
-        """Tell whether the evidence would be kept if it is true; one that comes beyond the bound is counted."""
+        """Return whether the evidence is new and within its signer's limit."""
         key = _make_key(evidence)
         if key in self._held:
             return False
-        is_false_object = evidence.kind is EvidenceKind.INVALID_OBJECT
-        largest = MAX_INVALID_OBJECTS_PER_SIGNER if is_false_object else MAX_EVIDENCE_PER_KIND
-        if sum(held[:2] == key[:2] for held in self._held) >= largest:
+        is_invalid_object = evidence.kind is EvidenceKind.INVALID_OBJECT
+        limit = MAX_INVALID_OBJECTS_PER_SIGNER if is_invalid_object else MAX_EVIDENCE_PER_KIND
+        if sum(held[:2] == key[:2] for held in self._held) >= limit:
             self.rejected += 1
             return False
         return True
 
-    def _testify(self, statement: SignedDigest, now: Instant) -> list[Effect]:
-        """Show all others a signed thing that does not fit: who holds another of that number has the proof."""
-        sent = self._testified.setdefault(statement.signer, deque(maxlen=MAX_REPORTS_PER_WINDOW))
+    def _report(self, signed: SignedDigest, now: Instant) -> list[Effect]:
+        """Broadcast a suspicious signature once, subject to the rate limit."""
+        sent = self._reported.setdefault(signed.signer, deque(maxlen=MAX_REPORTS_PER_WINDOW))
         is_full = len(sent) == MAX_REPORTS_PER_WINDOW and now.mono_ms < sent[0][2] + REPORT_WINDOW_MS
-        is_sent = any(entry[:2] == (statement.kind, statement.number) for entry in sent)
+        is_sent = any(entry[:2] == (signed.kind, signed.number) for entry in sent)
         if is_full or is_sent:
             return []
-        sent.append((statement.kind, statement.number, now.mono_ms))
-        if self._is_authentic(statement):
-            return [Broadcast(statement)]
-        # An unverified vote, over its signer's own channel; whoever passed it on would be banned for it. # C1 G4
-        is_peer = statement.signer != self._own_index
-        return [BanPeer(statement.signer, f"wrong signature on a vote of view {statement.number}")] if is_peer else []
+        sent.append((signed.kind, signed.number, now.mono_ms))
+        if self._is_authentic(signed):
+            return [Broadcast(signed)]
+        # The invalid vote came from its signer. Relaying it would get this node banned (C1, G4).
+        is_peer = signed.signer != self._own_index
+        return [BanPeer(signed.signer, f"invalid signature on a vote in view {signed.number}")] if is_peer else []
 
 
 def _make_key(evidence: Evidence) -> OffenceKey:
-    """One offence: kind, signer, number; an X7 may be about a proposal or a batch."""
+    """Identify an offence. The type distinguishes an invalid proposal from an invalid batch with the same number."""
     return (evidence.kind, evidence.signer, evidence.number, type(evidence).__name__)

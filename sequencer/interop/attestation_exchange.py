@@ -1,6 +1,8 @@
-"""Carry the executors' votes: own ones out, others' in, and what is complete into the own lane. # A9 A14
+"""Connect a replica to the executor votes of external rollups (A9, A14).
 
-Validators collect and include; executors listen and vote; a full node that is neither takes no votes in.
+An executor vote is a signed attestation, such as a rollup's verdict on a bundle. Executors gossip their own votes and
+use those of other rollups to refine their predictions. Validators aggregate votes into certificates and put them in
+their lanes. Other full nodes ignore votes.
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ from sequencer.types.primitives import Instant, TableBounds, ValidatorIndex
 
 
 class AttestationExchange:
-    """What one node does for the verdicts of split rollups."""
+    """Owns the vote pool, the inclusion of certificates and, on an executor, the attester."""
 
     def __init__(
         self,
@@ -31,45 +33,45 @@ class AttestationExchange:
         verifier: Verifier,
         own_index: ValidatorIndex | None,
         identity: ExecutorIdentity | None,
-        executor: ExecutionEngine,
+        engine: ExecutionEngine,
         add_to_lane: AddToLane | None,
     ) -> None:
         self._genesis = genesis
-        self._executor = executor
+        self._engine = engine
         self._is_listening = bool(genesis.item_rules.executor_sets) and not (own_index is None and identity is None)
         own_rollup = None if identity is None else identity.rollup
-        self._pool = AttestationPool(genesis, verifier, executor, own_rollup, own_index is not None)
-        self._inclusion = RankedInclusion(own_index, genesis.get_committee(executor.header.epoch).size, add_to_lane)
-        self._duties = None if identity is None else Attester(identity, genesis, executor)
-        self._is_moved = True
+        self._pool = AttestationPool(genesis, verifier, engine, own_rollup, own_index is not None)
+        self._inclusion = RankedInclusion(own_index, genesis.get_committee(engine.header.epoch).size, add_to_lane)
+        self._attester = None if identity is None else Attester(identity, genesis, engine)
+        self._state_changed = True
 
-    def rebind(self, executor: ExecutionEngine, add_to_lane: AddToLane | None) -> None:
-        """Go on above another state and with another own lane. # R2"""
-        self._executor = executor
-        self._pool.rebind(executor)
+    def rebind(self, engine: ExecutionEngine, add_to_lane: AddToLane | None) -> None:
+        """Switch to the engine and lane that were rebuilt after state sync (R2)."""
+        self._engine = engine
+        self._pool.rebind(engine)
         self._inclusion.rebind(add_to_lane)
-        if self._duties is not None:
-            self._duties.rebind(executor)
-        self._is_moved = True
+        if self._attester is not None:
+            self._attester.rebind(engine)
+        self._state_changed = True
 
     def get_status(self) -> ExecutorStatus | None:
-        """Return what this node does as an executor."""
-        return None if self._duties is None else self._duties.get_status()
+        """Return the executor's status, or None if this node is not an executor."""
+        return None if self._attester is None else self._attester.get_status()
 
     def get_bounds(self) -> TableBounds:
-        """Return (size, bound) of every table. # I11"""
-        voted, trials = (0, 0) if self._duties is None else self._duties.sizes
+        """Return the size and limit of each table (I11)."""
+        voted, runs = (0, 0) if self._attester is None else self._attester.sizes
         undecided = self._genesis.parameters.max_pending_items_per_rollup
         return {
             **self._pool.get_bounds(),
             "certificate_candidates": (self._inclusion.size, MAX_CANDIDATES),
             "bundles_voted": (voted, undecided),
-            "trials": (trials, undecided * len(self._genesis.rollups)),
+            "speculative_runs": (runs, undecided * len(self._genesis.rollups)),
         }
 
     def get_counters(self) -> dict[str, int]:
-        """Return what was done and refused, by name."""
-        withheld = 0 if self._duties is None else self._duties.withheld
+        """Return event counts for the replica's statistics."""
+        withheld = 0 if self._attester is None else self._attester.withheld
         return {
             **{f"executor_votes_{name}": value for name, value in asdict(self._pool.counters).items()},
             "executor_votes_withheld": withheld,
@@ -78,41 +80,42 @@ class AttestationExchange:
         }
 
     def on_votes(self, votes: Iterable[ExecutorVote]) -> None:
-        """Votes came by gossip."""
+        """Add gossiped votes to the pool if this node has a use for them."""
         if self._is_listening:
             self._pool.on_votes(votes)
 
     def on_batch(self, items: Iterable[CheckedItem]) -> None:
-        """A batch has arrived: what another lane brings need not be brought by this one."""
+        """Record the certificates in a batch, so that this validator does not immediately duplicate them."""
         seen = [compute_subject(item.attestation) for item in items if isinstance(item, ExecutorCertificate)]
-        self._inclusion.on_seen(seen, self._executor.height)
+        self._inclusion.on_seen(seen, self._engine.height)
 
     def on_connected(self) -> None:
-        """A validator is there that may have missed what was said."""
-        if self._duties is not None:
-            self._duties.on_connected()
+        """Schedule outstanding votes for republication, since the new peer may have missed them."""
+        if self._attester is not None:
+            self._attester.on_connected()
 
     def on_executed(self, executed: ExecutedBlock, items: Iterable[CheckedItem], now: Instant) -> None:
-        """A block of these items was executed."""
-        self._is_moved = True
+        """Update the pool and the attester after a block containing `items` was executed."""
+        self._state_changed = True
         self._pool.on_executed([decision.item_id for decision in executed.decisions])
-        if self._duties is not None:
-            self._duties.on_executed(executed, items, now.wall_ms)
+        if self._attester is not None:
+            self._attester.on_executed(executed, items, now.wall_ms)
 
     def poll(self, lag: int, now: Instant) -> list[PublishExecutorVotes]:
-        """Vote, and include what is complete, if anything has changed; `lag` counts blocks not executed yet.
+        """Put due certificates in this validator's lane and return the votes to gossip.
 
-        With more of them than a network under load has, most of what an executor foresees is decided by then.
+        `lag` is the number of unexecuted finalized blocks. An executor that lags too far does not vote, because the
+        bundles it sees as pending have probably been decided.
         """
         publications: list[PublishExecutorVotes] = []
-        if self._duties is not None and lag <= self._genesis.parameters.max_delivery_lag:
-            votes = self._duties.sign_due_votes(self._pool, self._pool.pop_prediction_changed())
+        if self._attester is not None and lag <= self._genesis.parameters.max_delivery_lag:
+            votes = self._attester.sign_due_votes(self._pool, self._pool.pop_prediction_changed())
             self._pool.on_votes(votes)
             publications = pack_votes(votes)
-        news = self._pool.drain_new_candidates()
-        if self._is_moved:
-            self._is_moved = False
-            self._inclusion.include(self._pool.get_candidates(), self._executor.height, now)
-        elif news:
-            self._inclusion.include_more(news, self._executor.height, now)
+        candidates = self._pool.drain_new_candidates()
+        if self._state_changed:
+            self._state_changed = False
+            self._inclusion.include(self._pool.get_candidates(), self._engine.height, now)
+        elif candidates:
+            self._inclusion.include_more(candidates, self._engine.height, now)
         return publications

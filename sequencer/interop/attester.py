@@ -1,8 +1,13 @@
-"""Do what an executor of a split rollup owes: state verdicts, roots and beats, and say them again if they are lost.
+"""Sign and republish the attestations of an external rollup's executor (A9, A11-A14).
 
-Promises: every statement is a function of the log and of what was assumed, so executors that are correct sign the same;
-nothing needs to be remembered over a restart. At most `MAX_VARIANTS` votes on one bundle are said between two blocks,
-whatever is foretold, and no more in all than others verify. A frozen rollup's executor says nothing. # A9 A12 A13 A14
+`AttestationExchange` drives the attester, which signs three kinds of attestation:
+
+* A verdict (YES or NO) on each undecided bundle, as predicted by `Speculation`.
+* The rollup's roots at checkpoints, which make its state and outgoing messages provable.
+* A heartbeat while the rollup is suspended for missing a deadline, which lifts the suspension.
+
+An attestation depends only on the log and on its stated assumption. Correct executors therefore sign the same bytes,
+and they need no vote log to restart safely.
 """
 
 from __future__ import annotations
@@ -32,19 +37,19 @@ from sequencer.types.item import CheckedItem
 from sequencer.types.primitives import Digest, Height, RollupId
 
 REPUBLISH_HEIGHTS = 4
-"""A vote that is not in the log so many heights after it was published is published again."""
+"""A verdict that has not reached the log is republished after this many blocks."""
 HEARTBEAT_HEIGHTS = 2
-"""While its rollup is suspended an executor signs a beat at heights that this divides, so that all sign the same."""
+"""Heartbeats are signed at multiples of this height, so that all executors sign the same ones."""
 MAX_ROOTS_AGE_HEIGHTS = 64
-"""Heights after which a row is certified anew though nothing happened: proofs reach back 256 heights only."""
+"""Unchanged roots are certified again after this many blocks, because proofs can refer back only 256 blocks."""
 MAX_PUBLICATION_BYTES = 48 << 10
-"""Bytes of votes in one publication."""
+"""The limit on the encoded votes in one gossip message."""
 MAX_PASSES_PER_BLOCK = 32
-"""Times between two blocks that an executor goes through all that is undecided because of what others say. # A14"""
+"""The limit on speculation passes between two blocks, which other rollups' votes can trigger (A14)."""
 MAX_VISITS_PER_BLOCK = 8_192
-"""Undecided items looked at between two blocks after which all are not gone through once more; ≥ 16 µs each."""
+"""No further pass starts once this many pending items have been visited since the last block (16 µs or more each)."""
 MAX_BLOCK_AGE_MS = 20_000
-"""A block that is older by this executor's clock is history: who catches up says nothing of it."""
+"""An executor that is catching up signs no roots or heartbeats for blocks older than this."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,51 +64,51 @@ class ExecutorIdentity:
 
 @dataclass(frozen=True, slots=True)
 class ExecutorStatus:
-    """What people want to know of an executor."""
+    """An executor's state as shown in the node status."""
 
     rollup: RollupId
     index: int
     resolved_height: Height
+    """The greatest height up to which the rollup has no undecided item."""
     is_suspended: bool
     is_frozen: bool
-    """It computed NO where the log says COMMIT, so it certifies nothing more. # A12"""
+    """Whether the executor has stopped attesting because the log contradicts its own result (A12)."""
 
 
 @dataclass(slots=True)
-class _Signed:
-    """The own votes on one bundle."""
+class _LatestVote:
+    """This executor's latest vote on one bundle."""
 
     vote: ExecutorVote
-    """The last word."""
     published: Height
-    """Newest executed height when it was said last."""
+    """The executed height at which the vote was last published."""
     count: int
-    """Votes said at that height."""
+    """The number of votes on the bundle published at that height."""
 
 
 class Attester:
-    """One executor of one split rollup."""
+    """Produces the votes of one executor, within the limits that other nodes will verify."""
 
-    def __init__(self, identity: ExecutorIdentity, genesis: Genesis, executor: ExecutionEngine) -> None:
-        """`executor` runs the identity's rollup."""
+    def __init__(self, identity: ExecutorIdentity, genesis: Genesis, engine: ExecutionEngine) -> None:
+        """`engine` must execute the rollup named by `identity`."""
         self._identity = identity
         self._genesis = genesis
-        self._executor = executor
-        self._speculation = Speculation(genesis, executor, identity.rollup)
-        self._signed: dict[Digest, _Signed] = {}
+        self._engine = engine
+        self._speculation = Speculation(genesis, engine, identity.rollup)
+        self._signed: dict[Digest, _LatestVote] = {}
         self._due: dict[AttestationKind, Attestation] = {}
-        """The newest root and the newest beat that are not signed yet."""
-        self._is_news = True
-        self._moved_height = executor.height
-        """Newest height at which anything but a root was ordered or decided, as far as is known since the start."""
-        self._said = 0
-        """Votes of all kinds since the newest block."""
-        self._walks = 0
-        """Times since the newest block that all was foreseen."""
+        """The latest roots and heartbeat that are waiting to be signed."""
+        self._state_changed = True
+        self._activity_height = engine.height
+        """The latest height that decided an item or ordered anything other than roots."""
+        self._votes_published = 0
+        """The number of votes published since the last block."""
+        self._passes = 0
+        """The number of speculation passes since the last block."""
         self._visits = 0
-        """Undecided items that were looked at then, all together."""
+        """The number of pending items visited in those passes."""
         self.withheld = 0
-        """Votes that had to wait for the next block because enough had been said; for the statistics."""
+        """The number of votes postponed to the next block by a rate limit."""
 
     @property
     def rollup(self) -> RollupId:
@@ -112,108 +117,110 @@ class Attester:
 
     @property
     def sizes(self) -> tuple[int, int]:
-        """Return on how many undecided bundles this executor has voted, and how many trials it remembers."""
+        """The number of undecided bundles voted on, and the number of cached speculative runs."""
         return len(self._signed), self._speculation.size
 
     def get_status(self) -> ExecutorStatus:
-        """Return what people want to know."""
-        rollup, executor = self._identity.rollup, self._executor
+        """Return the executor's current status."""
+        rollup, engine = self._identity.rollup, self._engine
         return ExecutorStatus(
             rollup,
             self._identity.index,
-            executor.get_resolved_height(rollup),
-            executor.is_suspended(rollup),
-            not self._is_able(),
+            engine.get_resolved_height(rollup),
+            engine.is_suspended(rollup),
+            not self._can_attest(),
         )
 
-    def _is_able(self) -> bool:
-        """Tell whether the rollup's state is here, and was never contradicted by the log. # A12"""
-        return self._identity.rollup in self._executor.local_rollups and not self._executor.is_frozen(
-            self._identity.rollup
-        )
+    def _can_attest(self) -> bool:
+        """Return whether this node has the rollup's state and the log has never contradicted it (A12)."""
+        rollup = self._identity.rollup
+        return rollup in self._engine.local_rollups and not self._engine.is_frozen(rollup)
 
-    def rebind(self, executor: ExecutionEngine) -> None:
-        """Go on above another state. # R2"""
-        self._executor = executor
-        self._speculation = Speculation(self._genesis, executor, self._identity.rollup)
-        self._is_news = True
+    def rebind(self, engine: ExecutionEngine) -> None:
+        """Switch to the engine that was rebuilt after state sync (R2)."""
+        self._engine = engine
+        self._speculation = Speculation(self._genesis, engine, self._identity.rollup)
+        self._state_changed = True
 
     def on_connected(self) -> None:
-        """Somebody is there who may have heard nothing: say again with the next block what is still open."""
+        """Republish all outstanding verdicts after the next block, since a new peer may have missed them."""
         for signed in self._signed.values():
             signed.published = -REPUBLISH_HEIGHTS
 
-    # --- what to say ---------------------------------------------------------------------
-
     def on_executed(self, executed: ExecutedBlock, items: Iterable[CheckedItem], wall_ms: int) -> None:
-        """A block of these items was executed: forget what it decided; a root or a beat may be due. # A11 A13
+        """Prune the votes on decided bundles and schedule roots or a heartbeat if they are due (A11, A13).
 
-        No root is due soon if since the certified one nothing happened but roots: else each would call for the next.
+        A block that contains only certified roots does not count as activity. Otherwise each certificate would trigger
+        another one.
         """
         for decision in executed.decisions:
             self._signed.pop(decision.item_id, None)
-        self._is_news, self._said, self._walks, self._visits = True, 0, 0, 0
+        self._state_changed, self._votes_published, self._passes, self._visits = True, 0, 0, 0
         rollup, height = self._identity.rollup, executed.header.height
-        row = self._executor.get_local_entry(rollup)
+        roots = self._engine.get_local_entry(rollup)
         if executed.decisions or not all(map(_is_root, items)):
-            self._moved_height = height
-        if executed.header.time_ms < wall_ms - MAX_BLOCK_AGE_MS or not self._is_able():
+            self._activity_height = height
+        if executed.header.time_ms < wall_ms - MAX_BLOCK_AGE_MS or not self._can_attest():
             return
-        certified = self._executor.get_certified_height(rollup)
-        is_row_due = certified < self._moved_height or certified + MAX_ROOTS_AGE_HEIGHTS <= height
-        if executed.is_checkpoint and row is not None and is_row_due:
+        certified = self._engine.get_certified_height(rollup)
+        are_roots_due = certified < self._activity_height or certified + MAX_ROOTS_AGE_HEIGHTS <= height
+        if executed.is_checkpoint and roots is not None and are_roots_due:
             self._due[AttestationKind.ROOT] = RootAttestation(
-                rollup, height, row.resolved_height, row.state_root, row.receipt_root, row.outbox_root
+                rollup, height, roots.resolved_height, roots.state_root, roots.receipt_root, roots.outbox_root
             )
-        if self._executor.is_suspended(rollup) and height % HEARTBEAT_HEIGHTS == 0:
+        if self._engine.is_suspended(rollup) and height % HEARTBEAT_HEIGHTS == 0:
             self._due[AttestationKind.HEARTBEAT] = HeartbeatAttestation(rollup, height)
 
-    def sign_due_votes(self, heard: CertifiedVerdicts, has_heard: bool) -> list[ExecutorVote]:
-        """Return what is to be published now: new votes, and old ones that did not get into the log."""
-        may_look_again = self._walks < MAX_PASSES_PER_BLOCK and self._visits < MAX_VISITS_PER_BLOCK
-        if not (self._is_news or (has_heard and may_look_again)) or not self._is_able():
+    def sign_due_votes(self, certified: CertifiedVerdicts, verdicts_changed: bool) -> list[ExecutorVote]:
+        """Return the new and republished votes to gossip.
+
+        Verdicts are predicted again after each block. They are also predicted again, within a budget, if
+        `verdicts_changed` reports that other rollups have added relevant verdicts to `certified`.
+        """
+        has_budget = self._passes < MAX_PASSES_PER_BLOCK and self._visits < MAX_VISITS_PER_BLOCK
+        if not (self._state_changed or (verdicts_changed and has_budget)) or not self._can_attest():
             return []
-        self._walks += 1
-        self._visits += len(self._executor.pending)
-        votes = [self._sign(statement) for statement in self._due.values()]
+        self._passes += 1
+        self._visits += len(self._engine.pending)
+        votes = [self._sign(attestation) for attestation in self._due.values()]
         self._due.clear()
-        self._said += len(votes)
-        for forecast in self._speculation.predict(heard):
-            vote = self._vote(forecast)
+        self._votes_published += len(votes)
+        for verdict in self._speculation.predict(certified):
+            vote = self._vote(verdict)
             if vote is not None:
                 votes.append(vote)
-        if self._is_news:
-            votes.extend(self._repeat())
-        self._is_news = False
+        if self._state_changed:
+            votes.extend(self._republish())
+        self._state_changed = False
         return votes
 
-    def _vote(self, forecast: VerdictAttestation) -> ExecutorVote | None:
-        """Vote unless this is the last word already."""
-        signed, height = self._signed.get(forecast.bundle_id), self._executor.height
-        if signed is not None and signed.vote.attestation.digest == forecast.digest:
+    def _vote(self, verdict: VerdictAttestation) -> ExecutorVote | None:
+        """Sign a verdict unless it equals the latest vote on its bundle or a rate limit applies."""
+        signed, height = self._signed.get(verdict.bundle_id), self._engine.height
+        if signed is not None and signed.vote.attestation.digest == verdict.digest:
             return None
         count = 0 if signed is None or signed.published < height else signed.count
-        if count >= MAX_VOTES_PER_BUNDLE or self._said >= MAX_VERIFIED_PER_EXECUTOR:
+        if count >= MAX_VOTES_PER_BUNDLE or self._votes_published >= MAX_VERIFIED_PER_EXECUTOR:
             self.withheld += 1
             return None
-        self._said += 1
-        vote = self._sign(forecast)
-        self._signed[forecast.bundle_id] = _Signed(vote, height, count + 1)
+        self._votes_published += 1
+        vote = self._sign(verdict)
+        self._signed[verdict.bundle_id] = _LatestVote(vote, height, count + 1)
         return vote
 
-    def _repeat(self) -> Iterator[ExecutorVote]:
-        """Say again what may have been lost on its way."""
-        height = self._executor.height
+    def _republish(self) -> Iterator[ExecutorVote]:
+        """Yield the overdue votes that would still take effect."""
+        height = self._engine.height
         for signed in self._signed.values():
-            if height >= signed.published + REPUBLISH_HEIGHTS and self._said < MAX_VERIFIED_PER_EXECUTOR:
+            if height >= signed.published + REPUBLISH_HEIGHTS and self._votes_published < MAX_VERIFIED_PER_EXECUTOR:
                 signed.published, signed.count = height, 1
-                if self._executor.check_certificate(signed.vote.attestation) is None:
-                    self._said += 1
+                if self._engine.check_certificate(signed.vote.attestation) is None:
+                    self._votes_published += 1
                     yield signed.vote
 
-    def _sign(self, statement: Attestation) -> ExecutorVote:
-        message = compute_attestation_signing_bytes(self._genesis.chain_id, statement)
-        return ExecutorVote(statement, self._identity.index, self._identity.signer.sign(message))
+    def _sign(self, attestation: Attestation) -> ExecutorVote:
+        message = compute_attestation_signing_bytes(self._genesis.chain_id, attestation)
+        return ExecutorVote(attestation, self._identity.index, self._identity.signer.sign(message))
 
 
 def _is_root(item: CheckedItem) -> bool:
@@ -221,15 +228,15 @@ def _is_root(item: CheckedItem) -> bool:
 
 
 def pack_votes(votes: Iterable[ExecutorVote]) -> list[PublishExecutorVotes]:
-    """Return publications of at most `MAX_PUBLICATION_BYTES`, in order."""
+    """Split votes into gossip messages of at most `MAX_PUBLICATION_BYTES`, preserving their order."""
     packed: list[PublishExecutorVotes] = []
-    waiting: list[ExecutorVote] = []
+    current: list[ExecutorVote] = []
     size = 0
     for vote in votes:
         length = len(encode(vote))
-        if waiting and size + length > MAX_PUBLICATION_BYTES:
-            packed.append(PublishExecutorVotes(tuple(waiting)))
-            waiting, size = [], 0
-        waiting.append(vote)
+        if current and size + length > MAX_PUBLICATION_BYTES:
+            packed.append(PublishExecutorVotes(tuple(current)))
+            current, size = [], 0
+        current.append(vote)
         size += length
-    return [*packed, PublishExecutorVotes(tuple(waiting))] if waiting else packed
+    return [*packed, PublishExecutorVotes(tuple(current))] if current else packed

@@ -1,8 +1,9 @@
-"""See to it that messages between rollups arrive, without any client's doing. # A19
+"""Deliver cross-rollup messages without involving a client (A19).
 
-Who executes a source proves its undelivered messages by the newest remembered outbox root, and keeps a proof for as
-long as that root is remembered. A validator puts them into its lane by rank. Messages of split sources, which most
-validators do not execute, are gossiped by those who do; a validator that gets a good one relays it like its own.
+A message waits in its source rollup's outbox until the log contains a delivery, which is the message with a Merkle
+proof against a recent outbox root. The step loop polls the relay after each executed block. Nodes that execute the
+source build the deliveries, and validators take turns putting them in their lanes. Validators do not have the state of
+external rollups, so executors gossip those deliveries to them.
 """
 
 from __future__ import annotations
@@ -23,22 +24,23 @@ from sequencer.types.outcome import Rejection
 from sequencer.types.primitives import Digest, Height, Instant, RollupId, TableBounds
 
 MAX_RELAYED_PER_SOURCE = 128
-"""Messages of one source that are relayed at once, the oldest first; the others wait."""
+"""The number of messages per source rollup that are relayed at once, oldest first."""
 MAX_GOSSIPED_DELIVERIES = 1_024
-"""Deliveries remembered that came by gossip, for each split source its share; a further one is dropped and counted."""
+"""The limit on stored gossiped deliveries, divided equally among the external rollups."""
 REGOSSIP_HEIGHTS = 16
-"""Executed heights after which a message that is still undelivered is gossiped again."""
+"""An undelivered message is gossiped again after this many blocks."""
 DELIVERY_HEIGHTS_PER_RANK = 8
-"""Executed heights that each rank leaves to the one before it: longer than an item takes from a lane to its execution,
-for no deadline runs, and a second copy of each message would be ordered for nothing."""
+"""The delay between successive validators' turns. Deliveries have no deadline, so it is long enough to avoid
+duplicates.
+"""
 RETRY_HEIGHTS = 64
-"""Executed heights after which it is tried again: a destination may have been full, a lane may have died."""
+"""Inclusion restarts after this many blocks, in case the destination was full or a lane stalled."""
 RANKS_PER_ATTEMPT = RETRY_HEIGHTS // DELIVERY_HEIGHTS_PER_RANK
-"""Ranks that have a turn each time; where there are more validators, the next ones follow."""
+"""The number of validators that get a turn in one attempt. The next attempt continues with the following ranks."""
 
 
 class Outboxes(Protocol):
-    """What the relay asks of the executor: all as of the newest executed block."""
+    """The relay's view of the rollups' outboxes after the latest executed block."""
 
     @property
     def height(self) -> Height: ...
@@ -50,124 +52,127 @@ class Outboxes(Protocol):
 
 @dataclass(slots=True)
 class RelayCounters:
-    """For the statistics."""
+    """Event counts for the replica's statistics."""
 
     gossiped: int = 0
-    """Deliveries taken in from gossip."""
+    """Gossiped deliveries that were stored."""
     gossiped_dropped: int = 0
-    """Deliveries from gossip that found as many others as their source may have."""
+    """Gossiped deliveries dropped because their source had reached its limit."""
 
 
 class MessageRelay:
-    """The messages that this node helps on their way."""
+    """Builds, gossips and includes the deliveries of undelivered messages."""
 
     def __init__(
-        self, outboxes: Outboxes, split_sources: Iterable[RollupId], door: RankedInclusion, max_lag: int
+        self, outboxes: Outboxes, external_sources: Iterable[RollupId], inclusion: RankedInclusion, max_lag: int
     ) -> None:
-        """`door` leads into the own lane, if there is one; up to `max_lag` unexecuted blocks leaders still order."""
+        """The relay pauses while more than `max_lag` finalized blocks are unexecuted."""
         self._max_lag = max_lag
         self._outboxes = outboxes
-        self._split_sources = frozenset(split_sources)
-        self._door = door
-        self._is_moved = False
-        self._own: dict[Digest, MessageDelivery] = {}
+        self._external_sources = frozenset(external_sources)
+        self._inclusion = inclusion
+        self._state_changed = False
+        self._local: dict[Digest, MessageDelivery] = {}
         self._gossiped: dict[Digest, MessageDelivery] = {}
         self._published: dict[Digest, Height] = {}
-        """Height at which a message was gossiped last."""
+        """The height at which each message was last gossiped."""
         self.counters = RelayCounters()
 
     def get_bounds(self) -> TableBounds:
-        """Return (size, bound) of every table. # I11"""
+        """Return the size and limit of each table (I11)."""
         return {"deliveries_gossiped": (len(self._gossiped), MAX_GOSSIPED_DELIVERIES)}
 
     def get_counters(self) -> dict[str, int]:
-        """Return what was done and refused, by name."""
+        """Return event counts for the replica's statistics."""
         return {
             "deliveries_gossiped": self.counters.gossiped,
             "deliveries_dropped": self.counters.gossiped_dropped,
-            "deliveries_included": self._door.included,
+            "deliveries_included": self._inclusion.included,
         }
 
     def rebind(self, outboxes: Outboxes, add_to_lane: AddToLane | None) -> None:
-        """Go on above another state and with another own lane. # R2"""
+        """Switch to the state and lane that were rebuilt after state sync (R2)."""
         self._outboxes = outboxes
-        self._door.rebind(add_to_lane)
-        self._own.clear()
+        self._inclusion.rebind(add_to_lane)
+        self._local.clear()
 
     def on_gossiped(self, checked: Sequence[CheckedItem]) -> None:
-        """Remember deliveries of split sources that would take effect; anything else is no business of the relay.
+        """Store the valid deliveries from external rollups and ignore all other items.
 
-        Of one source no more than may take effect: its executors, if they lie, can prove messages without end.
+        A source is limited to its number of messages in flight, because Byzantine executors could otherwise prove any
+        number of invented messages.
         """
-        held = Counter(delivery.message.source for delivery in self._gossiped.values())
+        counts = Counter(delivery.message.source for delivery in self._gossiped.values())
         for delivery in checked:
             if not isinstance(delivery, MessageDelivery) or delivery.message.id in self._gossiped:
-                continue  # one good proof is enough: another one would be another item, with a turn of its own
+                continue  # A second proof of one message would be included as a separate item.
             source = delivery.message.source
-            if source not in self._split_sources or not self._is_good(delivery):
+            if source not in self._external_sources or not self._is_valid(delivery):
                 continue
-            if held[source] >= min(
-                MAX_GOSSIPED_DELIVERIES // len(self._split_sources), self._outboxes.get_in_flight(source)
-            ):
+            share = MAX_GOSSIPED_DELIVERIES // len(self._external_sources)
+            if counts[source] >= min(share, self._outboxes.get_in_flight(source)):
                 self.counters.gossiped_dropped += 1
                 continue
-            held[source] += 1
+            counts[source] += 1
             self.counters.gossiped += 1
             self._gossiped[delivery.message.id] = delivery
 
     def on_executed(self) -> None:
-        """A block was executed."""
-        self._is_moved = True
+        """Make the next `poll` examine the outboxes."""
+        self._state_changed = True
 
     def poll(self, lag: int, now: Instant) -> list[PublishItems]:
-        """Put what is due into the lane, if a block was executed; return what only few can prove, for gossip.
+        """Put due deliveries in this validator's lane and return those to gossip.
 
-        `lag` counts finalized blocks that are not executed yet: with many of them most of it has arrived.
+        `lag` is the number of unexecuted finalized blocks. A node that lags too far does nothing, because the messages
+        it sees have probably been delivered.
         """
-        if not self._is_moved or lag > self._max_lag:
+        if not self._state_changed or lag > self._max_lag:
             return []
-        self._is_moved = False
-        self._own = self._prove_own()
-        self._gossiped = {found: one for found, one in self._gossiped.items() if self._is_good(one)}
-        deliveries = {**self._gossiped, **self._own}
+        self._state_changed = False
+        self._local = self._prove_local()
+        self._gossiped = {message_id: item for message_id, item in self._gossiped.items() if self._is_valid(item)}
+        deliveries = {**self._gossiped, **self._local}
         height = self._outboxes.height
-        size = self._door.committee_size
-        self._door.include([_want(delivery, height, size) for delivery in deliveries.values()], height, now)
-        return self._publish([one for one in self._own.values() if one.message.source in self._split_sources])
+        size = self._inclusion.committee_size
+        self._inclusion.include(
+            [_make_candidate(delivery, height, size) for delivery in deliveries.values()], height, now
+        )
+        return self._publish([item for item in self._local.values() if item.message.source in self._external_sources])
 
-    def _prove_own(self) -> dict[Digest, MessageDelivery]:
-        """Return a delivery per message that can be proven here, the one of before while it is still good.
+    def _prove_local(self) -> dict[Digest, MessageDelivery]:
+        """Return a delivery for each message that this node can prove, reusing proofs that are still valid.
 
-        Who has no lane leaves the messages of native sources to those who have.
+        A node without a lane skips embedded rollups, whose messages every validator can prove.
         """
         proven: dict[Digest, MessageDelivery] = {}
         for source, message_ids in self._outboxes.get_undelivered().items():
-            if not self._door.has_lane and source not in self._split_sources:
+            if not self._inclusion.has_lane and source not in self._external_sources:
                 continue
             for message_id in islice(message_ids, MAX_RELAYED_PER_SOURCE):
-                delivery = self._own.get(message_id)
-                if delivery is None or not self._is_good(delivery):
+                delivery = self._local.get(message_id)
+                if delivery is None or not self._is_valid(delivery):
                     delivery = self._outboxes.prove_message(source, message_id)
                 if delivery is not None:
                     proven[message_id] = delivery
         return proven
 
-    def _is_good(self, delivery: MessageDelivery) -> bool:
+    def _is_valid(self, delivery: MessageDelivery) -> bool:
         return self._outboxes.check_delivery(delivery) is None
 
     def _publish(self, deliveries: Sequence[MessageDelivery]) -> list[PublishItems]:
         height = self._outboxes.height
-        last = {one.message.id: self._published.get(one.message.id, -REGOSSIP_HEIGHTS) for one in deliveries}
-        due = [one for one in deliveries if height - last[one.message.id] >= REGOSSIP_HEIGHTS]
-        last.update((one.message.id, height) for one in due)
+        last = {item.message.id: self._published.get(item.message.id, -REGOSSIP_HEIGHTS) for item in deliveries}
+        due = [item for item in deliveries if height - last[item.message.id] >= REGOSSIP_HEIGHTS]
+        last.update((item.message.id, height) for item in due)
         self._published = last
-        return [PublishItems(tuple(one.item_bytes for one in due))] if due else []
+        return [PublishItems(tuple(item.item_bytes for item in due))] if due else []
 
 
-def _want(delivery: MessageDelivery, height: Height, committee_size: int) -> InclusionCandidate:
-    """With another proof, or after 64 heights, it may have its turn again; of many validators others then."""
+def _make_candidate(delivery: MessageDelivery, height: Height, committee_size: int) -> InclusionCandidate:
+    """Build a candidate whose id changes every `RETRY_HEIGHTS` blocks, so that inclusion is retried."""
     message_id = delivery.message.id
-    attempt = (height + message_id[0]) // RETRY_HEIGHTS  # messages differ in when theirs begins
+    attempt = (height + message_id[0]) // RETRY_HEIGHTS  # The id staggers the retries of different messages.
     item_id = hash_tagged(Tag.ITEM, attempt.to_bytes(8, "big"), delivery.item_bytes)
-    ranks_passed = attempt * RANKS_PER_ATTEMPT if committee_size > RANKS_PER_ATTEMPT else 0
-    return InclusionCandidate(message_id, item_id, delivery.item_bytes, rank_offset=ranks_passed)
+    rank_offset = attempt * RANKS_PER_ATTEMPT if committee_size > RANKS_PER_ATTEMPT else 0
+    return InclusionCandidate(message_id, item_id, delivery.item_bytes, rank_offset=rank_offset)

@@ -1,9 +1,10 @@
-"""Put items that every validator has into one validator's lane, and into the next one's only if they stay away.
+"""Stagger the inclusion of items that every validator knows, so that usually only one lane carries them (A9, A19).
 
-Validators are ranked per subject by H(RANK ‖ subject ‖ index). Rank 0 puts an item into its lane at once, rank j if it
-is still wanted k·j heights after it was wanted here first and no other lane was seen to bring one of its subject, or
-when it is urgent; nobody puts one in twice, nor two of one subject at one executed height. k is 2 for certificates.
-# A9 A19
+Executor certificates and message deliveries use this. Each item has a subject, and hashing the subject with each
+validator's index ranks the validators. Rank 0 puts the item in its lane immediately. Rank j waits j *
+`heights_per_rank` blocks, and longer if it sees the subject in another lane. Near a deadline, no validator waits.
+
+A validator includes each item once, and at most one item per subject at each executed height.
 """
 
 from __future__ import annotations
@@ -16,37 +17,37 @@ from sequencer.mempool.mempool import AddToLane, compute_rank
 from sequencer.types.primitives import Digest, Height, Instant, ValidatorIndex
 
 HEIGHTS_PER_RANK = 2
-"""Executed heights that each rank leaves to the one before it, where a deadline runs."""
+"""The default delay in blocks between successive ranks. It is short because verdicts have deadlines."""
 SEEN_HEIGHTS = 8
-"""Executed heights for which an item of a subject that was first seen in another's batch is left to that lane."""
+"""The number of blocks to wait after first seeing a subject in another lane."""
 MAX_CANDIDATES = 16_384
-"""Items remembered at once; a further one waits until one is wanted no longer."""
+"""The limit on tracked items. Further candidates are postponed."""
 
 
 class InclusionCandidate(NamedTuple):
-    """An item that would take effect if it were the next of the log."""
+    """An item that would take effect if it were appended to the log now."""
 
     subject: Digest
-    """What validators are ranked by."""
+    """The key that ranks the validators."""
     item_id: Digest
     item: bytes
     urgent_height: Height | None = None
-    """Executed height from which on everybody puts it in at once: a deadline is near. None: there is none."""
+    """The executed height from which every validator includes the item immediately, if it has a deadline."""
     rank_offset: int = 0
-    """Ranks that have had their turn already: the one after them is the first now."""
+    """Rotates the ranking so that this rank goes first."""
 
 
 @dataclass(slots=True)
 class _Turn:
     due: Height
-    """Executed height at which this validator's turn has come."""
+    """The executed height at which this validator may include the item."""
     is_first: bool
-    """This validator has rank 0: it waits for nobody."""
-    is_laned: bool = False
+    """Whether this validator has rank 0 and therefore ignores other lanes."""
+    is_included: bool = False
 
 
 class RankedInclusion:
-    """The items of one sort that wait for their turn, or are on their way through the own lane."""
+    """Tracks this validator's turn for each candidate and adds the item to its lane when the turn comes."""
 
     def __init__(
         self,
@@ -55,7 +56,7 @@ class RankedInclusion:
         add_to_lane: AddToLane | None,
         heights_per_rank: int = HEIGHTS_PER_RANK,
     ) -> None:
-        """Without a lane nothing is ever included; `heights_per_rank` is what each rank leaves to the one before it."""
+        """If `own_index` or `add_to_lane` is None, the node has no lane and includes nothing."""
         self._heights_per_rank = heights_per_rank
         self._own_index = own_index
         self._committee_size = committee_size
@@ -63,81 +64,83 @@ class RankedInclusion:
         self._turns: dict[Digest, _Turn] = {}
         self._height: Height = 0
         self._subjects: set[Digest] = set()
-        """Subjects of what was put in at `_height`."""
+        """The subjects included at `_height`."""
         self._seen: dict[Digest, Height] = {}
-        """Subjects of which an item stands in another's batch, with the height at which that was first known."""
+        """The height at which each subject was first seen in a batch."""
         self.included = 0
-        """Items put into the own lane; for the statistics."""
+        """The number of items added to the lane."""
         self.postponed = 0
-        """Times that an item found `MAX_WANTED` others; for the statistics."""
+        """The number of times a candidate was postponed by `MAX_CANDIDATES`."""
 
     @property
     def has_lane(self) -> bool:
-        """Tell whether anything can be put in here."""
+        """Whether this node can include items."""
         return self._add_to_lane is not None and self._own_index is not None
 
     @property
     def committee_size(self) -> int:
-        """Return how many ranks there are."""
+        """The number of ranks."""
         return self._committee_size
 
     @property
     def size(self) -> int:
-        """Return how many items are remembered, at most `MAX_WANTED`."""
+        """The number of tracked items."""
         return len(self._turns)
 
     def rebind(self, add_to_lane: AddToLane | None) -> None:
-        """Go on with another own lane; what waited in the earlier one may be put in again. # R2"""
+        """Switch to the lane rebuilt after state sync. Items queued in the old lane become eligible again (R2)."""
         self._add_to_lane = add_to_lane
         self._turns.clear()
 
-    def include(self, wanted: Iterable[InclusionCandidate], height: Height, now: Instant) -> None:
-        """Put what is due into the own lane. `wanted` is all that is wanted at the newest executed `height`."""
+    def include(self, candidates: Iterable[InclusionCandidate], height: Height, now: Instant) -> None:
+        """Replace the tracked candidates and include those that are due at the executed `height`."""
         if self._add_to_lane is None or self._own_index is None:
             return
-        before, self._turns = self._turns, {}
-        for entry in wanted:
-            self._take(entry, before, height, now)
+        previous, self._turns = self._turns, {}
+        for candidate in candidates:
+            self._track(candidate, previous, height, now)
         self._seen = {subject: seen for subject, seen in self._seen.items() if height < seen + 2 * SEEN_HEIGHTS}
 
     def on_seen(self, subjects: Iterable[Digest], height: Height) -> None:
-        """Another's batch holds items of these subjects, so what it says need not be said again for a while."""
+        """Record that a batch already carries items with these subjects."""
         for subject in subjects:
             if len(self._seen) < MAX_CANDIDATES:
                 self._seen.setdefault(subject, height)
 
-    def include_more(self, wanted: Iterable[InclusionCandidate], height: Height, now: Instant) -> None:
-        """Put what is due of this, too, into the own lane; what was wanted at this height still is."""
+    def include_more(self, candidates: Iterable[InclusionCandidate], height: Height, now: Instant) -> None:
+        """Track additional candidates, keeping the existing ones, and include those that are due."""
         if self._add_to_lane is not None and self._own_index is not None:
-            for entry in wanted:
-                self._take(entry, self._turns, height, now)
+            for candidate in candidates:
+                self._track(candidate, self._turns, height, now)
 
-    def _take(self, entry: InclusionCandidate, before: Mapping[Digest, _Turn], height: Height, now: Instant) -> None:
+    def _track(
+        self, candidate: InclusionCandidate, previous: Mapping[Digest, _Turn], height: Height, now: Instant
+    ) -> None:
         if height != self._height:
             self._height = height
             self._subjects.clear()
-        turn = before.get(entry.item_id) or self._make_turn(entry, height, len(self._turns))
+        turn = previous.get(candidate.item_id) or self._make_turn(candidate, height, len(self._turns))
         if turn is None or self._add_to_lane is None:
             return
-        self._turns[entry.item_id] = turn
-        if self._is_due(turn, entry, height) and self._add_to_lane(entry.item_id, entry.item, now):
-            turn.is_laned = True
-            self._subjects.add(entry.subject)
+        self._turns[candidate.item_id] = turn
+        if self._is_due(turn, candidate, height) and self._add_to_lane(candidate.item_id, candidate.item, now):
+            turn.is_included = True
+            self._subjects.add(candidate.subject)
             self.included += 1
 
-    def _is_due(self, turn: _Turn, entry: InclusionCandidate, height: Height) -> bool:
-        if turn.is_laned or entry.subject in self._subjects:
+    def _is_due(self, turn: _Turn, candidate: InclusionCandidate, height: Height) -> bool:
+        if turn.is_included or candidate.subject in self._subjects:
             return False
-        if entry.urgent_height is not None and height >= entry.urgent_height:
-            return True  # whoever comes first in rank, or shows a batch of it, may be faulty # A21
-        seen = self._seen.get(entry.subject)
+        if candidate.urgent_height is not None and height >= candidate.urgent_height:
+            return True  # The earlier ranks, or the lane in which the item was seen, may be faulty (A21).
+        seen = self._seen.get(candidate.subject)
         return height >= turn.due and (turn.is_first or seen is None or height >= seen + SEEN_HEIGHTS)
 
-    def _make_turn(self, entry: InclusionCandidate, height: Height, held: int) -> _Turn | None:
-        assert self._own_index is not None  # `include` said so
-        if held >= MAX_CANDIDATES:
+    def _make_turn(self, candidate: InclusionCandidate, height: Height, tracked: int) -> _Turn | None:
+        assert self._own_index is not None
+        if tracked >= MAX_CANDIDATES:
             self.postponed += 1
             return None
-        rank = compute_rank(entry.subject, self._own_index, self._committee_size)
-        rank = (rank - entry.rank_offset) % self._committee_size
+        rank = compute_rank(candidate.subject, self._own_index, self._committee_size)
+        rank = (rank - candidate.rank_offset) % self._committee_size
         return _Turn(height + rank * self._heights_per_rank, is_first=rank == 0)

@@ -1,10 +1,12 @@
-"""Foresee how undecided bundles end, so that executors can vote before the log decides what their votes rest on. # A14
+"""Predict an external rollup's verdicts so that its executors can vote before earlier bundles are decided (A14).
 
-Walks what is undecided in the order of the log, on overlays over the settled states: every bundle is expected to commit
-unless a rollup that runs here refuses it, or another one is known to refuse it or to be silent. A verdict is stated
-together with what it assumes, so a wrong guess costs another vote and never a wrong outcome.
+A bundle's verdict depends on its ancestors, which are the earlier unresolved items that access the same state. Waiting
+for each ancestor would cost a consensus round trip per bundle. Instead, `Attester` calls `Speculation.predict`, which
+executes the pending items in log order on scratch copies of the state. It assumes that a bundle commits unless there is
+a known reason for it to abort.
 
-Promises: the walk changes nothing; legs run again only if what they rest on has changed.
+Each verdict includes its assumption, a digest of the ancestor outcomes and inputs that it used. The log applies a
+verdict only if the assumption proves true, so a wrong prediction costs another vote but never causes a wrong outcome.
 """
 
 from __future__ import annotations
@@ -23,78 +25,78 @@ from sequencer.types.genesis import Genesis
 from sequencer.types.outcome import Status
 from sequencer.types.primitives import Digest, RollupId, StateValue
 
-Links: TypeAlias = tuple[AncestorOutcome, ...]
-"""What became, or is expected to become, of direct ancestors."""
+AncestorOutcomes: TypeAlias = tuple[AncestorOutcome, ...]
+"""The actual or predicted outcomes of an item's direct ancestors on one rollup."""
 BundleRollup: TypeAlias = tuple[Digest, RollupId]
-"""A bundle on one of its rollups."""
+"""A bundle id and a rollup id."""
 
 
 class CertifiedVerdicts(Protocol):
-    """What f_r + 1 executors of a rollup are known to say, before the log has it."""
+    """A source of verdicts that are certified but may not be in the log yet."""
 
     def get_verdicts(self, bundle_id: Digest, rollup: RollupId) -> Sequence[VerdictAttestation]: ...
 
 
 class SpeculativeRun(NamedTuple):
-    """What a rollup that runs here says, and what that rests on."""
+    """The result of running a bundle's legs on one local rollup, with the assumptions used."""
 
-    links: Links
+    ancestors: AncestorOutcomes
     inputs: tuple[LegOutput, ...] | None
-    """Values from legs on other rollups; None if not all are known. # A15"""
+    """The values read from legs on other rollups, or None if some are unknown (A15)."""
     result: RollupResult
     exports: Mapping[int, Outputs]
-    """Of the legs that ran to their end."""
+    """The outputs of the completed legs by leg index."""
     writes: Mapping[str, StateValue | None]
 
 
 class SpeculationPass:
-    """One pass over what is undecided: what is expected so far."""
+    """The state accumulated during one pass over the pending items."""
 
     def __init__(
         self,
         vms: Mapping[RollupId, VM],
-        before: Mapping[BundleRollup, SpeculativeRun],
-        heard: CertifiedVerdicts,
+        previous_runs: Mapping[BundleRollup, SpeculativeRun],
+        certified: CertifiedVerdicts,
     ) -> None:
         self.vms = vms
-        """Overlays, by rollup that runs here."""
-        self.previous_runs = before
-        """Trials of the pass before."""
-        self.certified = heard
+        """A scratch VM for each rollup that this node executes."""
+        self.previous_runs = previous_runs
+        """The previous pass's runs, which are reused if their assumptions are unchanged."""
+        self.certified = certified
         self.statuses: dict[Digest, Status] = {}
-        self.links: dict[BundleRollup, AncestorOutcome] = {}
-        """Absent while a value that the bundle rests on there is unknown."""
+        self.outcomes: dict[BundleRollup, AncestorOutcome] = {}
+        """The predicted outcome of each visited item. An item is absent if one of its dependencies is unknown."""
 
-    def get_links(self, place: ParticipantRecord) -> Links | None:
-        """Return what is expected of the direct ancestors; None while that cannot be told."""
-        links: list[AncestorOutcome] = []
-        for ancestor in place.ancestors:
-            link = self._get_link(ancestor, place.rollup)
-            if link is None:
+    def get_ancestor_outcomes(self, participant: ParticipantRecord) -> AncestorOutcomes | None:
+        """Return the outcomes of an item's direct ancestors on one rollup, or None if any is unknown."""
+        ancestors: list[AncestorOutcome] = []
+        for ancestor in participant.ancestors:
+            outcome = self._get_outcome(ancestor, participant.rollup)
+            if outcome is None:
                 return None
-            links.append(link)
-        return tuple(links)
+            ancestors.append(outcome)
+        return tuple(ancestors)
 
-    def _get_link(self, ancestor: Ancestor, rollup: RollupId) -> AncestorOutcome | None:
+    def _get_outcome(self, ancestor: Ancestor, rollup: RollupId) -> AncestorOutcome | None:
         if ancestor.status is not None and ancestor.assumption is not None:
             return (ancestor.id, ancestor.status, ancestor.assumption)
-        return self.links.get((ancestor.id, rollup))
+        return self.outcomes.get((ancestor.id, rollup))
 
 
 class Prediction:
-    """One undecided bundle within a walk: what is known of each of its rollups so far."""
+    """The verdicts and outputs found so far for one bundle."""
 
     def __init__(self, entry: PendingRecord, bundle: Bundle) -> None:
         self.entry = entry
         self.bundle = bundle
         self.context = BlockContext(entry.height, entry.time_ms)
         self.outputs: dict[int, Outputs] = {}
-        """Outputs of the legs that are known to have run."""
+        """The known outputs by leg index."""
         self.verdicts: dict[RollupId, Verdict] = {}
         self.runs: dict[RollupId, SpeculativeRun] = {}
 
     def get_inputs(self, rollup: RollupId) -> tuple[LegOutput, ...] | None:
-        """Return the values that the rollup's legs take from other rollups' legs; None while one is unknown. # A15"""
+        """Return the values that the rollup's legs read from other rollups, or None if any is unknown (A15)."""
         if not self.bundle.has_references:
             return ()
         names = self.bundle.inputs.get(rollup, ())
@@ -102,105 +104,109 @@ class Prediction:
             return None
         return select_outputs(names, self.outputs)
 
-    def add_outputs(self, statement: VerdictAttestation) -> None:
-        """Every leg of the rollup has run; what the statement does not name, nobody reads."""
+    def add_outputs(self, attestation: VerdictAttestation) -> None:
+        """Record the outputs of a YES verdict. It lists only the outputs that other rollups read."""
         outputs: dict[int, dict[str, int]] = {
-            index: {} for index, leg in enumerate(self.bundle.legs) if leg.rollup == statement.rollup
+            index: {} for index, leg in enumerate(self.bundle.legs) if leg.rollup == attestation.rollup
         }
-        for index, name, amount in statement.outputs:
+        for index, name, amount in attestation.outputs:
             if index in outputs:
                 outputs[index][name] = amount
         self.outputs.update(outputs)
 
 
 class Speculation:
-    """Foretells the verdicts of one split rollup."""
+    """Predicts the verdicts of one external rollup without modifying the engine's state."""
 
-    def __init__(self, genesis: Genesis, executor: ExecutionEngine, rollup: RollupId) -> None:
-        """`executor` runs the rollup."""
-        self._executor = executor
+    def __init__(self, genesis: Genesis, engine: ExecutionEngine, rollup: RollupId) -> None:
+        """`engine` must execute `rollup`."""
+        self._engine = engine
         self._rollup = rollup
-        self._native = genesis.item_rules.embedded_rollups
-        self._trials: dict[BundleRollup, SpeculativeRun] = {}
+        self._embedded = genesis.item_rules.embedded_rollups
+        self._runs: dict[BundleRollup, SpeculativeRun] = {}
         self.runs_executed = 0
-        """How often legs were run; for measurements."""
+        """The number of runs that were not served from the cache."""
 
     @property
     def size(self) -> int:
-        """Return how many trials are remembered: at most one per undecided bundle and rollup that runs here."""
-        return len(self._trials)
+        """The number of cached runs, at most one per undecided bundle and local rollup."""
+        return len(self._runs)
 
-    def predict(self, heard: CertifiedVerdicts) -> list[VerdictAttestation]:
-        """Return the rollup's verdict on every undecided bundle for which it can be told, in log order."""
-        if not self._executor.pending:
-            self._trials = {}
+    def predict(self, certified: CertifiedVerdicts) -> list[VerdictAttestation]:
+        """Return the rollup's verdict on each undecided bundle whose inputs are known, in log order."""
+        if not self._engine.pending:
+            self._runs = {}
             return []
-        walk = SpeculationPass(self._executor.create_vms(), self._trials, heard)
-        self._trials = {}
-        forecasts = [self._visit(entry, walk) for entry in self._executor.pending]
-        return [forecast for forecast in forecasts if forecast is not None]
+        state = SpeculationPass(self._engine.create_vms(), self._runs, certified)
+        self._runs = {}
+        verdicts = [self._visit(entry, state) for entry in self._engine.pending]
+        return [verdict for verdict in verdicts if verdict is not None]
 
-    def _visit(self, entry: PendingRecord, walk: SpeculationPass) -> VerdictAttestation | None:
-        """Foretell one entry, let it act on the overlays if it is expected to commit, and word the own verdict."""
+    def _visit(self, entry: PendingRecord, state: SpeculationPass) -> VerdictAttestation | None:
+        """Predict an item's outcome, apply its writes if it should commit, and return this rollup's verdict."""
         if entry.bundle is None:
-            _visit_delivery(entry, walk)
+            _visit_delivery(entry, state)
             return None
-        prospect = Prediction(entry, entry.bundle)
+        prediction = Prediction(entry, entry.bundle)
         if entry.status is Status.PENDING:
-            self._resolve(prospect, walk)
-        status = self._expect(prospect, walk)
-        walk.statuses[entry.id] = status
-        for place in entry.participants:
-            links = walk.get_links(place)
-            inputs = prospect.get_inputs(place.rollup) if status is Status.COMMIT else ()
-            if links is not None and inputs is not None:
-                walk.links[entry.id, place.rollup] = (entry.id, status, compute_assumption(links, inputs))
+            self._find_verdicts(prediction, state)
+        status = self._predict_status(prediction, state)
+        state.statuses[entry.id] = status
+        for participant in entry.participants:
+            ancestors = state.get_ancestor_outcomes(participant)
+            inputs = prediction.get_inputs(participant.rollup) if status is Status.COMMIT else ()
+            if ancestors is not None and inputs is not None:
+                state.outcomes[entry.id, participant.rollup] = (entry.id, status, compute_assumption(ancestors, inputs))
         if status is Status.COMMIT:
-            for rollup, trial in prospect.runs.items():
-                walk.vms[rollup].apply_writes(trial.writes)
-        return self._word(prospect) if entry.status is Status.PENDING else None
+            for rollup, run in prediction.runs.items():
+                state.vms[rollup].apply_writes(run.writes)
+        return self._make_attestation(prediction) if entry.status is Status.PENDING else None
 
-    def _resolve(self, prospect: Prediction, walk: SpeculationPass) -> None:
-        """Find every verdict that can be told; values flow between rollups, so one may lead to another. # A15"""
-        open_places = list(prospect.entry.participants)
+    def _find_verdicts(self, prediction: Prediction, state: SpeculationPass) -> None:
+        """Find verdicts until no progress is made, since one rollup's outputs can be another's inputs (A15)."""
+        remaining = list(prediction.entry.participants)
         known = -1
-        while open_places and known < len(prospect.verdicts) + len(prospect.outputs):
-            known = len(prospect.verdicts) + len(prospect.outputs)
-            open_places = [place for place in open_places if not self._tell(place, prospect, walk)]
+        while remaining and known < len(prediction.verdicts) + len(prediction.outputs):
+            known = len(prediction.verdicts) + len(prediction.outputs)
+            remaining = [
+                participant for participant in remaining if not self._find_verdict(participant, prediction, state)
+            ]
 
-    def _tell(self, place: ParticipantRecord, prospect: Prediction, walk: SpeculationPass) -> bool:
-        """Tell one rollup's verdict if everything that it rests on is known."""
-        links = walk.get_links(place)
-        if links is None:
+    def _find_verdict(self, participant: ParticipantRecord, prediction: Prediction, state: SpeculationPass) -> bool:
+        """Try to determine one rollup's verdict. Return whether it is now known."""
+        ancestors = state.get_ancestor_outcomes(participant)
+        if ancestors is None:
             return False
-        if place.rollup in walk.vms:
-            return self._try(place.rollup, links, prospect, walk)
-        return _hear(place, links, prospect, walk.certified)
+        if participant.rollup in state.vms:
+            return self._find_local_verdict(participant.rollup, ancestors, prediction, state)
+        return _find_remote_verdict(participant, ancestors, prediction, state.certified)
 
-    def _try(self, rollup: RollupId, links: Links, prospect: Prediction, walk: SpeculationPass) -> bool:
-        """Run the rollup's legs, unless what they rest on is as at the walk before."""
-        key, inputs = (prospect.entry.id, rollup), prospect.get_inputs(rollup)
-        trial = walk.previous_runs.get(key)
-        if trial is None or inputs is None or (trial.links, trial.inputs) != (links, inputs):
-            trial = self._run(rollup, links, inputs, prospect, walk.vms[rollup])
-        prospect.outputs.update(trial.exports)
-        is_external = rollup not in self._native
-        if trial.result.verdict is None or (inputs is None and is_external):
+    def _find_local_verdict(
+        self, rollup: RollupId, ancestors: AncestorOutcomes, prediction: Prediction, state: SpeculationPass
+    ) -> bool:
+        """Run a local rollup's legs or reuse the cached run. Return whether that produced a verdict."""
+        key, inputs = (prediction.entry.id, rollup), prediction.get_inputs(rollup)
+        run = state.previous_runs.get(key)
+        if run is None or inputs is None or (run.ancestors, run.inputs) != (ancestors, inputs):
+            run = self._run(rollup, ancestors, inputs, prediction, state.vms[rollup])
+        prediction.outputs.update(run.exports)
+        is_external = rollup not in self._embedded
+        if run.result.verdict is None or (inputs is None and is_external):
             return False
-        self._trials[key] = prospect.runs[rollup] = trial
-        prospect.verdicts[rollup] = trial.result.verdict
+        self._runs[key] = prediction.runs[rollup] = run
+        prediction.verdicts[rollup] = run.result.verdict
         return True
 
     def _run(
         self,
         rollup: RollupId,
-        links: Links,
+        ancestors: AncestorOutcomes,
         inputs: tuple[LegOutput, ...] | None,
-        prospect: Prediction,
+        prediction: Prediction,
         vm: VM,
     ) -> SpeculativeRun:
-        bundle, mark = prospect.bundle, vm.checkpoint()
-        evaluation = evaluate(bundle, {rollup: vm}, prospect.context, prospect.outputs)
+        bundle, checkpoint = prediction.bundle, vm.checkpoint()
+        evaluation = evaluate(bundle, {rollup: vm}, prediction.context, prediction.outputs)
         self.runs_executed += 1
         exports = {
             index: outputs
@@ -208,53 +214,55 @@ class Speculation:
             if leg.rollup == rollup and outputs is not None
         }
         result = make_rollup_result(bundle, rollup, evaluation)
-        trial = SpeculativeRun(links, inputs, result, exports, vm.get_writes_since(mark))
-        vm.revert(mark)
-        return trial
+        run = SpeculativeRun(ancestors, inputs, result, exports, vm.get_writes_since(checkpoint))
+        vm.revert(checkpoint)
+        return run
 
-    def _expect(self, prospect: Prediction, walk: SpeculationPass) -> Status:
-        """Expect COMMIT unless somebody is known to refuse or be silent, or a dep is expected to abort. # A13 A16"""
-        if prospect.entry.status is not Status.PENDING or Verdict.NO in prospect.verdicts.values():
+    def _predict_status(self, prediction: Prediction, state: SpeculationPass) -> Status:
+        """Predict COMMIT unless a verdict is NO, an awaited rollup is suspended or a dependency aborts (A13, A16)."""
+        if prediction.entry.status is not Status.PENDING or Verdict.NO in prediction.verdicts.values():
             return Status.ABORT
-        open_rollups = [p.rollup for p in prospect.entry.participants if p.rollup not in prospect.verdicts]
-        if any(self._executor.is_suspended(rollup) for rollup in open_rollups):
+        open_rollups = [p.rollup for p in prediction.entry.participants if p.rollup not in prediction.verdicts]
+        if any(self._engine.is_suspended(rollup) for rollup in open_rollups):
             return Status.ABORT
-        deps = [walk.statuses.get(dep) for dep in prospect.bundle.deps]  # None: it has committed, or all were decided
+        # A dependency that is missing from this pass has already committed.
+        deps = [state.statuses.get(dep) for dep in prediction.bundle.deps]
         return Status.ABORT if Status.ABORT in deps else Status.COMMIT
 
-    def _word(self, prospect: Prediction) -> VerdictAttestation | None:
-        """Word the own rollup's verdict."""
-        trial = prospect.runs.get(self._rollup)
-        if trial is None or trial.result.verdict is None or trial.inputs is None:
+    def _make_attestation(self, prediction: Prediction) -> VerdictAttestation | None:
+        run = prediction.runs.get(self._rollup)
+        if run is None or run.result.verdict is None or run.inputs is None:
             return None
-        result = trial.result
-        assumption = compute_assumption(trial.links, trial.inputs)
+        result = run.result
+        assumption = compute_assumption(run.ancestors, run.inputs)
         return VerdictAttestation(
-            self._rollup, prospect.entry.id, trial.result.verdict, result.reason, result.outputs, assumption
+            self._rollup, prediction.entry.id, run.result.verdict, result.reason, result.outputs, assumption
         )
 
 
-def _visit_delivery(entry: PendingRecord, walk: SpeculationPass) -> None:
-    """Nobody refuses a delivery: it acts when all is settled on which it rests. # A19"""
-    walk.statuses[entry.id] = Status.COMMIT
-    for place in entry.participants:
-        links = walk.get_links(place)
-        if links is not None and entry.message is not None:
-            walk.links[entry.id, place.rollup] = (entry.id, Status.COMMIT, compute_assumption(links, ()))
-            apply_delivery(walk.vms, entry.message)
+def _visit_delivery(entry: PendingRecord, state: SpeculationPass) -> None:
+    """Apply a message delivery, which always commits, if the outcomes of its ancestors are known (A19)."""
+    state.statuses[entry.id] = Status.COMMIT
+    for participant in entry.participants:
+        ancestors = state.get_ancestor_outcomes(participant)
+        if ancestors is not None and entry.message is not None:
+            state.outcomes[entry.id, participant.rollup] = (entry.id, Status.COMMIT, compute_assumption(ancestors, ()))
+            apply_delivery(state.vms, entry.message)
 
 
-def _hear(place: ParticipantRecord, links: Links, prospect: Prediction, heard: CertifiedVerdicts) -> bool:
-    """Take the word of executors elsewhere, if it rests on what is expected here."""
-    said = (*place.certificates, *heard.get_verdicts(prospect.entry.id, place.rollup))
-    inputs = prospect.get_inputs(place.rollup) if said else None
+def _find_remote_verdict(
+    participant: ParticipantRecord, ancestors: AncestorOutcomes, prediction: Prediction, certified: CertifiedVerdicts
+) -> bool:
+    """Adopt a remote rollup's certified verdict if its assumption matches. Return whether one did."""
+    attestations = (*participant.certificates, *certified.get_verdicts(prediction.entry.id, participant.rollup))
+    inputs = prediction.get_inputs(participant.rollup) if attestations else None
     if inputs is None:
         return False
-    assumption = compute_assumption(links, inputs)
-    for statement in said:
-        if statement.assumption == assumption:
-            prospect.verdicts[place.rollup] = statement.verdict
-            if statement.verdict is Verdict.YES:
-                prospect.add_outputs(statement)
+    assumption = compute_assumption(ancestors, inputs)
+    for attestation in attestations:
+        if attestation.assumption == assumption:
+            prediction.verdicts[participant.rollup] = attestation.verdict
+            if attestation.verdict is Verdict.YES:
+                prediction.add_outputs(attestation)
             return True
     return False

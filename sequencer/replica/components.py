@@ -1,4 +1,8 @@
-"""Build the parts of one replica from what the store kept."""
+"""Construct a replica's components from its stored state and wire them together.
+
+`Replica` does this at startup, and again after state sync has installed a snapshot. The second time, components that do
+not depend on the chain position, such as the mempool and the peer table, are carried over.
+"""
 
 from __future__ import annotations
 
@@ -34,21 +38,28 @@ from sequencer.types.primitives import ValidatorIndex
 from sequencer.types.recovery import RecordKind, RecoveredState
 from sequencer.types.signing import SignatureKind
 
-EXECUTOR_TOO_FAR_BEHIND = "nobody keeps the next block, and no snapshot of others holds the state that executors keep"
-"""Why an executor that was away for too long stays where it is. # A9 L7"""
+EXECUTOR_TOO_FAR_BEHIND = "cannot sync: peers have pruned the next block, and their snapshots omit this rollup"
+"""The sync status of an executor that was offline for longer than peers retain blocks (A9, L7)."""
 
 
 class Components:
-    """All parts of one replica, joined; executes stored blocks above the snapshot again."""
+    """The components of one replica. Construction replays the stored blocks above the latest snapshot."""
 
     def __init__(
         self,
         config: ReplicaConfig,
         recovery: RecoveredState,
-        earlier: Components | None = None,
+        previous: Components | None = None,
         restored: ExecutionEngine | None = None,
     ) -> None:
-        """`earlier` parts hand on what a jump to a snapshot leaves as it is; `restored` stands on it. # R2"""
+        """Build the components.
+
+        Args:
+            config: The node's identity and options.
+            recovery: The state read from the store.
+            previous: The components being replaced, if a snapshot was just installed (R2).
+            restored: An engine already loaded from that snapshot, which saves decoding it again.
+        """
         genesis = config.genesis
         self.config = config
         stored_head = recovery.finalized_header or recovery.snapshot_header or genesis.header
@@ -90,48 +101,47 @@ class Components:
             has_vote_log=signer is not None,
             spam=self._make_spam_window(),
         )
-        self.own_votes = VoteSigner(
+        self.vote_signer = VoteSigner(
             genesis.chain_id,
             self.committee.epoch,
             signer,
             recovery.votes,
             recovery.certificates,
         )
-        if earlier is not None:
-            self.own_votes.raise_highest_view(earlier.consensus.view)
+        if previous is not None:
+            self.vote_signer.raise_highest_view(previous.consensus.view)
         self.consensus: Consensus = Consensus(
             genesis.chain_id,
             self.committee,
             genesis.parameters,
             config.index,
-            self.own_votes,
+            self.vote_signer,
             config.verifier,
             self.lanes,
             self.recovered.anchor,
         )
         self.delivery = DeliveryQueue(self.committee.seed, head, self.lanes)
-        self.checks: ItemChecks = ItemChecks() if earlier is None else earlier.checks
+        self.checks: ItemChecks = ItemChecks() if previous is None else previous.checks
         self.pipeline = ExecutionPipeline(self.engine, self.delivery, self.checks)
-        proven = recovery.evidence if earlier is None else earlier.evidence.held
-        self.evidence: EvidencePool = EvidencePool(genesis, config.index, config.verifier, proven, self.lanes.freeze)
+        evidence = recovery.evidence if previous is None else previous.evidence.held
+        self.evidence: EvidencePool = EvidencePool(genesis, config.index, config.verifier, evidence, self.lanes.freeze)
         add_to_lane = self.lanes.add_item if lane_signer is not None else None
         add_certificate = self.lanes.add_certificate if lane_signer is not None else None
-        if earlier is None:
-            self._begin(add_to_lane, add_certificate)
+        if previous is None:
+            self._create_long_lived(add_to_lane, add_certificate)
         else:
-            self._take_over(earlier)
+            self._reuse_long_lived(previous)
             self.relay.rebind(self.engine.outboxes, add_to_lane)
             self.mempool.rebind(self.engine, add_to_lane)
             self.attestations.rebind(self.engine, add_certificate)
 
     def _on_replayed(self, block: FinalizedBlock, executed: ExecutedBlock) -> None:
-        """A stored block was executed again. # R1 D1 L9"""
         self.certifier.on_replayed(executed)
         batches = ((batch.header.lane, len(decode_payload(batch.payload))) for batch in block.batches)
         self._replayed.append(classify_items(batches, executed))
 
     def _make_spam_window(self) -> SpamWindow:
-        """What came before the replayed blocks is not known: a snapshot does not say it. # L9"""
+        """Rebuild the per-lane spam statistics from the replayed blocks, since snapshots omit them (L9)."""
         genesis = self.config.genesis
         base = self.engine.height - len(self._replayed)
         spam = make_spam_window(base, genesis.parameters, self.committee.size)
@@ -139,8 +149,8 @@ class Components:
             spam.on_executed(items)
         return spam
 
-    def _begin(self, add_to_lane: AddToLane | None, add_certificate: AddToLane | None) -> None:
-        """Make what does not depend on where execution stands."""
+    def _create_long_lived(self, add_to_lane: AddToLane | None, add_certificate: AddToLane | None) -> None:
+        """Create the components that outlive a snapshot installation."""
         genesis, config = self.config.genesis, self.config
         self.mempool = Mempool(
             genesis.parameters,
@@ -150,14 +160,14 @@ class Components:
             add_to_lane,
             config.is_gossip_enabled,
         )
-        door = RankedInclusion(config.index, self.committee.size, add_to_lane, DELIVERY_HEIGHTS_PER_RANK)
+        inclusion = RankedInclusion(config.index, self.committee.size, add_to_lane, DELIVERY_HEIGHTS_PER_RANK)
         max_lag = genesis.parameters.max_delivery_lag
-        self.relay = MessageRelay(self.engine.outboxes, genesis.item_rules.executor_sets, door, max_lag)
+        self.relay = MessageRelay(self.engine.outboxes, genesis.item_rules.executor_sets, inclusion, max_lag)
         self.attestations = AttestationExchange(
             genesis, config.verifier, config.index, config.executor, self.engine, add_certificate
         )
-        following = PeerRotation() if config.index is None else None
-        self.block_sync = BlockSync(genesis.chain_id, self.committee, config.verifier, following)
+        rotation = PeerRotation() if config.index is None else None
+        self.block_sync = BlockSync(genesis.chain_id, self.committee, config.verifier, rotation)
         self.state_sync = StateSync(
             genesis.chain_id, self.committee, config.verifier, genesis.parameters.retain_heights, config.index
         )
@@ -165,29 +175,29 @@ class Components:
         self.snapshot_server = SnapshotServer()
         self.installer = SnapshotInstaller()
         self.peers: dict[ValidatorIndex, Have | None] = {}
-        """Connected validators, with what they said they hold when they connected."""
+        """The connected validators, each with the batches announced in its HELLO, or None until that arrives."""
 
-    def _take_over(self, earlier: Components) -> None:
-        """Go on with what a jump leaves as it is."""
-        self.mempool = earlier.mempool
-        self.relay = earlier.relay
-        self.attestations = earlier.attestations
-        self.block_sync = earlier.block_sync
-        self.state_sync = earlier.state_sync
-        self.block_server = earlier.block_server
-        self.snapshot_server = earlier.snapshot_server
-        self.installer = earlier.installer
-        self.peers = earlier.peers
+    def _reuse_long_lived(self, previous: Components) -> None:
+        self.mempool = previous.mempool
+        self.relay = previous.relay
+        self.attestations = previous.attestations
+        self.block_sync = previous.block_sync
+        self.state_sync = previous.state_sync
+        self.block_server = previous.block_server
+        self.snapshot_server = previous.snapshot_server
+        self.installer = previous.installer
+        self.peers = previous.peers
 
     @property
     def snapshot_need(self) -> SnapshotNeed:
-        """Tell whether only a snapshot leads further; a node that raised the alarm stays where it is. # R2
+        """Whether the node should run state sync, and why (R2).
 
-        So does an executor: others' snapshots do not hold the state that it alone keeps. # A9
+        A node never does so after an alarm. Neither does an executor, because validators' snapshots omit the state of
+        its external rollup (A9).
         """
         need = self._compute_need()
-        is_fixed = need is not SnapshotNeed.NONE and (self.config.external_rollups or self.alarm is not None)
-        return SnapshotNeed.NONE if is_fixed else need
+        is_disabled = need is not SnapshotNeed.NONE and (self.config.external_rollups or self.alarm is not None)
+        return SnapshotNeed.NONE if is_disabled else need
 
     def _compute_need(self) -> SnapshotNeed:
         retain_heights = self.config.genesis.parameters.retain_heights
@@ -197,34 +207,34 @@ class Components:
 
     @property
     def sync_state(self) -> str | None:
-        """What state sync does, or why nothing leads further; None if there is nothing to say."""
+        """The progress or last failure of state sync in readable form, if there is any."""
         if self.config.external_rollups and self.alarm is None and self._compute_need() is SnapshotNeed.BLOCKS_PRUNED:
             return EXECUTOR_TOO_FAR_BEHIND
         return self.state_sync.describe()
 
-    def find_conflicts(self, statement: SignedDigest) -> list[SignedDigest]:
-        """Return what is held here, verified or not, that may contradict the statement. # X1-X6"""
-        if statement.kind is SignatureKind.BATCH_HEADER:
-            return self.lanes.find_conflicts(statement)
-        if statement.kind is SignatureKind.COMMITMENT:
-            return self.certifier.find_conflicts(statement)
-        return self.consensus.find_conflicts(statement)
+    def find_conflicts(self, signed: SignedDigest) -> list[SignedDigest]:
+        """Return the locally known signatures, possibly unverified, that may conflict with `signed` (X1-X6)."""
+        if signed.kind is SignatureKind.BATCH_HEADER:
+            return self.lanes.find_conflicts(signed)
+        if signed.kind is SignatureKind.COMMITMENT:
+            return self.certifier.find_conflicts(signed)
+        return self.consensus.find_conflicts(signed)
 
     @property
     def alarm(self) -> str | None:
-        """Why this node stopped signing; None while all is well. # C2 E2"""
+        """The safety violation that made this node stop signing, if any (C2, E2)."""
         return self.consensus.alarm or self.certifier.alarm
 
     def stop_signing_on_alarm(self) -> None:
-        """Sign nothing more, of any kind, once this node has found that it or more than F of power is wrong. # C2 E2"""
+        """Disable signing in every component if any of them has detected a safety violation (C2, E2)."""
         if self.alarm is not None:
-            self.own_votes.stop()
+            self.vote_signer.stop()
             self.certifier.stop()
             self.lanes.stop()
 
     @property
     def role(self) -> str:
-        """validator, observer, executor or full."""
+        """One of "validator", "observer", "executor" and "full"."""
         if self.config.index is None:
             return "full" if self.config.executor is None else "executor"
-        return "validator" if self.own_votes.can_sign else "observer"
+        return "validator" if self.vote_signer.can_sign else "observer"

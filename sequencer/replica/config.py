@@ -1,4 +1,4 @@
-"""Tell a replica who it is."""
+"""The identity and options that the node or the simulator passes to a replica."""
 
 from __future__ import annotations
 
@@ -14,33 +14,33 @@ from sequencer.types.primitives import RollupId, ValidatorIndex
 
 @dataclass(frozen=True, slots=True)
 class ReplicaConfig:
-    """What does not change while a replica runs."""
+    """Settings that are fixed for the lifetime of a replica."""
 
     genesis: Genesis
     index: ValidatorIndex | None
-    """Place in the committee; None for a full node."""
+    """The validator's index in the committee, or None for a full node."""
     signer: Signer | None
-    """Vote key; None for a full node."""
+    """The validator's consensus key, or None for a full node."""
     verifier: Verifier
-    """The network's acceptance set of signatures. # G3"""
+    """The signature verifier. All nodes must accept exactly the same signatures (G3)."""
     is_lane_enabled: bool = True
-    """False: build no batches; what clients submit travels by gossip."""
+    """If false, the validator creates no batches and gossips its clients' transactions instead."""
     is_gossip_enabled: bool = True
-    """False: neither publish nor take in gossip."""
+    """If false, the node neither publishes nor accepts gossiped transactions."""
     is_optimistic: bool = True
-    """False: as leader propose supported tips only. # P2"""
+    """If false, the leader proposes only batches that a weak quorum is known to hold (P2)."""
     cached_check: Callable[[bytes], CheckedItem] | None = None
-    """The stateless checks of an item from a caller that remembers their results; None: check anew."""
+    """A memoized replacement for the stateless item checks, used when replaying stored blocks."""
     executor: ExecutorIdentity | None = None
-    """Whom this full node attests as; None for all others. # A9"""
+    """Set if this full node is an executor of an external rollup (A9)."""
 
     @property
     def external_rollups(self) -> frozenset[RollupId]:
-        """The split rollups that this node executes. # A9"""
+        """The external rollups that this node executes."""
         return frozenset() if self.executor is None else frozenset({self.executor.rollup})
 
     def check_item(self, item: bytes) -> CheckedItem:
-        """Apply the stateless checks to an item of a stored block. # A3"""
+        """Decode an item from a stored block and apply the stateless checks, including its signatures (A3)."""
         if self.cached_check is not None:
             return self.cached_check(item)
         return check_item(item, self.genesis.item_rules, self.verifier)

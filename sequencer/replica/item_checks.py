@@ -1,4 +1,8 @@
-"""Track which items are being checked off the critical path, and keep the results until execution."""
+"""Track the stateless item checks that the replica delegates to its driver.
+
+Decoding items and verifying their signatures is slow, so the replica emits a numbered `CheckItems` effect and later
+receives an `ItemsChecked` event. Batches are checked on arrival, and the results are cached until execution.
+"""
 
 from __future__ import annotations
 
@@ -11,16 +15,16 @@ from sequencer.types.item import CheckedItem
 from sequencer.types.primitives import Digest, TableBounds
 
 MAX_SUBMISSION_CHECKS = 1_024
-"""Client requests whose items are being checked at once; a further one is refused."""
+"""The limit on concurrent checks of client requests. Further requests are rejected."""
 MAX_CHECKED_BATCHES = 16_384
-"""Batches whose checks are remembered; the oldest goes first and is checked again if it is needed."""
+"""The size of the result cache. The oldest batch is evicted and checked again if it is needed."""
 MAX_GOSSIP_CHECKS = 256
-"""Gossip envelopes being checked at once; a further one is dropped."""
+"""The limit on concurrent checks of gossip messages. Further messages are dropped."""
 
 
 @dataclass(frozen=True, slots=True)
 class BatchCheck:
-    """The items of a batch."""
+    """A check of the items in a lane's batch."""
 
     digest: Digest
     items: tuple[bytes, ...]
@@ -28,7 +32,7 @@ class BatchCheck:
 
 @dataclass(frozen=True, slots=True)
 class SubmissionCheck:
-    """The items of a client's request."""
+    """A check of the items in a client request."""
 
     request: int
     items: tuple[bytes, ...]
@@ -36,7 +40,7 @@ class SubmissionCheck:
 
 @dataclass(frozen=True, slots=True)
 class GossipCheck:
-    """The items of a gossip envelope."""
+    """A check of the items in a gossip message."""
 
     items: tuple[bytes, ...]
 
@@ -46,16 +50,16 @@ CheckedBatch: TypeAlias = tuple[tuple[bytes, CheckedItem], ...]
 
 
 class ItemChecks:
-    """Outstanding checks by request number, and finished ones by batch."""
+    """The checks in progress and the cached results for batches."""
 
     def __init__(self) -> None:
-        self._next = 1
+        self._next_request = 1
         self._open: dict[int, Check] = {}
         self._counts: dict[type, int] = {}
         self._batches: dict[Digest, CheckedBatch | None] = {}
 
     def get_bounds(self) -> TableBounds:
-        """Return (size, bound) of every table. # I11"""
+        """Return the size and limit of each table (I11)."""
         return {
             "submissions_checked": (self._counts.get(SubmissionCheck, 0), MAX_SUBMISSION_CHECKS),
             "gossip_checked": (self._counts.get(GossipCheck, 0), MAX_GOSSIP_CHECKS),
@@ -63,7 +67,7 @@ class ItemChecks:
         }
 
     def check_batch(self, batch: Batch) -> CheckItems | None:
-        """Start to check a batch, unless that is done or under way."""
+        """Request a check of the batch. Return None if it is empty or a check was already requested."""
         if batch.digest in self._batches:
             return None
         if len(self._batches) >= MAX_CHECKED_BATCHES:
@@ -76,19 +80,19 @@ class ItemChecks:
         return self._start(BatchCheck(batch.digest, items))
 
     def check_submission(self, request: int, items: tuple[bytes, ...]) -> CheckItems | None:
-        """Start to check a client's items; None if too many requests are being checked."""
+        """Request a check of a client's items. Return None if too many are in progress."""
         if self._counts.get(SubmissionCheck, 0) >= MAX_SUBMISSION_CHECKS:
             return None
         return self._start(SubmissionCheck(request, items))
 
     def check_gossip(self, items: tuple[bytes, ...]) -> CheckItems | None:
-        """Start to check an envelope; None if too many are being checked."""
+        """Request a check of gossiped items. Return None if too many are in progress."""
         if self._counts.get(GossipCheck, 0) >= MAX_GOSSIP_CHECKS:
             return None
         return self._start(GossipCheck(items))
 
     def on_checked(self, request: int, results: tuple[CheckedItem, ...]) -> Check | None:
-        """Take an answer; return what was checked, or None for an answer nobody waits for."""
+        """Record the results and return the completed check, or None if they match no request."""
         check = self._open.pop(request, None)
         if check is None or len(results) != len(check.items):
             return None
@@ -98,15 +102,15 @@ class ItemChecks:
         return check
 
     def get_batch(self, digest: Digest) -> CheckedBatch | None:
-        """Return the checked items of a batch, or None while they are being checked."""
+        """Return the (bytes, result) pair of each item in a batch, or None if the results are not available."""
         return self._batches.get(digest)
 
     def release(self, digest: Digest) -> None:
-        """The batch was executed."""
+        """Evict the results of a batch that was executed or discarded."""
         self._batches.pop(digest, None)
 
     def _start(self, check: Check) -> CheckItems:
-        request, self._next = self._next, self._next + 1
+        request, self._next_request = self._next_request, self._next_request + 1
         self._open[request] = check
         self._counts[type(check)] = self._counts.get(type(check), 0) + 1
         return CheckItems(request, check.items)

@@ -1,9 +1,7 @@
-"""Bring finalized blocks through checking and execution, a slice at a time.
+"""Execute finalized blocks in order of height, and summarize the results for the lanes and the mempool.
 
-Promises: blocks are executed strictly by height; one call does the work of 256 small items, so
-that a large block never delays a vote; what a finished block gives comes out once.
-
-Tell of each item of an executed block whose lane it came by, and what its admission means for others. # L9 A6
+The step loop calls `ExecutionPipeline.advance`. A block starts once its batches have arrived and their items have been
+checked. Each call performs one bounded slice of work, so that the replica can vote while it executes a large block.
 """
 
 from __future__ import annotations
@@ -25,31 +23,34 @@ from sequencer.types.outcome import ItemResult, Reason, Status
 from sequencer.types.primitives import Address, Digest, Instant, ValidatorIndex
 
 SequenceKey: TypeAlias = tuple[tuple[Address, int], int]
-"""A payer's channel, and a sequence of it."""
+"""((payer, channel), sequence number)."""
 
-_LATE = (Reason.DUPLICATE.value, Reason.STALE.value, Reason.DELIVERED.value)
-_FULL = (Reason.PENDING_FULL.value, Reason.OUTBOX_FULL.value)
+_DUPLICATE_REASONS = (Reason.DUPLICATE.value, Reason.STALE.value, Reason.DELIVERED.value)
+_CAPACITY_REASONS = (Reason.PENDING_FULL.value, Reason.OUTBOX_FULL.value)
 
 
 def classify_items(
     batches: Iterable[tuple[ValidatorIndex, int]], executed: ExecutedBlock
 ) -> list[tuple[ValidatorIndex, ItemClass]]:
-    """Return (lane, mark) per item; `batches` are lane and number of items of each, in delivery order."""
+    """Return the lane and spam class of each item in a block (L9).
+
+    `batches` gives the lane and item count of each batch in delivery order.
+    """
     lanes = [lane for lane, count in batches for _ in range(count)]
     kinds = [get_envelope_kind(leaf) for leaf in executed.namespaces[0].leaves] if executed.results else []
-    return [(lanes[result.index], _mark(result, kinds[result.index])) for result in executed.results]
+    return [(lanes[result.index], _classify(result, kinds[result.index])) for result in executed.results]
 
 
-def _mark(result: ItemResult, kind: int) -> ItemClass:
-    """Bundles are their payers' affair; certificates and deliveries anybody may bring."""
-    is_shared = kind not in (INVALID_ITEM_KIND, ItemKind.BUNDLE)
+def _classify(result: ItemResult, kind: int) -> ItemClass:
+    """Classify an item. Any validator may relay certificates and deliveries, so some duplicates are expected."""
+    is_relayed = kind not in (INVALID_ITEM_KIND, ItemKind.BUNDLE)
     if result.status is not Status.INADMISSIBLE:
-        return ItemClass.RELAYED if is_shared else ItemClass.ADMITTED
-    return ItemClass.DUPLICATE if is_shared and result.reason in _LATE else ItemClass.REJECTED
+        return ItemClass.RELAYED if is_relayed else ItemClass.ADMITTED
+    return ItemClass.DUPLICATE if is_relayed and result.reason in _DUPLICATE_REASONS else ItemClass.REJECTED
 
 
 def map_consumed_sequences(items: Sequence[CheckedItem], executed: ExecutedBlock) -> dict[SequenceKey, Digest]:
-    """Return by which bundle each sequence was consumed in the block."""
+    """Map each sequence number that the block consumed to the id of the bundle that consumed it (A6)."""
     return {
         ((checked.bundle.payer, checked.bundle.channel), checked.bundle.sequence): checked.id
         for checked, result in zip(items, executed.results, strict=True)
@@ -58,19 +59,18 @@ def map_consumed_sequences(items: Sequence[CheckedItem], executed: ExecutedBlock
 
 
 def find_capacity_rejections(executed: ExecutedBlock) -> frozenset[Digest]:
-    """Return the bundles for which there was no room: in a lane again they would only be refused again."""
-    return frozenset(result.item_id for result in executed.results if result.reason in _FULL)
+    """Return the ids of the items rejected for lack of capacity. An immediate retry would fail again."""
+    return frozenset(result.item_id for result in executed.results if result.reason in _CAPACITY_REASONS)
 
 
 MAX_WORK_PER_SLICE = 256
-"""Work done in one call (`get_work`): so many small bundles, or one of a thousand operations."""
+"""The work budget of one slice in units of `get_work`. A small bundle costs one unit."""
 MAX_BLOCKS_PER_SLICE = 8
-"""Blocks finished in one call."""
 
 
 @dataclass(frozen=True, slots=True)
 class FinishedBlock:
-    """A block, the checked items of its batches, and what executing it gave."""
+    """An executed block with its checked items and its results."""
 
     block: FinalizedBlock
     checked: tuple[CheckedBatch, ...]
@@ -78,67 +78,70 @@ class FinishedBlock:
 
 
 class ExecutionPipeline:
-    """Delivery → checked items → executor."""
+    """Feeds blocks from the delivery queue to the execution engine."""
 
-    def __init__(self, executor: ExecutionEngine, delivery: DeliveryQueue, checks: ItemChecks) -> None:
-        self._executor = executor
+    def __init__(self, engine: ExecutionEngine, delivery: DeliveryQueue, checks: ItemChecks) -> None:
+        self._engine = engine
         self._delivery = delivery
         self._checks = checks
         self._block: FinalizedBlock | None = None
         self._checked: tuple[CheckedBatch, ...] = ()
         self._work = 0
-        """What the block under execution takes, counted once: it may hold a hundred thousand items."""
+        """The total work of the current block, cached because a block can contain 100,000 items."""
         self.output: OutputQueue[CheckItems] = OutputQueue()
         """Item checks that the next block needs and that were not yet requested."""
-        self.delivered: BlockHeader = executor.header
-        """Header of the newest block taken from delivery."""
+        self.delivered: BlockHeader = engine.header
+        """The header of the latest block taken from the delivery queue."""
         self.has_more = False
-        """Whether the last call stopped at its limit."""
+        """Whether the last `advance` exhausted its budget with work remaining."""
 
     @property
     def lag(self) -> int:
-        """Return how many finalized blocks are not executed."""
+        """The number of finalized blocks that have not been executed."""
         return self._delivery.lag + (self._block is not None)
 
     def advance(self, sources: Sequence[ValidatorIndex], now: Instant) -> Iterator[FinishedBlock]:
-        """Execute up to one slice; yields each finished block while the executor stands at its very height."""
+        """Execute one slice, fetching missing batches from the peers in `sources`.
+
+        Each block is yielded before the next one starts, so the caller can read the engine's state at that height.
+        """
         self.has_more = False
         finished = 0
         budget = MAX_WORK_PER_SLICE
-        while self._begin(sources, now):
+        while self._ensure_started(sources, now):
             if budget <= 0 or finished == MAX_BLOCKS_PER_SLICE:
                 self.has_more = True
                 break
             budget -= self._work
-            if not self._executor.step(MAX_WORK_PER_SLICE):
+            if not self._engine.step(MAX_WORK_PER_SLICE):
                 self.has_more = True
                 break
             finished += 1
             yield self._finish()
 
-    def _begin(self, sources: Sequence[ValidatorIndex], now: Instant) -> bool:
-        """Have a block under execution; False if none is ready."""
+    def _ensure_started(self, sources: Sequence[ValidatorIndex], now: Instant) -> bool:
+        """Start the next block unless one is in progress. Return whether there is a block to execute."""
         if self._block is None:
             self._block = self._delivery.pop_ready(sources, now)
             if self._block is None:
                 return False
             self.delivered = self._block.header
-        if self._executor.is_busy:
+        if self._engine.is_busy:
             return True
         checked = [self._checks.get_batch(batch.digest) for batch in self._block.batches]
-        whole = tuple(batch for batch in checked if batch is not None)
-        if len(whole) < len(checked):
-            starts = (self._checks.check_batch(batch) for batch in self._block.batches)
-            self.output.extend(start for start in starts if start is not None)
+        ready = tuple(batch for batch in checked if batch is not None)
+        if len(ready) < len(checked):
+            requests = (self._checks.check_batch(batch) for batch in self._block.batches)
+            self.output.extend(request for request in requests if request is not None)
             return False
-        self._checked = whole
-        self._work = sum(get_work(item) for batch in whole for _, item in batch)
-        self._executor.begin(self._block.header, [item for batch in whole for item in batch])
+        self._checked = ready
+        self._work = sum(get_work(item) for batch in ready for _, item in batch)
+        self._engine.begin(self._block.header, [item for batch in ready for item in batch])
         return True
 
     def _finish(self) -> FinishedBlock:
-        assert self._block is not None  # `_begin` said so
+        assert self._block is not None
         block, self._block = self._block, None
         for batch in block.batches:
             self._checks.release(batch.digest)
-        return FinishedBlock(block, self._checked, self._executor.finish())
+        return FinishedBlock(block, self._checked, self._engine.finish())

@@ -1,4 +1,8 @@
-"""Rebuild from the store the state in which a replica goes on. # R1 D1"""
+"""Rebuild a replica's execution state and chain position from the store (R1, D1).
+
+`Components` calls `recover` at startup and after state sync. A validator that has lost data it signed could equivocate
+by accident, so it restarts as an observer, which follows the chain without signing.
+"""
 
 from __future__ import annotations
 
@@ -16,22 +20,23 @@ from sequencer.types.primitives import Tip
 from sequencer.types.recovery import RecordKind, RecoveredState
 
 MAX_REINDEXED_BLOCKS = 64
-"""Newest replayed blocks whose execution is stored again, in case its index row was lost."""
+"""The number of replayed blocks that are indexed again, in case a crash lost the latest index writes."""
 
 
 @dataclass(frozen=True, slots=True)
 class StartupState:
-    """What the parts of a replica start from."""
+    """The state from which the components start."""
 
     engine: ExecutionEngine
     anchor: Anchor
     replayed: tuple[ExecutedBlock, ...]
-    """Newest blocks that were executed again, by height."""
+    """The most recent replayed blocks in order of height."""
     items_replayed: int
-    """Items that were executed again; the next snapshot is due the sooner."""
+    """The number of replayed items, which count towards the next snapshot."""
     own_tip: Tip | None
-    """Newest own batch ever signed; None if there is none above the delivered cut."""
+    """The latest batch in this validator's lane, or None if all of its batches have been delivered."""
     observer_reason: str | None
+    """The reason why this validator must not sign, if any."""
 
 
 def recover(
@@ -40,62 +45,65 @@ def recover(
     on_replayed: Callable[[FinalizedBlock, ExecutedBlock], None],
     restored: ExecutionEngine | None = None,
 ) -> StartupState:
-    """Restore the snapshot and execute the stored blocks above it again.
+    """Load the snapshot and replay the blocks above it, calling `on_replayed` for each.
 
-    `restored` stands on the snapshot already, if the recovery has the one that it was made from.
-    Raises `StoreError` if the snapshot is damaged and `InvariantViolation` if the blocks
-    contradict what this validator signed.
+    If `restored` is an engine already loaded from the same snapshot, it is reused.
+
+    Raises:
+        StoreError: The snapshot is corrupt.
+        InvariantViolation: `on_replayed` found that a result differs from one this validator signed.
     """
     if restored is None or restored.header != recovery.snapshot_header:
-        restored = _restore_executor(config, recovery)
-    executor = restored
+        restored = _restore_engine(config, recovery)
+    engine = restored
     replayed: deque[ExecutedBlock] = deque(maxlen=MAX_REINDEXED_BLOCKS)
     items_replayed = 0
     for block in recovery.blocks:
-        executed = execute_block(config, executor, block)
+        executed = execute_block(config, engine, block)
         replayed.append(executed)
         items_replayed += len(executed.results)
         on_replayed(block, executed)
-    head = executor.header
-    # Blocks that came as a range carry no F but the last, and those before the snapshot may be pruned. # R2 L7
+    head = engine.header
+    # The store may have no block with a finalization: in a synced range only the last block needs one, and blocks below
+    # the snapshot may be pruned (R2, L7).
     finalized = recovery.finalized_header or recovery.snapshot_header or config.genesis.header
-    own_top, observer_reason = _find_own_top(config, recovery, head.cut)
+    own_tip, observer_reason = _find_own_tip(config, recovery, head.cut)
     return StartupState(
-        executor,
+        engine,
         Anchor(head, finalized, recovery.finalization, recovery.headers),
         tuple(replayed),
         items_replayed,
-        own_top,
+        own_tip,
         recovery.observer_reason or observer_reason,
     )
 
 
-def execute_block(config: ReplicaConfig, executor: ExecutionEngine, block: FinalizedBlock) -> ExecutedBlock:
-    """Check and execute one stored block at once."""
+def execute_block(config: ReplicaConfig, engine: ExecutionEngine, block: FinalizedBlock) -> ExecutedBlock:
+    """Check and execute a whole stored block synchronously."""
     items = [item for batch in block.batches for item in decode_payload(batch.payload)]
-    executor.begin(block.header, [(item, config.check_item(item)) for item in items])
-    while not executor.step(max(1, len(items))):
+    engine.begin(block.header, [(item, config.check_item(item)) for item in items])
+    while not engine.step(max(1, len(items))):
         pass
-    return executor.finish()
+    return engine.finish()
 
 
-def _restore_executor(config: ReplicaConfig, recovery: RecoveredState) -> ExecutionEngine:
+def _restore_engine(config: ReplicaConfig, recovery: RecoveredState) -> ExecutionEngine:
     if recovery.snapshot is None or recovery.snapshot_header is None:
         return ExecutionEngine(config.genesis, config.external_rollups)
     return ExecutionEngine.restore(config.genesis, recovery.snapshot, recovery.snapshot_header, config.external_rollups)
 
 
-def _find_own_top(
+def _find_own_tip(
     config: ReplicaConfig, recovery: RecoveredState, cut: tuple[Tip, ...]
 ) -> tuple[Tip | None, str | None]:
-    """Return the newest own batch, and why this node must not sign if a signed one is lost. # L1 D1"""
+    """Return this validator's latest undelivered batch, and an observer reason if a signed batch is lost (L1, D1)."""
     if config.index is None:
         return None, None
     tips = {batch.header.position: batch.digest for batch in recovery.batches if batch.header.lane == config.index}
     signed = {record.number: record.digest for record in recovery.votes if record.kind is RecordKind.OWN_BATCH}
     for position in sorted(signed):
         if position > cut[config.index].position and tips.get(position) != signed[position]:
-            return None, f"own batch {position} was signed but is not in the store"
+            return None, f"this validator signed batch {position}, but it is missing from the store"
     if not tips:
         return None, None
     top = max(tips)

@@ -1,9 +1,13 @@
-"""Handle one event at a time and return the effects in the order in which they must be performed.
+"""The entry point of the protocol core: `Replica.handle(event, now)` returns the effects to perform.
 
-Duties of the caller: (1) call `handle` from one task only; (2) perform effects in order;
-(3) after a `Persist…`, send nothing that follows it until it is durable; (4) answer every
-request effect later with the event that bears its number; (5) call with `TimerFired` no
-earlier than `get_timer()`. The same events with the same `now` give the same effects, byte for byte.
+The replica is deterministic, so the same events and times always produce the same effects. Its driver, which is either
+the production node or the simulator, must:
+
+1. Call `handle` from a single task.
+2. Perform the effects in order.
+3. Wait until a `Persist...` effect is durable before sending any later message.
+4. Respond to each request effect with an event that carries the same request number.
+5. Deliver `TimerFired` no earlier than the time returned by `get_timer`.
 """
 
 from __future__ import annotations
@@ -50,151 +54,157 @@ from sequencer.types.vote import Certificate, Vote
 
 
 class Replica:
-    """One validator, observer or full node."""
+    """The state machine of a validator, observer, executor or full node."""
 
     def __init__(self, config: ReplicaConfig, recovery: RecoveredState = EMPTY_RECOVERY) -> None:
-        """Take up what the store kept; executes stored blocks above the snapshot again."""
+        """Restore the stored state, replaying the blocks above the latest snapshot."""
         self._config = config
         self._is_started = False
         self._timer_ms: int | None = None
-        self._submissions_refused = 0
+        self._submissions_rejected = 0
         self._bans = 0
-        self._stand_on(Components(config, recovery))
+        self._bind(Components(config, recovery))
 
-    def _stand_on(self, parts: Components) -> None:
-        """Work with these parts from now on."""
-        self._parts = parts
-        self.observer_reason = parts.recovered.observer_reason
-        self.engine: ExecutionEngine = parts.engine
-        """Read-only for callers."""
-        self._consensus = parts.consensus
-        self._lanes = parts.lanes
-        self._mempool = parts.mempool
-        self._commitments = parts.certifier
-        self._checks = parts.checks
-        self._catch_up = parts.block_sync
-        self._server = parts.block_server
-        self._settling = StepLoop(parts)
+    def _bind(self, components: Components) -> None:
+        self._components = components
+        self.observer_reason = components.recovered.observer_reason
+        self.engine: ExecutionEngine = components.engine
+        """The execution state. Callers must not modify it."""
+        self._consensus = components.consensus
+        self._lanes = components.lanes
+        self._mempool = components.mempool
+        self._certifier = components.certifier
+        self._checks = components.checks
+        self._block_sync = components.block_sync
+        self._block_server = components.block_server
+        self._step_loop = StepLoop(components)
 
-    # --- the contract -------------------------------------------------------------------
+    # Driver interface
 
     def start(self, now: Instant) -> tuple[out.Effect, ...]:
-        """Begin; called once, before any event."""
+        """Return the initial effects. Call this exactly once, before `handle`."""
         if self._is_started:
-            raise LocalError("the replica was started already")
+            raise LocalError("the replica has already been started")
         self._is_started = True
         effects: list[out.Effect] = []
-        self._begin(effects, now)
-        self._settle(effects, now)
+        self._start_components(effects, now)
+        self._step(effects, now)
         return tuple(effects)
 
-    def _begin(self, effects: list[out.Effect], now: Instant) -> None:
-        """Take up what the store kept. # R1"""
-        effects.extend(out.StoreExecution(executed) for executed in self._parts.recovered.replayed)
-        self._lanes.restore(self._parts.restored_batches, self._parts.restored_votes)
-        self._commitments.start()
-        self._parts.stop_signing_on_alarm()
+    def _start_components(self, effects: list[out.Effect], now: Instant) -> None:
+        """Start the components from their recovered state (R1)."""
+        effects.extend(out.StoreExecution(executed) for executed in self._components.recovered.replayed)
+        self._lanes.restore(self._components.restored_batches, self._components.restored_votes)
+        self._certifier.start()
+        self._components.stop_signing_on_alarm()
         self._consensus.start(now)
 
     def handle(self, event: events.Event, now: Instant) -> tuple[out.Effect, ...]:
-        """Take one event in and return what is to be done."""
+        """Process one event and return the effects in the order in which they must be performed.
+
+        An invalid peer message produces a `BanPeer` effect, not an exception.
+
+        Raises:
+            LocalError: `start` has not been called.
+            InvariantViolation: The node's own state is inconsistent, and the node must stop.
+        """
         if not self._is_started:
-            raise LocalError("the replica was not started")
+            raise LocalError("the replica has not been started; call start() first")
         if isinstance(event, events.SnapshotInstalled):
             return self._on_snapshot_installed(event, now)
-        if self._parts.installer.is_running:
-            self._parts.installer.defer(event)
+        if self._components.installer.is_running:
+            self._components.installer.defer(event)
             return ()
         effects: list[out.Effect] = []
-        is_moved = True
+        needs_step = True
         try:
-            is_moved = self._dispatch(event, effects, now)
+            needs_step = self._dispatch(event, effects, now)
         except PeerError as error:
             if not isinstance(event, events.MessageReceived):
                 raise
             self._bans += 1
             # mutant: no_bans
             effects.append(out.BanPeer(event.peer, str(error)))
-        if is_moved or (self._timer_ms is not None and now.mono_ms >= self._timer_ms):
-            self._settle(effects, now)
+        if needs_step or (self._timer_ms is not None and now.mono_ms >= self._timer_ms):
+            self._step(effects, now)
         return tuple(effects)
 
     def _on_snapshot_installed(self, event: events.SnapshotInstalled, now: Instant) -> tuple[out.Effect, ...]:
-        """Stand on the snapshot that is durable now, as after a restart, and go on with what waited. # R1 R2"""
-        earlier = self._parts
-        restored, waiting = earlier.installer.end()
-        self._stand_on(Components(self._config, event.recovery, earlier, restored))
+        """Rebuild the components from the installed snapshot, then process the deferred events (R1, R2)."""
+        previous = self._components
+        restored, deferred = previous.installer.end()
+        self._bind(Components(self._config, event.recovery, previous, restored))
         effects: list[out.Effect] = []
-        self._begin(effects, now)
+        self._start_components(effects, now)
         # mutant: state_sync_drops_certificates
-        for certificate in earlier.consensus.get_hello_certificates():  # others may lack what led here # F4
+        for certificate in previous.consensus.get_hello_certificates():  # Peers may still need these (F4).
             self._consensus.on_certificate(certificate, now)
-        for peer, have in self._parts.peers.items():
+        for peer, have in self._components.peers.items():
             if have is not None:
                 self._lanes.on_hello(peer, have, now)
         self._lanes.announce()
         self._mempool.on_snapshot_installed(now)
-        self._catch_up.on_snapshot_installed()
-        self._parts.state_sync.on_installed(now)
-        self._settle(effects, now)
-        for late in waiting:
-            effects.extend(self.handle(late, now))
+        self._block_sync.on_snapshot_installed()
+        self._components.state_sync.on_installed(now)
+        self._step(effects, now)
+        for deferred_event in deferred:
+            effects.extend(self.handle(deferred_event, now))
         return tuple(effects)
 
     def get_timer(self) -> int | None:
-        """Return the monotonic millisecond at which `TimerFired` is due."""
+        """Return the monotonic time in milliseconds at which `TimerFired` is next due, if any."""
         return self._timer_ms
 
-    def _settle(self, effects: list[out.Effect], now: Instant) -> None:
-        """Bring all parts to rest, and note when the passing of time alone moves one of them."""
-        self._settling.run(effects, now)
-        if self._parts.installer.is_running:
+    def _step(self, effects: list[out.Effect], now: Instant) -> None:
+        """Run the step loop and recompute the timer."""
+        self._step_loop.run(effects, now)
+        if self._components.installer.is_running:
             self._timer_ms = None
             return
         self._timer_ms = get_earliest(
             self._consensus.get_timer(),
             self._lanes.get_timer(),
             self._mempool.get_timer(),
-            self._settling.get_sync_timer(),
+            self._step_loop.get_sync_timer(),
         )
 
-    # --- queries ------------------------------------------------------------------------
+    # Read-only queries
 
     def get_held(self, bundle_id: Digest) -> SignedBundle | None:
-        """Return a transaction that this node holds."""
+        """Return the bundle if it is in the mempool."""
         return self._mempool.get(bundle_id)
 
     def get_dropped(self, bundle_id: Digest) -> DroppedTx | None:
-        """Return how a transaction left this node without having been ordered."""
+        """Return the record of a bundle that the mempool recently dropped without ordering it."""
         return self._mempool.dropped.get(bundle_id)
 
     def is_pending(self, bundle_id: Digest) -> bool:
-        """Tell whether this node holds the bundle and has not executed it."""
+        """Return whether the bundle is in the mempool."""
         return self._mempool.contains(bundle_id)
 
     def get_statistics(self) -> ReplicaStatistics:
-        """Return what can be counted, frozen."""
-        return collect_statistics(self._parts, self._submissions_refused, self._bans)
+        """Return the current status and counters."""
+        return collect_statistics(self._components, self._submissions_rejected, self._bans)
 
     def get_evidence(self) -> tuple[Evidence, ...]:
-        """Return what proves validators faulty, oldest first; a piece never changes its place. # X1-X7"""
-        return self._parts.evidence.held
+        """Return the verified evidence against validators, oldest first. Indices are stable (X1-X7)."""
+        return self._components.evidence.held
 
     def get_bounds(self, now: Instant) -> TableBounds:
-        """Return the size and the bound of every table, by name; changes nothing. # I11"""
-        return collect_bounds(self._parts, now.mono_ms)
+        """Return the size and limit of each in-memory table by name (I11)."""
+        return collect_bounds(self._components, now.mono_ms)
 
-    # --- events -------------------------------------------------------------------------
+    # Event dispatch
 
     def _dispatch(self, event: events.Event, effects: list[out.Effect], now: Instant) -> bool:
-        """Hand an event to the part that it concerns; tell whether anything may follow from it."""
+        """Pass an event to its component. Return whether the step loop needs to run."""
         match event:
             case events.MessageReceived(peer, message):
                 return self._on_message(peer, message, effects, now)
             case events.TimerFired():
                 self._on_timer(now)
             case events.Continued():
-                self._settling.on_continued()
+                self._step_loop.on_continued()
             case events.ItemsChecked(request, results):
                 return self._on_items_checked(request, results, now)
             case events.ItemsSubmitted(request, items):
@@ -202,15 +212,15 @@ class Replica:
             case events.ItemsGossiped(items):
                 self._on_items_gossiped(items, effects)
             case events.ExecutorVotesReceived(votes):
-                self._parts.attestations.on_votes(votes)
+                self._components.attestations.on_votes(votes)
             case events.BlocksLoaded():
-                _append(effects, self._server.on_loaded(event))
+                _append(effects, self._block_server.on_loaded(event))
             case events.BatchesLoaded():
-                _append(effects, self._server.on_batches_loaded(event))
+                _append(effects, self._block_server.on_batches_loaded(event))
             case events.SnapshotLoaded():
-                _append(effects, self._parts.snapshot_server.on_loaded(event))
+                _append(effects, self._components.snapshot_server.on_loaded(event))
             case events.SnapshotChunkLoaded():
-                _append(effects, self._parts.snapshot_server.on_chunk_loaded(event))
+                _append(effects, self._components.snapshot_server.on_chunk_loaded(event))
             case events.PeerConnected(peer):
                 self._on_peer_connected(peer, effects)
             case events.PeerDisconnected(peer):
@@ -218,7 +228,10 @@ class Replica:
         return True
 
     def _on_message(self, peer: ValidatorIndex, message: PeerMessage, effects: list[out.Effect], now: Instant) -> bool:
-        """Hand a message to the part that it concerns; of the frequent kinds few change anything."""
+        """Pass a message to its component. Return whether the step loop needs to run.
+
+        Most votes and HAVE announcements cross no threshold, so skipping the loop for them saves work.
+        """
         match message:
             case Vote():
                 return self._consensus.on_vote(peer, message, now)
@@ -229,12 +242,12 @@ class Replica:
             case Proposal():
                 self._consensus.on_proposal(peer, message, now)
             case CommitmentVote():
-                return self._commitments.on_vote(peer, message)
+                return self._certifier.on_vote(peer, message)
             case Certificate():
                 return self._consensus.on_certificate(message, now)
             case GetBatches():
                 if not self._lanes.on_get_batches(peer, message):
-                    _append(effects, self._server.on_fetch(peer, message))
+                    _append(effects, self._block_server.on_fetch(peer, message))
             case Batches():
                 self._lanes.on_batches(message, now)
             case GetBlockHeaders():
@@ -244,26 +257,26 @@ class Replica:
             case BlockHeaders():
                 self._consensus.on_block_headers(message, now)
             case CommitmentCertificate():
-                self._commitments.on_certificate(message)
+                self._certifier.on_certificate(message)
             case Hello():
                 self._on_hello(peer, message, now)
             case SyncRequest():
-                _append(effects, self._server.on_sync(peer, message, self.engine.height))
+                _append(effects, self._block_server.on_sync(peer, message, self.engine.height))
             case SyncResponse():
-                self._on_sync_blocks(peer, message, now)
+                self._on_sync_response(peer, message, now)
             case EvidenceMessage():
-                effects.extend(self._parts.evidence.on_accusation(peer, message))
+                effects.extend(self._components.evidence.on_evidence(peer, message))
             case SignedDigest():
-                rivals = self._parts.find_conflicts(message)
-                effects.extend(self._parts.evidence.on_signed_digest(peer, message, rivals))
+                conflicts = self._components.find_conflicts(message)
+                effects.extend(self._components.evidence.on_signed_digest(peer, message, conflicts))
             case GetSnapshot():
-                _append(effects, self._parts.snapshot_server.on_get_snapshot(peer, message))
+                _append(effects, self._components.snapshot_server.on_get_snapshot(peer, message))
             case SnapshotOffer():
-                self._parts.state_sync.on_offer(peer, message, now)
+                self._components.state_sync.on_offer(peer, message, now)
             case GetSnapshotChunk():
-                _append(effects, self._parts.snapshot_server.on_get_chunk(peer, message))
+                _append(effects, self._components.snapshot_server.on_get_chunk(peer, message))
             case SnapshotChunk():
-                self._parts.state_sync.on_chunk(peer, message, now)
+                self._components.state_sync.on_chunk(peer, message, now)
         return True
 
     def _on_timer(self, now: Instant) -> None:
@@ -271,15 +284,15 @@ class Replica:
         self._consensus.on_timer(now)
 
     def _on_peer_connected(self, peer: ValidatorIndex, effects: list[out.Effect]) -> None:
-        """Say who and where we are; what was in flight is lost. # F5"""
-        self._parts.peers[peer] = None
-        self._catch_up.on_connected(peer)
-        self._parts.state_sync.on_connected(peer)
+        """Send HELLO and resend recent messages that the previous connection may have lost (F5)."""
+        self._components.peers[peer] = None
+        self._block_sync.on_connected(peer)
+        self._components.state_sync.on_connected(peer)
         head = self._consensus.head
         hello = Hello(
             PROTOCOL_VERSION,
             self._config.genesis.chain_id,
-            self._parts.committee.epoch,
+            self._components.committee.epoch,
             self._consensus.view,
             head.height,
             self._consensus.finalized_view,
@@ -292,34 +305,35 @@ class Replica:
         proposal = self._consensus.get_own_proposal()
         if proposal is not None:
             effects.append(out.Send(peer, proposal))
-        self._commitments.send_recent(peer)
-        self._parts.attestations.on_connected()
-        effects.extend(self._parts.evidence.on_connected(peer))
+        self._certifier.send_recent(peer)
+        self._components.attestations.on_connected()
+        effects.extend(self._components.evidence.on_connected(peer))
 
     def _on_peer_disconnected(self, peer: ValidatorIndex) -> None:
-        self._parts.peers.pop(peer, None)
+        self._components.peers.pop(peer, None)
         self._consensus.on_disconnected(peer)
         self._lanes.on_disconnected(peer)
-        self._catch_up.on_disconnected(peer)
-        self._parts.state_sync.on_disconnected(peer)
+        self._block_sync.on_disconnected(peer)
+        self._components.state_sync.on_disconnected(peer)
 
     def _on_hello(self, peer: ValidatorIndex, hello: Hello, now: Instant) -> None:
-        """A peer says who and where it is. # F5 L2b"""
+        """Process a peer's handshake, which reports its height, certificates, votes and batches (F5, L2b)."""
         if hello.version != PROTOCOL_VERSION or hello.chain_id != self._config.genesis.chain_id:
-            raise PeerError(f"validator {peer} speaks version {hello.version} of another network or protocol")
-        self._catch_up.on_peer_height(peer, hello.finalized_height)
+            raise PeerError(f"hello: validator {peer} (version {hello.version}) has a different version or chain id")
+        self._block_sync.on_peer_height(peer, hello.finalized_height)
         for certificate in hello.certificates:
             self._consensus.on_certificate(certificate, now)
         for vote in hello.votes:
             self._consensus.on_vote(peer, vote, now)
         self._lanes.on_hello(peer, hello.have, now)
-        self._parts.peers[peer] = hello.have  # only now is it known to be right, as a jump relies on
+        # Store this only after validation, because it is replayed when a snapshot is installed.
+        self._components.peers[peer] = hello.have
 
-    def _on_sync_blocks(self, peer: ValidatorIndex, answer: SyncResponse, now: Instant) -> None:
-        """Take proven blocks in as if they had come the ordinary way. # R2"""
-        blocks = self._catch_up.verify_response(peer, answer, self._parts.pipeline.delivered)
-        if answer.commitment is not None:
-            self._commitments.on_certificate(answer.commitment)
+    def _on_sync_response(self, peer: ValidatorIndex, response: SyncResponse, now: Instant) -> None:
+        """Verify synced blocks and pass their batches to the lanes and their headers to consensus (R2)."""
+        blocks = self._block_sync.verify_response(peer, response, self._components.pipeline.delivered)
+        if response.commitment is not None:
+            self._certifier.on_certificate(response.commitment)
         if not blocks:
             return
         self._lanes.add_verified((batch for block in blocks for batch in block.batches), now)
@@ -334,7 +348,7 @@ class Replica:
         if check is not None:
             effects.append(check)
             return
-        self._submissions_refused += 1
+        self._submissions_rejected += 1
         rejection = Rejection(Reason.QUEUE_FULL, "item", "too many requests are being checked")
         effects.append(
             out.RespondToSubmission(
@@ -351,16 +365,17 @@ class Replica:
             _append(effects, self._checks.check_gossip(items))
 
     def _on_items_checked(self, request: int, results: tuple[CheckedItem, ...], now: Instant) -> bool:
-        """Take the answer to a check; tell whether anything may follow from it."""
+        """Pass check results to the waiting component. Return whether the step loop needs to run."""
         match self._checks.on_checked(request, results):
             case SubmissionCheck(client_request, items):
                 self._mempool.on_submitted(client_request, items, results, now)
             case GossipCheck():
                 self._mempool.on_gossiped(results, now)
-                self._parts.relay.on_gossiped(results)
+                self._components.relay.on_gossiped(results)
             case BatchCheck():
-                self._parts.attestations.on_batch(results)
-                return self._parts.pipeline.lag > 0 or self._consensus.is_due(now)  # a block may have waited for it
+                self._components.attestations.on_batch(results)
+                # A finalized block may have been waiting for this check.
+                return self._components.pipeline.lag > 0 or self._consensus.is_due(now)
             case None:
                 pass
         return True

@@ -1,8 +1,7 @@
-"""Check a fetched snapshot against the certified roots and hand it to the store; hold events back meanwhile. # R2
+"""Verify a downloaded snapshot and pause the replica while the store installs it (R2).
 
-Promises: nothing of a snapshot is kept before the whole of it hashes to the certified commitment; between its
-hand-over and the store's answer the replica changes nothing, so what it then stands on is exactly what
-is durable. At most 1,024 messages wait, and the HELLO of each connection; further ones are dropped and counted.
+The step loop calls `begin` when state sync finishes a download. `Replica` then defers all events until the store
+reports `SnapshotInstalled`, so the state from which it rebuilds its components is exactly the durable state.
 """
 
 from __future__ import annotations
@@ -27,58 +26,68 @@ from sequencer.types.peer_messages import Hello
 from sequencer.types.primitives import ValidatorIndex
 
 MAX_DEFERRED_MESSAGES = 1_024
-"""Messages from outside that wait while a snapshot is being made durable."""
+"""The limit on network messages deferred during an installation. Further messages are dropped."""
 
 
 class SnapshotInstaller:
-    """One snapshot between its last chunk and the store's word that it is durable."""
+    """Holds the verified state and the deferred events during an installation."""
 
     def __init__(self) -> None:
         self.engine: ExecutionEngine | None = None
-        """The state that was checked; None while none is being made durable."""
+        """The engine loaded from the snapshot, or None if no installation is in progress."""
         self.events_dropped = 0
-        """For the statistics."""
         self.deferred_messages = 0
-        """Messages and gossip from outside among the events that wait."""
-        self._greeted: set[ValidatorIndex] = set()
-        """Peers whose HELLO waits; it comes once per connection, and without it they are pushed nothing."""
-        self._waiting: deque[Event] = deque()
+        """The number of deferred events that count towards `MAX_DEFERRED_MESSAGES`."""
+        self._hello_peers: set[ValidatorIndex] = set()
+        """Peers with a deferred HELLO. It is never resent, and a peer gets no batches until it is processed."""
+        self._deferred: deque[Event] = deque()
 
     @property
     def is_running(self) -> bool:
-        """Tell whether events must wait."""
+        """Whether an installation is in progress."""
         return self.engine is not None
 
     def begin(self, fetched: FetchedSnapshot, genesis: Genesis) -> InstallSnapshot:
-        """Check the whole snapshot; raises `StoreError` saying what is wrong with it."""
+        """Verify the snapshot and return the effect that installs it.
+
+        Raises:
+            StoreError: The snapshot does not match the certified commitment or is not canonically encoded.
+        """
         verify_snapshot(fetched.data, fetched.manifest.commitment)
-        executor = ExecutionEngine.restore(genesis, fetched.data, fetched.manifest.header)
-        if executor.take_snapshot() != fetched.data:  # else who offers the right bytes would be called a liar
-            raise StoreError(
-                f"snapshot of height {fetched.manifest.height}: the right state in other than the one form"
-            )
-        self.engine = executor
+        engine = ExecutionEngine.restore(genesis, fetched.data, fetched.manifest.header)
+        # Accepting a non-canonical encoding would make the peers that offer the canonical one look faulty.
+        if engine.take_snapshot() != fetched.data:
+            raise StoreError(f"snapshot of height {fetched.manifest.height}: the encoding is not canonical")
+        self.engine = engine
         return InstallSnapshot(fetched.manifest, fetched.data)
 
     def defer(self, event: Event) -> None:
-        """Let an event wait. Answers to own requests and the coming, greeting and going of peers always find room."""
+        """Queue an event until the installation ends.
+
+        Timer events are discarded, and network messages are dropped beyond the limit. Local events and the first HELLO
+        of each connection are always queued.
+        """
         if isinstance(event, TimerFired):
             return
         if isinstance(event, PeerDisconnected):
-            self._greeted.discard(event.peer)
-        if isinstance(event, MessageReceived) and isinstance(event.message, Hello) and event.peer not in self._greeted:
-            self._greeted.add(event.peer)
+            self._hello_peers.discard(event.peer)
+        if (
+            isinstance(event, MessageReceived)
+            and isinstance(event.message, Hello)
+            and event.peer not in self._hello_peers
+        ):
+            self._hello_peers.add(event.peer)
         elif isinstance(event, MessageReceived | ItemsGossiped | ExecutorVotesReceived):
             if self.deferred_messages >= MAX_DEFERRED_MESSAGES:
                 self.events_dropped += 1
                 return
             self.deferred_messages += 1
-        self._waiting.append(event)
+        self._deferred.append(event)
 
     def end(self) -> tuple[ExecutionEngine | None, tuple[Event, ...]]:
-        """Return the checked state and the events that waited, in order, once."""
-        executor, self.engine = self.engine, None
-        waiting, self.deferred_messages = tuple(self._waiting), 0
-        self._waiting.clear()
-        self._greeted.clear()
-        return executor, waiting
+        """Finish the installation and return the engine and the deferred events in arrival order."""
+        engine, self.engine = self.engine, None
+        deferred, self.deferred_messages = tuple(self._deferred), 0
+        self._deferred.clear()
+        self._hello_peers.clear()
+        return engine, deferred

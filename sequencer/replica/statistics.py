@@ -1,6 +1,7 @@
-"""Freeze what can be counted about a replica.
+"""Report a replica's status, counters and table sizes.
 
-Name every table of a replica with its size now and its bound. # I11
+The node publishes the status and counters through RPC and metrics. The simulator checks the table sizes against their
+limits (I11). The protocol depends on neither.
 """
 
 from __future__ import annotations
@@ -15,125 +16,126 @@ from sequencer.sync.backward_sync import MAX_PROVEN_DIGESTS
 from sequencer.types.primitives import Height, TableBounds, View
 
 
-def collect_bounds(parts: Components, now_ms: int) -> TableBounds:
-    """Return (size, bound) of every table; of tables per validator, lane or peer that of the largest one.
+def collect_bounds(components: Components, now_ms: int) -> TableBounds:
+    """Return the current (size, limit) of each in-memory table.
 
-    No size is ever above its bound. Some bounds move with the view; both numbers are of now.
+    For a table that exists per peer or lane, the largest instance is reported. Some limits grow with the number of
+    unfinalized views.
     """
-    # Who has just started, or lacks headers, knows the one or the other later.
-    final_view = min(parts.consensus.head.view, parts.consensus.finalized_view)
-    peers = parts.committee.size - (parts.config.index is not None)
+    # Either value can trail the other after a restart or while headers are missing.
+    final_view = min(components.consensus.head.view, components.consensus.finalized_view)
+    peers = components.committee.size - (components.config.index is not None)
     return {
-        **parts.consensus.get_bounds(),
-        **parts.lanes.get_bounds(now_ms, parts.consensus.view - final_view),
-        **parts.mempool.get_bounds(),
-        **parts.relay.get_bounds(),
-        **parts.certifier.get_bounds(),
-        **parts.checks.get_bounds(),
-        **parts.evidence.get_bounds(),
-        "peers": (len(parts.peers), peers),
-        "sync_requests_open": (parts.block_server.syncs_open, peers),
-        "backward_sync_digests": (parts.block_sync.backward_sync.size, MAX_PROVEN_DIGESTS),
-        "stored_fetches_open": (parts.block_server.fetches_open, peers),
-        **parts.attestations.get_bounds(),
-        "messages_deferred": (parts.installer.deferred_messages, MAX_DEFERRED_MESSAGES),
-        "snapshot_requests_open": (parts.snapshot_server.requests_open, 2 * peers),
+        **components.consensus.get_bounds(),
+        **components.lanes.get_bounds(now_ms, components.consensus.view - final_view),
+        **components.mempool.get_bounds(),
+        **components.relay.get_bounds(),
+        **components.certifier.get_bounds(),
+        **components.checks.get_bounds(),
+        **components.evidence.get_bounds(),
+        "peers": (len(components.peers), peers),
+        "sync_requests_open": (components.block_server.syncs_open, peers),
+        "backward_sync_digests": (components.block_sync.backward_sync.size, MAX_PROVEN_DIGESTS),
+        "stored_fetches_open": (components.block_server.fetches_open, peers),
+        **components.attestations.get_bounds(),
+        "messages_deferred": (components.installer.deferred_messages, MAX_DEFERRED_MESSAGES),
+        "snapshot_requests_open": (components.snapshot_server.requests_open, 2 * peers),
     }
 
 
 @dataclass(frozen=True, slots=True)
 class ReplicaStatistics:
-    """A snapshot for people and metrics; nothing in the protocol depends on it."""
+    """The status and counters of a replica at one moment."""
 
     role: str
-    """validator, observer, executor or full."""
+    """One of "validator", "observer", "executor" and "full"."""
     observer_reason: str | None
     alarm: str | None
-    """Why the node stopped signing; None while all is well."""
+    """The safety violation that made the node stop signing, if any."""
     view: View
     finalized_view: View
     finalized_height: Height
-    """Newest height whose finalized header is connected here."""
+    """The greatest finalized height up to which the node has every header."""
     executed_height: Height
     certified_height: Height
-    """Newest height whose commitment is certified."""
+    """The greatest height whose commitment a quorum has signed."""
     is_halted: bool
-    """Safe halt: too many scheduled commitments without a certificate."""
+    """Whether the node proposes only empty blocks because too many checkpoints are uncertified."""
     delivery_lag: int
-    """Finalized blocks that wait for batches or execution."""
+    """The number of finalized blocks that have not been executed."""
     mempool_size: int
     gossip_published: int
     gossip_received: int
     gossip_included: int
     peers: tuple[int, ...]
-    """Connected validators."""
+    """The indices of the connected validators."""
     following: int | None
-    """Validator that this full node follows now; None on any other node, and while nobody is there."""
+    """The validator from which this full node is fetching blocks, if any."""
     sync_state: str | None
-    """What state sync does, or why it gave up last; None if there is nothing to say."""
+    """The progress or last failure of state sync in readable form, if there is any."""
     faulty_snapshot_peers: Mapping[int, str]
-    """Validators that served a wrong snapshot since the start, and what was wrong."""
+    """The validators that have served an invalid snapshot since startup, with the reason for each."""
     executor: ExecutorStatus | None
-    """What this node does as an executor; None on any other node."""
+    """Set only on an executor of an external rollup."""
     counters: Mapping[str, int]
-    """Limits that were reached and things that were refused, by name."""
+    """Event counts by name."""
 
 
-def collect_statistics(parts: Components, submissions_rejected: int, messages_rejected: int) -> ReplicaStatistics:
-    """Return what can be counted now."""
-    mempool = parts.mempool.counters
-    lanes = parts.lanes.counters
+def collect_statistics(components: Components, submissions_rejected: int, messages_rejected: int) -> ReplicaStatistics:
+    """Combine the components' statistics with the two counters that `Replica` maintains itself."""
+    mempool = components.mempool.counters
+    lanes = components.lanes.counters
     return ReplicaStatistics(
-        role=parts.role,
-        observer_reason=parts.recovered.observer_reason,
-        alarm=parts.alarm,
-        view=parts.consensus.view,
-        finalized_view=parts.consensus.finalized_view,
-        finalized_height=parts.consensus.head.height,
-        executed_height=parts.engine.height,
-        certified_height=parts.certifier.certified_height,
-        is_halted=parts.certifier.is_halted,
-        delivery_lag=parts.pipeline.lag,
-        mempool_size=parts.mempool.size,
+        role=components.role,
+        observer_reason=components.recovered.observer_reason,
+        alarm=components.alarm,
+        view=components.consensus.view,
+        finalized_view=components.consensus.finalized_view,
+        finalized_height=components.consensus.head.height,
+        executed_height=components.engine.height,
+        certified_height=components.certifier.certified_height,
+        is_halted=components.certifier.is_halted,
+        delivery_lag=components.pipeline.lag,
+        mempool_size=components.mempool.size,
         gossip_published=mempool.gossip_published,
         gossip_received=mempool.gossip_received,
         gossip_included=mempool.gossip_included,
-        peers=tuple(sorted(parts.peers)),
-        following=None if parts.block_sync.rotation is None else parts.block_sync.rotation.peer,
-        sync_state=parts.sync_state,
-        faulty_snapshot_peers=parts.state_sync.get_faulty_peers(),
-        executor=parts.attestations.get_status(),
+        peers=tuple(sorted(components.peers)),
+        following=None if components.block_sync.rotation is None else components.block_sync.rotation.peer,
+        sync_state=components.sync_state,
+        faulty_snapshot_peers=components.state_sync.get_faulty_peers(),
+        executor=components.attestations.get_status(),
         counters={
             "items_admitted": mempool.admitted,
             "items_rejected": mempool.rejected,
             "items_expired": mempool.expired,
-            "items_displaced": mempool.evicted,
+            "items_evicted": mempool.evicted,
             "items_requeued": mempool.requeued,
             "batches_out_of_window": lanes.batches_out_of_window,
             "batches_rejected": lanes.batches_rejected,
             "batches_pushed": lanes.batches_pushed,
             "fetch_cache_misses": lanes.fetch_cache_misses,
-            "views_nullified": parts.consensus.views_nullified,
-            **asdict(parts.consensus.counters),
-            **parts.lanes.bound_counters,
-            "commitment_votes_evicted": parts.certifier.votes_evicted,
-            "sync_requests": parts.block_sync.requests_sent,
-            "sync_requests_rejected": parts.block_server.requests_rejected,
-            "sync_snapshot_rounds": parts.state_sync.counters.rounds,
-            "sync_chunks_received": parts.state_sync.counters.chunks_received,
-            "sync_chunks_invalid": parts.state_sync.counters.chunks_invalid,
-            "sync_snapshots_invalid": parts.state_sync.counters.snapshots_invalid,
-            "sync_snapshots_installed": parts.state_sync.counters.snapshots_installed,
-            "snapshot_chunks_served": parts.snapshot_server.chunks_served,
-            "snapshot_requests_rejected": parts.snapshot_server.requests_rejected,
-            "events_dropped_installing": parts.installer.events_dropped,
-            **parts.relay.get_counters(),
+            "views_nullified": components.consensus.views_nullified,
+            **asdict(components.consensus.counters),
+            **components.lanes.bound_counters,
+            "commitment_votes_evicted": components.certifier.votes_evicted,
+            "sync_requests": components.block_sync.requests_sent,
+            "sync_requests_rejected": components.block_server.requests_rejected,
+            "sync_snapshot_rounds": components.state_sync.counters.rounds,
+            "sync_chunks_received": components.state_sync.counters.chunks_received,
+            "sync_chunks_invalid": components.state_sync.counters.chunks_invalid,
+            "sync_snapshots_invalid": components.state_sync.counters.snapshots_invalid,
+            "sync_snapshots_installed": components.state_sync.counters.snapshots_installed,
+            "snapshot_chunks_served": components.snapshot_server.chunks_served,
+            "snapshot_requests_rejected": components.snapshot_server.requests_rejected,
+            "events_dropped_installing": components.installer.events_dropped,
+            **components.relay.get_counters(),
             "submissions_rejected": submissions_rejected,
             "messages_rejected": messages_rejected,
-            **parts.attestations.get_counters(),
-            "evidence_held": len(parts.evidence.held),
-            "evidence_rejected": parts.evidence.rejected,
-            "evidence_corrupt": parts.evidence.corrupt,
-            "evidence_undecodable": parts.evidence.undecodable,
+            **components.attestations.get_counters(),
+            "evidence_held": len(components.evidence.held),
+            "evidence_rejected": components.evidence.rejected,
+            "evidence_corrupt": components.evidence.corrupt,
+            "evidence_undecodable": components.evidence.undecodable,
         },
     )

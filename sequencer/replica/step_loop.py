@@ -1,6 +1,11 @@
-"""Carry what one part of a replica has for another until nothing moves, then collect the effects.
+"""Run a replica's components to a fixed point and collect their effects.
 
-Lanes come before consensus: a vote rests on batches that must be durable first.
+`Replica` calls `StepLoop.run` after dispatching an event. Components leave their results in an `output`, which the loop
+drains and passes on. New batches can enable a vote, a vote can finalize a block, and executing the block can enable a
+proposal.
+
+The order of effects matters. Lane effects precede consensus effects, because a batch must be durable before a vote that
+depends on it is sent. A block is likewise persisted before its commitment is signed.
 """
 
 from __future__ import annotations
@@ -18,136 +23,146 @@ from sequencer.types.primitives import Height, Instant, ValidatorIndex, get_earl
 from sequencer.types.vote import Vote
 
 MAX_ITEMS_PER_SNAPSHOT = 10_000
-"""Items executed since the last snapshot after which the next is saved, whatever the height: a
-restart executes them again, signatures too, which took 0.4 ms each on two busy cores."""
+"""A snapshot is saved after this many items, which bounds the replay after a restart (about 0.4 ms per item)."""
 
 
 class StepLoop:
-    """What happens after each event, whatever it was."""
+    """Moves results between components and determines the order of their effects."""
 
-    def __init__(self, parts: Components) -> None:
-        self._parts = parts
-        self._need = SnapshotNeed.NONE
-        """Whether only a snapshot leads further, as of the last settling. # R2"""
-        self._unconnected_since_ms: int | None = None
+    def __init__(self, components: Components) -> None:
+        self._components = components
+        self._snapshot_need = SnapshotNeed.NONE
+        self._missing_headers_since_ms: int | None = None
         self._blocked_since_ms: int | None = None
-        """Since when finalized blocks wait for headers or batches, as of the last settling."""
+        """The time since which finalized blocks have been waiting for missing headers or batches."""
         self._is_continuing = False
-        self._noted_height: Height = 0
-        self._items_since_snapshot = parts.recovered.items_replayed
+        """Whether execution is paused until the driver responds to a `Continue` effect."""
+        self._inferred_height: Height = 0
+        self._items_since_snapshot = components.recovered.items_replayed
 
     def on_continued(self) -> None:
-        """The caller gives execution its next slice."""
+        """Allow the next slice of execution."""
         self._is_continuing = False
 
     def run(self, effects: list[out.Effect], now: Instant) -> None:
-        """Bring everything to rest and add what is to be done, in order."""
-        parts, lag = self._parts, self._advance(effects, now)
-        self._catch_up(effects, now)
-        effects.extend(parts.lanes.output.effects.drain())
+        """Advance all components and append their effects to `effects`."""
+        components, lag = self._components, self._advance(effects, now)
+        self._poll_sync(effects, now)
+        effects.extend(components.lanes.output.effects.drain())
         self._collect_consensus(effects, now)
-        effects.extend(parts.certifier.output.effects.drain())
-        effects.extend(parts.mempool.output.responses.drain())
-        effects.extend(parts.mempool.output.gossip.drain())
-        if parts.alarm is None:
-            effects.extend(parts.relay.poll(lag, now))
-            effects.extend(parts.attestations.poll(lag, now))
+        effects.extend(components.certifier.output.effects.drain())
+        effects.extend(components.mempool.output.responses.drain())
+        effects.extend(components.mempool.output.gossip.drain())
+        if components.alarm is None:
+            effects.extend(components.relay.poll(lag, now))
+            effects.extend(components.attestations.poll(lag, now))
         else:
-            parts.stop_signing_on_alarm()
-        for queue in (parts.consensus.output.evidence, parts.lanes.output.evidence, parts.certifier.output.evidence):
+            components.stop_signing_on_alarm()
+        for queue in (
+            components.consensus.output.evidence,
+            components.lanes.output.evidence,
+            components.certifier.output.evidence,
+        ):
             if queue:
-                effects.extend(parts.evidence.on_candidates(queue.drain(), now))
-        if parts.state_sync.has_requested:
-            self._adopt_fetched(effects, now)
+                effects.extend(components.evidence.on_candidates(queue.drain(), now))
+        if components.state_sync.has_requested:
+            self._install_snapshot(effects, now)
 
     def _advance(self, effects: list[out.Effect], now: Instant) -> int:
-        """Let lanes, consensus and execution move each other; return how many finalized blocks are not executed."""
-        parts = self._parts
+        """Run lanes, consensus and execution to a fixed point. Return the number of unexecuted finalized blocks."""
+        components = self._components
         while True:
             self._advance_lanes(effects, now)
-            moved, lag = self._take_finalized(now), parts.pipeline.lag
+            progressed, lag = self._enqueue_finalized(now), components.pipeline.lag
             if lag and not self._is_continuing:
                 finished = self._advance_execution(effects, now)
-                moved, lag = moved or finished > 0, lag - finished
-            is_lagging = lag > parts.config.genesis.parameters.max_delivery_lag
-            moved |= parts.consensus.freeze_cut(parts.certifier.is_halted, is_lagging)
-            if not moved:
+                progressed, lag = progressed or finished > 0, lag - finished
+            is_lagging = lag > components.config.genesis.parameters.max_delivery_lag
+            progressed |= components.consensus.freeze_cut(components.certifier.is_halted, is_lagging)
+            if not progressed:
                 return lag
-            parts.consensus.recheck(now)
+            components.consensus.recheck(now)
 
-    def _catch_up(self, effects: list[out.Effect], now: Instant) -> None:
-        """Ask for blocks, or for a snapshot if they lead nowhere. # R2"""
-        self._note_heights()
-        self._note_blocked(now)
-        parts, delivered = self._parts, self._parts.pipeline.delivered.height
-        self._need = parts.snapshot_need
-        effects.extend(parts.state_sync.poll(delivered, self._need, now))
-        if not parts.state_sync.is_busy(self._need):
-            request = parts.block_sync.poll(delivered, self._blocked_since_ms, now, parts.consensus.head.height)
+    def _poll_sync(self, effects: list[out.Effect], now: Instant) -> None:
+        """Request a snapshot or finalized blocks if the node is behind (R2)."""
+        self._update_peer_heights()
+        self._update_blocked_since(now)
+        components, delivered = self._components, self._components.pipeline.delivered.height
+        self._snapshot_need = components.snapshot_need
+        effects.extend(components.state_sync.poll(delivered, self._snapshot_need, now))
+        if not components.state_sync.is_busy(self._snapshot_need):
+            request = components.block_sync.poll(
+                delivered, self._blocked_since_ms, now, components.consensus.head.height
+            )
             effects.extend(() if request is None else (request,))
 
-    def _note_heights(self) -> None:
-        """Who signed a certificate has come as far as it says: HELLO was long ago. # R2"""
-        parts = self._parts
-        for signers, height in (parts.consensus.get_finalizers(), parts.certifier.get_certifiers()):
-            if height > self._noted_height:
-                self._noted_height = height
+    def _update_peer_heights(self) -> None:
+        """Infer peers' heights from the certificates they signed, since HELLO reports a height only once (R2)."""
+        components = self._components
+        for signers, height in (components.consensus.get_finalizers(), components.certifier.get_certifiers()):
+            if height > self._inferred_height:
+                self._inferred_height = height
                 for peer in signers:
-                    if peer in parts.peers:
-                        parts.block_sync.on_peer_height(peer, height)
+                    if peer in components.peers:
+                        components.block_sync.on_peer_height(peer, height)
 
-    def _adopt_fetched(self, effects: list[out.Effect], now: Instant) -> None:
-        """Hand a snapshot that is complete and right to the store, behind all other effects; blame a wrong one. # R2"""
-        parts = self._parts
-        for fetched in parts.state_sync.output.fetched.drain():
+    def _install_snapshot(self, effects: list[out.Effect], now: Instant) -> None:
+        """Install a downloaded snapshot, or ban its providers if it is invalid (R2).
+
+        This runs last so that the store has handled all other effects before it installs the snapshot.
+        """
+        components = self._components
+        for fetched in components.state_sync.output.fetched.drain():
             # Installing rebuilds the components, which would clear an alarm (C2).
-            if fetched.manifest.height <= parts.pipeline.delivered.height or parts.alarm is not None:
-                parts.state_sync.on_unneeded(now)
+            if fetched.manifest.height <= components.pipeline.delivered.height or components.alarm is not None:
+                components.state_sync.on_unneeded(now)
                 continue
             try:
-                effects.append(parts.installer.begin(fetched, parts.config.genesis))
+                effects.append(components.installer.begin(fetched, components.config.genesis))
             except StoreError as error:
-                parts.state_sync.on_invalid(fetched, str(error), now)
-        effects.extend(parts.state_sync.output.bans.drain())
+                components.state_sync.on_invalid(fetched, str(error), now)
+        effects.extend(components.state_sync.output.bans.drain())
 
-    def _note_blocked(self, now: Instant) -> None:
-        if self._parts.consensus.is_finalized_chain_complete:
-            self._unconnected_since_ms = None
-        elif self._unconnected_since_ms is None:
-            self._unconnected_since_ms = now.mono_ms
-        self._blocked_since_ms = get_earliest(self._unconnected_since_ms, self._parts.delivery.blocked_since_ms)
+    def _update_blocked_since(self, now: Instant) -> None:
+        if self._components.consensus.is_finalized_chain_complete:
+            self._missing_headers_since_ms = None
+        elif self._missing_headers_since_ms is None:
+            self._missing_headers_since_ms = now.mono_ms
+        self._blocked_since_ms = get_earliest(
+            self._missing_headers_since_ms, self._components.delivery.blocked_since_ms
+        )
 
     def get_sync_timer(self) -> int | None:
-        """Return when blocks or a snapshot may have to be asked for."""
-        parts = self._parts
-        timer = parts.state_sync.get_timer(self._need)
-        if parts.state_sync.is_busy(self._need):
+        """Return the monotonic time in milliseconds at which block sync or state sync next needs polling."""
+        components = self._components
+        timer = components.state_sync.get_timer(self._snapshot_need)
+        if components.state_sync.is_busy(self._snapshot_need):
             return timer
-        return get_earliest(timer, parts.block_sync.get_timer(self._blocked_since_ms))
+        return get_earliest(timer, components.block_sync.get_timer(self._blocked_since_ms))
 
     def _advance_lanes(self, effects: list[out.Effect], now: Instant) -> None:
-        parts = self._parts
-        parts.lanes.on_timer(now)
-        if parts.lanes.output.availability_changed:
-            parts.lanes.output.availability_changed = False
-            checks = map(parts.checks.check_batch, parts.lanes.output.new_batches.drain())
+        components = self._components
+        components.lanes.on_timer(now)
+        if components.lanes.output.availability_changed:
+            components.lanes.output.availability_changed = False
+            checks = map(components.checks.check_batch, components.lanes.output.new_batches.drain())
             effects.extend(check for check in checks if check is not None)
-            parts.mempool.on_batched(parts.lanes.output.batched_items.drain())
-            parts.consensus.recheck(now)
-        elif parts.consensus.is_due(now):
-            parts.consensus.recheck(now)
+            components.mempool.on_batched(components.lanes.output.batched_items.drain())
+            components.consensus.recheck(now)
+        elif components.consensus.is_due(now):
+            components.consensus.recheck(now)
 
-    def _take_finalized(self, now: Instant) -> bool:
-        finalized = self._parts.consensus.output.finalized.drain()
+    def _enqueue_finalized(self, now: Instant) -> bool:
+        finalized = self._components.consensus.output.finalized.drain()
         for entry in finalized:
-            if self._parts.lanes.on_finalized(entry.header.cut, now):
-                self._parts.mempool.on_lane_finalized(now)
-            self._parts.delivery.add(entry.header, entry.finalization)
+            if self._components.lanes.on_finalized(entry.header.cut, now):
+                self._components.mempool.on_lane_finalized(now)
+            self._components.delivery.add(entry.header, entry.finalization)
         return bool(finalized)
 
     def _advance_execution(self, effects: list[out.Effect], now: Instant) -> int:
-        """Execute one slice, and ask to be called again if there is more; return how many blocks were finished."""
-        pipeline, finished = self._parts.pipeline, 0
+        """Execute one slice and request another if work remains. Return the number of blocks finished."""
+        pipeline, finished = self._components.pipeline, 0
         for done in pipeline.advance(self._get_block_sources(), now):
             self._on_executed(done, effects, now)
             finished += 1
@@ -158,52 +173,58 @@ class StepLoop:
         return finished
 
     def _on_executed(self, done: FinishedBlock, effects: list[out.Effect], now: Instant) -> None:
-        """A block is executed: durable first, then indexed, then signed."""
-        effects.extend(self._parts.lanes.output.effects.drain())
+        """Persist and index an executed block, notify the components, and save a snapshot if one is due."""
+        effects.extend(self._components.lanes.output.effects.drain())
         effects.append(out.PersistBlock(done.block))
         effects.append(out.StoreExecution(done.executed))
-        self._parts.certifier.on_executed(done.executed)
-        self._parts.relay.on_executed()
-        self._parts.attestations.on_executed(done.executed, [item for batch in done.checked for _, item in batch], now)
+        self._components.certifier.on_executed(done.executed)
+        self._components.relay.on_executed()
+        self._components.attestations.on_executed(
+            done.executed, [item for batch in done.checked for _, item in batch], now
+        )
         sizes = zip((batch.header.lane for batch in done.block.batches), map(len, done.checked), strict=True)
-        self._parts.lanes.on_executed(classify_items(sizes, done.executed))
-        for digest in self._parts.lanes.on_delivered(done.block.header.cut):
-            self._parts.checks.release(digest)
+        self._components.lanes.on_executed(classify_items(sizes, done.executed))
+        for digest in self._components.lanes.on_delivered(done.block.header.cut):
+            self._components.checks.release(digest)
         items = [checked for batch in done.checked for _, checked in batch]
         own = [
             checked.id
             for batch, checks in zip(done.block.batches, done.checked, strict=True)
-            if batch.header.lane == self._parts.config.index
+            if batch.header.lane == self._components.config.index
             for _, checked in checks
             if isinstance(checked, SignedBundle)
         ]
         bundles = [checked.bundle for checked in items if isinstance(checked, SignedBundle)]
         touched = dict.fromkeys((bundle.payer, bundle.channel) for bundle in bundles)
         consumers, over_capacity = map_consumed_sequences(items, done.executed), find_capacity_rejections(done.executed)
-        self._parts.mempool.on_executed(touched, own, self._parts.engine.height, now, consumers, over_capacity)
+        self._components.mempool.on_executed(
+            touched, own, self._components.engine.height, now, consumers, over_capacity
+        )
         self._items_since_snapshot += len(done.executed.results)
         if self._is_snapshot_due():
             self._items_since_snapshot = 0
-            executor = self._parts.engine
-            effects.append(out.SaveSnapshot(executor.header, executor.take_snapshot(), executor.commitment))
+            engine = self._components.engine
+            effects.append(out.SaveSnapshot(engine.header, engine.take_snapshot(), engine.commitment))
 
     def _is_snapshot_due(self) -> bool:
-        """Snapshots stand at fixed heights, and closer together where blocks are full."""
-        is_at_height = self._parts.engine.height % self._parts.config.genesis.parameters.snapshot_interval_heights == 0
+        """Return whether the height is a multiple of the snapshot interval or many items have accumulated."""
+        is_at_height = (
+            self._components.engine.height % self._components.config.genesis.parameters.snapshot_interval_heights == 0
+        )
         # mutant: no_snapshots
         return is_at_height or self._items_since_snapshot >= MAX_ITEMS_PER_SNAPSHOT
 
     def _collect_consensus(self, effects: list[out.Effect], now: Instant) -> None:
-        """Votes leave with what is held, so HAVE costs no message of its own then. # L4"""
-        votes = self._parts.consensus.output.effects.drain()
+        """Collect the consensus effects. Pending batch announcements (HAVE) are sent along with votes (L4)."""
+        votes = self._components.consensus.output.effects.drain()
         effects.extend(votes)
         if votes and any(isinstance(e, out.Broadcast) and isinstance(e.message, (Vote, Proposal)) for e in votes):
-            self._parts.lanes.flush_have(now)
-            effects.extend(self._parts.lanes.output.effects.drain())
+            self._components.lanes.flush_have(now)
+            effects.extend(self._components.lanes.output.effects.drain())
 
     def _get_block_sources(self) -> Sequence[ValidatorIndex]:
-        """Return who may have the batches of a finalized block: its voters, then those whom they believed. # L6"""
-        config, finalization = self._parts.config, self._parts.consensus.finalization
+        """Return the peers to ask for a finalized block's batches, starting with those that finalized it (L6)."""
+        config, finalization = self._components.config, self._components.consensus.finalization
         signers = () if finalization is None else finalization.signers
-        everybody = dict.fromkeys((*signers, *range(self._parts.committee.size)))
-        return tuple(peer for peer in everybody if peer != config.index)
+        validators = dict.fromkeys((*signers, *range(self._components.committee.size)))
+        return tuple(peer for peer in validators if peer != config.index)

@@ -1,7 +1,8 @@
-"""Catch up without trusting the peer.
+"""Catch up with the chain from untrusted peers, and serve peers that are catching up (R2).
 
-catch_up         when to ask whom for finalized blocks, and what an answer must prove
-following        whom a full node asks, which asks all the time
-state_sync       when only a snapshot leads further, whose to take, and who lied about it
-snapshot_round   fetch the chunks of one snapshot
+* `block_sync` downloads and verifies finalized blocks.
+* `backward_sync` handles a range whose only finalization is too far ahead for one response.
+* `peer_rotation` selects the validator that a full node follows.
+* `state_sync` selects a snapshot when blocks are pruned or too many, and `snapshot_download` fetches it.
+* `servers` responds to peers' requests for blocks, batches and snapshots.
 """

@@ -1,9 +1,8 @@
-"""Follow a run of blocks that only a finalization far above them proves, longer than any answer. # R2
+"""Verify a long range of blocks backwards from the single finalization at its end (R2).
 
-While votes to finalize are withheld, blocks are notarized and none becomes final; the one finalization
-that comes at last proves them all. Its digest proves the block that it names, whose header proves the
-one below, and so on down: of each answer the digest below it is kept, until one reaches the newest
-delivered block. From there the same digests prove the way up, answer by answer.
+If finalize votes are delayed, one certificate can finalize more blocks than fit in a sync response. `BlockSync` then
+follows parent digests down from the certified block and stores one proven digest per response. After reaching its own
+head, it downloads the range upwards and checks each response against the stored digest.
 """
 
 from __future__ import annotations
@@ -16,8 +15,9 @@ from sequencer.types.peer_messages import MAX_SYNC_HEADERS
 from sequencer.types.primitives import Digest, Height
 
 MAX_PROVEN_DIGESTS = 4_096
-"""Digests kept, each MAX_SYNC_HEADERS heights below the last: two million heights. Beyond, the highest is
-forgotten; it is found again from where the others lead."""
+"""The digests are `MAX_SYNC_HEADERS` apart, so this covers two million blocks. Higher ones are evicted and proven
+again later.
+"""
 
 
 class _Proven(NamedTuple):
@@ -26,44 +26,47 @@ class _Proven(NamedTuple):
 
 
 class BackwardSync:
-    """Digests of finalized blocks above the newest delivered one."""
+    """A stack of digests of undelivered blocks that are proven to be final."""
 
     def __init__(self) -> None:
         self._proven: list[_Proven] = []
-        """From the highest down."""
+        """Sorted by descending height."""
 
     @property
     def size(self) -> int:
-        """Return how many digests are kept; none unless a run was too long for an answer."""
+        """The number of stored digests."""
         return len(self._proven)
 
     def applies_to(self, blocks: tuple[FinalizedBlock, ...]) -> bool:
-        """Tell whether an answer is part of a run that is too long for one, or may be."""
+        """Return whether this response starts a backward sync or one is already in progress."""
         return len(blocks) > MAX_SYNC_HEADERS or bool(self._proven)
 
     def find_start(self, delivered: Height) -> Height:
-        """Return from which height to ask, so that the answer holds the lowest block that is proven."""
+        """Return the first height to request so that the response reaches the lowest undelivered proven block."""
         while self._proven and self._proven[-1].height <= delivered:
             self._proven.pop()
         lowest = self._proven[-1].height if self._proven else 0
         return max(delivered, lowest - MAX_SYNC_HEADERS) + 1
 
     def count_proven(self, run: tuple[FinalizedBlock, ...]) -> int:
-        """Return how many of these consecutive blocks are proven by what is kept.
+        """Return the length of the prefix of `run` that ends at the lowest proven digest, or 0 if there is none.
 
-        Raises `PeerError` if one of them contradicts it.
+        `run` must have consecutive heights. The caller verifies its parent links.
+
+        Raises:
+            PeerError: The block at the proven height has a different digest.
         """
         if not self._proven:
             return 0
-        place = self._proven[-1].height - run[0].header.height
-        if not 0 <= place < len(run):
+        index = self._proven[-1].height - run[0].header.height
+        if not 0 <= index < len(run):
             return 0
-        if run[place].header.digest != self._proven[-1].digest:
-            raise PeerError(f"synced block {run[place].header.height} is not the one that is final")
-        return place + 1
+        if run[index].header.digest != self._proven[-1].digest:
+            raise PeerError(f"synced block {run[index].header.height} conflicts with the finalized chain")
+        return index + 1
 
     def add(self, height: Height, digest: Digest) -> bool:
-        """Keep the digest of a block that is proven to be final; False if it leads no further down."""
+        """Store a proven digest if it is lower than all stored ones. Return whether it was stored."""
         if self._proven and height >= self._proven[-1].height:
             return False
         self._proven.append(_Proven(height, digest))
@@ -71,5 +74,5 @@ class BackwardSync:
         return True
 
     def clear(self) -> None:
-        """The node stands elsewhere."""
+        """Abandon the backward sync."""
         self._proven.clear()

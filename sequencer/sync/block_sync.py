@@ -1,10 +1,10 @@
-"""Ask a peer for finalized blocks by height when the ordinary way falls behind. # R2
+"""Download finalized blocks by height from untrusted peers (R2).
 
-An answer is taken only whole: headers that link to the newest delivered block, a finalization
-of the last one, and exactly the batches that the cuts name. Where more blocks wait for one
-finalization than an answer holds, `Descent` leads to it. The commitment certificate that
-comes along is compared after execution. A full node has no ordinary way: it asks all the time,
-whom `Following` says.
+A validator uses block sync when it falls behind or lacks data. A full node takes no part in consensus and syncs
+continuously. The step loop calls `poll` for requests, and `Replica` passes responses to `verify_response`.
+
+A response is accepted or rejected as a whole. Its headers must extend the last block delivered to execution, and the
+last header must be proven final. It must contain either no batches or exactly those that the blocks order.
 """
 
 from __future__ import annotations
@@ -24,159 +24,166 @@ from sequencer.types.primitives import Digest, Height, Instant, ValidatorIndex
 from sequencer.types.vote import VoteKind
 
 MIN_BEHIND_HEIGHTS = 8
-"""A peer that has finalized this much more than is delivered here is asked at once."""
+"""A validator starts syncing when a peer is this many blocks ahead."""
 MIN_BLOCKED_MS = 1_000
-"""Delivery or finality that waits this long for missing data asks a peer."""
+"""A node also starts syncing when a finalized block has lacked data for this long."""
 RESPONSE_TIMEOUT_MS = 2_000
-"""An answer that takes longer is not waited for; the next peer is asked."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Asked:
+class _PendingRequest:
     peer: ValidatorIndex
     from_height: Height
     until_ms: int
 
 
 class BlockSync:
-    """One request at a time, to peers in turn."""
+    """Sends one request at a time, choosing peers round-robin."""
 
     def __init__(
-        self, chain_id: Digest, committee: Committee, verifier: Verifier, following: PeerRotation | None = None
+        self, chain_id: Digest, committee: Committee, verifier: Verifier, rotation: PeerRotation | None = None
     ) -> None:
-        """`following` makes it ask all the time, as a full node must."""
+        """A full node passes `rotation` in order to sync continuously."""
         self._chain_id = chain_id
         self._committee = committee
         self._verifier = verifier
-        self.rotation = following
+        self.rotation = rotation
         self._is_waiting = False
         self._heights: dict[ValidatorIndex, Height] = {}
         self._highest: Height = 0
-        """No peer ever said more."""
-        self._asked: _Asked | None = None
+        """The greatest height ever reported, which avoids scanning all peers on each poll."""
+        self._pending: _PendingRequest | None = None
         self._late: set[ValidatorIndex] = set()
-        """Peers that took too long, or answered an earlier request first; what they were asked for is taken, once."""
+        """Peers with an abandoned request. One late response from each is still accepted."""
         self._last_peer: ValidatorIndex = -1
         self._retry_ms = 0
         self._pruned: set[ValidatorIndex] = set()
         self._pruned_at: Height = 0
         self.backward_sync = BackwardSync()
-        """The way to a finalization that is too far above for one answer."""
         self.requests_sent = 0
-        """For the statistics."""
 
     def on_peer_height(self, peer: ValidatorIndex, height: Height) -> None:
-        """A peer said how far it has finalized."""
+        """Record that a peer claims to have finalized `height`."""
         self._heights[peer] = max(height, self._heights.get(peer, 0))
         self._highest = max(height, self._highest)
 
     def on_connected(self, peer: ValidatorIndex) -> None:
-        """A peer can be asked."""
+        """Add a peer to a full node's rotation."""
         if self.rotation is not None:
             self.rotation.on_connected(peer)
 
     def on_disconnected(self, peer: ValidatorIndex) -> None:
-        """Ask nobody who is not there."""
+        """Discard a peer's state and cancel any request to it."""
         if self.rotation is not None:
             self.rotation.on_disconnected(peer)
         self._heights.pop(peer, None)
         self._late.discard(peer)
         self._pruned.discard(peer)
-        if self._asked is not None and self._asked.peer == peer:
-            self._asked = None
+        if self._pending is not None and self._pending.peer == peer:
+            self._pending = None
 
     def poll(self, delivered: Height, blocked_since_ms: int | None, now: Instant, finalized: Height = 0) -> Send | None:
         """Return the next request if one is due.
 
-        `blocked_since_ms`: since when finalized blocks cannot be delivered for lack of data.
-        `finalized`: the newest height known to be final; a full node asks on once that is delivered.
+        Args:
+            delivered: The height of the last block passed to execution.
+            blocked_since_ms: The time since which a finalized block has lacked data, if one does.
+            now: The current time.
+            finalized: The greatest height known to be final. A full node delivers it before requesting more.
         """
-        if self._asked is not None and now.mono_ms < self._asked.until_ms:
+        if self._pending is not None and now.mono_ms < self._pending.until_ms:
             return None
-        if self._asked is not None:
-            self._late.add(self._asked.peer)
+        if self._pending is not None:
+            self._late.add(self._pending.peer)
         is_blocked = blocked_since_ms is not None and now.mono_ms - blocked_since_ms >= MIN_BLOCKED_MS
         if self.rotation is not None:
             return self._follow(self.rotation, delivered, finalized > delivered, is_blocked, now)
-        self._asked = None
+        self._pending = None
         limit = max(delivered, finalized) + MIN_BEHIND_HEIGHTS
         is_behind = self._highest >= limit and max(self._heights.values(), default=0) >= limit
         if not (is_blocked or is_behind) or now.mono_ms < self._retry_ms:
             return None
-        return self._ask(delivered, is_blocked, now)
+        return self._request_from_next_peer(delivered, is_blocked, now)
 
     def _follow(
-        self, following: PeerRotation, delivered: Height, has_more: bool, is_blocked: bool, now: Instant
+        self, rotation: PeerRotation, delivered: Height, has_more: bool, is_blocked: bool, now: Instant
     ) -> Send | None:
-        """Ask for what comes after the newest delivered block; not while more of what came waits its turn."""
-        if self._asked is not None:
-            following.on_failure(self._asked.peer)  # it took too long
-            self._asked = None
+        """Return a full node's next request, unless downloaded blocks are still queued for execution."""
+        if self._pending is not None:
+            rotation.on_failure(self._pending.peer)  # The request timed out.
+            self._pending = None
         self._is_waiting = has_more and not is_blocked
-        peer = None if self._is_waiting else following.choose(now, MIN_BLOCKED_MS // 4 if is_blocked else 0)
+        peer = None if self._is_waiting else rotation.choose(now, MIN_BLOCKED_MS // 4 if is_blocked else 0)
         return None if peer is None else self._make_request(peer, delivered, now)
 
     def get_timer(self, blocked_since_ms: int | None) -> int | None:
-        """Return when `poll` may have something to do."""
-        if self.rotation is not None and self._asked is None:
+        """Return the monotonic time in milliseconds at which `poll` is next due, if any."""
+        if self.rotation is not None and self._pending is None:
             if not self._is_waiting:
                 return self.rotation.get_timer()
             return None if blocked_since_ms is None else blocked_since_ms + MIN_BLOCKED_MS
-        if self._asked is not None:
-            return self._asked.until_ms
+        if self._pending is not None:
+            return self._pending.until_ms
         return None if blocked_since_ms is None else max(blocked_since_ms + MIN_BLOCKED_MS, self._retry_ms)
 
     def verify_response(
-        self, peer: ValidatorIndex, answer: SyncResponse, head: BlockHeader
+        self, peer: ValidatorIndex, response: SyncResponse, head: BlockHeader
     ) -> tuple[FinalizedBlock, ...]:
-        """Return the blocks above `head` that the answer proves; raises `PeerError` if it proves nothing it says."""
-        is_late = not self._is_awaited(peer, answer)
+        """Return the verified blocks that extend `head`. An unsolicited or outdated response yields none.
+
+        Raises:
+            PeerError: The response has a broken header chain, an invalid finalization or incorrect batches.
+        """
+        is_late = not self._is_awaited(peer, response)
         if is_late and peer not in self._late:
             return ()
         if is_late:
             self._late.discard(peer)
         else:
-            self._asked = None
-        blocks = tuple(block for block in answer.blocks if block.header.height > head.height)
-        if not blocks and is_late and answer.blocks:
-            return ()  # others were quicker
+            self._pending = None
+        blocks = tuple(block for block in response.blocks if block.header.height > head.height)
+        if not blocks and is_late and response.blocks:
+            return ()  # Another peer has already supplied these blocks.
         if not blocks:
             self._heights[peer] = min(self._heights.get(peer, 0), head.height)
-            if answer.oldest > head.height + 1:
-                self._note_pruned(peer, head.height)
+            if response.oldest > head.height + 1:
+                self._record_pruned(peer, head.height)
             if self.rotation is not None:
                 self.rotation.on_failure(peer)
             return ()
-        is_long = self.backward_sync.applies_to(answer.blocks)
-        if blocks[0].header.height > head.height + 1 and not is_long:
-            self._pass_over(peer)
+        is_backward = self.backward_sync.applies_to(response.blocks)
+        if blocks[0].header.height > head.height + 1 and not is_backward:
+            self._skip_peer(peer)
             return ()
         try:
-            if is_long:
-                blocks = self._take_proven(peer, blocks, head)
+            if is_backward:
+                blocks = self._sync_backwards(peer, blocks, head)
             self._verify_links(blocks, head)
-            if not is_long:
+            if not is_backward:
                 self._verify_finalization(blocks[-1])
             _verify_batches(blocks, head)
             for block in blocks:
-                self._verify_owners(block)
+                self._verify_batch_signatures(block)
         except PeerError:
             # mutant: faulty_sync_peer_retried
-            self._heights.pop(peer, None)  # its word counts for nothing until it says HELLO again: no ping-pong. # I14
+            self._heights.pop(peer, None)  # Otherwise its claimed height would attract the next request (I14).
             raise
         return blocks
 
-    def _take_proven(
+    def _sync_backwards(
         self, peer: ValidatorIndex, blocks: tuple[FinalizedBlock, ...], head: BlockHeader
     ) -> tuple[FinalizedBlock, ...]:
-        """Return what is proven right above `head`; while that is nothing, the next request goes further down."""
-        is_whole = blocks[-1].header.height - blocks[0].header.height == len(blocks) - 1
-        run = blocks if is_whole else blocks[:-1]
+        """Return the proven blocks if they reach down to `head`. Otherwise record where to continue and return none.
+
+        The response is a consecutive run, optionally followed by one distant block that carries the finalization.
+        """
+        is_consecutive = blocks[-1].header.height - blocks[0].header.height == len(blocks) - 1
+        run = blocks if is_consecutive else blocks[:-1]
         proven = run[: self.backward_sync.count_proven(run)]
-        if not proven or (is_whole and len(proven) < len(run)):
-            proven = run if is_whole else blocks[-1:]
+        if not proven or (is_consecutive and len(proven) < len(run)):
+            proven = run if is_consecutive else blocks[-1:]
             self._verify_finalization(proven[-1])
-        elif proven[-1].finalization is not None:  # it will be stored and served
+        elif proven[-1].finalization is not None:  # Verify it anyway, because this node will store and serve it.
             self._verify_finalization(proven[-1])
         lowest = proven[0].header
         if lowest.height == head.height + 1:
@@ -186,72 +193,75 @@ class BlockSync:
             self.rotation.on_failure(peer)
         return ()
 
-    def _pass_over(self, peer: ValidatorIndex) -> None:
-        """Ask another: this one answered what was asked before a restart that lost the newest blocks. # C1
+    def _skip_peer(self, peer: ValidatorIndex) -> None:
+        """Switch peers after a response that leaves a gap above the head.
 
-        That is no lie, and its answer to the open request, which may still come, is taken.
+        The peer is not necessarily faulty. It may have responded to a request made before a restart that lost this
+        node's latest blocks, so its response to the current request is still accepted.
         """
         self._late.add(peer)
-        self._heights.pop(peer, None)  # until it says how far it is: no ping-pong. # I14
+        self._heights.pop(peer, None)  # Otherwise its claimed height would attract the next request (I14).
         if self.rotation is not None:
             self.rotation.on_failure(peer)
 
-    def _is_awaited(self, peer: ValidatorIndex, answer: SyncResponse) -> bool:
-        """Tell whether this answers the open request, and not an earlier one that was given up."""
-        if self._asked is None or self._asked.peer != peer:
+    def _is_awaited(self, peer: ValidatorIndex, response: SyncResponse) -> bool:
+        """Return whether the response matches the current request and not an abandoned one."""
+        if self._pending is None or self._pending.peer != peer:
             return False
-        return not answer.blocks or answer.blocks[-1].header.height >= self._asked.from_height
+        return not response.blocks or response.blocks[-1].header.height >= self._pending.from_height
 
-    def get_snapshot_need(self, delivered: Height, retain_heights: int, has_asked: bool) -> SnapshotNeed:
-        """Tell whether only a snapshot leads further, or may do so.
+    def get_snapshot_need(self, delivered: Height, retain_heights: int, has_requested: bool) -> SnapshotNeed:
+        """Return whether state sync should replace block sync, and why.
 
-        `has_asked`: whether peers were asked for snapshots since the start; a full node, which hears of no
-        height, does that before it asks for any block.
+        `has_requested` is true once state sync has requested offers. A full node does not learn its peers' heights, so
+        it assumes that it is far behind until then.
         """
         if self._pruned and self._pruned_at == delivered:
-            able = self._heights if self.rotation is None else dict.fromkeys(self.rotation.connected, delivered + 1)
-            is_anybody_left = any(height > delivered and peer not in self._pruned for peer, height in able.items())
-            if not is_anybody_left or self._committee.is_weak_quorum(sorted(self._pruned)):
+            candidates = (
+                self._heights if self.rotation is None else dict.fromkeys(self.rotation.connected, delivered + 1)
+            )
+            has_source = any(height > delivered and peer not in self._pruned for peer, height in candidates.items())
+            if not has_source or self._committee.is_weak_quorum(sorted(self._pruned)):
                 return SnapshotNeed.BLOCKS_PRUNED
-        is_first_contact = self.rotation is not None and not has_asked
+        is_first_contact = self.rotation is not None and not has_requested
         return (
             SnapshotNeed.FAR_BEHIND
-            if is_first_contact or self._is_far(delivered + retain_heights)
+            if is_first_contact or self._weak_quorum_reached(delivered + retain_heights)
             else SnapshotNeed.NONE
         )
 
-    def _is_far(self, limit: Height) -> bool:
-        """Tell whether a weak set, hence a correct validator, has come to `limit`."""
+    def _weak_quorum_reached(self, limit: Height) -> bool:
+        """Return whether a weak quorum, and therefore a correct validator, has reached height `limit`."""
         if self._highest < limit:
             return False
         return self._committee.is_weak_quorum(sorted(peer for peer, height in self._heights.items() if height >= limit))
 
     def on_snapshot_installed(self) -> None:
-        """The node stands on a snapshot: what was asked before leads nowhere."""
-        self._asked = None
+        """Discard the requests and progress that refer to the previous head."""
+        self._pending = None
         self._late.clear()
         self._pruned.clear()
         self.backward_sync.clear()
 
-    def _note_pruned(self, peer: ValidatorIndex, delivered: Height) -> None:
-        """A peer says that it keeps the next block no more. # L7"""
+    def _record_pruned(self, peer: ValidatorIndex, delivered: Height) -> None:
+        """Record that a peer claims to have pruned the block after `delivered` (L7)."""
         if self._pruned_at != delivered:
             self._pruned.clear()
         self._pruned_at = delivered
         self._pruned.add(peer)
 
-    def _ask(self, delivered: Height, is_blocked: bool, now: Instant) -> Send | None:
+    def _request_from_next_peer(self, delivered: Height, is_blocked: bool, now: Instant) -> Send | None:
         self._retry_ms = now.mono_ms + (MIN_BLOCKED_MS // 4 if is_blocked else 0)
-        able = [peer for peer, height in sorted(self._heights.items()) if is_blocked or height > delivered]
-        if not able:
+        candidates = [peer for peer, height in sorted(self._heights.items()) if is_blocked or height > delivered]
+        if not candidates:
             return None
-        peer = next((peer for peer in able if peer > self._last_peer), able[0])
+        peer = next((peer for peer in candidates if peer > self._last_peer), candidates[0])
         self._last_peer = peer
         return self._make_request(peer, delivered, now)
 
     def _make_request(self, peer: ValidatorIndex, delivered: Height, now: Instant) -> Send:
         start = self.backward_sync.find_start(delivered)
-        self._asked = _Asked(peer, start, now.mono_ms + RESPONSE_TIMEOUT_MS)
+        self._pending = _PendingRequest(peer, start, now.mono_ms + RESPONSE_TIMEOUT_MS)
         self.requests_sent += 1
         return Send(peer, SyncRequest(start, MAX_SYNC_BLOCKS))
 
@@ -262,45 +272,45 @@ class BlockSync:
             if header.height != parent.height + 1 or header.parent_digest != parent.digest:
                 raise PeerError(f"synced block {header.height} does not link to block {parent.height}")
             if header.epoch != self._committee.epoch or len(header.cut) != self._committee.size:
-                raise PeerError(f"synced block {header.height} is of another committee")
+                raise PeerError(f"synced block {header.height} has the wrong epoch or number of lanes")
             parent = header
 
-    def _verify_owners(self, block: FinalizedBlock) -> None:
-        """Every batch bears its owner's signature, so that this node may pass it on. # L6"""
+    def _verify_batch_signatures(self, block: FinalizedBlock) -> None:
+        """Verify each batch's signature, because peers would ban this node for serving an invalid one (L6)."""
         for batch in block.batches:
             key = self._committee.validators[batch.header.lane].public_key
             if not self._verifier(key, batch.header.compute_signing_bytes(self._chain_id), batch.signature):
-                raise PeerError(f"synced block {block.header.height} carries a batch with a wrong signature")
+                raise PeerError(f"synced block {block.header.height} carries a batch with an invalid signature")
 
     def _verify_finalization(self, last: FinalizedBlock) -> None:
         certificate = last.finalization
         if certificate is None or certificate.kind is not VoteKind.FINALIZE:
             raise PeerError(f"synced block {last.header.height} carries no finalization")
         if certificate.digest != last.header.digest or certificate.view != last.header.view:
-            raise PeerError(f"the finalization of synced block {last.header.height} is of another block")
+            raise PeerError(f"the finalization of synced block {last.header.height} refers to a different block")
         certificate.verify(self._chain_id, self._committee, self._verifier)
 
 
 def _verify_batches(blocks: tuple[FinalizedBlock, ...], head: BlockHeader) -> None:
-    """Every batch is one that its block's cut adds, and none is missing. # O2
+    """Verify that each block contains exactly the batches between its parent's lane tips and its own (O2).
 
-    Blocks that come without any batch are too large or too many for one answer: their batches are fetched.
+    A header-only response is valid. The node then fetches the batches separately.
     """
     if not any(block.batches for block in blocks):
         return
     if len(blocks) > MAX_SYNC_BLOCKS:
-        raise PeerError(f"{len(blocks)} synced blocks are too many to come with batches")
-    before = head.cut
+        raise PeerError(f"sync response has too many blocks with batches: {len(blocks)} > {MAX_SYNC_BLOCKS}")
+    parent_cut = head.cut
     for block in blocks:
         batches = {batch.digest: batch for batch in block.batches if batch.is_payload_intact}
-        named = 0
-        for lane, (tip, floor) in enumerate(zip(block.header.cut, before, strict=True)):
+        expected = 0
+        for lane, (tip, floor) in enumerate(zip(block.header.cut, parent_cut, strict=True)):
             digest = tip.digest
             for position in range(tip.position, floor.position, -1):
                 batch = batches.get(digest)
                 if batch is None or (batch.header.lane, batch.header.position) != (lane, position):
                     raise PeerError(f"synced block {block.header.height} lacks batch {position} of lane {lane}")
-                named, digest = named + 1, batch.header.parent
-        if named != len(block.batches):
+                expected, digest = expected + 1, batch.header.parent
+        if expected != len(block.batches):
             raise PeerError(f"synced block {block.header.height} carries batches that its cut does not add")
-        before = block.header.cut
+        parent_cut = block.header.cut

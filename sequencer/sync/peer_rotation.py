@@ -1,7 +1,7 @@
-"""Choose whom a full node asks for the next finalized blocks: one validator at a time, and none for long. # R2
+"""Select the validator from which a full node requests finalized blocks (R2).
 
-Promises: a validator that is silent, empty-handed or wrong is left at its first failure, and every one is left
-after 10 s, so that a slow or withholding one costs little; requests are at least 50 ms apart.
+`BlockSync` uses one validator at a time. It switches after any failure and also at a fixed interval, so a slow or
+withholding validator can delay the node only briefly.
 """
 
 from __future__ import annotations
@@ -9,53 +9,55 @@ from __future__ import annotations
 from sequencer.types.primitives import Instant, ValidatorIndex
 
 ROTATION_INTERVAL_MS = 10_000
-"""A validator that answers well is followed for this long, then the next one."""
 MIN_REQUEST_INTERVAL_MS = 50
-"""Least time between two requests: 20 a second, as many as the open channel takes of one peer."""
+"""Matches the 20 requests per second that a validator accepts from an untrusted peer."""
 
 
 class PeerRotation:
-    """The turn among the validators that are connected."""
+    """A rate-limited round-robin over the connected validators."""
 
     def __init__(self) -> None:
         self.peer: ValidatorIndex | None = None
-        """Whom this node follows now."""
+        """The validator currently in use."""
         self.next_ms: int = 0
-        """When the next request may leave."""
+        """The earliest monotonic time of the next request."""
         self._connected: dict[ValidatorIndex, None] = {}
         self._since_ms: int = 0
         self._last_peer: ValidatorIndex = -1
 
     @property
     def connected(self) -> tuple[ValidatorIndex, ...]:
-        """Who can be asked."""
+        """The validators in the rotation."""
         return tuple(self._connected)
 
     def on_connected(self, peer: ValidatorIndex) -> None:
-        """A validator can be asked."""
+        """Add a validator to the rotation."""
         self._connected[peer] = None
 
     def on_disconnected(self, peer: ValidatorIndex) -> None:
-        """A validator cannot be asked any more."""
+        """Remove a validator from the rotation."""
         self._connected.pop(peer, None)
         self.on_failure(peer)
 
     def on_failure(self, peer: ValidatorIndex) -> None:
-        """A validator failed: the next request goes to another one."""
+        """Move on to the next validator if `peer` is the current one."""
         if self.peer == peer:
             self.peer = None
 
     def choose(self, now: Instant, pause_ms: int = 0) -> ValidatorIndex | None:
-        """Return whom to ask now, the next one after `pause_ms`; None if nobody is connected or it is too early."""
+        """Return the peer for a request, or None if it is too early or no peer is connected.
+
+        The following request is delayed by at least `pause_ms`.
+        """
         if not self._connected or now.mono_ms < self.next_ms:
             return None
         self.next_ms = now.mono_ms + max(MIN_REQUEST_INTERVAL_MS, pause_ms)
         if self.peer is None or now.mono_ms >= self._since_ms + ROTATION_INTERVAL_MS:
-            able = sorted(self._connected)
-            self.peer = self._last_peer = next((peer for peer in able if peer > self._last_peer), able[0])
+            candidates = sorted(self._connected)
+            self.peer = self._last_peer = next((peer for peer in candidates if peer > self._last_peer), candidates[0])
             self._since_ms = now.mono_ms
         return self.peer
 
     def get_timer(self) -> int | None:
-        """Return when `choose` has an answer; None while nobody is connected."""
+        """Return the earliest time at which `choose` returns a peer, or None if no peer is connected."""
         return self.next_ms if self._connected else None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from sequencer.consensus.core import Consensus
-from sequencer.lanes.lanes import Lanes
+from sequencer.lanes.state import LanesOutput
 from sequencer.replica.replica import Replica
 from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.runner import run_seed
@@ -37,7 +37,7 @@ def settle_always(monkeypatch: pytest.MonkeyPatch) -> None:
 
     monkeypatch.setattr(Replica, "_dispatch", dispatch_and_settle)
     monkeypatch.setattr(Consensus, "on_vote", vote_and_settle)
-    monkeypatch.setattr(Lanes, "take_change", lambda _: True)
+    monkeypatch.setattr(LanesOutput, "availability_changed", property(lambda _: True, lambda _, value: None))
 
 
 def test_settling_after_every_event_gives_the_same_runs(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -50,5 +50,5 @@ def test_settling_after_every_event_gives_the_same_runs(monkeypatch: pytest.Monk
 def test_settling_too_rarely_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:
     """The control: who never hears that lanes changed acts later."""
     expected = get_traces()
-    monkeypatch.setattr(Lanes, "take_change", lambda _: False)
+    monkeypatch.setattr(LanesOutput, "availability_changed", property(lambda _: False, lambda _, value: None))
     assert get_traces() != expected

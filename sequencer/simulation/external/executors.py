@@ -78,7 +78,9 @@ class ExecutorGroup:
 
     def drain_votes(self) -> list[ExecutorVote]:
         """Return the new votes of all three executors."""
-        votes = [vote for attester in self._attesters for vote in attester.sign_due_votes(self.pool, has_heard=True)]
+        votes = [
+            vote for attester in self._attesters for vote in attester.sign_due_votes(self.pool, verdicts_changed=True)
+        ]
         for vote in votes:
             if vote.executor == 0 and isinstance(vote.attestation, VerdictAttestation):
                 self._generator.counts["re-votes"] += vote.attestation.bundle_id in self._voted

@@ -210,7 +210,7 @@ def test_C2_replica_that_raised_the_alarm_adopts_no_snapshot(is_alarmed: bool) -
     ahead = ReplicaCluster(indices=(0, 1, 2))
     ahead.run(5_000, lambda: ahead.heights[0] >= 2)
     fetched = make_fetched(ahead.replicas[0].engine)
-    parts = ReplicaCluster(indices=(3,)).replicas[3]._parts
+    parts = ReplicaCluster(indices=(3,)).replicas[3]._components
     if is_alarmed:
         parts.consensus._state.stop_signing("two blocks of one view are final")
     parts.state_sync.has_requested = True
