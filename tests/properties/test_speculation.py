@@ -1,4 +1,4 @@
-"""Executors that hear of each other state what the judge's oracle states, who runs every rollup itself. # A9 A14"""
+"""On random logs, executors predict the same verdicts as an independent oracle that executes every rollup."""
 
 from __future__ import annotations
 
@@ -23,89 +23,97 @@ CASES = 14
 BLOCKS = 12
 
 
-class Heard:
-    """What the oracle states, as if all executors of the others' rollups had said it."""
+class OracleVerdicts:
+    """Presents the oracle's verdicts as if the other rollups' executors had certified them."""
 
-    def __init__(self, statements: Sequence[VerdictAttestation]) -> None:
-        self._statements: defaultdict[tuple[Digest, RollupId], list[VerdictAttestation]] = defaultdict(list)
-        for statement in statements:
-            self._statements[statement.bundle_id, statement.rollup].append(statement)
+    def __init__(self, attestations: Sequence[VerdictAttestation]) -> None:
+        self._attestations: defaultdict[tuple[Digest, RollupId], list[VerdictAttestation]] = defaultdict(list)
+        for attestation in attestations:
+            self._attestations[attestation.bundle_id, attestation.rollup].append(attestation)
 
     def get_verdicts(self, bundle_id: Digest, rollup: RollupId) -> Sequence[VerdictAttestation]:
-        return self._statements[bundle_id, rollup]
+        return self._attestations[bundle_id, rollup]
 
 
 class Executors:
-    """One node per split rollup that runs it alone, and foretells after every block."""
+    """One executor per external rollup, whose predictions are compared with the oracle after every block."""
 
-    def __init__(self, network: LogGenerator) -> None:
-        self._network = network
-        self._nodes = {rollup: ExecutionNode(network.genesis, (rollup,)) for rollup in sorted(network.config.external)}
+    def __init__(self, generator: LogGenerator) -> None:
+        self._generator = generator
+        self._nodes = {
+            rollup: ExecutionNode(generator.genesis, (rollup,)) for rollup in sorted(generator.config.external)
+        }
         self._speculations = {
-            rollup: Speculation(network.genesis, node.engine, rollup) for rollup, node in self._nodes.items()
+            rollup: Speculation(generator.genesis, node.engine, rollup) for rollup, node in self._nodes.items()
         }
         self.counts: Counter[str] = Counter()
-        network.listeners.append(self._on_block)
+        generator.listeners.append(self._on_block)
 
     def _on_block(self, header: BlockHeader, items: Items, results: tuple[ItemResult, ...]) -> None:
         for node in self._nodes.values():
             node.execute(header, items)
-        stated = list(VerdictOracle(self._network.reference).walk())
-        heard = Heard(stated)
+        expected = list(VerdictOracle(self._generator.reference).walk())
+        certified = OracleVerdicts(expected)
         for rollup, speculation in self._speculations.items():
             if self._nodes[rollup].engine.is_frozen(rollup):
                 continue
-            foreseen = speculation.predict(heard)
-            own = [statement for statement in stated if statement.rollup == rollup and self._is_due(statement, stated)]
-            assert foreseen == own, f"height {header.height}, rollup {rollup}"
-            self.counts[f"statements of {len(self._speculations)}"] += len(foreseen)
-            self.counts["values"] += sum(bool(statement.outputs) for statement in foreseen)
-            self.counts["refusals"] += sum(bool(statement.reason) for statement in foreseen)
+            predicted = speculation.predict(certified)
+            own = [
+                attestation
+                for attestation in expected
+                if attestation.rollup == rollup and self._is_due(attestation, expected)
+            ]
+            assert predicted == own, f"height {header.height}, rollup {rollup}"
+            self.counts[f"attestations of {len(self._speculations)}"] += len(predicted)
+            self.counts["values"] += sum(bool(attestation.outputs) for attestation in predicted)
+            self.counts["no verdicts"] += sum(bool(attestation.reason) for attestation in predicted)
 
-    def _is_due(self, statement: VerdictAttestation, stated: Sequence[VerdictAttestation]) -> bool:
-        """Tell whether executors can state it: values of a split rollup are known only with its YES. # A15"""
-        bundle = next(e.bundle for e in self._network.reference.entries if e.item_id == statement.bundle_id)
+    def _is_due(self, attestation: VerdictAttestation, expected: Sequence[VerdictAttestation]) -> bool:
+        """Return whether an executor can know the verdict. External inputs are published only with a YES (A15)."""
+        bundle = next(e.bundle for e in self._generator.reference.entries if e.item_id == attestation.bundle_id)
         if bundle is None:
             return False
-        producers = {bundle.legs[leg].rollup for leg, _ in bundle.inputs.get(statement.rollup, ())}
-        said = {other.rollup: other for other in stated if other.bundle_id == statement.bundle_id}
+        producers = {bundle.legs[leg].rollup for leg, _ in bundle.inputs.get(attestation.rollup, ())}
+        by_rollup = {other.rollup: other for other in expected if other.bundle_id == attestation.bundle_id}
         return all(
-            rollup in said and said[rollup].verdict is Verdict.YES and self._is_due(said[rollup], stated)
+            rollup in by_rollup
+            and by_rollup[rollup].verdict is Verdict.YES
+            and self._is_due(by_rollup[rollup], expected)
             for rollup in producers.intersection(self._nodes)
         )
 
 
-def play(seed: int) -> Counter[str]:
-    """Play one case without a lying majority, whose word in the log would count; raises `AssertionError`."""
-    random, network = Random(seed), LogGenerator(seed, replace(make_config(seed), compromised=frozenset()))
-    executors = Executors(network)
+def run_case(seed: int) -> Counter[str]:
+    """Check one log without compromised rollups, whose false certificates would contradict the oracle."""
+    random, generator = Random(seed), LogGenerator(seed, replace(make_config(seed), compromised=frozenset()))
+    executors = Executors(generator)
     for _ in range(BLOCKS):
-        network.add_block(random.randint(0, 7), random.randint(0, 1))
-    network.drain()
+        generator.add_block(random.randint(0, 7), random.randint(0, 1))
+    generator.drain()
     return executors.counts
 
 
-def play_all() -> Counter[str]:
+def run_all_cases() -> Counter[str]:
     counts: Counter[str] = Counter()
     for seed in range(CASES):
-        counts += play(seed)
+        counts += run_case(seed)
     return counts
 
 
-def test_A14_executors_state_what_the_oracle_states() -> None:
-    """On any log: references over rollups, deps, messages, whole-rollup access, late and missing certificates."""
-    counts = play_all()
-    assert counts["statements of 3"] > 300
+def test_A9_A14_predicted_verdicts_match_the_oracle() -> None:
+    counts = run_all_cases()
+    assert counts["attestations of 3"] > 300
     assert counts["values"] > 50
-    assert counts["refusals"] > 100
+    assert counts["no verdicts"] > 100
 
 
-@pytest.mark.parametrize("broken", ["_expect", "_hear"])
-def test_A14_oracle_notices_an_executor_that_expects_wrongly(monkeypatch: pytest.MonkeyPatch, broken: str) -> None:
-    """Control: who expects every bundle to commit, or hears nobody, states something else in some case."""
-    if broken == "_expect":
-        monkeypatch.setattr(Speculation, "_expect", lambda *_: Status.COMMIT)
+@pytest.mark.parametrize("broken", ["_predict_status", "get_verdicts"])
+def test_A14_oracle_detects_an_executor_that_always_predicts_commit_or_ignores_votes(
+    monkeypatch: pytest.MonkeyPatch, broken: str
+) -> None:
+    if broken == "_predict_status":
+        monkeypatch.setattr(Speculation, "_predict_status", lambda *_: Status.COMMIT)
     else:
-        monkeypatch.setattr(Heard, "get_verdicts", lambda *_: ())
+        monkeypatch.setattr(OracleVerdicts, "get_verdicts", lambda *_: ())
     with pytest.raises(AssertionError, match="rollup"):
-        play_all()
+        run_all_cases()

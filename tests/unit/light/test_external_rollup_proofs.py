@@ -89,7 +89,7 @@ def test_A11_absence_on_a_split_rollup_is_proven() -> None:
 
 def test_value_of_a_rollup_that_is_not_executed_here_cannot_be_proven() -> None:
     """A validator says so."""
-    with pytest.raises(LocalError, match="rollup 4 is not executed here"):
+    with pytest.raises(LocalError, match="rollup 4"):
         make_chain(frozenset()).engine.prove_state(4, DELTA, "kv/a")
 
 

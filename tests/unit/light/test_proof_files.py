@@ -305,7 +305,7 @@ def test_A19_message_that_was_not_sent_is_refused(change: object) -> None:
 def test_message_under_another_outbox_root_cannot_be_built() -> None:
     """The delivery's path must lead to the row."""
     delivery = MessageDelivery(MESSAGES[0], 1, MerklePath(0, 1, ()))
-    with pytest.raises(LocalError, match="no row with this outbox root"):
+    with pytest.raises(LocalError, match="outbox root"):
         build_message_proof(PROOF_FIXTURE.block, PROOF_FIXTURE.later, PROOF_FIXTURE.certificate, delivery)
 
 
@@ -342,21 +342,21 @@ def test_file_of_no_known_kind_is_refused_by_name() -> None:
 
 def test_place_beyond_the_block_cannot_be_built() -> None:
     """There are eight items."""
-    with pytest.raises(LocalError, match="none at 8"):
+    with pytest.raises(LocalError, match="index 8"):
         build_inclusion_proof(PROOF_FIXTURE.block, PROOF_FIXTURE.later, PROOF_FIXTURE.certificate, 8)
 
 
 def test_list_beyond_the_size_of_a_file_cannot_be_built(monkeypatch: pytest.MonkeyPatch) -> None:
     """It is refused where it is made, not where it is read."""
     monkeypatch.setattr("sequencer.execution.proofs.MAX_PROOF_FILE_BYTES", 100)
-    with pytest.raises(LocalError, match="a file at most 100"):
+    with pytest.raises(LocalError, match=r"bytes.* 100"):
         build_list_proof(PROOF_FIXTURE.block, PROOF_FIXTURE.later, PROOF_FIXTURE.certificate, ALPHA)
 
 
 def test_list_with_more_leaves_than_an_array_takes_cannot_be_built(monkeypatch: pytest.MonkeyPatch) -> None:
     """Nobody could decode it."""
     monkeypatch.setattr("sequencer.execution.proofs.MAX_ARRAY_LENGTH", 6)
-    with pytest.raises(LocalError, match="has 8 leaves, a file at most 6"):
+    with pytest.raises(LocalError, match="8 leaves"):
         build_list_proof(PROOF_FIXTURE.block, PROOF_FIXTURE.later, PROOF_FIXTURE.certificate, 0)
 
 
@@ -378,5 +378,5 @@ def test_inclusion_of_many_legs_hashes_each_list_once(monkeypatch: pytest.Monkey
 
 def test_certificate_that_covers_another_block_proves_nothing() -> None:
     """The chain must begin at the height that is shown."""
-    with pytest.raises(LocalError, match="no child"):
+    with pytest.raises(LocalError, match="child"):
         build_list_proof(PROOF_FIXTURE.block, PROOF_FIXTURE.later[1:], sign_certificate(PROOF_FIXTURE.later[-1]), ALPHA)

@@ -183,9 +183,9 @@ def test_receipt_names_the_admitted_copy_of_a_repeated_bundle() -> None:
 
 def test_build_receipt_refuses_what_it_cannot_prove() -> None:
     """An unknown bundle, a chain with a gap, a certificate of something else."""
-    with pytest.raises(LocalError, match="was not taken in"):
+    with pytest.raises(LocalError, match="admitted"):
         CASE.build(bytes(32))
-    with pytest.raises(LocalError, match="no child"):
+    with pytest.raises(LocalError, match="child"):
         build_receipt(CASE.block, CASE.later[1:], CASE.certificate, CASE.committed.id)
     with pytest.raises(LocalError, match="certified height 3"):
         build_receipt(CASE.block, CASE.later[:1], CASE.certificate, CASE.committed.id)

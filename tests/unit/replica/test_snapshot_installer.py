@@ -145,7 +145,7 @@ def test_R2_right_state_in_other_bytes_is_refused() -> None:
     ahead.run(5_000, lambda: ahead.heights[0] >= 2)
     right = make_fetched(ahead.replicas[0].engine)
     SnapshotInstaller().begin(right, GENESIS)
-    with pytest.raises(StoreError, match="the one form"):
+    with pytest.raises(StoreError, match="canonical"):
         SnapshotInstaller().begin(replace(right, data=spell_otherwise(right.data)), GENESIS)
 
 
@@ -174,7 +174,7 @@ def test_R2_state_that_only_executors_keep_is_not_adopted() -> None:
     """No root of the log covers it, so a snapshot that holds it has not the one form."""
     chain = ExternalHarness(runs=frozenset({DELTA}))
     chain.run(chain.bundle(write_leg(DELTA, "k")))
-    with pytest.raises(StoreError, match="the one form"):
+    with pytest.raises(StoreError, match="canonical"):
         SnapshotInstaller().begin(fetch_from(chain), chain.genesis)
 
 
