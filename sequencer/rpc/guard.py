@@ -57,7 +57,9 @@ class RequestGuard:
         if not colon or host.endswith("]"):
             name, port = host, ""
         if name not in self._hosts or (port and not port.isascii()) or (port and not port.isdigit()):
-            raise HttpError(403, "Host: this name is not allowed; the operator can add it to the node's settings")
+            raise HttpError(
+                403, "Host: this name is not allowed; use localhost or the address that the node listens on"
+            )
         return host
 
 

@@ -102,7 +102,9 @@ class Client(RpcCaller):
         """
         genesis = Genesis.from_bytes((await self.request(methods.GENESIS, methods.NoParams())).genesis)
         if chain_id is not None and genesis.chain_id != chain_id:
-            raise VerificationError(f"genesis: has chain id {genesis.chain_id.hex()}, not {chain_id.hex()}")
+            raise VerificationError(
+                f"genesis: has chain id {genesis.chain_id.hex()}, not {chain_id.hex()}", check="genesis.chain_id"
+            )
         self._genesis = genesis
         return genesis
 
@@ -158,7 +160,9 @@ class Client(RpcCaller):
         """Verify that `proof` is a valid receipt for this bundle, or raise `VerificationError`."""
         receipt = verify_receipt(proof, self.genesis, verify_ed25519)
         if receipt.bundle_id != bundle_id:
-            raise VerificationError(f"receipt: is for bundle {receipt.bundle_id.hex()}, not {bundle_id.hex()}")
+            raise VerificationError(
+                f"receipt: is for bundle {receipt.bundle_id.hex()}, not {bundle_id.hex()}", check="receipt.bundle_id"
+            )
         return receipt
 
     async def get_state_proof(self, kind: str, **parameters: object) -> VerifiedState:

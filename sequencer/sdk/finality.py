@@ -86,7 +86,9 @@ class FinalityTracker:
         self._verify_chain(commitment)
         _verify_roots(block, commitment)
         if len(self._uncertified) >= MAX_UNCERTIFIED_BLOCKS:
-            raise VerificationError(f"finality: {MAX_UNCERTIFIED_BLOCKS} blocks without a certificate")
+            raise VerificationError(
+                f"finality: {MAX_UNCERTIFIED_BLOCKS} blocks without a certificate", check="chain.length"
+            )
         self._uncertified.append(_UncertifiedBlock(commitment, _list_transactions(block, commitment.height)))
         self._parent = commitment
         self.next_height += 1
@@ -103,38 +105,45 @@ class FinalityTracker:
             return ()
         covered = certificate.height - self._uncertified[0].commitment.height
         if self._uncertified[covered].commitment.digest != certificate.digest:
-            raise VerificationError(f"certificate.digest: does not match the commitment at height {certificate.height}")
+            raise VerificationError(
+                f"the certificate does not match the commitment at height {certificate.height}",
+                check="certificate.digest",
+            )
         try:
             certificate.verify(self._genesis.chain_id, self._genesis.get_committee(certificate.epoch), self._verifier)
         except PeerError as error:
-            raise VerificationError(f"certificate: {error}") from None
+            raise VerificationError(f"certificate: {error}", check=error.check) from None
         self._last_final = self._uncertified[covered].commitment
         return tuple(_make_final(self._uncertified.popleft(), certificate.height) for _ in range(covered + 1))
 
     def _verify_chain(self, commitment: Commitment) -> None:
         committee = self._genesis.get_committee(commitment.epoch)
         if commitment.height != self.next_height:
-            raise VerificationError(f"commitment.height: is {commitment.height}, expected {self.next_height}")
+            raise VerificationError(
+                f"block height is {commitment.height}, expected {self.next_height}", check="chain.height"
+            )
         if commitment.chain_id != self._genesis.chain_id:
-            raise VerificationError(f"commitment.chain_id: block {commitment.height} belongs to another network")
+            raise VerificationError(f"block {commitment.height} belongs to another network", check="chain.chain_id")
         if (commitment.epoch, commitment.validators_hash) != (committee.epoch, committee.digest):
-            raise VerificationError(f"commitment.validators_hash: block {commitment.height} has another committee")
+            raise VerificationError(f"block {commitment.height} has another committee", check="chain.committee")
         if self._parent is not None and commitment.parent != self._parent.digest:
-            raise VerificationError(f"commitment.parent: block {commitment.height} does not extend the previous block")
+            raise VerificationError(
+                f"block {commitment.height} does not extend the previous block", check="chain.parent"
+            )
 
 
 def _read_commitment(data: bytes) -> Commitment:
     try:
         return decode(data, Commitment, "commitment")
     except DecodeError as error:
-        raise VerificationError(f"chain: {error}") from None
+        raise VerificationError(f"chain: {error}", check="decode") from None
 
 
 def _read_certificate(data: bytes) -> CommitmentCertificate:
     try:
         return decode(data, CommitmentCertificate, "certificate")
     except DecodeError as error:
-        raise VerificationError(f"certificate: {error}") from None
+        raise VerificationError(f"certificate: {error}", check="decode") from None
 
 
 def _verify_roots(block: BlockResponse, commitment: Commitment) -> None:
@@ -144,10 +153,14 @@ def _verify_roots(block: BlockResponse, commitment: Commitment) -> None:
         if entry.leaves
     ]
     if compute_root(entries) != commitment.batch_root:
-        raise VerificationError(f"batch: the leaves of height {commitment.height} do not match its batch root")
+        raise VerificationError(
+            f"batch: the leaves of height {commitment.height} do not match its batch root", check="batch.root"
+        )
     outcomes = [OutcomeLeaf(leaf.id, Status[leaf.outcome], leaf.reason).to_bytes() for leaf in block.outcomes]
     if compute_root(outcomes) != commitment.outcome_root:
-        raise VerificationError(f"outcome: the outcomes of height {commitment.height} do not match its outcome root")
+        raise VerificationError(
+            f"outcome: the outcomes of height {commitment.height} do not match its outcome root", check="outcome.root"
+        )
 
 
 def _list_transactions(block: BlockResponse, height: Height) -> tuple[FinalTransaction, ...]:
@@ -160,13 +173,18 @@ def _list_transactions(block: BlockResponse, height: Height) -> tuple[FinalTrans
     # Entries without leaves are not covered by the batch root, so they must not hide the real one.
     envelopes = next((entry.leaves for entry in block.rollups if entry.id == SYSTEM_NAMESPACE and entry.leaves), ())
     if len(envelopes) != len(block.results):
-        raise VerificationError(f"batch: height {height} lists {len(block.results)} results for {len(envelopes)} items")
+        raise VerificationError(
+            f"batch: height {height} lists {len(block.results)} results for {len(envelopes)} items",
+            check="results.count",
+        )
     outcomes = {leaf.id: (Status[leaf.outcome], leaf.reason) for leaf in block.outcomes}
     transactions = []
     for index, (leaf, result) in enumerate(zip(envelopes, block.results, strict=True)):
         kind, item_id = _read_envelope(leaf)
         if result.id != item_id:
-            raise VerificationError(f"batch: result {index} of height {height} has the wrong item id")
+            raise VerificationError(
+                f"batch: result {index} of height {height} has the wrong item id", check="results.id"
+            )
         if result.status in _UNDECIDED:
             outcome = (_UNDECIDED[result.status], result.reason)
         elif kind in _WITHOUT_OUTCOME:
@@ -174,7 +192,9 @@ def _list_transactions(block: BlockResponse, height: Height) -> tuple[FinalTrans
         elif item_id in outcomes:
             outcome = outcomes.pop(item_id)
         else:
-            raise VerificationError(f"outcome: result {index} of height {height} has no outcome")
+            raise VerificationError(
+                f"outcome: result {index} of height {height} has no outcome", check="results.outcome"
+            )
         transactions.append(FinalTransaction(item_id, index, *outcome))
     late = [FinalTransaction(item_id, None, *outcome) for item_id, outcome in outcomes.items()]
     return (*transactions, *late)
@@ -185,7 +205,7 @@ def _read_envelope(leaf: bytes) -> tuple[int, Digest]:
     try:
         return decode_envelope_leaf(leaf)
     except DecodeError as error:
-        raise VerificationError(f"batch: {error}") from None
+        raise VerificationError(f"batch: {error}", check="decode") from None
 
 
 def _make_final(block: _UncertifiedBlock, certified_height: Height) -> FinalBlock:

@@ -8,6 +8,7 @@ from typing import Any
 import httpx
 import pytest
 import trio
+from msgspec import structs
 
 from sequencer.api.encoding import to_hex
 from sequencer.api.transactions import transaction_to_json
@@ -243,7 +244,7 @@ async def test_value_proof_verifies_and_fails_if_the_value_is_changed(
     verified = verify_state_proof(data, server.node.genesis, verify_ed25519)
     assert (verified.key, verified.value, verified.height) == (key, value, 1)
     forged = StateProof.from_bytes(data)
-    object.__setattr__(forged.key_proof, "value", (value or 0) + 1)
+    forged = structs.replace(forged, key_proof=structs.replace(forged.key_proof, value=(value or 0) + 1))
     with pytest.raises(VerificationError):
         verify_state_proof(forged.to_bytes(), server.node.genesis, verify_ed25519)
 

@@ -243,8 +243,9 @@ async def test_follower_rejects_a_certificate_without_a_quorum_and_fails_over(
         with trio.fail_after(10):
             assert await collect(client, 1, 1) == [1]
     async with Client(byzantine_server.url, server.node.genesis) as client:
-        with pytest.raises(VerificationError, match="power"):
+        with pytest.raises(VerificationError) as caught:
             await collect(client, 1, 1)
+        assert caught.value.check == "certificate.quorum"
 
 
 async def test_follower_retries_a_busy_node(nursery: trio.Nursery) -> None:
@@ -275,8 +276,9 @@ async def test_evidence_from_another_chain_is_rejected(server: RunningServer) ->
     foreign = make_evidence(make_genesis(name="other"), 3)
     server.node.evidence = (foreign,)
     async with Client(server.url, server.node.genesis) as client:
-        with pytest.raises(VerificationError, match="first signature"):
+        with pytest.raises(VerificationError) as caught:
             await client.get_evidence()
+        assert caught.value.check == "evidence.signatures[0]"
 
 
 async def test_simulate_predicts_the_outcome_of_an_unsigned_bundle(server: RunningServer) -> None:

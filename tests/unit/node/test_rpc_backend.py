@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import trio
+from prometheus_client import CollectorRegistry
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from sequencer.api.results import RollupStatus
@@ -28,8 +30,8 @@ class Node:
         self.chain.run(*[self.chain.bundle(leg) for leg in heavy])
         self.engine: ExecutionEngine = self.chain.engine
         self.engine.begin(make_child(self.engine.header), [])
-        stub: Any = SimpleNamespace(write=lambda *_: None)
-        self.publisher = Publisher(stub, stub, stub, stub, self.engine.commitment)
+        stub = Mock()
+        self.publisher = Publisher(stub, stub, stub, stub, self.engine.commitment, CollectorRegistry())
         replica: Any = SimpleNamespace(engine=self.engine)
         settings: dict[str, Any] = {"durability": "os", "executes": None, "accounts": None}
         self.backend = NodeBackend("val0", EXTERNAL_GENESIS, replica, stub, self.publisher, stub, **settings)

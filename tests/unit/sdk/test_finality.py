@@ -124,8 +124,9 @@ async def test_duplicate_reported_as_committed_is_rejected() -> None:
     first, second, _ = list_blocks(await make_chain())
     tracker = make_tracker()
     tracker.add_block(first)
-    with pytest.raises(VerificationError, match="outcome"):
+    with pytest.raises(VerificationError) as caught:
         tracker.add_block(replace_first(second, "results", status="committed", reason=""))
+    assert caught.value.check == "results.outcome"
 
 
 async def test_certificate_for_a_different_commitment_is_rejected() -> None:
@@ -135,8 +136,9 @@ async def test_certificate_for_a_different_commitment_is_rejected() -> None:
         other.advance(is_certified=False)
     for block in list_blocks(other):
         tracker.add_block(block)
-    with pytest.raises(VerificationError, match=r"certificate\.digest"):
+    with pytest.raises(VerificationError) as caught:
         tracker.add_certificate(certify(node, 3))
+    assert caught.value.check == "certificate.digest"
 
 
 @pytest.mark.parametrize("signers", [(), (0, 1), (0, 0, 1), (0, 2, 1)])
@@ -151,10 +153,12 @@ async def test_block_with_the_wrong_height_or_chain_id_is_rejected() -> None:
     first, _, third = list_blocks(await make_chain())
     tracker = make_tracker()
     tracker.add_block(first)
-    with pytest.raises(VerificationError, match=r"commitment\.height"):
+    with pytest.raises(VerificationError) as caught:
         tracker.add_block(third)
-    with pytest.raises(VerificationError, match=r"commitment\.chain_id"):
+    assert caught.value.check == "chain.height"
+    with pytest.raises(VerificationError) as caught:
         FinalityTracker(make_genesis(name="other"), verify_ed25519).add_block(first)
+    assert caught.value.check == "chain.chain_id"
 
 
 async def test_block_from_a_different_fork_is_rejected() -> None:
@@ -163,8 +167,9 @@ async def test_block_from_a_different_fork_is_rejected() -> None:
     other.advance(is_certified=False)
     tracker = make_tracker()
     tracker.add_block(list_blocks(await make_chain())[0])
-    with pytest.raises(VerificationError, match=r"commitment\.parent"):
+    with pytest.raises(VerificationError) as caught:
         tracker.add_block(list_blocks(other)[1])
+    assert caught.value.check == "chain.parent"
 
 
 async def test_reset_resumes_from_the_last_final_block() -> None:
@@ -178,6 +183,7 @@ async def test_reset_resumes_from_the_last_final_block() -> None:
     other = InMemoryBackend(GENESIS)
     other.advance(is_certified=False)
     other.advance(is_certified=False)
-    with pytest.raises(VerificationError, match=r"commitment\.parent"):
+    with pytest.raises(VerificationError) as caught:
         tracker.add_block(list_blocks(other)[1])
+    assert caught.value.check == "chain.parent"
     tracker.add_block(blocks[1])
