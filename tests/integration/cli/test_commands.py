@@ -299,7 +299,7 @@ async def test_example_guard_aborts_when_the_combined_balance_is_too_low(shell: 
     command = await shell.run_json("example", "guard")
     assert (command.status, command.result["passed"]) == (0, True), command.err
     assert command.result["aborted"].startswith("ABORT NO:gamma:BELOW_MINIMUM")
-    assert command.result["failures"] == ["gamma: expected a sum of at least 1999990, found 1999980"]
+    assert command.result["failures"] == ["gamma: expected a sum of at least 1999990, actual 1999980"]
 
 
 async def test_example_external_swap_names_the_rollup_that_it_requires(shell: Shell) -> None:
