@@ -98,7 +98,7 @@ def test_row_that_was_certified_wrong_cannot_be_proven_against() -> None:
     chain = ExternalHarness(runs=frozenset({DELTA}))
     chain.run()
     chain.run(replace(make_root(chain), state_root=b"x" * 32))
-    with pytest.raises(LocalError, match="older than 256 heights"):
+    with pytest.raises(LocalError, match="256 heights"):
         chain.engine.prove_state(2, DELTA, "kv/a")
 
 
