@@ -371,9 +371,11 @@ class Lanes:
 
     def _verify_have(self, have: Have) -> None:
         if len(have.delivered) != len(self._state.lanes):
-            raise PeerError(f"HAVE reports {len(have.delivered)} lanes, expected {len(self._state.lanes)}")
+            raise PeerError(
+                f"HAVE reports {len(have.delivered)} lanes, expected {len(self._state.lanes)}", check="have.delivered"
+            )
         if any(lane >= len(self._state.lanes) for lane in (*(entry.lane for entry in have.entries), *have.late)):
-            raise PeerError("HAVE names a lane that does not exist")
+            raise PeerError("HAVE names a lane that does not exist", check="have.lane")
 
     def _log(self, batch: Batch) -> None:
         record = VoteRecord(RecordKind.OWN_BATCH, batch.header.epoch, batch.header.position, batch.digest)

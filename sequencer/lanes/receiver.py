@@ -46,11 +46,9 @@ class BatchReceiver:
     def on_batch(self, peer: ValidatorIndex, batch: Batch, now: Instant) -> None:
         """Append a pushed batch to its lane, buffer it until its parent arrives, or drop it (L3)."""
         header, counters = batch.header, self._state.counters
-        if header.epoch != self._committee.epoch or header.lane != peer:
-            raise PeerError(
-                f"pushed batch has lane {header.lane} and epoch {header.epoch}, "
-                f"expected lane {peer} and epoch {self._committee.epoch}"
-            )
+        self._verify_epoch(batch)
+        if header.lane != peer:
+            raise PeerError(f"validator {peer} pushed a batch of lane {header.lane}", check="batch.lane")
         lane = self._state.lanes[peer]
         window = self._parameters.lane_window + self._parameters.lane_window_slack
         if not lane.floor.position < header.position <= lane.floor.position + window:
@@ -86,7 +84,7 @@ class BatchReceiver:
         expected = first
         for batch in batches:
             if (batch.header.position, batch.digest, batch.header.lane) != (*expected, response.lane):
-                raise PeerError(f"fetched batches of lane {response.lane} do not form a chain")
+                raise PeerError(f"fetched batches of lane {response.lane} do not form a chain", check="batches.chain")
             self._verify_batch(batch)
             expected = Tip(expected.position - 1, batch.header.parent)
         self.add_verified(batches, now)
@@ -105,7 +103,7 @@ class BatchReceiver:
     def on_get_batches(self, peer: ValidatorIndex, request: GetBatches) -> bool:
         """Serve a fetch from memory. Return False if the requested tip is not there (L6)."""
         if request.lane >= len(self._state.lanes):
-            raise PeerError(f"batch request names lane {request.lane}, which does not exist")
+            raise PeerError(f"batch request names lane {request.lane}, which does not exist", check="get_batches.lane")
         found = self._collect_batches(request)
         if found:
             self._state.effects.append(Send(peer, Batches(request.lane, tuple(found))))
@@ -128,16 +126,24 @@ class BatchReceiver:
             digest = batch.header.parent
         return found
 
+    def _verify_epoch(self, batch: Batch) -> None:
+        # Batches of different epochs never count as a fork, so an owner could sign any number per position (X5).
+        epoch = batch.header.epoch
+        if epoch != self._committee.epoch:
+            raise PeerError(f"batch has epoch {epoch}, expected {self._committee.epoch}", check="batch.epoch")
+
     def _verify_batch(self, batch: Batch) -> None:
         """Check the epoch, payload and signature, and pass the batch to the fork detector."""
         header, max_bytes = batch.header, self._parameters.max_batch_bytes
-        if header.epoch != self._committee.epoch:
-            # Batches of different epochs never count as a fork, so an owner could sign any number per position.
-            raise PeerError(f"batch {header.position} of lane {header.lane} has the wrong epoch {header.epoch}")
+        self._verify_epoch(batch)
         if header.payload_bytes > max_bytes or not batch.is_payload_intact:
             self._state.fork_detector.report_invalid(batch, max_bytes)
-            raise PeerError(f"batch {header.position} of lane {header.lane} has an invalid payload")  # X7
+            raise PeerError(
+                f"batch {header.position} of lane {header.lane} has an invalid payload", check="batch.payload"
+            )
         key = self._committee.validators[header.lane].public_key
         if not self._verifier(key, header.compute_signing_bytes(self._chain_id), batch.signature):
-            raise PeerError(f"batch {header.position} of lane {header.lane} has an invalid signature")
+            raise PeerError(
+                f"batch {header.position} of lane {header.lane} has an invalid signature", check="batch.signature"
+            )
         self._state.fork_detector.record(batch)

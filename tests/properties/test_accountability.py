@@ -1,4 +1,7 @@
-"""Whatever a liar signs, and however it is shown, all can read what honest replicas say of it. # X1-X7"""
+"""A Byzantine validator cannot make an honest replica emit undecodable evidence (X1-X7).
+
+Peers would ban the honest replica for such a message.
+"""
 
 from __future__ import annotations
 
@@ -20,17 +23,17 @@ from sequencer.types.signing import SignatureKind
 from sequencer.types.vote import Vote, VoteKind
 from tests.support.committee import VERIFY, SigningCommittee, at, make_signer, name_digest, set_tip
 
-GROUP = SigningCommittee()
-LIAR = 3
-VIEW = GROUP.find_view(LIAR)
-NULLIFIED = [GROUP.certify(VoteKind.NULLIFY, view) for view in range(1, VIEW)]
+SIGNERS = SigningCommittee()
+BYZANTINE = 3
+VIEW = SIGNERS.find_view(BYZANTINE)
+NULLIFIED = [SIGNERS.certify(VoteKind.NULLIFY, view) for view in range(1, VIEW)]
 DIGESTS = (ZERO_DIGEST, name_digest("a"), name_digest("b"))
 TRIALS = 1_500
 
 
 def sign(kind: SignatureKind, digest: Digest) -> bytes:
-    """Return the liar's signature; all that it signs has one number, so that much of it is contradictory."""
-    return GROUP.sign(LIAR, kind, VIEW, digest)
+    """Sign as the Byzantine validator, always for the same view or position so that signatures often conflict."""
+    return SIGNERS.sign(BYZANTINE, kind, VIEW, digest)
 
 
 def draw_vote(random: Random) -> PeerMessage:
@@ -38,9 +41,9 @@ def draw_vote(random: Random) -> PeerMessage:
     return Vote(kind, 0, VIEW, digest, sign(SignatureKind(kind), digest))
 
 
-def draw_statement(random: Random) -> PeerMessage:
+def draw_signed_digest(random: Random) -> PeerMessage:
     kind, digest = SignatureKind(random.randint(1, 6)), random.choice(DIGESTS)
-    return SignedDigest(kind, 0, LIAR, VIEW, digest, sign(kind, digest))
+    return SignedDigest(kind, 0, BYZANTINE, VIEW, digest, sign(kind, digest))
 
 
 def draw_commitment_vote(random: Random) -> PeerMessage:
@@ -49,28 +52,28 @@ def draw_commitment_vote(random: Random) -> PeerMessage:
 
 
 def draw_proposal(random: Random) -> PeerMessage:
-    cut = set_tip(GROUP.root.cut, 0, Tip(random.choice((0, 9, 2**64 - 1)), random.choice(DIGESTS)))
-    return GROUP.propose(GROUP.child(GROUP.root, VIEW, cut, step_ms=random.randint(40, 41)), *NULLIFIED)
+    cut = set_tip(SIGNERS.root.cut, 0, Tip(random.choice((0, 9, 2**64 - 1)), random.choice(DIGESTS)))
+    return SIGNERS.propose(SIGNERS.child(SIGNERS.root, VIEW, cut, step_ms=random.randint(40, 41)), *NULLIFIED)
 
 
 def draw_batch(random: Random) -> PeerMessage:
-    batch = GROUP.batch(LIAR, VIEW)
+    batch = SIGNERS.batch(BYZANTINE, VIEW)
     stated = random.choice((len(batch.payload), 0, 2**32 - 1))
     header = replace(batch.header, payload_bytes=stated, parent=random.choice(DIGESTS))
     return Batch(header, sign(SignatureKind.BATCH_HEADER, header.digest), batch.payload)
 
 
-DRAWS = (draw_vote, draw_vote, draw_statement, draw_statement, draw_commitment_vote, draw_proposal, draw_batch)
+DRAWS = (draw_vote, draw_vote, draw_signed_digest, draw_signed_digest, draw_commitment_vote, draw_proposal, draw_batch)
 
 
-def hear(replica: Replica, message: PeerMessage) -> set[EvidenceKind]:
-    """Let a replica take in a message as it travels, read all that it sends and stores, and return what it proved."""
+def deliver(replica: Replica, message: PeerMessage) -> set[EvidenceKind]:
+    """Deliver a message, check that all output round-trips, and return the kinds of evidence stored."""
     try:
         message = decode_message(encode_message(message), get_channel(message))
     except DecodeError:
         return set()
     proven = set()
-    for effect in replica.handle(MessageReceived(LIAR, message), at(10)):
+    for effect in replica.handle(MessageReceived(BYZANTINE, message), at(10)):
         if isinstance(effect, Send | Broadcast):
             assert decode_message(encode_message(effect.message), get_channel(effect.message)) == effect.message
         if isinstance(effect, StoreEvidence):
@@ -79,17 +82,16 @@ def hear(replica: Replica, message: PeerMessage) -> set[EvidenceKind]:
     return proven
 
 
-def test_what_honest_replicas_say_of_a_liar_can_be_read() -> None:
-    """Who sends what others cannot read is banned for it; every kind of evidence is met on the way."""
+def test_X1_X2_X3_X4_X5_X6_X7_evidence_from_random_byzantine_messages_round_trips() -> None:
     random, proven = Random(1), set[EvidenceKind]()
     for _ in range(TRIALS):
-        replica = Replica(ReplicaConfig(GROUP.genesis, 0, make_signer(0), VERIFY))
+        replica = Replica(ReplicaConfig(SIGNERS.genesis, 0, make_signer(0), VERIFY))
         replica.start(at(0))
-        for peer in (1, 2, LIAR):
+        for peer in (1, 2, BYZANTINE):
             replica.handle(PeerConnected(peer), at(0))
         for _ in range(4):
-            proven |= hear(replica, random.choice(DRAWS)(random))
-        accusations = [e.message for e in replica.handle(PeerConnected(1), at(20)) if isinstance(e, Send)]
-        assert all(decode_message(encode_message(m), get_channel(m)) == m for m in accusations)
-        assert sum(isinstance(m, EvidenceMessage) for m in accusations) == len(replica.get_evidence())
+            proven |= deliver(replica, random.choice(DRAWS)(random))
+        sent = [e.message for e in replica.handle(PeerConnected(1), at(20)) if isinstance(e, Send)]
+        assert all(decode_message(encode_message(m), get_channel(m)) == m for m in sent)
+        assert sum(isinstance(m, EvidenceMessage) for m in sent) == len(replica.get_evidence())
     assert proven == set(EvidenceKind)

@@ -1,4 +1,4 @@
-"""No fork whatever a traitor sends and whoever dies when; and progress once it falls silent."""
+"""Consensus is safe against a Byzantine validator and crashes, and live once the faults stop."""
 
 from __future__ import annotations
 
@@ -16,71 +16,68 @@ from tests.support.consensus_adversary import BYZANTINE, AdversarialRun, HonestV
 
 SEEDS = 30
 CONTROL_SEEDS = 200
-"""A planted bug ends the search at its first seed."""
+"""The number of seeds within which each mutant must be caught."""
 
 
 @pytest.mark.parametrize("seed", range(SEEDS))
-def test_agreement_holds_against_a_traitor_and_crashes(seed: int) -> None:
-    """No contradicting certificates, no fork, nobody correct blamed, and progress. # I1 I2 I3 I4 I7 I9 I12"""
-    assert find_break(seed) == []
+def test_I1_I2_I3_I4_I7_I9_I12_agreement_survives_a_byzantine_validator_and_crashes(seed: int) -> None:
+    assert run_seed(seed) == []
 
 
-def test_traitor_is_proven_faulty_in_many_ways() -> None:
-    """Control of the finding: the same trials prove what the traitor did, and who. # X1 X2 X3 X4"""
+def test_X1_X2_X3_X4_each_kind_of_equivocation_is_proven_against_the_byzantine_validator_only() -> None:
     proven: set[tuple[str, int]] = set()
     for seed in range(12):
-        trial = AdversarialRun(seed)
-        trial.run()
-        proven |= {(kind.rule, signer) for (kind, signer, _), is_true in trial.proven.items() if is_true}
+        run = AdversarialRun(seed)
+        run.run()
+        proven |= {(kind.rule, signer) for (kind, signer, _), is_valid in run.proven.items() if is_valid}
     assert {signer for _, signer in proven} == {BYZANTINE}
     assert {rule for rule, _ in proven} >= {"X1", "X2", "X3", "X4"}
 
 
 def finalize_whenever(record: ViewRecord, current_view: View, finalized_view: View, highest_logged_view: View) -> bool:
-    """Planted: V12 without its ban on finalize after nullify, and at any time."""
+    """Mutant: allow a finalize vote at any time, even after a nullify vote (V12)."""
     return record.view > finalized_view and RecordKind.FINALIZE not in record.signed
 
 
-def count_two(committee: Committee, signers: Iterable[ValidatorIndex]) -> bool:
-    """Planted: two of four are strong."""
+def is_quorum_of_two(committee: Committee, signers: Iterable[ValidatorIndex]) -> bool:
+    """Mutant: two of four validators form a quorum."""
     return committee.get_power(signers) >= 2
 
 
-def forget_headers(life: HonestValidator) -> None:
-    """Planted: the headers that votes name do not survive a crash."""
-    life.headers.clear()
+def lose_headers(validator: HonestValidator) -> None:
+    """Mutant: logged headers do not survive a crash."""
+    validator.headers.clear()
 
 
-def forget_log(life: HonestValidator) -> None:
-    """Planted: the vote log does not survive a crash."""
-    life.log.clear()
-    life.certificates.clear()
+def lose_log(validator: HonestValidator) -> None:
+    """Mutant: the vote log does not survive a crash."""
+    validator.log.clear()
+    validator.certificates.clear()
 
 
 @pytest.mark.parametrize(
-    ("owner", "name", "planted"),
+    ("owner", "name", "mutant"),
     [
         (voting_rules, "may_finalize", finalize_whenever),
-        (Committee, "is_quorum", count_two),
-        (HonestValidator, "read_disk", forget_log),
-        (HonestValidator, "read_disk", forget_headers),
+        (Committee, "is_quorum", is_quorum_of_two),
+        (HonestValidator, "read_disk", lose_log),
+        (HonestValidator, "read_disk", lose_headers),
     ],
-    ids=["finalize after nullify", "strong is two", "log lost", "headers lost"],
+    ids=["finalize after nullify", "quorum of two", "log lost", "headers lost"],
 )
-def test_planted_bug_is_found_by_some_seed(
-    monkeypatch: pytest.MonkeyPatch, owner: object, name: str, planted: Callable[..., object]
+def test_mutant_is_caught_by_some_seed(
+    monkeypatch: pytest.MonkeyPatch, owner: object, name: str, mutant: Callable[..., object]
 ) -> None:
-    """Control: each rule that is taken away is missed."""
-    monkeypatch.setattr(owner, name, planted)
-    assert any(find_break(seed) for seed in range(CONTROL_SEEDS))
+    monkeypatch.setattr(owner, name, mutant)
+    assert any(run_seed(seed) for seed in range(CONTROL_SEEDS))
 
 
-def find_break(seed: int) -> list[str]:
-    """Run a seed; return what it broke, a broken invariant of the code included."""
-    trial = AdversarialRun(seed)
+def run_seed(seed: int) -> list[str]:
+    """Run one seed and return its safety and liveness violations."""
+    run = AdversarialRun(seed)
     try:
-        trial.run()
-        found = trial.find_violations()
-        return found if found or trial.heal() else ["no progress after the traitor fell silent"]
+        run.run()
+        found = run.find_violations()
+        return found if found or run.heal() else ["no progress after the faults stopped"]
     except InvariantViolation as error:
         return [str(error)]

@@ -1,4 +1,4 @@
-"""A committee with token signatures, and short builders for what its members sign."""
+"""A test committee that signs votes, certificates, proposals and batches with the simulator's fast fake signatures."""
 
 from __future__ import annotations
 
@@ -25,7 +25,6 @@ START_MS = 1_000_000
 """Wall clock at monotonic time 0, and the genesis time."""
 PARAMETERS = Parameters()
 INVALID_SIGNATURE = bytes(64)
-"""A signature that nobody made."""
 
 
 def at(mono_ms: int) -> Instant:
@@ -34,13 +33,13 @@ def at(mono_ms: int) -> Instant:
 
 
 def name_digest(name: str) -> Digest:
-    """Return a digest that stands for something called `name`."""
+    """Return a deterministic digest derived from `name`."""
     return hash_tagged(Tag.ITEM, name.encode())
 
 
 @lru_cache(maxsize=64)
 def make_genesis(powers: tuple[int, ...] = (1, 1, 1, 1), parameters: Parameters = PARAMETERS) -> Genesis:
-    """Return a network of one transfer rollup with one validator per power and no accounts."""
+    """Return a genesis with one validator per power, one key-value rollup and four funded payers."""
     host = HostAddress("peer", "/ip4/127.0.0.1/tcp/1")
     return Genesis(
         name="core",
@@ -58,7 +57,7 @@ def make_genesis(powers: tuple[int, ...] = (1, 1, 1, 1), parameters: Parameters 
 
 @lru_cache(maxsize=256)
 def make_signer(index: int) -> SimulatedSigner:
-    """Return the vote key of validator `index`."""
+    """Return the consensus key of validator `index`."""
     return TOKEN_SCHEME.make_signer(f"validator {index}")
 
 
@@ -69,7 +68,7 @@ def make_payer(number: int) -> bytes:
 
 @dataclass(frozen=True)
 class SigningCommittee:
-    """A committee whose members sign at will."""
+    """Builds protocol objects signed by any committee member."""
 
     genesis: Genesis = field(default_factory=make_genesis)
 
@@ -146,10 +145,10 @@ class SigningCommittee:
 
 
 def tip(batch: Batch) -> Tip:
-    """Return the tip that a batch is."""
+    """Return the batch's position and digest."""
     return Tip(batch.header.position, batch.digest)
 
 
 def set_tip(cut: Cut, lane: int, value: Tip) -> Cut:
-    """Return a cut with one lane moved."""
+    """Return `cut` with one lane's tip replaced."""
     return (*cut[:lane], value, *cut[lane + 1 :])

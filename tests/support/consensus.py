@@ -1,4 +1,4 @@
-"""One validator's consensus among scripted peers: real signatures, lanes that hold what the test says."""
+"""A harness for one validator's `Consensus`, with real signatures and fake lanes. Tests act as its three peers."""
 
 from __future__ import annotations
 
@@ -33,19 +33,18 @@ NOTARIZE, NULLIFY, FINALIZE = VoteKind.NOTARIZE, VoteKind.NULLIFY, VoteKind.FINA
 TIP = Tip(1, b"\x01" * 32)
 ZERO = ZERO_DIGEST
 PROPOSAL_TIMEOUT_MS = PARAMETERS.idle_ms + 3 * PARAMETERS.view_timeout_base_ms
-"""When an idle first view without a proposal is given up."""
+"""When an idle first view times out without a proposal."""
 RETRY_MS = 5 * PARAMETERS.view_timeout_base_ms
 
 _T = TypeVar("_T")
 
 
 def at(ms: int) -> Instant:
-    """Return the instant `ms` after the start; block times begin at the genesis' time."""
+    """Return the instant `ms` after the genesis time."""
     return Instant(ms, ROOT.time_ms + ms)
 
 
 def leader_of(view: View) -> ValidatorIndex:
-    """Return who leads a view."""
     return COMMITTEE.get_leader(view)
 
 
@@ -73,7 +72,7 @@ def make_header(
 def sign_vote(
     signer: ValidatorIndex, kind: VoteKind, view: View, digest: Digest = ZERO_DIGEST, **unsigned: object
 ) -> Vote:
-    """Return a validator's vote."""
+    """Return a signed vote. `unsigned` sets `is_resend` or `entry_certificate`."""
     message = compute_signing_bytes(CHAIN, 0, SignatureKind(kind), view, digest)
     return Vote(kind, 0, view, digest, VALIDATORS[signer].sign(message), **unsigned)  # type: ignore[arg-type] # two fields
 
@@ -81,13 +80,13 @@ def sign_vote(
 def certify(
     kind: VoteKind, view: View, digest: Digest = ZERO_DIGEST, signers: Sequence[ValidatorIndex] = (0, 1, 2)
 ) -> Certificate:
-    """Return what these validators' votes make."""
+    """Return a certificate signed by `signers`."""
     signatures = tuple(sign_vote(signer, kind, view, digest).signature for signer in signers)
     return Certificate(kind, 0, view, digest, encode_signers(signers), signatures)
 
 
 def certify_votes(kind: VoteKind, view: View, digest: Digest, votes: Mapping[ValidatorIndex, Vote]) -> Certificate:
-    """Return the certificate that these votes make."""
+    """Assemble a certificate from existing votes."""
     signers = tuple(sorted(votes))
     return Certificate(
         kind, 0, view, digest, encode_signers(signers), tuple(votes[signer].signature for signer in signers)
@@ -95,7 +94,7 @@ def certify_votes(kind: VoteKind, view: View, digest: Digest, votes: Mapping[Val
 
 
 def propose(header: BlockHeader, *justification: Certificate, signer: ValidatorIndex | None = None) -> Proposal:
-    """Return the proposal of a header, signed by its view's leader unless said otherwise."""
+    """Return a proposal signed by `signer`, by default the leader of the header's view."""
     message = compute_signing_bytes(CHAIN, 0, SignatureKind.PROPOSAL, header.view, header.digest)
     return Proposal(
         header, justification, VALIDATORS[leader_of(header.view) if signer is None else signer].sign(message)
@@ -104,11 +103,11 @@ def propose(header: BlockHeader, *justification: Certificate, signer: ValidatorI
 
 FIRST = make_header(1)
 CONFLICTING = make_header(1, time_ms=ROOT.time_ms + 7)
-"""Another block of the same view."""
+"""A different block for the same view as FIRST."""
 
 
 class FakeLanes:
-    """Lanes that hold everything or nothing, and offer a cut to leaders."""
+    """An `Availability` that returns the values set by the test and records calls."""
 
     def __init__(self) -> None:
         self.has_batches = True
@@ -121,44 +120,36 @@ class FakeLanes:
         self.late: list[ValidatorIndex] = []
 
     def is_available(self, lane: ValidatorIndex, tip: Tip, floor: Tip) -> bool:
-        """Tell what the test says."""
         return self.has_batches
 
     def has_supported_tips_above(self, parent: Cut) -> bool:
-        """Tell whether the test offers more."""
         return self.proposable_cut is not None and self.proposable_cut != parent
 
     def get_proposable_cut(self, parent: Cut, limits: Sequence[int], is_stable: bool, now_ms: int) -> Cut:
-        """Return what the test offers, and remember how it was asked for."""
         self.cut_requests.append((tuple(limits), is_stable))
         return parent if self.proposable_cut is None else self.proposable_cut
 
     def get_supported_tips(self) -> dict[ValidatorIndex, SupportedPosition]:
-        """Return what the test says."""
         return self.supported
 
     def get_lane_limits(self, parent: Height) -> LaneLimits:
-        """Return what the test says."""
         return self.limits
 
     def has_weakly_held_batches_above(self, parent: Cut) -> bool:
-        """Tell what the test says."""
         return self.has_weakly_held
 
     def report_late(self, lane: ValidatorIndex) -> None:
-        """Remember who was late."""
         self.late.append(lane)
 
     def on_view_entered(self) -> None:
-        """Nothing is fetched."""
+        pass
 
     def fetch(self, lane: ValidatorIndex, tip: Tip, floor: Tip, sources: Sequence[ValidatorIndex], now_ms: int) -> None:
-        """Remember who was asked."""
         self.fetched.append((lane, tuple(sources)))
 
 
 class ConsensusHarness:
-    """One validator under test, with what it did."""
+    """A started validator, optionally recovered from the given vote log contents."""
 
     def __init__(
         self,
@@ -183,18 +174,18 @@ class ConsensusHarness:
         return [(vote.kind, vote.view, vote.digest) for vote in find_broadcast(self.drain(), Vote)]
 
     def notarize_by(self, signers: Iterable[ValidatorIndex], header: BlockHeader, ms: int = 1) -> None:
-        """Let validators vote for a block."""
+        """Deliver notarize votes for `header` from `signers`."""
         for signer in signers:
             self.core.on_vote(signer, sign_vote(signer, NOTARIZE, header.view, header.digest), at(ms))
 
     @property
     def others(self) -> list[ValidatorIndex]:
-        """Everybody else."""
+        """The indices of the other validators."""
         return [index for index in range(4) if index != self.index]
 
 
 def make_non_leader(*views: View) -> ConsensusHarness:
-    """Return a validator that leads none of `views`, by default of the first two."""
+    """Return a validator that leads none of `views`, which default to 1 and 2."""
     return ConsensusHarness(find_non_leader(*(views or (1, 2))))
 
 

@@ -1,4 +1,4 @@
-"""The lanes of one validator, driven by hand among scripted peers."""
+"""A harness for one node's `Lanes`, with a manual clock. Tests act as its peers."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _M = TypeVar("_M", bound=PeerMessage)
 
 
 class LanesHarness:
-    """Validator 0 (or a follower); `effects` are those of the last act, time stands still between acts."""
+    """Drives `Lanes` through chainable actions. `effects` holds the effects of the last action only."""
 
     def __init__(
         self,
@@ -46,7 +46,7 @@ class LanesHarness:
         self._items = 0
 
     def step(self) -> LanesHarness:
-        """Do what a replica does at the end of each event."""
+        """Fire the due timers and collect the effects, as the replica does after each event."""
         self.lanes.on_timer(at(self.now_ms))
         self.effects = self.lanes.output.effects.drain()
         return self
@@ -74,12 +74,12 @@ class LanesHarness:
     def fetch(
         self, tip: Tip, lane: int = 1, sources: Sequence[int] = (1, 2, 3), floor: Tip | None = None
     ) -> LanesHarness:
-        """Let a proposal name a tip, and wait until it is asked for."""
+        """Start a fetch for a vote and advance to its first request."""
         self.lanes.fetch(lane, tip, floor or ROOT_CUT[lane], sources, self.now_ms)
         return self.advance_to(self.now_ms + HAVE_MS)
 
     def exhaust_fetches(self) -> LanesHarness:
-        """Let time pass until nothing is fetched any more."""
+        """Advance the clock until every fetch has used up its attempts."""
         for _ in range(MAX_DELIVERY_ATTEMPTS + 1):
             self.advance_to(self.now_ms + FETCH_MS)
         return self
@@ -93,14 +93,14 @@ class LanesHarness:
         return self.step()
 
     def add(self, *items: bytes) -> LanesHarness:
-        """Let items wait for the own lane."""
+        """Queue items for the node's own lane."""
         for item in items or (b"item",):
             self._items += 1
             assert self.lanes.add_item(name_digest(f"item {self._items}"), item, at(self.now_ms))
         return self.step()
 
     def build(self, count: int = 1) -> LanesHarness:
-        """Build so many own batches of one item each, however long that takes."""
+        """Build `count` batches of one item each, advancing the clock as needed."""
         assert self.lanes.own is not None
         for _ in range(count):
             before = self.lanes.own.top
@@ -109,7 +109,7 @@ class LanesHarness:
                 self.advance_to(timer_ms)
         return self
 
-    # --- what was done ------------------------------------------------------------------
+    # Observations
 
     @property
     def persisted(self) -> list[Digest]:
@@ -137,7 +137,7 @@ class LanesHarness:
 
     @property
     def requested(self) -> list[tuple[int, Digest]]:
-        """Return whom was asked for the chain down from which digest."""
+        """The (peer, tip digest) of each batch request sent."""
         return [
             (e.peer, e.message.tip_digest)
             for e in self.effects
@@ -145,7 +145,7 @@ class LanesHarness:
         ]
 
     def announced(self, lane: int = 1) -> HaveEntry | None:
-        """Return what this node says when asked for everything it has of a lane."""
+        """Return the node's current HAVE entry for a lane, or None."""
         return next((entry for entry in self.lanes.make_full_have().entries if entry.lane == lane), None)
 
     def announced_position(self, lane: int = 1) -> Position:

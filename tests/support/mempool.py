@@ -1,4 +1,4 @@
-"""A mempool over scripted accounts and a scripted lane."""
+"""A harness for `Mempool`, with fake accounts, a fake lane and a manual clock."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def make_bundle(
     label: int = 1,
     decide_within: int = 0,
 ) -> SignedBundle:
-    """Return a signed bundle of one operation; `label` tells two of one sequence apart."""
+    """Return a bundle with one operation. `label` distinguishes bundles with the same sequence number."""
     leg = Leg(1, payer, (), (Operation("set", ("key", label)),), None)
     return SignedBundle(
         Bundle(CHAIN_ID, payer, channel, sequence, valid_from, valid_until, decide_within, (), (leg,)), (bytes(64),)
@@ -37,13 +37,13 @@ def make_bundle(
 
 @dataclass
 class FakeAccounts:
-    """Sequences and deposits as the test writes them."""
+    """An `AccountState` whose sequence numbers and fee balances are set by the test."""
 
     height: Height = 0
     sequences: dict[tuple[Address, int], int] = field(default_factory=dict)
     fee_balances: dict[Address, int] = field(default_factory=dict)
     unfunded: set[Digest] = field(default_factory=set)
-    """Bundles that cost more than their payer has."""
+    """Ids of bundles to reject as unfunded regardless of the balance."""
 
     def get_sequence(self, payer: Address, channel: int) -> int:
         return self.sequences.get((payer, channel), 0)
@@ -63,7 +63,7 @@ class FakeAccounts:
 
 
 class MempoolHarness:
-    """Validator 0's mempool; `laned` is what it handed to its lane."""
+    """One node's mempool. `in_lane` lists the ids that it has passed to its lane."""
 
     def __init__(
         self,
@@ -86,11 +86,11 @@ class MempoolHarness:
         return self.has_capacity
 
     def submit(self, *items: CheckedItem) -> list[SubmissionResult]:
-        """Submit as one request; return the answer's submissions, empty while it waits."""
+        """Submit one request and return its results, or an empty list if the response is deferred."""
         self._requests += 1
         raw = [item.item_bytes if isinstance(item, SignedBundle) else b"raw" for item in items]
         self.mempool.on_submitted(self._requests, raw, items, at(self.now_ms))
-        return [s for answer in self.responses() if answer.request == self._requests for s in answer.submissions]
+        return [s for response in self.responses() if response.request == self._requests for s in response.submissions]
 
     def gossip(self, *items: CheckedItem) -> None:
         self.mempool.on_gossiped(items, at(self.now_ms))
@@ -106,16 +106,19 @@ class MempoolHarness:
         return self.responses()
 
     def execute(
-        self, *consumed: SignedBundle, own: tuple[SignedBundle, ...] = (), full: tuple[SignedBundle, ...] = ()
+        self, *consumed: SignedBundle, own: tuple[SignedBundle, ...] = (), rejected: tuple[SignedBundle, ...] = ()
     ) -> None:
-        """Execute a block that consumes the sequences of some bundles and delivers own ones; for `full` no room was."""
+        """Execute a block that consumes the sequence numbers of `consumed`.
+
+        `own` are the block's bundles from this node's lane, and `rejected` those that hit a pending limit.
+        """
         self.accounts.height += 1
         for bundle in consumed:
             key = (bundle.bundle.payer, bundle.bundle.channel)
             self.accounts.sequences[key] = bundle.bundle.sequence + 1
         touched = [(b.bundle.payer, b.bundle.channel) for b in (*consumed, *own)]
         consumers = {((b.bundle.payer, b.bundle.channel), b.bundle.sequence): b.id for b in consumed}
-        over_capacity = {bundle.id for bundle in full}
+        over_capacity = {bundle.id for bundle in rejected}
         self.mempool.on_executed(
             touched, [b.id for b in own], self.accounts.height, at(self.now_ms), consumers, over_capacity
         )

@@ -1,78 +1,78 @@
-"""After a restart the executed head may be above the newest finalization that is still known. # R1 C4
+"""Finalizations that are behind the executed head or ahead of the known headers (C4, R1, R2).
 
-A block that became final through a descendant is stored without a finalization of its own, and certificates are soft.
+The first case follows a restart, because a block finalized through a descendant is stored without a certificate. The
+second arises during catch-up.
 """
 
 from __future__ import annotations
 
 import pytest
 
-from sequencer.consensus.finality import Anchor, FinalityTracker
+from sequencer.consensus.block_tree import MAX_UNFINALIZED_HEADERS, BlockTree
+from sequencer.consensus.finality import Anchor, FinalityTracker, FinalizedHeader
 from sequencer.errors import InvariantViolation
 from sequencer.types.block import BlockHeader
-from sequencer.types.vote import VoteKind
-from tests.support.committee import SigningCommittee
+from sequencer.types.peer_messages import MAX_SYNC_BLOCKS
+from sequencer.types.primitives import Digest
+from sequencer.types.signing import encode_signers
+from sequencer.types.vote import Certificate, VoteKind
+from tests.support.committee import SigningCommittee, name_digest
+from tests.support.consensus import FINALIZE, ROOT, at, certify, make_header, make_non_leader
 from tests.support.replicas import ReplicaCluster
 
-GROUP = SigningCommittee()
-KNOWN = GROUP.child(GROUP.root, 1)
-MIDDLE = GROUP.child(KNOWN, 3)
-HEAD = GROUP.child(MIDDLE, 5)
-CHILD = GROUP.child(HEAD, 6)
-RIVAL = GROUP.child(MIDDLE, 5, step_ms=41)
+SIGNERS = SigningCommittee()
+KNOWN = SIGNERS.child(SIGNERS.root, 1)
+MIDDLE = SIGNERS.child(KNOWN, 3)
+HEAD = SIGNERS.child(MIDDLE, 5)
+CHILD = SIGNERS.child(HEAD, 6)
+CONFLICTING = SIGNERS.child(MIDDLE, 5, step_ms=41)
 
 
 def start() -> FinalityTracker:
-    """Return what a node knows that executed HEAD, and kept a finalization of KNOWN only."""
-    return FinalityTracker(Anchor(HEAD, KNOWN, GROUP.certify(VoteKind.FINALIZE, KNOWN.view, KNOWN.digest)))
+    """Return the tracker of a node that executed HEAD but stored a finalization only for KNOWN."""
+    return FinalityTracker(Anchor(HEAD, KNOWN, SIGNERS.certify(VoteKind.FINALIZE, KNOWN.view, KNOWN.digest)))
 
 
 def advance(finality: FinalityTracker, header: BlockHeader, *, is_held: bool = True) -> list[int]:
-    """Let F of a block come, with its header; return the heights that are handed out."""
+    """Apply the block's finalization and return the heights that are output."""
     if is_held:
         finality.tree.add(header)
-    finality.advance(GROUP.certify(VoteKind.FINALIZE, header.view, header.digest))
+    finality.advance(SIGNERS.certify(VoteKind.FINALIZE, header.view, header.digest))
     if not finality.is_chain_complete:
         assert finality.extend_chain() is None
     return [entry.header.height for entry in finality.output.drain()]
 
 
-def test_R1_head_above_the_known_finalization_is_connected() -> None:
-    """Nothing is missing: what is below the head was executed."""
+def test_R1_chain_is_complete_when_the_head_is_above_the_known_finalization() -> None:
     finality = start()
     assert (finality.is_chain_complete, finality.view, finality.tree.head) == (True, KNOWN.view, HEAD)
 
 
 @pytest.mark.parametrize("is_held", [True, False])
 @pytest.mark.parametrize("header", [MIDDLE, HEAD], ids=["below the head", "of the head"])
-def test_R1_finalization_up_to_the_head_moves_the_view_and_hands_out_nothing(
+def test_R1_finalization_at_or_below_the_head_advances_the_view_without_output(
     header: BlockHeader, is_held: bool
 ) -> None:
-    """Known late, whether the header is still held or not; no block is delivered twice."""
     finality = start()
     assert advance(finality, header, is_held=is_held) == []
     assert (finality.view, finality.is_chain_complete, finality.tree.head) == (header.view, True, HEAD)
 
 
-def test_R1_finalization_above_the_head_hands_out_what_is_new() -> None:
-    """Only the blocks above the head."""
+def test_R1_finalization_above_the_head_outputs_only_new_blocks() -> None:
     finality = start()
     assert advance(finality, CHILD) == [CHILD.height]
     assert (finality.view, finality.tree.head) == (CHILD.view, CHILD)
 
 
-@pytest.mark.parametrize("header", [RIVAL, GROUP.child(MIDDLE, 7), GROUP.child(RIVAL, 7)])
-def test_I1_finalization_beside_the_executed_head_is_a_broken_invariant(header: BlockHeader) -> None:
-    """At the head's height or above, in its view or a later one: the node stops rather than waits for ever."""
+@pytest.mark.parametrize("header", [CONFLICTING, SIGNERS.child(MIDDLE, 7), SIGNERS.child(CONFLICTING, 7)])
+def test_I1_finalization_that_conflicts_with_the_head_raises_invariant_violation(header: BlockHeader) -> None:
     finality = start()
-    finality.tree.add(RIVAL)
+    finality.tree.add(CONFLICTING)
     with pytest.raises(InvariantViolation):
         advance(finality, header)
 
 
-def test_R1_network_goes_on_whose_validators_lost_the_finalization_of_their_heads() -> None:
-    """All die and come back with a head above what they know to be final; one never returns: nothing is executed twice
-    or otherwise, and the chain grows."""
+def test_R1_network_resumes_after_all_validators_lose_their_newest_finalizations() -> None:
     cluster = ReplicaCluster()
     cluster.run(20_000, lambda: min(replica.engine.height for replica in cluster.replicas.values()) >= 6)
     heads = {index: replica.engine.height for index, replica in cluster.replicas.items()}
@@ -100,3 +100,87 @@ def test_R1_network_goes_on_whose_validators_lost_the_finalization_of_their_head
     for index in (0, 1, 2):
         heights = [block.header.height for block in cluster.disks[index].blocks]
         assert heights == list(range(1, len(heights) + 1))
+
+
+def make_chain(length: int) -> list[BlockHeader]:
+    """Return `length` linked headers above genesis, one per view."""
+    chain = [ROOT]
+    for view in range(1, length + 1):
+        chain.append(make_header(view, chain[-1]))
+    return chain[1:]
+
+
+def prove(header: BlockHeader) -> FinalizedHeader:
+    return FinalizedHeader(header, certify(FINALIZE, header.view, header.digest))
+
+
+def test_R2_sync_response_does_not_evict_its_own_headers_from_a_full_tree() -> None:
+    """The first half of the response is already in the tree, as its oldest entries."""
+    finality, chain = (
+        FinalityTracker(Anchor(ROOT, ROOT, None)),
+        make_chain(MAX_UNFINALIZED_HEADERS + MAX_SYNC_BLOCKS // 2),
+    )
+    response, later = chain[:MAX_SYNC_BLOCKS], chain[MAX_SYNC_BLOCKS:]
+    for header in (*response[: MAX_SYNC_BLOCKS // 2], *later, *response):
+        finality.tree.add(header)
+    finality.extend_chain_to(prove(response[-1]))
+    assert [entry.header for entry in finality.output.drain()] == response
+
+
+def test_R2_proven_block_waits_for_an_evicted_ancestor() -> None:
+    finality, chain = FinalityTracker(Anchor(ROOT, ROOT, None)), make_chain(3)
+    proof = prove(chain[2])
+    finality.tree.add(chain[0])
+    finality.tree.add(chain[2])
+    finality.extend_chain_to(proof)
+    assert finality.output.drain() == []
+    finality.tree.add(chain[1])
+    finality.extend_chain_to(proof)
+    assert [entry.header for entry in finality.output.drain()] == chain
+
+
+def test_C4_header_lookups_per_event_do_not_grow_while_an_ancestor_is_missing(monkeypatch: pytest.MonkeyPatch) -> None:
+    looked_up: list[Digest] = []
+    get = BlockTree.get
+
+    def count(tree: BlockTree, digest: Digest) -> BlockHeader | None:
+        looked_up.append(digest)
+        return get(tree, digest)
+
+    monkeypatch.setattr(BlockTree, "get", count)
+    costs = []
+    for length in (10, 1_000):
+        node, chain = make_non_leader(), make_chain(length)
+        node.core.on_certificate(certify(FINALIZE, length, chain[-1].digest), at(1))
+        node.core.add_headers(tuple(chain[1:]), at(1))
+        looked_up.clear()
+        node.core.recheck(at(2))
+        costs.append(len(looked_up))
+    assert (costs[1], node.core.is_finalized_chain_complete) == (costs[0], False)
+    node.core.add_headers((chain[0],), at(3))
+    assert node.core.head == chain[-1]
+
+
+def test_C4_ancestor_from_block_sync_closes_the_gap_even_if_pruned_immediately() -> None:
+    finality, chain = FinalityTracker(Anchor(ROOT, ROOT, None), retain_heights=1), make_chain(6)
+    finality.advance(certify(FINALIZE, 6, chain[5].digest))
+    finality.tree.add(chain[5])
+    finality.tree.add(chain[4])
+    assert finality.extend_chain() == chain[3].digest
+    for header in chain[:4]:
+        finality.tree.add(header)
+    finality.extend_chain_to(prove(chain[4]))
+    assert finality.extend_chain() is None
+    assert [entry.header for entry in finality.output.drain()] == chain
+
+
+def test_I11_pending_finalizations_are_bounded_and_the_newest_is_retained() -> None:
+    finality, chain = FinalityTracker(Anchor(ROOT, ROOT, None)), make_chain(5)
+    for view in range(1, MAX_UNFINALIZED_HEADERS + 3):
+        digest = chain[4].digest if view == MAX_UNFINALIZED_HEADERS + 2 else name_digest(str(view))
+        finality.advance(Certificate(FINALIZE, 0, view, digest, encode_signers(()), ()))
+    assert finality.certificates_waiting == MAX_UNFINALIZED_HEADERS
+    for header in chain:
+        finality.tree.add(header)
+    assert finality.extend_chain() is None
+    assert [entry.finalization is not None for entry in finality.output.drain()] == [False] * 4 + [True]

@@ -1,4 +1,4 @@
-"""How long a view lasts."""
+"""The view timeout, its deadlines and its backoff (T1-T3, T6)."""
 
 from __future__ import annotations
 
@@ -26,29 +26,25 @@ from tests.support.consensus import (
 
 BASE = PARAMETERS.view_timeout_base_ms
 SLOW_MS = 10 * BASE
-"""From a proposal's arrival to its finalization, where T_BASE is much too short."""
+"""A block latency for which the base timeout is much too short."""
 
 
 @pytest.mark.parametrize(
     ("view", "expected"), [(1, BASE), (2, BASE), (4, BASE), (5, BASE * 3 // 2), (7, BASE * 9 // 4)]
 )
-def test_T1_view_time_grows_only_after_a_whole_row_of_failures(view: int, expected: int) -> None:
-    """With F' = 1 two leaders must fail, beyond the two views of normal running, before T grows by half."""
+def test_T1_timeout_grows_by_half_for_every_two_failed_views_after_the_first_two(view: int, expected: int) -> None:
     assert compute_view_timeout(view, 0, COMMITTEE, PARAMETERS) == expected
 
 
-def test_T1_view_time_is_capped() -> None:
-    """However many views failed."""
+def test_T1_timeout_is_capped() -> None:
     assert compute_view_timeout(10**9, 0, COMMITTEE, PARAMETERS) == PARAMETERS.max_view_timeout_ms
 
 
-def test_T6_finalization_resets_the_view_time() -> None:
-    """Beyond patience only the distance to the finalized view counts."""
+def test_T6_finalization_resets_timeout_growth() -> None:
     assert compute_view_timeout(102, 100, COMMITTEE, PARAMETERS) == BASE
 
 
-def test_T1_committee_whose_faulty_leaders_can_follow_each_other_waits_longer_to_grow() -> None:
-    """F' is measured on the schedule: many small validators within F lead in a row."""
+def test_T1_timeout_grows_later_if_more_faulty_leaders_can_be_consecutive() -> None:
     powers = [6, *[1] * 6]
     committee = Committee(
         0, tuple(Validator(f"v{i}", bytes([i]) * 32, power) for i, power in enumerate(powers)), bytes(32)
@@ -58,61 +54,56 @@ def test_T1_committee_whose_faulty_leaders_can_follow_each_other_waits_longer_to
 
 
 @pytest.mark.parametrize(("work_since_ms", "start_ms"), [(None, 500), (0, 0), (480, 480), (700, 500)])
-def test_T2_T3_late_work_leaves_the_leader_its_time(work_since_ms: int | None, start_ms: int) -> None:
-    """From the first work, at the latest from the idle time on: 3 T for a proposal, 5 T for a certificate."""
+def test_T2_T3_deadlines_start_at_the_first_work_or_the_end_of_the_idle_interval(
+    work_since_ms: int | None, start_ms: int
+) -> None:
     clock = ViewClock(entered_ms=0, timeout_ms=100, idle_ms=500, work_since_ms=work_since_ms)
     assert clock.compute_deadline(is_proposed=False) == start_ms + 300
     assert clock.compute_deadline(is_proposed=True) == start_ms + 500
 
 
-def test_T6_needed_patience_is_kept() -> None:
-    """The next block does not pay again for learning how slow the network is."""
-    patience = TimeoutBackoff()
-    patience.on_finalized(2, SLOW_MS, COMMITTEE, PARAMETERS)
+def test_T6_backoff_persists_after_a_slow_finalization() -> None:
+    backoff = TimeoutBackoff()
+    backoff.on_finalized(2, SLOW_MS, COMMITTEE, PARAMETERS)
     assert (
-        compute_view_timeout(3, 2, COMMITTEE, PARAMETERS, patience.exponent) == PARAMETERS.view_timeout_base_ms * 3 // 2
+        compute_view_timeout(3, 2, COMMITTEE, PARAMETERS, backoff.exponent) == PARAMETERS.view_timeout_base_ms * 3 // 2
     )
 
 
-def test_T6_one_dead_leader_teaches_nothing() -> None:
-    """Its view is given up once per round; nobody is slow."""
-    patience = TimeoutBackoff()
+def test_T6_single_failed_views_do_not_raise_the_backoff() -> None:
+    backoff = TimeoutBackoff()
     for _ in range(10):
-        patience.on_finalized(1, SLOW_MS, COMMITTEE, PARAMETERS)
-    assert patience.exponent == 0
+        backoff.on_finalized(1, SLOW_MS, COMMITTEE, PARAMETERS)
+    assert backoff.exponent == 0
 
 
-def test_T6_patience_is_given_back_after_calm() -> None:
-    """A network that has become quick again is trusted again."""
-    patience = TimeoutBackoff()
-    patience.on_finalized(2, SLOW_MS, COMMITTEE, PARAMETERS)
+def test_T6_backoff_decays_after_enough_finalizations_without_growth() -> None:
+    backoff = TimeoutBackoff()
+    backoff.on_finalized(2, SLOW_MS, COMMITTEE, PARAMETERS)
     for _ in range(DECAY_FINALIZATIONS):
-        patience.on_finalized(0, SLOW_MS, COMMITTEE, PARAMETERS)
-    assert patience.exponent == 0
+        backoff.on_finalized(0, SLOW_MS, COMMITTEE, PARAMETERS)
+    assert backoff.exponent == 0
 
 
-def test_T6_patience_falls_to_what_the_newest_blocks_needed() -> None:
-    """While one was away a liar made every block slow; one quick block could be its lie, F'+1 cannot."""
-    patience = TimeoutBackoff()
+def test_T6_backoff_falls_to_the_median_recent_latency_but_not_after_one_fast_block() -> None:
+    backoff = TimeoutBackoff()
     for _ in range(16):
-        patience.on_finalized(2, 60_000 * BASE, COMMITTEE, PARAMETERS)
-    patience.on_finalized(0, BASE, COMMITTEE, PARAMETERS)
-    assert patience.exponent == 16
-    patience.on_finalized(0, 4 * BASE, COMMITTEE, PARAMETERS)
-    assert patience.exponent == 2
+        backoff.on_finalized(2, 60_000 * BASE, COMMITTEE, PARAMETERS)
+    backoff.on_finalized(0, BASE, COMMITTEE, PARAMETERS)
+    assert backoff.exponent == 16
+    backoff.on_finalized(0, 4 * BASE, COMMITTEE, PARAMETERS)
+    assert backoff.exponent == 2
 
 
-@pytest.mark.parametrize(("took_ms", "steps"), [(0, 0), (2 * BASE, 0), (2 * BASE + 1, 1), (4 * BASE, 2)])
-def test_T6_patience_stays_below_what_the_finalized_block_needed(took_ms: int, steps: int) -> None:
-    """However many views a liar makes fail for other reasons, in a quick network T stays small."""
-    patience = TimeoutBackoff()
+@pytest.mark.parametrize(("latency_ms", "exponent"), [(0, 0), (2 * BASE, 0), (2 * BASE + 1, 1), (4 * BASE, 2)])
+def test_T6_backoff_rises_no_further_than_block_latency_requires(latency_ms: int, exponent: int) -> None:
+    backoff = TimeoutBackoff()
     for _ in range(100):
-        patience.on_finalized(4, took_ms, COMMITTEE, PARAMETERS)
-    assert patience.exponent == steps
+        backoff.on_finalized(4, latency_ms, COMMITTEE, PARAMETERS)
+    assert backoff.exponent == exponent
 
 
-def test_T6_failed_views_before_a_quick_block_teach_nothing() -> None:
-    """A silent leader beside one whose proposal was refused: the next block shows that T is long enough."""
+def test_T6_failed_views_before_a_fast_block_do_not_raise_the_backoff() -> None:
     node, parent, ms = make_non_leader(3, 6, 9), ROOT, 0
     for view in range(3, 12, 3):
         for failed in (view - 2, view - 1):
@@ -125,8 +116,7 @@ def test_T6_failed_views_before_a_quick_block_teach_nothing() -> None:
     assert node.core._state.backoff.exponent == 0
 
 
-def test_T6_view_that_was_given_up_and_finalized_counts_once() -> None:
-    """Who is a little late gives up one view per block, which teaches nothing, however long it goes on."""
+def test_T6_abandoned_view_that_is_finalized_counts_only_once() -> None:
     node, parent, ms = make_non_leader(1, 2, 3), ROOT, 0
     for view in range(1, 4):
         ms += 60_000
@@ -137,8 +127,7 @@ def test_T6_view_that_was_given_up_and_finalized_counts_once() -> None:
     assert node.core._state.backoff.exponent == 0
 
 
-def test_T6_liar_that_shows_its_proposal_late_makes_no_block_quick() -> None:
-    """Who gets it with the finalization would else think that the network is, and give up honest leaders' views."""
+def test_T6_latency_counts_from_the_notarization_if_the_proposal_arrives_later() -> None:
     node = make_non_leader(1, 2)
     node.core.on_certificate(certify(NOTARIZE, 1, FIRST.digest), at(1))
     node.core.on_proposal(leader_of(1), propose(FIRST), at(3_000))

@@ -1,4 +1,4 @@
-"""May a validator vote: each rule alone, with the value that keeps it and the nearest that breaks it."""
+"""Each voting rule in isolation, on both sides of its boundary."""
 
 from __future__ import annotations
 
@@ -32,15 +32,13 @@ DIGEST = b"\x07" * 32
 def make_record(
     view: View = 5, own: tuple[RecordKind, ...] = (), certificates: tuple[Certificate, ...] = ()
 ) -> ViewRecord:
-    """Return what is known of a view."""
     record = ViewRecord(view)
     record.signed.update(dict.fromkeys(own, DIGEST))
     record.certificates.update({certificate.kind: certificate for certificate in certificates})
     return record
 
 
-def test_V1_validator_that_said_nothing_may_notarize_its_current_view() -> None:
-    """In the current view, above the finalized one and the log, with clean hands."""
+def test_V1_first_notarize_vote_in_the_current_view_is_allowed() -> None:
     assert may_notarize(make_record(5), current_view=5, finalized_view=4, highest_logged_view=5)
 
 
@@ -55,10 +53,9 @@ def test_V1_validator_that_said_nothing_may_notarize_its_current_view() -> None:
     ],
     ids=["view is past", "view is finalized", "log is ahead", "notarized already", "nullified already"],
 )
-def test_V1_validator_with_any_reason_against_it_may_not_notarize(
+def test_V1_R1_any_failed_condition_forbids_a_notarize_vote(
     record: ViewRecord, current: View, finalized: View, logged: View
 ) -> None:
-    """Each condition alone forbids the vote. # V1 R1"""
     assert not may_notarize(record, current, finalized, logged)
 
 
@@ -66,8 +63,9 @@ def test_V1_validator_with_any_reason_against_it_may_not_notarize(
     ("own", "allowed"),
     [((), True), ((RecordKind.NOTARIZE,), True), ((RecordKind.NULLIFY,), False), ((RecordKind.FINALIZE,), False)],
 )
-def test_V11_nullify_excludes_finalize_but_not_notarize(own: tuple[RecordKind, ...], allowed: bool) -> None:
-    """Notarize then nullify is legal; finalize forbids nullify for ever."""
+def test_V11_nullify_may_follow_notarize_but_not_finalize_or_nullify(
+    own: tuple[RecordKind, ...], allowed: bool
+) -> None:
     assert may_nullify(make_record(5, own), current_view=5, finalized_view=4, highest_logged_view=5) is allowed
 
 
@@ -83,12 +81,11 @@ def test_V11_nullify_excludes_finalize_but_not_notarize(own: tuple[RecordKind, .
         (make_record(5, (RecordKind.FINALIZE,)), 5, 4, 5, False),
         (make_record(5, (), (certify(NULLIFY, 5),)), 5, 4, 5, False),
     ],
-    ids=["now", "jump", "view left", "finalized", "log ahead", "nullified", "finalized before", "Z held"],
+    ids=["now", "jump", "view left", "finalized", "log ahead", "nullified", "finalized before", "nullification held"],
 )
-def test_V12_finalize_is_for_the_moment_of_notarization_only(
+def test_V12_R1_finalize_vote_is_forbidden_once_the_view_is_left_nullified_or_finalized(
     record: ViewRecord, current: View, finalized: View, logged: View, allowed: bool
 ) -> None:
-    """Never after the view was left, nullified, or finalized. # V12 R1"""
     assert may_finalize(record, current, finalized, logged) is allowed
 
 
@@ -103,35 +100,30 @@ RECORDS = {
 def check_parent(
     parent_view: View, parent_digest: bytes, missing: View | None = None, finalized_view: View = 2
 ) -> RuleResult:
-    """Apply V3 to a proposal of view 6."""
+    """Check the parent of a view 6 proposal. View 3 is notarized, and views 4 and 5 are nullified."""
     header = replace(make_header(6, PARENT), parent_view=parent_view, parent_digest=parent_digest)
     records = {view: record for view, record in RECORDS.items() if view != missing}
     return check_parent_certified(header, finalized_view, ROOT.digest, records.get)
 
 
-def test_V3_notarized_parent_over_nullified_views_is_accepted() -> None:
-    """N(3) and Z(4), Z(5) carry a proposal of view 6."""
+def test_V3_notarized_parent_followed_by_nullified_views_is_accepted() -> None:
     assert isinstance(check_parent(3, PARENT.digest), Accept)
 
 
 @pytest.mark.parametrize("missing", [3, 4, 5])
 def test_V3_any_missing_certificate_makes_the_voter_wait(missing: View) -> None:
-    """Not a single skipped view may lack its nullification."""
     assert isinstance(check_parent(3, PARENT.digest, missing), Wait)
 
 
-def test_V3_other_block_of_the_notarized_view_is_not_accepted() -> None:
-    """The notarization is of one digest."""
+def test_V3_parent_that_differs_from_the_notarized_block_is_not_accepted() -> None:
     assert not isinstance(check_parent(3, DIGEST), Accept)
 
 
-def test_V3_other_block_of_the_finalized_view_is_refused_for_ever() -> None:
-    """Nothing builds beside the finalized block."""
+def test_V3_parent_that_differs_from_the_finalized_block_is_rejected() -> None:
     assert check_parent(2, DIGEST) == Reject("V3")
 
 
 def test_V3_parent_below_the_finalized_view_is_not_accepted() -> None:
-    """The finalized view cannot be skipped."""
     assert not isinstance(check_parent(3, PARENT.digest, finalized_view=4), Accept)
 
 
@@ -149,8 +141,7 @@ BEFORE = (Tip(3, b"\x03" * 32), Tip(0, bytes(32)))
     ],
     ids=["unchanged", "advanced by 4", "back", "another digest in place", "advanced by 5"],
 )
-def test_V5_lane_only_grows_and_not_too_far(tip: Tip, allowed: bool) -> None:
-    """A lane stays, or advances by at most W_ADV."""
+def test_V5_lane_must_stay_unchanged_or_advance_within_the_limit(tip: Tip, allowed: bool) -> None:
     assert isinstance(check_cut((tip, BEFORE[1]), BEFORE, 4), Accept) is allowed
 
 
@@ -164,28 +155,24 @@ def test_V5_lane_only_grows_and_not_too_far(tip: Tip, allowed: bool) -> None:
     ],
     ids=["not after the parent", "just after", "at the drift", "beyond the drift"],
 )
-def test_V7_time_is_after_the_parent_and_within_the_drift(time_ms: int, expected: RuleResult) -> None:
-    """Too early is pending until a known moment, not after the parent is wrong for ever."""
+def test_V7_timestamp_must_follow_the_parent_and_stay_within_the_drift(time_ms: int, expected: RuleResult) -> None:
     assert check_time(make_header(1, time_ms=time_ms), ROOT, 500, at(100)) == expected
 
 
-def test_V4_wrong_height_is_refused() -> None:
-    """Heights count one by one."""
+def test_V4_wrong_height_is_rejected() -> None:
     header = replace(make_header(1), height=2)
     assert check_against_parent(header, ROOT, PARAMETERS, FakeLanes(), at(10)) == Reject("V4")
 
 
-def test_V9_header_with_a_flag_is_refused() -> None:
-    """This version has no flags."""
+def test_V9_header_with_a_flag_is_rejected() -> None:
     header = replace(make_header(1), flags=FLAG_OPTIMISTIC)
     assert check_parent_certified(header, 0, ROOT.digest, lambda view: None) == Reject("V9")
 
 
-def test_V6_block_with_unavailable_batches_waits_and_names_the_lanes() -> None:
-    """Only lanes that advance are asked for."""
-    shelf = FakeLanes()
-    shelf.has_batches = False
+def test_V6_unavailable_batches_cause_a_wait_that_lists_their_lanes() -> None:
+    lanes = FakeLanes()
+    lanes.has_batches = False
     header = make_header(1, cut=(ROOT.cut[0], Tip(1, DIGEST), *ROOT.cut[2:]))
-    assert check_against_parent(header, ROOT, PARAMETERS, shelf, at(10)) == Wait(
+    assert check_against_parent(header, ROOT, PARAMETERS, lanes, at(10)) == Wait(
         "batches", missing_batches=((1, ROOT.cut[1]),)
     )

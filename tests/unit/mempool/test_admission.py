@@ -1,7 +1,4 @@
-"""What a payer's held transactions may cost is the same, summed up as they come and go or all at once. # A17
-
-What a mempool takes in, what it refuses and why, and when it answers. # A3 A6 A18
-"""
+"""Mempool admission, fee reservation, eviction and client responses (A3, A6, A17, A18)."""
 
 from __future__ import annotations
 
@@ -23,57 +20,51 @@ ACCEPTED, HELD, REJECTED = SubmissionStatus.ACCEPTED, SubmissionStatus.HELD, Sub
 
 
 def get_reason(pool: MempoolHarness, **fields: int | Address) -> Reason | None:
-    """Return why a bundle is refused, or None."""
-    answers = pool.submit(make_bundle(**fields))  # type: ignore[arg-type] # each test names fields that fit
-    return answers[0].rejection.reason if answers and answers[0].rejection else None
+    """Submit a bundle and return its rejection reason, or None."""
+    results = pool.submit(make_bundle(**fields))  # type: ignore[arg-type] # each test names fields that fit
+    return results[0].rejection.reason if results and results[0].rejection else None
 
 
-def test_admitted_transaction_goes_into_the_lane_at_once() -> None:
-    """The push of the lane is its dissemination."""
+def test_admitted_transaction_enters_the_lane_immediately() -> None:
     pool, bundle = MempoolHarness(), make_bundle()
     pool.submit(bundle)
     assert pool.in_lane == [bundle.id]
 
 
-def test_accepted_is_said_only_after_the_batch() -> None:
-    """Until the own batch is durable nobody is told anything."""
+def test_O5_accepted_is_reported_only_after_batching() -> None:
     pool, bundle = MempoolHarness(), make_bundle()
     before = pool.submit(bundle)
     after = pool.batch(bundle)
     assert (before, [s.status for s in after[0].submissions]) == ([], [ACCEPTED])
 
 
-def test_request_of_many_is_answered_once_in_order() -> None:
-    """One answer per request, one submission per item."""
+def test_request_with_several_items_gets_one_response_in_item_order() -> None:
     pool = MempoolHarness()
     bundles = [make_bundle(sequence) for sequence in range(3)]
-    wrong = Rejection(Reason.BAD_SIGNATURE, "item.signatures[0]")
-    pool.submit(bundles[0], wrong, *bundles[1:])
+    invalid = Rejection(Reason.BAD_SIGNATURE, "item.signatures[0]")
+    pool.submit(bundles[0], invalid, *bundles[1:])
     pool.batch(*bundles[1:])
-    answer = pool.batch(bundles[0])[0]
-    assert [s.status for s in answer.submissions] == [ACCEPTED, REJECTED, ACCEPTED, ACCEPTED]
+    response = pool.batch(bundles[0])[0]
+    assert [s.status for s in response.submissions] == [ACCEPTED, REJECTED, ACCEPTED, ACCEPTED]
 
 
-def test_transaction_sent_again_after_its_batch_is_accepted_once_it_is_executed() -> None:
-    """No further batch will hold it."""
+def test_transaction_resubmitted_after_batching_is_accepted_on_execution() -> None:
     pool, bundle = MempoolHarness(), make_bundle()
     pool.submit(bundle)
     pool.batch(bundle)
     assert pool.submit(bundle) == []
     pool.execute(bundle, own=(bundle,))
-    assert [s.status for answer in pool.responses() for s in answer.submissions] == [SubmissionStatus.ACCEPTED]
+    assert [s.status for response in pool.responses() for s in response.submissions] == [SubmissionStatus.ACCEPTED]
 
 
-def test_batch_that_takes_too_long_is_answered_held() -> None:
-    """A client waits at most a second."""
+def test_request_that_times_out_reports_held() -> None:
     pool = MempoolHarness()
     pool.submit(make_bundle())
     pool.advance_to(MAX_WAIT_MS)
-    assert [s.status for answer in pool.responses() for s in answer.submissions] == [HELD]
+    assert [s.status for response in pool.responses() for s in response.submissions] == [HELD]
 
 
-def test_answer_that_timed_out_is_not_given_again() -> None:
-    """One answer per request, though the batch comes later."""
+def test_timed_out_request_gets_no_second_response() -> None:
     pool, bundle = MempoolHarness(), make_bundle()
     pool.submit(bundle)
     pool.advance_to(MAX_WAIT_MS)
@@ -81,22 +72,19 @@ def test_answer_that_timed_out_is_not_given_again() -> None:
     assert pool.batch(bundle) == []
 
 
-def test_two_clients_with_the_same_transaction_are_both_answered() -> None:
-    """The second one waits for the same batch."""
+def test_duplicate_submissions_share_one_lane_slot_and_both_get_responses() -> None:
     pool, bundle = MempoolHarness(), make_bundle()
     pool.submit(bundle)
     pool.submit(bundle)
     assert (len(pool.batch(bundle)), pool.in_lane) == (2, [bundle.id])
 
 
-def test_successor_without_its_predecessor_is_held() -> None:
-    """It waits for the sequence before it."""
+def test_transaction_without_its_predecessor_is_held() -> None:
     pool = MempoolHarness()
     assert ([s.status for s in pool.submit(make_bundle(1))], pool.in_lane) == ([HELD], [])
 
 
-def test_predecessor_takes_its_successors_with_it() -> None:
-    """They go into the lane in the payer's order."""
+def test_filling_a_sequence_gap_releases_the_successors_in_order() -> None:
     pool = MempoolHarness()
     late = [make_bundle(2), make_bundle(1)]
     pool.submit(*late)
@@ -105,14 +93,12 @@ def test_predecessor_takes_its_successors_with_it() -> None:
     assert pool.in_lane == [first.id, late[1].id, late[0].id]
 
 
-def test_A6_16_successors_are_held_and_a_17th_is_refused() -> None:
-    """At most 16 wait beyond the next one."""
+def test_A6_sequence_more_than_16_ahead_is_rejected() -> None:
     pool = MempoolHarness()
     assert (get_reason(pool, sequence=16), get_reason(pool, sequence=17)) == (None, Reason.QUEUE_FULL)
 
 
-def test_A6_channels_are_independent() -> None:
-    """A gap in one channel holds no other back."""
+def test_A6_gap_in_one_channel_does_not_block_another() -> None:
     pool = MempoolHarness()
     pool.submit(make_bundle(1, channel=0))
     other = make_bundle(0, channel=1)
@@ -129,30 +115,28 @@ def test_A6_channels_are_independent() -> None:
         ({"sequence": 5}, None),
     ],
 )
-def test_A3_stateful_checks_refuse_with_their_reason(fields: dict[str, int], reason: Reason | None) -> None:
-    """What would be inadmissible in the next block is refused now."""
+def test_A3_bundle_inadmissible_in_the_next_block_is_rejected_with_its_reason(
+    fields: dict[str, int], reason: Reason | None
+) -> None:
     pool = MempoolHarness()
     pool.accounts.height, pool.accounts.sequences[ALICE, 0] = 7, 5
     assert get_reason(pool, **fields) is reason
 
 
-def test_A17_deposit_must_cover_what_waits_before_it() -> None:
-    """Two fees do not come out of a deposit for one."""
+def test_A17_fee_balance_must_cover_pending_predecessors() -> None:
     pool = MempoolHarness()
     pool.accounts.fee_balances[ALICE] = 2 * FEE - 1
     assert (get_reason(pool, sequence=0), get_reason(pool, sequence=1)) == (None, Reason.UNFUNDED)
 
 
-def test_A17_deposit_must_cover_what_waits_in_other_channels() -> None:
-    """Sixteen channels do not make one deposit sixteen."""
+def test_A17_fee_balance_must_cover_pending_transactions_in_other_channels() -> None:
     pool = MempoolHarness()
     pool.accounts.fee_balances[ALICE] = 2 * FEE - 1
     assert (get_reason(pool, channel=3), get_reason(pool, channel=4)) == (None, Reason.UNFUNDED)
 
 
 @pytest.mark.parametrize("missing", [0, 1])
-def test_A17_deposit_must_cover_what_undecided_ones_may_cost(missing: int) -> None:
-    """What waits for a split rollup keeps rent for every height that it may wait."""
+def test_A17_fee_balance_must_cover_the_maximum_rent_of_pending_transactions(missing: int) -> None:
     pool, within = MempoolHarness(), 10
     rent = PARAMETERS.fee_per_rollup_height * within
     pool.accounts.fee_balances[ALICE] = FEE + rent + FEE - missing
@@ -160,8 +144,7 @@ def test_A17_deposit_must_cover_what_undecided_ones_may_cost(missing: int) -> No
     assert get_reason(pool, sequence=1) == (Reason.UNFUNDED if missing else None)
 
 
-def test_A18_replacement_while_held_drops_the_older() -> None:
-    """A payer cancels by another item of the same sequence."""
+def test_A18_replacement_drops_a_transaction_that_is_not_yet_in_the_lane() -> None:
     pool = MempoolHarness()
     older, newer = make_bundle(1, label=1), make_bundle(1, label=2)
     pool.submit(older)
@@ -169,16 +152,14 @@ def test_A18_replacement_while_held_drops_the_older() -> None:
     assert (pool.mempool.contains(older.id), pool.mempool.contains(newer.id)) == (False, True)
 
 
-def test_A18_replacement_does_not_count_twice_against_the_deposit() -> None:
-    """Only one of the two can ever be executed."""
+def test_A18_replacement_does_not_reserve_a_second_fee() -> None:
     pool = MempoolHarness()
     pool.accounts.fee_balances[ALICE] = 2 * FEE
     pool.submit(make_bundle(0), make_bundle(1, label=1))
     assert get_reason(pool, sequence=1, label=2) is None
 
 
-def test_A18_replacement_after_the_lane_leaves_nothing_behind() -> None:
-    """Whichever of the two comes first, both are gone when the sequence is used."""
+def test_A18_consuming_a_sequence_drops_both_the_original_and_its_replacement() -> None:
     pool = MempoolHarness()
     older, newer = make_bundle(0, label=1), make_bundle(0, label=2)
     pool.submit(older)
@@ -187,44 +168,39 @@ def test_A18_replacement_after_the_lane_leaves_nothing_behind() -> None:
     assert pool.mempool.size == 0
 
 
-def test_A18_one_sequence_does_not_fill_the_lane() -> None:
-    """Of many items of one sequence all but one are free of charge, so only a few are taken."""
+def test_A18_third_transaction_for_one_sequence_is_rejected() -> None:
     pool = MempoolHarness()
     reasons = [get_reason(pool, label=label) for label in range(1, 5)]
     assert (reasons, len(pool.in_lane)) == ([None, None, Reason.QUEUE_FULL, Reason.QUEUE_FULL], 2)
 
 
-def test_pool_full_of_transactions_refuses(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The count is bounded, and what leaves makes room."""
+def test_mempool_at_the_count_limit_rejects_until_a_transaction_executes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "MAX_ENTRIES", 2)
     pool = MempoolHarness()
     first = make_bundle(0)
     pool.submit(first, make_bundle(1))
-    refused = get_reason(pool, sequence=2)
+    rejected = get_reason(pool, sequence=2)
     pool.execute(first, own=(first,))
-    assert (refused, get_reason(pool, sequence=2)) == (Reason.QUEUE_FULL, None)
+    assert (rejected, get_reason(pool, sequence=2)) == (Reason.QUEUE_FULL, None)
 
 
-def test_pool_full_of_bytes_refuses(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The bytes are bounded too."""
+def test_mempool_at_the_byte_limit_rejects(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "MAX_BYTES", len(make_bundle().item_bytes))
     pool = MempoolHarness()
     assert (get_reason(pool, sequence=0), get_reason(pool, sequence=1)) == (None, Reason.QUEUE_FULL)
 
 
-def test_full_pool_lets_go_what_waits_for_a_missing_predecessor(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It might wait for ever and never pay; it has not expired, so nothing is said of it."""
+def test_full_mempool_evicts_transactions_behind_a_gap_for_executable_ones(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "MAX_ENTRIES", 3)
-    pool, stranded = MempoolHarness(), [make_bundle(sequence) for sequence in (1, 2, 4)]
-    pool.submit(*stranded)
+    pool, gapped = MempoolHarness(), [make_bundle(sequence) for sequence in (1, 2, 4)]
+    pool.submit(*gapped)
     reasons = [get_reason(pool, payer=BOB, sequence=sequence) for sequence in (1, 0, 1)]
     assert reasons == [Reason.QUEUE_FULL, None, None]
-    assert [pool.mempool.contains(bundle.id) for bundle in stranded] == [True, False, False]
-    assert (pool.mempool.counters.evicted, pool.mempool.dropped.get(stranded[2].id)) == (2, None)
+    assert [pool.mempool.contains(bundle.id) for bundle in gapped] == [True, False, False]
+    assert (pool.mempool.counters.evicted, pool.mempool.dropped.get(gapped[2].id)) == (2, None)
 
 
-def test_full_pool_lets_go_as_many_as_the_bytes_need(monkeypatch: pytest.MonkeyPatch) -> None:
-    """One that is larger takes the room of two."""
+def test_large_transaction_evicts_several_small_ones(monkeypatch: pytest.MonkeyPatch) -> None:
     small, large = [make_bundle(1), make_bundle(2)], make_bundle(0, BOB, label=2**40)
     monkeypatch.setattr(module, "MAX_BYTES", sum(len(bundle.item_bytes) for bundle in small))
     pool = MempoolHarness()
@@ -233,8 +209,7 @@ def test_full_pool_lets_go_as_many_as_the_bytes_need(monkeypatch: pytest.MonkeyP
     assert (pool.in_lane, pool.mempool.size) == ([large.id], 1)
 
 
-def test_missing_predecessor_displaces_others_before_its_own_successors(monkeypatch: pytest.MonkeyPatch) -> None:
-    """With it they can be executed."""
+def test_transaction_that_fills_a_gap_evicts_from_other_channels_first(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "MAX_ENTRIES", 2)
     pool, successor, other = MempoolHarness(), make_bundle(1), make_bundle(1, BOB)
     pool.submit(successor, other)
@@ -243,15 +218,14 @@ def test_missing_predecessor_displaces_others_before_its_own_successors(monkeypa
     assert (pool.in_lane, pool.mempool.contains(other.id)) == ([first.id, successor.id], False)
 
 
-def test_successors_of_what_expired_or_could_not_pay_make_room(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Their predecessor was there once, and is missing all the same."""
+def test_successors_of_expired_or_unfunded_transactions_become_evictable(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "MAX_ENTRIES", 2)
-    pool, poor = MempoolHarness(), make_bundle(0, BOB)
-    pool.submit(poor)
+    pool, unfunded = MempoolHarness(), make_bundle(0, BOB)
+    pool.submit(unfunded)
     pool.has_capacity = False
     pool.submit(make_bundle(1, BOB))
     pool.accounts.fee_balances[BOB] = 0
-    pool.execute(own=(poor,))
+    pool.execute(own=(unfunded,))
     pool.submit(make_bundle(0, valid_until=2))
     pool.submit(make_bundle(1))
     pool.execute()
@@ -260,8 +234,7 @@ def test_successors_of_what_expired_or_could_not_pay_make_room(monkeypatch: pyte
     assert (reasons, pool.mempool.counters.evicted) == ([None, None, Reason.QUEUE_FULL], 2)
 
 
-def test_requests_that_wait_are_bounded() -> None:
-    """The oldest is answered `held` when one too many waits."""
+def test_waiting_requests_are_bounded() -> None:
     pool = MempoolHarness()
     bundle = make_bundle()
     for _ in range(MAX_PENDING_REQUESTS):
@@ -271,8 +244,7 @@ def test_requests_that_wait_are_bounded() -> None:
     assert len(pool.batch(bundle)) == MAX_PENDING_REQUESTS
 
 
-def test_lane_without_room_is_tried_again_soon() -> None:
-    """The transaction is held, and the timer says when it is tried again."""
+def test_full_lane_is_retried_after_the_retry_interval() -> None:
     pool, bundle = MempoolHarness(), make_bundle()
     pool.has_capacity = False
     status = [s.status for s in pool.submit(bundle)]
@@ -281,21 +253,18 @@ def test_lane_without_room_is_tried_again_soon() -> None:
     assert (status, pool.in_lane) == ([HELD], [bundle.id])
 
 
-def test_node_without_a_lane_holds_and_gossips() -> None:
-    """With `--disable-lane` or on a full node nothing is accepted, only held."""
+def test_node_without_a_lane_reports_held() -> None:
     pool = MempoolHarness(index=None, has_lane=False)
     assert [s.status for s in pool.submit(make_bundle())] == [HELD]
 
 
-def test_rejections_are_counted() -> None:
-    """The statistics tell admitted and rejected apart."""
+def test_admissions_and_rejections_are_counted() -> None:
     pool = MempoolHarness()
     pool.submit(make_bundle(0), make_bundle(40), Rejection(Reason.MALFORMED, "item"))
     assert (pool.mempool.counters.admitted, pool.mempool.counters.rejected) == (1, 2)
 
 
-def test_payers_do_not_wait_for_each_other() -> None:
-    """A gap of one payer holds nobody else back."""
+def test_gap_of_one_payer_does_not_block_another() -> None:
     pool = MempoolHarness()
     pool.submit(make_bundle(1, ALICE))
     bundle = make_bundle(0, BOB)
@@ -304,23 +273,22 @@ def test_payers_do_not_wait_for_each_other() -> None:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_A17_sums_agree_with_what_is_held(seed: int) -> None:
-    """Whatever came, was replaced and left before."""
-    rng, holds = random.Random(seed), FeeReservations(PARAMETERS)
+def test_A17_incremental_fee_reservations_match_a_full_recount(seed: int) -> None:
+    rng, reservations = random.Random(seed), FeeReservations(PARAMETERS)
     held: dict[tuple[int, int], Bundle] = {}
     for _ in range(300):
         bundle = make_bundle(rng.randrange(6), channel=rng.randrange(3), decide_within=rng.randrange(1, 9)).bundle
-        place = (bundle.channel, bundle.sequence)
-        if place in held and rng.random() < 0.5:
-            del held[place]
+        slot = (bundle.channel, bundle.sequence)
+        if slot in held and rng.random() < 0.5:
+            del held[slot]
         else:
-            held[place] = bundle
-        holds.update((bundle.payer, bundle.channel), bundle.sequence, held.get(place))
+            held[slot] = bundle
+        reservations.update((bundle.payer, bundle.channel), bundle.sequence, held.get(slot))
         before = [other for key, other in held.items() if key[0] != bundle.channel or key[1] < bundle.sequence]
-        assert holds.compute_pending_fees(bundle) == sum(map(compute_cost, before))
+        assert reservations.compute_pending_fees(bundle) == sum(map(compute_cost, before))
 
 
 def compute_cost(bundle: Bundle) -> int:
-    """Fee and rent, as A17 states them."""
+    """Return the bundle's fee plus its maximum rent (A17)."""
     fee = PARAMETERS.fee_base + PARAMETERS.fee_per_operation * bundle.operation_count
     return fee + PARAMETERS.fee_per_rollup_height * len(bundle.rollups) * bundle.decide_within

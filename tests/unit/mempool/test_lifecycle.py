@@ -1,4 +1,4 @@
-"""What becomes of a transaction that is held: execution, expiry, another try, gossip. # A6"""
+"""Execution, expiry, requeueing and gossip of admitted transactions (A6)."""
 
 from __future__ import annotations
 
@@ -23,27 +23,24 @@ def find_ranked(rank: int, payer: bytes = ALICE) -> SignedBundle:
     return next(bundle for bundle in candidates if compute_rank(bundle.id, 0, 4) == rank)
 
 
-# --- execution --------------------------------------------------------------------------
+# Execution
 
 
-def test_executed_transaction_leaves() -> None:
-    """Its sequence is used."""
+def test_executed_transaction_is_removed() -> None:
     pool, bundle = MempoolHarness(), make_bundle()
     pool.submit(bundle)
     pool.execute(bundle, own=(bundle,))
     assert (pool.mempool.contains(bundle.id), pool.mempool.size) == (False, 0)
 
 
-def test_transaction_whose_sequence_another_used_leaves() -> None:
-    """The other validator's copy, or another item of that sequence, was first."""
+def test_transaction_is_removed_when_another_consumes_its_sequence() -> None:
     pool, bundle = MempoolHarness(), make_bundle(0, label=1)
     pool.submit(bundle)
     pool.execute(make_bundle(0, label=2))
     assert pool.mempool.size == 0
 
 
-def test_A6_transaction_ordered_before_its_predecessor_is_queued_again() -> None:
-    """A sequence gap through two lanes costs a second place in the lane, not the transaction."""
+def test_A6_transaction_ordered_before_its_predecessor_is_requeued() -> None:
     pool = MempoolHarness()
     first, second = make_bundle(0), make_bundle(1)
     pool.submit(first, second)
@@ -52,7 +49,6 @@ def test_A6_transaction_ordered_before_its_predecessor_is_queued_again() -> None
 
 
 def test_A6_requeued_transaction_waits_for_its_predecessor() -> None:
-    """It is not handed to the lane again while its predecessor is not there."""
     pool = MempoolHarness()
     second = make_bundle(1)
     pool.accounts.sequences[ALICE, 0] = 1
@@ -64,8 +60,7 @@ def test_A6_requeued_transaction_waits_for_its_predecessor() -> None:
     assert (before, pool.in_lane) == ([second.id], [second.id, second.id])
 
 
-def test_A17_delivered_transaction_that_cannot_pay_is_not_queued_for_ever() -> None:
-    """An item that stays inadmissible would fill the own lane in every block."""
+def test_A17_ordered_but_unfunded_transaction_is_not_requeued() -> None:
     pool, bundle = MempoolHarness(), make_bundle()
     pool.submit(bundle)
     pool.accounts.fee_balances[ALICE] = FEE - 1
@@ -73,16 +68,14 @@ def test_A17_delivered_transaction_that_cannot_pay_is_not_queued_for_ever() -> N
     assert (pool.in_lane, pool.mempool.size) == ([bundle.id], 0)
 
 
-def test_A3_delivered_transaction_for_which_there_was_no_room_leaves() -> None:
-    """In the lane again it would be refused again, block after block; its client decides."""
+def test_A3_transaction_rejected_by_a_pending_limit_is_not_requeued() -> None:
     pool, bundle = MempoolHarness(), make_bundle()
     pool.submit(bundle)
-    pool.execute(own=(bundle,), full=(bundle,))
+    pool.execute(own=(bundle,), rejected=(bundle,))
     assert (pool.in_lane, pool.mempool.size) == ([bundle.id], 0)
 
 
-def test_expired_transaction_leaves() -> None:
-    """After its last height it can only be inadmissible."""
+def test_expired_transaction_is_removed() -> None:
     pool = MempoolHarness()
     pool.submit(make_bundle(1, valid_until=3))
     sizes = []
@@ -92,58 +85,53 @@ def test_expired_transaction_leaves() -> None:
     assert (sizes, pool.mempool.counters.expired) == ([1, 1, 0, 0], 1)
 
 
-def test_successor_of_an_expired_transaction_stays() -> None:
-    """Another item of the lost sequence may still come."""
+def test_successor_of_an_expired_transaction_is_retained() -> None:
     pool = MempoolHarness()
     pool.submit(make_bundle(1, valid_until=1), make_bundle(2))
     pool.execute()
     assert pool.mempool.size == 1
 
 
-def test_A18_what_was_replaced_says_by_what() -> None:
-    """Before the lane by the next one sent, in the lane by the one that was ordered; an executed one says nothing."""
+def test_A18_replaced_transaction_is_recorded_with_its_replacement() -> None:
     pool = MempoolHarness()
-    held, better = make_bundle(1, label=1), make_bundle(1, label=2)
+    held, replacement = make_bundle(1, label=1), make_bundle(1, label=2)
     pool.submit(held)
-    pool.submit(better)
-    first, rival = make_bundle(0, label=3), make_bundle(0, label=4)
+    pool.submit(replacement)
+    first, conflicting = make_bundle(0, label=3), make_bundle(0, label=4)
     pool.submit(first)
-    pool.execute(rival, own=(first,))
-    departures = {name: pool.mempool.dropped.get(one.id) for name, one in (("held", held), ("first", first))}
-    assert departures == {
-        "held": DroppedTx(DropReason.REPLACED, 0, better.id),
-        "first": DroppedTx(DropReason.REPLACED, 1, rival.id),
+    pool.execute(conflicting, own=(first,))
+    dropped = {name: pool.mempool.dropped.get(one.id) for name, one in (("held", held), ("first", first))}
+    assert dropped == {
+        "held": DroppedTx(DropReason.REPLACED, 0, replacement.id),
+        "first": DroppedTx(DropReason.REPLACED, 1, conflicting.id),
     }
-    pool.execute(better, own=(better,))
-    assert pool.mempool.dropped.get(better.id) is None
+    pool.execute(replacement, own=(replacement,))
+    assert pool.mempool.dropped.get(replacement.id) is None
 
 
-def test_what_expired_says_so() -> None:
-    """Its window passed before it was ordered."""
+def test_expired_transaction_is_recorded_as_dropped() -> None:
     pool, bundle = MempoolHarness(), make_bundle(1, valid_until=1)
     pool.submit(bundle)
     pool.execute()
     assert pool.mempool.dropped.get(bundle.id) == DroppedTx(DropReason.EXPIRED, 1, None)
 
 
-def test_departures_are_bounded() -> None:
-    """The oldest is forgotten."""
-    departures = DroppedTxs()
+def test_full_table_of_dropped_transactions_evicts_the_oldest() -> None:
+    dropped = DroppedTxs()
     ids = [number.to_bytes(32, "big") for number in range(MAX_DROPPED_TXS + 1)]
     for one in ids:
-        departures.add(one, DroppedTx(DropReason.EXPIRED, 1, None))
-    assert (departures.size, departures.get(ids[0]), departures.get(ids[1])) == (
+        dropped.add(one, DroppedTx(DropReason.EXPIRED, 1, None))
+    assert (dropped.size, dropped.get(ids[0]), dropped.get(ids[1])) == (
         MAX_DROPPED_TXS,
         None,
         DroppedTx(DropReason.EXPIRED, 1, None),
     )
 
 
-# --- gossip -----------------------------------------------------------------------------
+# Gossip
 
 
-def test_validator_gossips_what_is_not_final_after_the_delay() -> None:
-    """A lane that others leave out cannot hold a transaction back."""
+def test_validator_gossips_a_pending_transaction_after_the_gossip_delay() -> None:
     pool, bundle = MempoolHarness(), make_bundle()
     pool.submit(bundle)
     pool.advance_to(GOSSIP_MS - 1)
@@ -152,8 +140,7 @@ def test_validator_gossips_what_is_not_final_after_the_delay() -> None:
     assert (early, pool.published()) == ([], [bundle.item_bytes])
 
 
-def test_transaction_in_a_lane_that_moves_is_not_gossiped() -> None:
-    """Under load finality is late for everybody; copies would make it later."""
+def test_transaction_in_an_advancing_lane_is_not_gossiped() -> None:
     pool = MempoolHarness()
     pool.submit(make_bundle())
     pool.mempool.on_lane_finalized(at(GOSSIP_MS - 1))
@@ -161,8 +148,7 @@ def test_transaction_in_a_lane_that_moves_is_not_gossiped() -> None:
     assert pool.published() == []
 
 
-def test_transaction_in_a_lane_that_came_to_rest_is_gossiped() -> None:
-    """T_GOSSIP after its last step a lane counts as left out."""
+def test_transaction_in_a_stalled_lane_is_gossiped() -> None:
     pool, bundle = MempoolHarness(), make_bundle()
     pool.submit(bundle)
     pool.mempool.on_lane_finalized(at(GOSSIP_MS - 1))
@@ -171,16 +157,15 @@ def test_transaction_in_a_lane_that_came_to_rest_is_gossiped() -> None:
     assert pool.published() == [bundle.item_bytes]
 
 
-def test_full_node_gossips_at_once() -> None:
-    """It has no lane to wait for."""
+def test_full_node_gossips_immediately() -> None:
     pool, bundle = MempoolHarness(index=None, has_lane=False), make_bundle()
     pool.submit(bundle)
     pool.advance_to(0)
     assert pool.published() == [bundle.item_bytes]
 
 
-def test_full_node_gossips_for_ever_but_ever_later() -> None:
-    """Validators drop what found no room, and nobody tells the node; its client was told that it is held."""
+def test_full_node_keeps_gossiping_at_doubling_intervals() -> None:
+    """A full node is not notified when validators drop its transaction."""
     pool = MempoolHarness(index=None, has_lane=False)
     pool.submit(make_bundle())
     times = []
@@ -190,33 +175,30 @@ def test_full_node_gossips_for_ever_but_ever_later() -> None:
     assert times == [0, 1, 2, 4, 8, 16, 32]
 
 
-def test_full_node_gossips_again_soon_if_the_client_asks_again() -> None:
-    """Also what another client's node gossiped before; and not more often however often it is asked."""
-    pool, sent, heard = MempoolHarness(index=None, has_lane=False), make_bundle(), make_bundle(payer=BOB)
+def test_resubmission_makes_a_full_node_gossip_once_per_gossip_delay() -> None:
+    pool, sent, gossiped = MempoolHarness(index=None, has_lane=False), make_bundle(), make_bundle(payer=BOB)
     pool.submit(sent)
-    pool.gossip(heard)
+    pool.gossip(gossiped)
     pool.advance_to(40 * GOSSIP_MS)
     pool.published()
     for now_ms in range(41 * GOSSIP_MS, 43 * GOSSIP_MS, GOSSIP_MS // 4):
-        pool.submit(sent, heard)
+        pool.submit(sent, gossiped)
         pool.advance_to(now_ms)
-    assert sorted(pool.published()) == sorted([sent.item_bytes, heard.item_bytes] * 2)
+    assert sorted(pool.published()) == sorted([sent.item_bytes, gossiped.item_bytes] * 2)
 
 
-def test_full_node_drops_what_can_be_taken_in_no_more() -> None:
-    """Deposits can be spent elsewhere; 20,000 such transactions would shut out every other client."""
+def test_full_node_drops_a_transaction_that_fails_admission_twice() -> None:
     pool = MempoolHarness(index=None, has_lane=False)
     pool.submit(make_bundle())
     pool.gossip(make_bundle(payer=BOB))
     pool.accounts.fee_balances = {ALICE: 0, BOB: 0}
     pool.advance_to(GOSSIP_MS)
-    assert pool.mempool.size == 2, "a deposit that is held for another transaction may come back"
+    assert pool.mempool.size == 2, "one failure is tolerated, because a refund may restore the balance"
     pool.advance_to(2 * GOSSIP_MS)
     assert (pool.mempool.size, pool.mempool.counters.expired) == (0, 2)
 
 
-def test_full_node_has_room_for_others_when_a_first_transaction_left(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its successors lack it now, and wait for ever."""
+def test_full_node_evicts_the_successors_of_a_dropped_transaction(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sequencer.mempool.mempool.MAX_ENTRIES", 3)
     pool = MempoolHarness(index=None, has_lane=False)
     pool.submit(make_bundle(0), make_bundle(1), make_bundle(2))
@@ -229,7 +211,6 @@ def test_full_node_has_room_for_others_when_a_first_transaction_left(monkeypatch
 
 
 def test_executed_transaction_is_not_gossiped() -> None:
-    """What is final needs nobody."""
     pool, bundle = MempoolHarness(), make_bundle()
     pool.submit(bundle)
     pool.execute(bundle, own=(bundle,))
@@ -237,8 +218,7 @@ def test_executed_transaction_is_not_gossiped() -> None:
     assert pool.published() == []
 
 
-def test_gossip_is_repeated_a_few_times_and_ever_later() -> None:
-    """A transaction that stays behind is not published for ever."""
+def test_validator_stops_gossiping_at_the_attempt_limit() -> None:
     pool = MempoolHarness()
     pool.submit(make_bundle(1))
     times = []
@@ -249,16 +229,14 @@ def test_gossip_is_repeated_a_few_times_and_ever_later() -> None:
     assert (len(times), gaps) == (MAX_GOSSIP_ATTEMPTS, [GOSSIP_MS, 2 * GOSSIP_MS])
 
 
-def test_gossip_disabled_publishes_nothing() -> None:
-    """A node may be told to keep silent."""
+def test_nothing_is_published_when_gossip_is_disabled() -> None:
     pool = MempoolHarness(is_gossip=False)
     pool.submit(make_bundle())
     pool.advance_to(100_000)
     assert pool.published() == []
 
 
-def test_gossiped_transaction_is_not_gossiped_again() -> None:
-    """Whoever admitted it repeats it."""
+def test_transaction_received_by_gossip_is_not_gossiped_again() -> None:
     pool = MempoolHarness()
     pool.gossip(make_bundle(1))
     pool.advance_to(100_000)
@@ -266,8 +244,7 @@ def test_gossiped_transaction_is_not_gossiped_again() -> None:
 
 
 @pytest.mark.parametrize("rank", [0, 1, 2, 3])
-def test_gossiped_transaction_is_included_by_rank(rank: int) -> None:
-    """Rank 0 includes at once, rank j after j seconds."""
+def test_gossiped_transaction_is_included_after_its_rank_delay(rank: int) -> None:
     pool, bundle = MempoolHarness(), find_ranked(rank)
     pool.gossip(bundle)
     if rank:
@@ -277,8 +254,7 @@ def test_gossiped_transaction_is_included_by_rank(rank: int) -> None:
     assert (pool.in_lane, pool.mempool.counters.gossip_included) == ([bundle.id], 1)
 
 
-def test_gossiped_transaction_executed_meanwhile_is_not_included() -> None:
-    """The validator before in rank did it."""
+def test_gossiped_transaction_executed_during_its_rank_delay_is_not_included() -> None:
     pool, bundle = MempoolHarness(), find_ranked(2)
     pool.gossip(bundle)
     pool.execute(bundle)
@@ -286,34 +262,30 @@ def test_gossiped_transaction_executed_meanwhile_is_not_included() -> None:
     assert pool.in_lane == []
 
 
-def test_gossiped_transaction_from_a_client_too_is_included_at_once() -> None:
-    """Whoever is asked directly does not wait for its rank."""
+def test_client_submission_cancels_the_rank_delay() -> None:
     pool, bundle = MempoolHarness(), find_ranked(3)
     pool.gossip(bundle)
     pool.submit(bundle)
     assert pool.in_lane == [bundle.id]
 
 
-def test_ranks_are_a_permutation_and_differ_by_transaction() -> None:
-    """Exactly one validator is first for each transaction, and not always the same."""
+def test_ranks_are_a_permutation_that_varies_by_transaction() -> None:
     bundles = [make_bundle(label=label) for label in range(1, 41)]
     ranks = [[compute_rank(bundle.id, index, 4) for index in range(4)] for bundle in bundles]
     assert all(sorted(row) == [0, 1, 2, 3] for row in ranks)
     assert {row.index(0) for row in ranks} == {0, 1, 2, 3}
 
 
-def test_wrong_gossip_is_dropped_in_silence() -> None:
-    """Nobody waits for it; it is counted."""
+def test_invalid_gossip_is_counted_and_dropped_without_a_response() -> None:
     pool = MempoolHarness()
     pool.gossip(Rejection(Reason.MALFORMED, "item"), make_bundle(99))
     assert (pool.mempool.size, pool.mempool.counters.gossip_received, pool.responses()) == (0, 2, [])
 
 
-# --- timers and bounds ------------------------------------------------------------------
+# Timers and bounds
 
 
-def test_timers_always_move_forward() -> None:
-    """After the work of a timer the next is strictly later, or there is none."""
+def test_no_timer_stays_due_after_it_has_fired() -> None:
     pool = MempoolHarness()
     pool.has_capacity = False
     pool.submit(make_bundle(0), make_bundle(1))
@@ -326,8 +298,7 @@ def test_timers_always_move_forward() -> None:
         assert after is None or after > pool.now_ms
 
 
-def test_I11_executed_transactions_leave_no_trace() -> None:
-    """Thousands that come and go leave the tables as small as before."""
+def test_I11_executed_transactions_do_not_accumulate_in_any_table() -> None:
     pool = MempoolHarness()
     for sequence in range(3_000):
         bundle = make_bundle(sequence)
@@ -338,7 +309,7 @@ def test_I11_executed_transactions_leave_no_trace() -> None:
 
 
 def count_references(pool: MempoolHarness) -> int:
-    """Return how many elements the mempool's own tables have, whatever they are called."""
+    """Count the elements of all dicts and lists reachable from the mempool."""
     seen: set[int] = set()
     total = 0
     waiting: list[object] = [vars(pool.mempool)]
