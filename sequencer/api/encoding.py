@@ -18,7 +18,7 @@ import msgspec
 
 from sequencer.codec import U64_MAX
 from sequencer.errors import DecodeError
-from sequencer.types.bundle import MAX_KEY_BYTES, read_key, read_name
+from sequencer.types.bundle import MAX_KEY_BYTES, validate_key, validate_name
 from sequencer.types.outcome import MAX_REASON_BYTES
 from sequencer.types.parameters import MAX_ITEM_BYTES
 from sequencer.types.primitives import StateValue
@@ -226,5 +226,5 @@ else:
     BlockHeight = _scalar("BlockHeight", read_number, minimum=1, maximum=U64_MAX - 1)
     Text = _scalar("Text", read_text)
     ReasonText = _scalar("ReasonText", read_text, max_bytes=MAX_REASON_BYTES)
-    StateKey = _scalar("StateKey", read_key)
-    Identifier = _scalar("Identifier", read_name)
+    StateKey = _scalar("StateKey", validate_key)
+    Identifier = _scalar("Identifier", validate_name)

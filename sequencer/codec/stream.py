@@ -1,10 +1,12 @@
-"""Go through one long encoding value by value, so that a stranger's bytes take no more memory than their number.
+"""Incremental reading of a large MessagePack value, used to check untrusted snapshots in bounded memory.
 
-`codec.decode` makes objects of the whole first, which may take 30 times the room. What is read here is not
-known to be canonical, nor to end where it should: who compares hashes of it finds both.
+Decoding a value all at once can take 30 times its encoded size. The stream does not check that array headers and raw
+values are canonical or that the input ends with the value, so the caller must do that.
 """
 
 from __future__ import annotations
+
+from io import BytesIO
 
 import msgpack
 
@@ -12,76 +14,62 @@ from sequencer.codec import decode_untyped
 from sequencer.errors import DecodeError
 
 MAX_BUFFER_BYTES = 1 << 20
-"""No single text or byte string is longer; so many bytes are looked at in one piece."""
+"""The size of the read buffer, which limits the length of a single string."""
 
 MAX_SCALAR_BYTES = 64
-"""Encoding of a number, a digest or a short name."""
+"""Fits an encoded integer, digest or short name."""
 
-_ARRAY_HEADS = frozenset([*range(0x90, 0xA0), 0xDC, 0xDD])
-"""First byte of an array in msgpack."""
+_ARRAY_PREFIXES = frozenset([*range(0x90, 0xA0), 0xDC, 0xDD])
+"""The bytes with which a MessagePack array can start."""
 
-
-class _Source:
-    """What the unpacker takes for a file."""
-
-    __slots__ = ("_data", "_place")
-
-    def __init__(self, data: bytes) -> None:
-        self._data = data
-        self._place = 0
-
-    def read(self, size: int) -> bytes:
-        """Return the next bytes, at most `size`."""
-        self._place += size
-        return self._data[self._place - size : self._place]
 
 
 class ValueStream:
-    """Stands before one value at a time; all methods raise `DecodeError` for what they cannot read."""
+    """A cursor over encoded values. Its methods raise `DecodeError` if the input is malformed or exceeds a limit."""
 
     __slots__ = ("_data", "_path", "_unpacker")
 
     def __init__(self, data: bytes, path: str) -> None:
         self._data = data
         self._path = path
-        self._unpacker = msgpack.Unpacker(_Source(data), max_buffer_size=MAX_BUFFER_BYTES)
+        self._unpacker = msgpack.Unpacker(BytesIO(data), max_buffer_size=MAX_BUFFER_BYTES)
 
     @property
     def is_at_array(self) -> bool:
-        """Tell whether the next value is an array."""
-        place = self._unpacker.tell()
-        return place < len(self._data) and self._data[place] in _ARRAY_HEADS
+        """Whether the next value is an array."""
+        offset = self._unpacker.tell()
+        return offset < len(self._data) and self._data[offset] in _ARRAY_PREFIXES
 
     @property
     def remaining(self) -> bytes:
-        """What was not read yet."""
+        """The unread input."""
         return self._data[self._unpacker.tell() :]
 
-    def enter_array(self, largest: int) -> int:
-        """Go into the next value, an array; return how many elements come, at most `largest`."""
+    def enter_array(self, limit: int) -> int:
+        """Consume an array header and return the number of elements, which must be at most `limit`."""
         try:
             count: int = self._unpacker.read_array_header()
         except (ValueError, msgpack.exceptions.UnpackException) as error:
-            raise self._make_error(f"is no array: {error or type(error).__name__}") from None
-        if count > largest:
-            raise self._make_error(f"has an array of {count} elements, at most {largest} are allowed")
+            raise self._make_error(f"is not an array: {error or type(error).__name__}") from None
+        if count > limit:
+            raise self._make_error(f"has an array of {count} elements, at most {limit} are allowed")
         return count
 
-    def read_raw(self, largest: int) -> bytes:
-        """Return the encoding of the next value, at most `largest` bytes; nothing is made of it."""
+    def read_raw(self, limit: int) -> bytes:
+        """Return the next value's encoding, which must have at most `limit` bytes, without decoding it."""
         start = self._unpacker.tell()
         try:
             self._unpacker.skip()
         except (ValueError, msgpack.exceptions.UnpackException) as error:
-            raise self._make_error(f"is not msgpack: {error or type(error).__name__}") from None
+            raise self._make_error(f"is not valid MessagePack: {error or type(error).__name__}") from None
         end = self._unpacker.tell()
-        if end - start > largest:
-            raise self._make_error(f"has a value of {end - start} bytes, at most {largest} are allowed")
+        if end - start > limit:
+            raise self._make_error(f"has a value of {end - start} bytes, at most {limit} are allowed")
         return self._data[start:end]
 
-    def read(self, largest: int) -> object:
-        """Return the next value, whose encoding has at most `largest` bytes."""
-        return decode_untyped(self.read_raw(largest), self._path)
+    def read(self, limit: int) -> object:
+        """Decode the next value, whose encoding must have at most `limit` bytes."""
+        return decode_untyped(self.read_raw(limit), self._path)
 
     def _make_error(self, reason: str) -> DecodeError:
         return DecodeError(f"{self._path}@{self._unpacker.tell()}", reason)

@@ -1,8 +1,4 @@
-"""Hash with SHA-256 under one tag per kind of value, so that no digest means two things.
-
-digest = SHA-256(tag ‖ part ‖ …). Tags have a fixed width of 8 bytes. Wherever more than
-one part is given, all but the last have a fixed length, so the input is injective.
-"""
+"""Domain-separated SHA-256. Each kind of value has its own tag, so digests of different kinds cannot collide."""
 
 from __future__ import annotations
 
@@ -11,11 +7,11 @@ from hashlib import sha256
 
 DIGEST_BYTES = 32
 ZERO_DIGEST = bytes(DIGEST_BYTES)
-"""Stands where a digest is absent: the parent of a lane's first batch, the digest of a nullify vote."""
+"""Denotes an absent digest, such as the parent of a lane's first batch or the block of a nullify vote."""
 
 
 class Tag(bytes, enum.Enum):
-    """Every domain in which the protocol hashes; 8 bytes each."""
+    """The 8-byte domain tags. specs/objects.md lists the input of each."""
 
     GENESIS = b"ssq-gene"
     GENESIS_BLOCK = b"ssq-gblk"
@@ -45,5 +41,5 @@ class Tag(bytes, enum.Enum):
 
 
 def hash_tagged(tag: Tag, *parts: bytes) -> bytes:
-    """Return the 32-byte digest of `parts` in the domain of `tag`."""
+    """Return SHA-256(tag ‖ parts). All parts except the last must have a fixed length, or the input is ambiguous."""
     return sha256(tag + b"".join(parts)).digest()

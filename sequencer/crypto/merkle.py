@@ -1,7 +1,7 @@
-"""Commit to a list: a root that binds the count, and paths that prove one element.
+"""Merkle trees over lists of byte strings, with inclusion paths.
 
-Tree shape as in RFC 6962 (an odd last node is promoted, never doubled), tagged hashes.
-root = H(MERKLE_ROOT ‖ count u64 ‖ top), so a wrong count never verifies.
+The tree has the shape defined in RFC 6962, in which an unpaired node is promoted rather than duplicated. The root is
+the hash of the element count and the top node, so a path also proves the length of the list.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from sequencer.crypto.hashing import ZERO_DIGEST, Tag
 _LEAF, _NODE, _ROOT = bytes(Tag.MERKLE_LEAF), bytes(Tag.MERKLE_NODE), bytes(Tag.MERKLE_ROOT)
 
 MAX_PATH_LENGTH = 40
-"""Longest path that a verifier looks at: lists of up to 2^40 elements."""
+"""Allows lists of up to 2^40 elements."""
 
 
 def compute_leaf(data: bytes) -> bytes:
@@ -23,12 +23,12 @@ def compute_leaf(data: bytes) -> bytes:
 
 
 def compute_node(left: bytes, right: bytes) -> bytes:
-    """Return the digest of two subtrees of which the left one is full."""
+    """Return the digest of an inner node."""
     return sha256(_NODE + left + right).digest()
 
 
 def compute_root(elements: Sequence[bytes]) -> bytes:
-    """Return the root over `elements` (their bytes, not their digests); an empty list has one too."""
+    """Return the root of a list of unhashed elements, which may be empty."""
     return _bind_count(len(elements), _fold([sha256(_LEAF + element).digest() for element in elements]))
 
 
@@ -38,7 +38,7 @@ def compute_path(elements: Sequence[bytes], index: int) -> tuple[bytes, ...]:
 
 
 class MerkleTree:
-    """The whole tree of a list: hashed once, it gives the paths of all its elements."""
+    """A fully materialized tree, for producing many paths while hashing the list only once."""
 
     __slots__ = ("_levels",)
 
@@ -54,7 +54,7 @@ class MerkleTree:
 
 
 def compute_root_from_path(element: bytes, index: int, count: int, path: Sequence[bytes]) -> bytes | None:
-    """Return the root that `path` leads to, or None if its length does not fit `index` and `count`."""
+    """Return the root that `path` implies for `element`, or None if the path does not fit `index` and `count`."""
     if not 0 <= index < count or len(path) > MAX_PATH_LENGTH:
         return None
     node, width, used = compute_leaf(element), count, 0
@@ -69,9 +69,9 @@ def compute_root_from_path(element: bytes, index: int, count: int, path: Sequenc
 
 
 class RootBuilder:
-    """Computes the root of a list that grows element by element; the same as `compute_root` of the whole list.
+    """Computes the same root as `compute_root` incrementally, in logarithmic memory.
 
-    Keeps one digest per perfect subtree, so appending costs two hashes on average.
+    It stores one digest (a peak) per perfect subtree, so an append costs two hashes on average.
     """
 
     __slots__ = ("_count", "_peaks")
@@ -81,7 +81,7 @@ class RootBuilder:
         self._peaks: list[bytes] = []
 
     def append(self, element: bytes) -> None:
-        """Add the next element (its bytes, not its digest)."""
+        """Append an unhashed element."""
         node, count = sha256(_LEAF + element).digest(), self._count
         while count & 1:
             node, count = sha256(_NODE + self._peaks.pop() + node).digest(), count >> 1

@@ -1,8 +1,8 @@
-"""Sign and verify with Ed25519 as libsodium accepts it: `ed25519-libsodium-1`.
+"""Ed25519 signatures with libsodium's validation rules.
 
-The acceptance set is part of the protocol: canonical A and R, neither of small order,
-S < L, cofactorless equation. Two verifiers with different sets would split
-certificates, so every node, SDK and light client uses this one. # G3
+Ed25519 libraries disagree on edge cases, and nodes that disagreed on a signature would fork. The protocol therefore
+fixes libsodium's rules (G3). The points A and R must be canonical and not of small order, the scalar S must be reduced,
+and the cofactorless equation must hold. The simulator substitutes a faster scheme through `Signer` and `Verifier`.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from nacl import bindings
 from nacl.exceptions import BadSignatureError
 
 SCHEME = "ed25519-libsodium-1"
-"""Name of the acceptance set, written in the genesis."""
+"""The name of these rules in the genesis."""
 
 PUBLIC_KEY_BYTES = 32
 SIGNATURE_BYTES = 64
@@ -21,7 +21,7 @@ SEED_BYTES = 32
 
 
 class Signer(Protocol):
-    """Signs for one key. The same message always gives the same 64 bytes."""
+    """Signs messages deterministically with one key."""
 
     @property
     def public_key(self) -> bytes: ...
@@ -30,13 +30,13 @@ class Signer(Protocol):
 
 
 class Verifier(Protocol):
-    """Tells whether `signature` is acceptable for `message` under `public_key`; never raises."""
+    """Returns whether a signature is valid. It never raises, even for malformed input."""
 
     def __call__(self, public_key: bytes, message: bytes, signature: bytes) -> bool: ...
 
 
 class Ed25519Signer:
-    """Signs with a private key that was expanded once from its 32-byte seed."""
+    """A `Signer` for a 32-byte RFC 8032 seed."""
 
     __slots__ = ("_public_key", "_secret_key")
 
@@ -54,7 +54,7 @@ class Ed25519Signer:
 
 
 def verify_ed25519(public_key: bytes, message: bytes, signature: bytes) -> bool:
-    """Tell whether libsodium accepts the signature; releases the GIL while it works. # G3"""
+    """Return whether libsodium accepts the signature (G3). The call releases the GIL."""
     if len(public_key) != PUBLIC_KEY_BYTES or len(signature) != SIGNATURE_BYTES:
         return False
     try:
@@ -65,5 +65,5 @@ def verify_ed25519(public_key: bytes, message: bytes, signature: bytes) -> bool:
 
 
 def is_valid_public_key(public_key: bytes) -> bool:
-    """Tell whether the key is a canonical point of the prime-order group (registration check). # G3"""
+    """Return whether the key is a canonical point of the prime-order subgroup, as genesis keys must be (G3)."""
     return len(public_key) == PUBLIC_KEY_BYTES and bool(bindings.crypto_core_ed25519_is_valid_point(public_key))

@@ -1,13 +1,14 @@
-"""Verify without executing and without IO; trust nothing but the genesis.
+"""Offline verification of proof files, used by the SDK and `sequencer verify`. It trusts only the genesis.
 
-chain         commitments h..H under a certificate
-receipts      what became of a bundle
-inclusion     where an item and all legs of a bundle stand
-lists         all that a height holds for a rollup, or that it holds nothing
-proofs        what a state key held
-messages      that a message between rollups was sent
-certificates  what the executors of a split rollup attest
-evidence      that a validator signed what no correct validator signs
+Each `verify_*` function returns the facts that a file proves or raises `VerificationError`. The caller must still
+compare those facts with its question, for example the proven bundle id with the id of its own bundle.
+
+    receipts       The position and outcome of an item.
+    lists          All items of a rollup in a block, or their absence.
+    state          The value of a state key, or a message in a rollup's outbox.
+    certificates   An attestation by the executors of an external rollup.
+    evidence       A validator's misbehaviour.
+    chain          The steps that these verifiers share.
 """
 
 from __future__ import annotations
@@ -67,7 +68,6 @@ VerifiedFile: TypeAlias = (
     | VerifiedCertificate
     | EvidenceSummary
 )
-"""What one verified file proves."""
 
 _VERIFIERS: dict[str, Callable[[bytes, Genesis, Verifier], VerifiedFile]] = {
     RECEIPT_FORMAT: verify_receipt,
@@ -79,13 +79,12 @@ _VERIFIERS: dict[str, Callable[[bytes, Genesis, Verifier], VerifiedFile]] = {
     CERTIFICATE_FORMAT: verify_certificate,
     EVIDENCE_FORMAT: verify_evidence,
 }
-"""By the text with which the array begins."""
 
 
 def verify_file(data: bytes, genesis: Genesis, verifier: Verifier) -> VerifiedFile:
-    """Verify a proof file or evidence, whichever the bytes say they are; raises `VerificationError`."""
+    """Verify a file of any supported format, or raise `VerificationError`."""
     for file_format, verify in _VERIFIERS.items():
-        # The format is the first field of the array: one byte for the array, one for the text, the text.
+        # The format string follows a one-byte array header and a one-byte string header.
         if data[2 : 2 + len(file_format)] == file_format.encode():
             return verify(data, genesis, verifier)
-    raise VerificationError(f"file: is none of {', '.join(_VERIFIERS)}")
+    raise VerificationError(f"file: unknown format, expected one of {', '.join(_VERIFIERS)}", check="format")

@@ -1,6 +1,7 @@
-"""Verify what the executors of a split rollup attest: a verdict, a beat or a row. # A9
+"""Verification of executor certificates, which attest a verdict, heartbeat or roots of an external rollup (A9).
 
-A verdict is no outcome: it counts in the log alone, and only if what it rests on came true.
+A certified verdict does not prove a bundle's outcome. It counts only once it is ordered and its assumptions about
+earlier bundles have proved true. Use a receipt for the outcome.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from dataclasses import dataclass
 
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError, VerificationError
+from sequencer.light.chain import decode_file
 from sequencer.types.attestation import Attestation
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import check_certificate
@@ -17,23 +19,19 @@ from sequencer.types.proofs import decode_certificate_file, encode_certificate_f
 
 @dataclass(frozen=True, slots=True)
 class VerifiedCertificate:
-    """What a verified certificate proves: at least one correct executor states this, if at most f_r lie."""
+    """An attestation that at least one honest executor signed, provided that most of the executors are honest."""
 
     attestation: Attestation
     executors: tuple[str, ...]
-    """Names of those who signed."""
+    """The names of the signers."""
 
 
 def verify_certificate(data: bytes, genesis: Genesis, verifier: Verifier) -> VerifiedCertificate:
-    """Return what is attested; raises `VerificationError` naming the step that failed."""
-    try:
-        certificate = decode_certificate_file(data)
-    except DecodeError as error:
-        raise VerificationError(f"decode: {error}") from None
-    if encode_certificate_file(certificate) != data:
-        raise VerificationError("decode: the certificate is not in canonical form")
+    """Verify an executor certificate file, or raise `VerificationError`."""
+    certificate = decode_file(decode_certificate_file, data)
     rejection = check_certificate(certificate, genesis.item_rules, verifier)
     if rejection is not None:
-        raise VerificationError(f"certificate: {rejection.path.removeprefix('item.')} {rejection.detail}")
+        field = rejection.path.removeprefix("item.").removeprefix("body.")
+        raise VerificationError(f"certificate: {field}: {rejection.detail}", check=f"certificate.{field}")
     executors = genesis.get_rollup(certificate.attestation.rollup).executors
     return VerifiedCertificate(certificate.attestation, tuple(executors[index].name for index in certificate.signers))

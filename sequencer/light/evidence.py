@@ -1,4 +1,4 @@
-"""Verify evidence: which validator signed what no correct validator signs. # X1-X7"""
+"""Verification and description of evidence that a validator equivocated or signed an invalid object (X1-X7)."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError, VerificationError
+from sequencer.light.chain import decode_file
 from sequencer.types.evidence import (
     Equivocation,
     Evidence,
@@ -21,23 +22,23 @@ from sequencer.types.primitives import Digest, Epoch, ValidatorIndex
 
 @dataclass(frozen=True, slots=True)
 class EvidenceSummary:
-    """What verified evidence proves."""
+    """The offence that a piece of evidence shows."""
 
     evidence_id: Digest
     rule: str
-    """X1..X7."""
+    """The id of the violated rule, from "X1" to "X7"."""
     offence: str
-    """The rule in words."""
+    """A description for human readers."""
     signer: ValidatorIndex
     """The faulty validator."""
     name: str
     """Its name in the genesis."""
     epoch: Epoch
     number_kind: str
-    """What `number` counts: view, position or height."""
+    """Whether `number` is a "view", a lane "position" or a "height"."""
     number: int
     digests: tuple[Digest, ...]
-    """What was signed: two digests that exclude each other, or one that is false by itself."""
+    """The two conflicting digests, or the digest of the invalid object."""
 
 
 _OFFENCES = {
@@ -46,23 +47,20 @@ _OFFENCES = {
     EvidenceKind.NULLIFY_AND_FINALIZE: ("view", "nullified and finalized one view"),
     EvidenceKind.DOUBLE_PROPOSAL: ("view", "proposed two blocks in one view"),
     EvidenceKind.DOUBLE_BATCH: ("position", "signed two batches for one position of its lane"),
-    EvidenceKind.DOUBLE_COMMITMENT: ("height", "signed two commitments of one height"),
+    EvidenceKind.DOUBLE_COMMITMENT: ("height", "signed two commitments for one height"),
 }
 
 
 def verify_evidence(data: bytes, genesis: Genesis, verifier: Verifier) -> EvidenceSummary:
-    """Return what the evidence proves; raises `VerificationError` naming the step that failed."""
-    try:
-        evidence = decode_evidence(data)
-    except DecodeError as error:
-        raise VerificationError(f"decode: {error}") from None
+    """Verify an evidence file, or raise `VerificationError`."""
+    evidence = decode_file(decode_evidence, data)
     evidence.verify(genesis, verifier)
     return describe_evidence(evidence, genesis)
 
 
 def describe_evidence(evidence: Evidence, genesis: Genesis) -> EvidenceSummary:
-    """Say what evidence claims, verified or not; its signer must be in the committee."""
-    place, offence = _describe_offence(evidence)
+    """Summarize evidence without verifying it. Its signer must be a validator in the genesis."""
+    number_kind, offence = _describe_offence(evidence)
     return EvidenceSummary(
         compute_evidence_id(evidence),
         evidence.kind.rule,
@@ -70,7 +68,7 @@ def describe_evidence(evidence: Evidence, genesis: Genesis) -> EvidenceSummary:
         evidence.signer,
         genesis.validators[evidence.signer].name,
         evidence.epoch,
-        place,
+        number_kind,
         evidence.number,
         evidence.digests,
     )
@@ -83,4 +81,4 @@ def _describe_offence(evidence: Evidence) -> tuple[str, str]:
         case InvalidProposal():
             return "view", "proposed a cut that its parent does not allow"
         case InvalidBatch():
-            return "position", "signed a batch header with a false size"
+            return "position", "signed a batch header with an invalid payload size"

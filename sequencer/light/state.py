@@ -1,6 +1,7 @@
-"""Verify a state proof: what a key of a rollup, or of the system state, held at a height.
+"""Verification of proofs against the exec root, which commits to every rollup's state and outbox.
 
-Verify that a message between rollups was sent. # A19
+For an external rollup, validators commit to the roots that its executors last certified. Such a proof therefore also
+relies on an honest majority of those executors (A11).
 """
 
 from __future__ import annotations
@@ -8,86 +9,49 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from sequencer.crypto.signatures import Verifier
-from sequencer.errors import DecodeError, VerificationError
-from sequencer.light.chain import verify_chain
+from sequencer.light.chain import VerifiedBlock, decode_file, describe_block, root_mismatch, verify_chain
 from sequencer.state.state_proof import StateProof
 from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.genesis import Genesis
-from sequencer.types.primitives import Height, RollupId, StateValue, ValidatorIndex
+from sequencer.types.primitives import Height, RollupId, StateValue
 from sequencer.types.proofs import MessageProof
 
 
 @dataclass(frozen=True, slots=True)
-class VerifiedMessage:
-    """What a verified message proof proves: it is in the source's outbox, so it was sent for good."""
+class VerifiedState(VerifiedBlock):
+    """The value of one state key."""
 
-    message: CrossRollupMessage
-    height: Height
+    namespace: RollupId
+    """A rollup, or 0 for the system state, which holds sequence numbers and fee balances."""
+    key: str
+    value: StateValue | None
+    """None if the key is absent."""
     resolved_height: Height
-    """Of the source's row at `height`."""
-    time_ms: int
-    certified_height: Height
-    signers: tuple[ValidatorIndex, ...]
-
-
-def verify_message(data: bytes, genesis: Genesis, verifier: Verifier) -> VerifiedMessage:
-    """Return what was sent; raises `VerificationError` naming the step that failed."""
-    try:
-        proof = MessageProof.from_bytes(data)
-    except DecodeError as error:
-        raise VerificationError(f"decode: {error}") from None
-    if proof.to_bytes() != data:
-        raise VerificationError("decode: the message proof is not in canonical form")
-    commitment = verify_chain(proof.chain, genesis, verifier)
-    if proof.compute_exec_root() != commitment.exec_root:
-        raise VerificationError(f"message: is not under the exec root of height {commitment.height}")
-    certificate = proof.chain.certificate
-    return VerifiedMessage(
-        proof.message,
-        commitment.height,
-        proof.resolved_height,
-        commitment.time_ms,
-        certificate.height,
-        certificate.signers,
-    )
+    """The state reflects all of the rollup's items up to this height, which may be below `height`."""
 
 
 @dataclass(frozen=True, slots=True)
-class VerifiedState:
-    """What a verified state proof proves."""
+class VerifiedMessage(VerifiedBlock):
+    """A cross-rollup message that is in its source's outbox and has therefore been irrevocably sent (A19)."""
 
-    namespace: RollupId
-    """0 is the system state: sequence/<hex>/<channel>, deposit/<hex>, burned."""
-    key: str
-    value: StateValue | None
-    """None: the key is absent."""
-    height: Height
+    message: CrossRollupMessage
     resolved_height: Height
-    """All items of the rollup up to here were decided; below `height` while bundles wait, or for a split rollup."""
-    time_ms: int
-    certified_height: Height
-    signers: tuple[ValidatorIndex, ...]
+    """The outbox reflects all of the source's items up to this height."""
 
 
 def verify_state_proof(data: bytes, genesis: Genesis, verifier: Verifier) -> VerifiedState:
-    """Return what the proof proves; raises `VerificationError` naming the step that failed."""
-    try:
-        proof = StateProof.from_bytes(data)
-    except DecodeError as error:
-        raise VerificationError(f"decode: {error}") from None
-    if proof.to_bytes() != data:
-        raise VerificationError("decode: the state proof is not in canonical form")
+    """Verify a state proof file, or raise `VerificationError`."""
+    file = decode_file(StateProof.from_bytes, data)
+    commitment, proof = verify_chain(file.chain, genesis, verifier), file.key_proof
+    if proof.compute_exec_root() != commitment.exec_root:
+        raise root_mismatch("state", "exec", commitment)
+    return VerifiedState(*describe_block(file.chain), proof.namespace, proof.key, proof.value, proof.resolved_height)
+
+
+def verify_message(data: bytes, genesis: Genesis, verifier: Verifier) -> VerifiedMessage:
+    """Verify a message proof file, or raise `VerificationError`."""
+    proof = decode_file(MessageProof.from_bytes, data)
     commitment = verify_chain(proof.chain, genesis, verifier)
-    if proof.key_proof.compute_exec_root() != commitment.exec_root:
-        raise VerificationError(f"state: the claim is not under the exec root of height {commitment.height}")
-    certificate, claim = proof.chain.certificate, proof.key_proof
-    return VerifiedState(
-        claim.namespace,
-        claim.key,
-        claim.value,
-        commitment.height,
-        claim.resolved_height,
-        commitment.time_ms,
-        certificate.height,
-        certificate.signers,
-    )
+    if proof.compute_exec_root() != commitment.exec_root:
+        raise root_mismatch("message", "exec", commitment)
+    return VerifiedMessage(*describe_block(proof.chain), proof.message, proof.resolved_height)

@@ -44,14 +44,14 @@ Identifier: TypeAlias = Annotated[str, Meta(pattern=_NAME.pattern)]
 """The name of an operation or of one of its outputs."""
 
 
-def read_key(value: object, path: str) -> str:
+def validate_key(value: object, path: str) -> str:
     """Return `value` if it is a valid `StateKey`, or raise `DecodeError` at `path`."""
     if type(value) is not str or not _KEY.match(value):
         raise DecodeError(path, "must be a key of 1..128 characters A-Z a-z 0-9 . _ : / -")
     return value
 
 
-def read_name(value: object, path: str) -> str:
+def validate_name(value: object, path: str) -> str:
     """Return `value` if it is a valid `Identifier`, or raise `DecodeError` at `path`."""
     if type(value) is not str or not _NAME.match(value):
         raise DecodeError(path, "must be a name of 1..32 characters a-z 0-9 _")

@@ -1,7 +1,7 @@
-"""Check of a bundle all that needs neither state nor signatures. # A3 A15 A20 A21
+"""The checks of a bundle that need neither state nor signatures. `check_item` runs them after decoding.
 
-Values flow in one direction, and what is burned is minted: both are seen from the text of the bundle
-alone, so a bundle that breaks them never reaches a machine.
+They ensure that legs use only the outputs of earlier legs (A15), that the bundle mints exactly as much as it burns
+(A20), and that it gives the executors of external rollups enough time to respond (A21).
 """
 
 from __future__ import annotations
@@ -16,35 +16,33 @@ from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.primitives import RollupId
 
 BURN = "burn"
-"""burn(asset, amount) takes from the leg's signer what a mint of the same bundle gives. # A20"""
+"""The operation burn(asset, amount), which debits the leg's signer."""
 MINT = "mint"
-"""mint(asset, to, amount)."""
-_MOVES = (BURN, MINT)
+"""The operation mint(asset, to, amount). Paired with a burn, it moves an asset between rollups atomically."""
 
 _Balance: TypeAlias = defaultdict[tuple[str, OutputReference | None], int]
-"""Burned less minted, per asset and per reference; None collects the constants."""
+"""Burns minus mints, by asset and output reference. The key None accumulates the literal amounts."""
 
 
 def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
-    """Return why the bundle is inadmissible wherever it stands, or None."""
+    """Return a rejection if the bundle is invalid regardless of its position in the log (A3)."""
     if bundle.chain_id != rules.chain_id:
-        return Rejection(Reason.WRONG_CHAIN, "item.body.chain_id", "is another network's")
+        return Rejection(Reason.WRONG_CHAIN, "item.body.chain_id", "belongs to another network")
     if bundle.valid_from > bundle.valid_until:
         return Rejection(Reason.BAD_WINDOW, "item.body.valid_from", "is above valid_until")
-    is_native = rules.embedded_rollups.issuperset(bundle.rollups)
-    if is_native:
+    if rules.embedded_rollups.issuperset(bundle.rollups):
         if bundle.decide_within != 0:
-            return Rejection(Reason.BAD_DECIDE_WITHIN, "item.body.decide_within", "must be 0: all rollups are native")
+            return Rejection(Reason.BAD_DECIDE_WITHIN, "item.body.decide_within", "must be 0 if all rollups are embedded")
         return _check_legs(bundle)
-    return _check_split(bundle, rules) or _check_legs(bundle) or _check_circle(bundle, rules.executor_sets)
+    return _check_external(bundle, rules) or _check_legs(bundle) or _check_cycles(bundle, rules.executor_sets)
 
 
-def _check_split(bundle: Bundle, rules: ItemRules) -> Rejection | None:
+def _check_external(bundle: Bundle, rules: ItemRules) -> Rejection | None:
     for index, leg in enumerate(bundle.legs):
         if leg.rollup not in rules.embedded_rollups and leg.rollup not in rules.executor_sets:
             return Rejection(Reason.UNKNOWN_ROLLUP, f"item.body.legs[{index}].rollup", f"{leg.rollup} does not exist")
     if bundle.decide_within < rules.min_decide_within:
-        detail = f"must be at least {rules.min_decide_within} with a split rollup, is {bundle.decide_within}"
+        detail = f"must be at least {rules.min_decide_within} with an external rollup, got {bundle.decide_within}"
         return Rejection(Reason.BAD_DECIDE_WITHIN, "item.body.decide_within", detail)
     return None
 
@@ -54,7 +52,6 @@ def _check_legs(bundle: Bundle) -> Rejection | None:
 
 
 def _check_references(bundle: Bundle) -> Rejection | None:
-    """A reference points to an earlier leg. # A15"""
     for leg_index, leg in enumerate(bundle.legs):
         for op_index, operation in enumerate(leg.operations):
             for arg_index, argument in enumerate(operation.arguments):
@@ -65,13 +62,13 @@ def _check_references(bundle: Bundle) -> Rejection | None:
 
 
 def _check_balance(bundle: Bundle) -> Rejection | None:
-    """Per asset the constants burned equal those minted, and each reference is burned as often as minted. # A20"""
+    """Check that burns and mints cancel out. References have no value yet, so they are matched by count (A20)."""
     balance: _Balance = defaultdict(int)
-    for path, operation in _find_moves(bundle):
-        move = _read_move(operation)
-        if move is None:
-            return Rejection(Reason.UNBALANCED, path, "needs an asset and an amount that can be read here")
-        asset, amount = move
+    for path, operation in _find_burns_and_mints(bundle):
+        parsed = _get_asset_and_amount(operation)
+        if parsed is None:
+            return Rejection(Reason.UNBALANCED, path, "expected burn(asset, amount) or mint(asset, to, amount)")
+        asset, amount = parsed
         sign = 1 if operation.name == BURN else -1
         if isinstance(amount, OutputReference):
             balance[asset, amount] += sign
@@ -79,20 +76,20 @@ def _check_balance(bundle: Bundle) -> Rejection | None:
             balance[asset, None] += sign * amount
     for (asset, reference), difference in balance.items():
         if difference:
-            what = "amounts" if reference is None else f"legs[{reference.leg}].{reference.name}"
-            return Rejection(Reason.UNBALANCED, "item.body.legs", f"{asset}: {what} burned and minted differ")
+            subject = "amounts" if reference is None else f"legs[{reference.leg}].{reference.name}"
+            return Rejection(Reason.UNBALANCED, "item.body.legs", f"{asset}: {subject} burned and minted differ")
     return None
 
 
-def _find_moves(bundle: Bundle) -> Iterator[tuple[str, Operation]]:
+def _find_burns_and_mints(bundle: Bundle) -> Iterator[tuple[str, Operation]]:
     for leg_index, leg in enumerate(bundle.legs):
         for op_index, operation in enumerate(leg.operations):
-            if operation.name in _MOVES:
+            if operation.name in (BURN, MINT):
                 yield f"item.body.legs[{leg_index}].operations[{op_index}]", operation
 
 
-def _read_move(operation: Operation) -> tuple[str, int | OutputReference] | None:
-    """Return asset and amount; None for arguments that no machine would take either."""
+def _get_asset_and_amount(operation: Operation) -> tuple[str, int | OutputReference] | None:
+    """Return the asset and amount of a burn or mint, or None if its arguments are invalid."""
     arguments: tuple[Argument, ...] = operation.arguments
     if len(arguments) != (2 if operation.name == BURN else 3):
         return None
@@ -102,8 +99,8 @@ def _read_move(operation: Operation) -> tuple[str, int | OutputReference] | None
     return asset, amount
 
 
-def _check_circle(bundle: Bundle, split: Mapping[RollupId, ExecutorSet]) -> Rejection | None:
-    """No values flow from a split rollup, over others, back to it: its verdict would wait for itself. # A15"""
+def _check_cycles(bundle: Bundle, external: Mapping[RollupId, ExecutorSet]) -> Rejection | None:
+    """Reject outputs that flow from an external rollup back to it, as its verdict would depend on itself (A15)."""
     sources: defaultdict[RollupId, set[RollupId]] = defaultdict(set)
     for leg in bundle.legs:
         for operation in leg.operations:
@@ -111,19 +108,19 @@ def _check_circle(bundle: Bundle, split: Mapping[RollupId, ExecutorSet]) -> Reje
                 if isinstance(argument, OutputReference) and bundle.legs[argument.leg].rollup != leg.rollup:
                     sources[leg.rollup].add(bundle.legs[argument.leg].rollup)
     for rollup in bundle.rollups:
-        if rollup in split and _is_reached(rollup, sources):
-            detail = f"values of rollup {rollup} flow back to it"
+        if rollup in external and _is_on_cycle(rollup, sources):
+            detail = f"outputs of rollup {rollup} flow back to it"
             return Rejection(Reason.BAD_REFERENCE, "item.body.legs", detail)
     return None
 
 
-def _is_reached(rollup: RollupId, sources: Mapping[RollupId, set[RollupId]]) -> bool:
-    """Tell whether the rollup is among the sources of its sources, at any depth."""
+def _is_on_cycle(rollup: RollupId, sources: Mapping[RollupId, set[RollupId]]) -> bool:
+    """Return whether `rollup` is reachable from itself in the graph `sources`."""
     reached: set[RollupId] = set()
-    waiting = list(sources.get(rollup, ()))
-    while waiting:
-        source = waiting.pop()
+    stack = list(sources.get(rollup, ()))
+    while stack:
+        source = stack.pop()
         if source not in reached:
             reached.add(source)
-            waiting.extend(sources.get(source, ()))
+            stack.extend(sources.get(source, ()))
     return rollup in reached

@@ -1,4 +1,7 @@
-"""Weigh validators: who is a strong set, who is a weak one, who leads a view."""
+"""The validator set of an epoch, with its quorum thresholds and leader schedule.
+
+Thresholds are measured in voting power. W is the total power, and F is the most power that may be Byzantine (G1).
+"""
 
 from __future__ import annotations
 
@@ -12,56 +15,57 @@ from sequencer.errors import LocalError
 from sequencer.types.primitives import Digest, Epoch, ValidatorIndex, View
 
 SCHEDULE_SLOTS_PER_VALIDATOR = 16
-"""Length of the leader table in slots per validator (before powers are reduced by their common scale)."""
+"""The leader schedule repeats after this many views per validator."""
 
 
 @dataclass(frozen=True, slots=True)
 class Validator:
-    """One member of the committee."""
+    """A member of the committee."""
 
     name: str
-    """What people call it; 1..32 characters, unique."""
     public_key: bytes
-    """Vote key, 32 bytes; it never enters libp2p."""
+    """The key that verifies its consensus signatures. It is separate from its libp2p identities."""
     power: int
-    """Voting power, ≥ 1."""
 
 
 @dataclass(frozen=True)
 class Committee:
-    """The validators of one epoch with their powers. # G1"""
+    """The validators of one epoch, in index order."""
 
     epoch: Epoch
     validators: tuple[Validator, ...]
     seed: Digest
-    """Epoch seed: permutes the initial order of leaders."""
+    """Determines the order in which validators first lead."""
 
     @cached_property
     def size(self) -> int:
-        """n, the number of validators."""
+        """The number of validators."""
         return len(self.validators)
 
     @cached_property
     def total_power(self) -> int:
-        """W, the sum of all powers."""
+        """W, the sum of all voting powers."""
         return sum(validator.power for validator in self.validators)
 
     @cached_property
     def fault_power(self) -> int:
-        """F = (W-1)//3: the most power that may be Byzantine. # G1"""
+        """F, the largest power below one third of W (G1)."""
         return (self.total_power - 1) // 3
 
     def get_power(self, signers: Iterable[ValidatorIndex]) -> int:
-        """Return the power of distinct `signers`."""
+        """Return the combined power of `signers`, which must be distinct."""
         return sum(map(self._powers.__getitem__, signers))
 
     def is_quorum(self, signers: Iterable[ValidatorIndex]) -> bool:
-        """Tell whether distinct `signers` have power ≥ W-F; never computed as 2F+1. # G1"""
+        """Return whether the distinct `signers` have a power of at least W - F (G1).
+
+        Any two quorums share an honest validator. The familiar 2F + 1 guarantees that only if W = 3F + 1.
+        """
         # mutant: quorum_2f_plus_1
         return self.get_power(signers) >= self.total_power - self.fault_power
 
     def is_weak_quorum(self, signers: Iterable[ValidatorIndex]) -> bool:
-        """Tell whether distinct `signers` have power ≥ F+1, so that one of them is honest. # G1"""
+        """Return whether the distinct `signers` have a power above F, so that at least one is honest (G1)."""
         # mutant: weak_quorum_of_one
         return self.get_power(signers) >= self.fault_power + 1
 
@@ -71,40 +75,41 @@ class Committee:
 
     @cached_property
     def digest(self) -> Digest:
-        """Digest of keys and powers: the `validators hash` of a commitment."""
+        """The hash of the epoch and its validators, which every commitment includes."""
         return hash_tagged(
             Tag.VALIDATORS, encode((self.epoch, tuple((v.name, v.public_key, v.power) for v in self.validators)))
         )
 
     def get_leader(self, view: View) -> ValidatorIndex:
-        """Return the leader of `view`. # E7"""
+        """Return the leader of `view` (E7)."""
         # mutant: unweighted_leader
         return self._schedule[view % len(self._schedule)]
 
     @cached_property
     def max_faulty_leader_run(self) -> int:
-        """F' : the longest run of consecutive slots that faulty validators of power ≤ F can own. # T1"""
+        """An upper bound on the number of consecutive views that faulty validators can lead (T1)."""
         if len({validator.power for validator in self.validators}) == 1:
             return max(1, (self.size - 1) // 3)
         return _compute_longest_faulty_run(self)
 
     @cached_property
     def _schedule(self) -> tuple[ValidatorIndex, ...]:
+        """One cycle of leaders, chosen by weighted round robin as in Tendermint's proposer selection."""
         order = sorted(
             range(self.size), key=lambda index: hash_tagged(Tag.SCHEDULE, self.seed, index.to_bytes(8, "big"))
         )
-        credit = dict.fromkeys(order, 0)
+        priority = dict.fromkeys(order, 0)
         slots = []
         for _ in range(self.size * SCHEDULE_SLOTS_PER_VALIDATOR):
             for index in order:
-                credit[index] += self.validators[index].power
-            leader = max(order, key=lambda index: credit[index])
-            credit[leader] -= self.total_power
+                priority[index] += self.validators[index].power
+            leader = max(order, key=lambda index: priority[index])
+            priority[leader] -= self.total_power
             slots.append(leader)
         return tuple(slots)
 
     def get_index(self, name: str) -> ValidatorIndex:
-        """Return the index of the validator called `name`; raises `LocalError` if there is none."""
+        """Return the index of the validator with this name, or raise `LocalError`."""
         for index, validator in enumerate(self.validators):
             if validator.name == name:
                 return index
@@ -112,15 +117,15 @@ class Committee:
 
 
 def _compute_longest_faulty_run(committee: Committee) -> int:
-    """Bound the run greedily: slide a window over the schedule while its distinct leaders' power stays ≤ F."""
+    """Return the longest stretch of the cyclic schedule whose distinct leaders have a power of at most F."""
     schedule = committee._schedule
     longest = 1
     for start in range(len(schedule)):
-        owners: set[ValidatorIndex] = set()
+        leaders: set[ValidatorIndex] = set()
         run = 0
         for step in range(len(schedule)):
-            owners.add(schedule[(start + step) % len(schedule)])
-            if committee.get_power(owners) > committee.fault_power:
+            leaders.add(schedule[(start + step) % len(schedule)])
+            if committee.get_power(leaders) > committee.fault_power:
                 break
             run += 1
         longest = max(longest, run)

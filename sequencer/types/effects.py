@@ -1,7 +1,9 @@
-"""List what a replica asks of the world; names are in the imperative.
+"""Effects, the actions that the replica requests from its host, which is a real node or the simulator.
 
-Order matters: whatever follows a `Persist…` in the same tuple may leave the node only once
-that record is durable. `StoreExecution` and `SaveSnapshot` can be recomputed and gate nothing.
+The replica is the deterministic core of a node and performs no I/O. It returns a tuple of effects for each event. Their
+order matters: anything that follows a `Persist*` effect may leave the node only after that write is durable. `Store*`
+and `SaveSnapshot` write data that can be recovered, so nothing waits for them. An effect with a `request` id and the
+event that responds to it carry the same id.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ from sequencer.types.vote import Certificate
 
 @dataclass(frozen=True, slots=True)
 class Send:
-    """Send to one peer; lost if the channel is down."""
+    """Send a message to one peer. It is lost if the peer is disconnected."""
 
     peer: ValidatorIndex
     message: PeerMessage
@@ -34,74 +36,75 @@ class Send:
 
 @dataclass(frozen=True, slots=True)
 class Broadcast:
-    """Send to every other validator."""
+    """Send a message to every other validator."""
 
     message: PeerMessage
 
 
 @dataclass(frozen=True, slots=True)
 class PersistVote:
-    """Append to the vote log and make durable. # V10 V11 V12"""
+    """Append a record to the vote log, so that the validator cannot equivocate after a restart (V10, V11, V12)."""
 
     record: VoteRecord
     header: BlockHeader | None = None
-    """With PROPOSAL and NOTARIZE: the header that the record names. Whoever certifies a block again
-    after all validators restarted must still find its header with one of the voters. # R1"""
+    """The proposed or notarized header. It is logged so that it survives a restart of all validators (R1)."""
     certificates: tuple[Certificate, ...] = ()
-    """N and Z of lower views on which the vote rests and that were not logged before. Should all
-    validators restart at once, votes alone may not give them again. # R1 F5"""
+    """The notarizations and nullifications that justify the vote and are not yet logged. After a restart of all
+    validators, the logged votes alone might not suffice to rebuild them (R1, F5).
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class PersistBatch:
-    """Write a batch to the block store and make durable. # L1 L4"""
+    """Write a batch durably to the block store (L1, L4)."""
 
     batch: Batch
 
 
 @dataclass(frozen=True, slots=True)
 class PersistBlock:
-    """Write a delivered block (its batches are durable already or come along) and make durable."""
+    """Write a finalized block durably, together with any of its batches that are not yet stored."""
 
     block: FinalizedBlock
 
 
 @dataclass(frozen=True, slots=True)
 class StoreExecution:
-    """Index what executing a block gave, and tell subscribers."""
+    """Index the result of executing a block and notify subscribers."""
 
     block: ExecutedBlock
 
 
 @dataclass(frozen=True, slots=True)
 class StoreCommitmentCertificate:
-    """Keep the certificate of a commitment, and tell subscribers."""
+    """Store a commitment certificate and notify subscribers."""
 
     certificate: CommitmentCertificate
 
 
 @dataclass(frozen=True, slots=True)
 class StoreEvidence:
-    """Keep verified evidence. Gates nothing: what is lost, peers have too, or the offender gives again. # X1-X7"""
+    """Store verified evidence. Losing it in a crash is acceptable, because peers also store it (X1-X7)."""
 
     evidence: Evidence
 
 
 @dataclass(frozen=True, slots=True)
 class SaveSnapshot:
-    """Keep the execution state after `header`; older snapshots may go."""
+    """Store the execution state after the block `header`. Older snapshots may then be pruned."""
 
     header: BlockHeader
     snapshot: bytes
     commitment: Commitment
-    """Of the header's height: under its roots lies the state."""
+    """The commitment of that block, whose roots the snapshot matches."""
 
 
 @dataclass(frozen=True, slots=True)
 class InstallSnapshot:
-    """Keep a snapshot that came from peers, and its certificate, durably and all at once; then start from it. # R2
+    """Atomically and durably store a downloaded snapshot and its certificate (R2).
 
-    Gates what follows, like a `Persist…`. Answered by `SnapshotInstalled` once everything before is durable.
+    Later effects wait for it as for a `Persist*` effect. The response is `SnapshotInstalled`, which follows once all
+    earlier writes are durable.
     """
 
     manifest: SnapshotManifest
@@ -110,7 +113,7 @@ class InstallSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class CheckItems:
-    """Run `check_items` off the critical path; answered by `ItemsChecked`."""
+    """Run `check_items` in the background. The response is `ItemsChecked`."""
 
     request: int
     items: tuple[bytes, ...]
@@ -118,7 +121,7 @@ class CheckItems:
 
 @dataclass(frozen=True, slots=True)
 class LoadBlocks:
-    """Read stored blocks; answered by `BlocksLoaded`."""
+    """Read stored blocks. The response is `BlocksLoaded`."""
 
     request: int
     from_height: Height
@@ -127,7 +130,7 @@ class LoadBlocks:
 
 @dataclass(frozen=True, slots=True)
 class LoadBatches:
-    """Read stored batches from `tip_digest` at `high` down to `low`; answered by `BatchesLoaded`. # L6"""
+    """Read the batch `tip_digest` at `high` and its ancestors down to `low`. The response is `BatchesLoaded` (L6)."""
 
     request: int
     lane: ValidatorIndex
@@ -138,7 +141,7 @@ class LoadBatches:
 
 @dataclass(frozen=True, slots=True)
 class LoadSnapshot:
-    """Look up the newest certified snapshot above a height; answered by `SnapshotLoaded`. # R2"""
+    """Find the newest certified snapshot above a height. The response is `SnapshotLoaded` (R2)."""
 
     request: int
     above: Height
@@ -146,7 +149,7 @@ class LoadSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class LoadSnapshotChunk:
-    """Read a chunk of a stored snapshot; answered by `SnapshotChunkLoaded`. # R2"""
+    """Read one chunk of a stored snapshot. The response is `SnapshotChunkLoaded` (R2)."""
 
     request: int
     height: Height
@@ -155,31 +158,31 @@ class LoadSnapshotChunk:
 
 @dataclass(frozen=True, slots=True)
 class PublishItems:
-    """Gossip items in a packed envelope."""
+    """Gossip encoded items so that other validators can include them."""
 
     items: tuple[bytes, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class PublishExecutorVotes:
-    """Gossip what this executor signed, to validators and other executors. # A14"""
+    """Gossip this executor's signed attestations to validators and other executors (A14)."""
 
     votes: tuple[ExecutorVote, ...]
 
 
 class SubmissionStatus(enum.Enum):
-    """What happened to one submitted item; only a receipt is a proof. # O5"""
+    """The immediate status of a submitted item. It is advisory, and only a receipt proves inclusion (O5)."""
 
     ACCEPTED = "accepted"
-    """In a batch that is durable and pushed."""
+    """The item is in a batch that has been stored durably and sent to peers."""
     HELD = "held"
-    """Waits: for its predecessor, for room in the lane, or for another validator's lane."""
+    """The item is waiting for the payer's preceding bundle, for capacity, or for another validator to include it."""
     REJECTED = "rejected"
 
 
 @dataclass(frozen=True, slots=True)
 class SubmissionResult:
-    """Answer for one submitted item."""
+    """The response to the client for one submitted item."""
 
     status: SubmissionStatus
     item_id: Digest
@@ -188,7 +191,7 @@ class SubmissionResult:
 
 @dataclass(frozen=True, slots=True)
 class RespondToSubmission:
-    """Answer to `ItemsSubmitted`: one submission per item, in order."""
+    """Respond to `ItemsSubmitted` with one result per item, in order."""
 
     request: int
     submissions: tuple[SubmissionResult, ...]
@@ -196,12 +199,12 @@ class RespondToSubmission:
 
 @dataclass(frozen=True, slots=True)
 class Continue:
-    """Hand in `Continued` soon, after what waits already; execution goes on then."""
+    """Enqueue a `Continued` event. The replica uses this to let other events interrupt a long execution."""
 
 
 @dataclass(frozen=True, slots=True)
 class BanPeer:
-    """Close the connections to a peer that broke the protocol, for 60 s."""
+    """Disconnect a peer that violated the protocol, and reject its connections for 60 seconds."""
 
     peer: ValidatorIndex
     reason: str
@@ -209,7 +212,7 @@ class BanPeer:
 
 @dataclass(frozen=True, slots=True)
 class RaiseAlarm:
-    """A rule of the protocol was broken by more than F; the replica has stopped signing."""
+    """Report a safety violation that the fault assumption should rule out. The replica has stopped signing."""
 
     reason: str
 

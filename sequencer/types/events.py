@@ -1,4 +1,8 @@
-"""List what can happen to a replica; names are in the past tense."""
+"""Events, the inputs of the replica, which is the deterministic core of a node.
+
+The host (a real node or the simulator) passes them to `Replica.handle` one at a time and performs the effects that it
+returns. An event that responds to an effect repeats that effect's `request` id.
+"""
 
 from __future__ import annotations
 
@@ -18,21 +22,21 @@ from sequencer.types.snapshot import SnapshotManifest
 
 @dataclass(frozen=True, slots=True)
 class PeerConnected:
-    """Both channels to the peer are open; what was sent before may be lost. # G4"""
+    """Both channels to a peer are open. Messages sent before this event may have been lost (G4)."""
 
     peer: ValidatorIndex
 
 
 @dataclass(frozen=True, slots=True)
 class PeerDisconnected:
-    """A channel to the peer broke; an unknown suffix of what was sent is lost. # G4"""
+    """A channel to a peer has closed. Any number of the most recent messages may have been lost (G4)."""
 
     peer: ValidatorIndex
 
 
 @dataclass(frozen=True, slots=True)
 class MessageReceived:
-    """A decoded message came from an authenticated peer. # G4"""
+    """An authenticated peer sent a well-formed message, whose signatures are not yet verified (G4)."""
 
     peer: ValidatorIndex
     message: PeerMessage
@@ -40,23 +44,23 @@ class MessageReceived:
 
 @dataclass(frozen=True, slots=True)
 class ItemsSubmitted:
-    """A client handed in items; answered by the effect `Answer` with the same `request`."""
+    """A client submitted encoded items. The response is the effect `RespondToSubmission`."""
 
     request: int
-    """≥ 1, chosen by the caller, unique while unanswered."""
+    """A positive id that is unique among the outstanding submissions."""
     items: tuple[bytes, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class ItemsGossiped:
-    """A packed envelope of items came by gossip."""
+    """Encoded items arrived by gossip."""
 
     items: tuple[bytes, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class ItemsChecked:
-    """Answer to `CheckItems`: one result per item, in order."""
+    """The response to `CheckItems`, with one result per item, in order."""
 
     request: int
     results: tuple[CheckedItem, ...]
@@ -64,20 +68,20 @@ class ItemsChecked:
 
 @dataclass(frozen=True, slots=True)
 class BlocksLoaded:
-    """Answer to `LoadBlocks`: consecutive stored blocks, perhaps none."""
+    """The response to `LoadBlocks`, with zero or more consecutive blocks."""
 
     request: int
     blocks: tuple[FinalizedBlock, ...]
     commitment: CommitmentCertificate | None
     oldest: Height = 0
-    """Lowest height whose block is stored; 0 if there is none."""
+    """The lowest stored height, or 0 if no block is stored."""
     newest: Height = 0
-    """Highest height whose block is stored; 0 if there is none."""
+    """The highest stored height, or 0 if no block is stored."""
 
 
 @dataclass(frozen=True, slots=True)
 class BatchesLoaded:
-    """Answer to `LoadBatches`: batches from the tip downwards as far as stored, perhaps none."""
+    """The response to `LoadBatches`, newest first. It ends at the first batch that is not stored."""
 
     request: int
     batches: tuple[Batch, ...]
@@ -85,51 +89,51 @@ class BatchesLoaded:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotLoaded:
-    """Answer to `LoadSnapshot`."""
+    """The response to `LoadSnapshot`."""
 
     request: int
     oldest: Height
-    """Lowest height whose block is stored; 0 if there is none."""
+    """The lowest stored height, or 0 if no block is stored."""
     newest: Height
-    """Highest height whose block is stored; 0 if there is none."""
+    """The highest stored height, or 0 if no block is stored."""
     manifest: SnapshotManifest | None
-    """None if no certified snapshot stands above the height asked for."""
+    """None if there is no certified snapshot above the requested height."""
 
 
 @dataclass(frozen=True, slots=True)
 class SnapshotChunkLoaded:
-    """Answer to `LoadSnapshotChunk`."""
+    """The response to `LoadSnapshotChunk`."""
 
     request: int
     height: Height
     index: int
     data: bytes
-    """Empty if the snapshot is not stored any more."""
+    """Empty if the snapshot has been pruned."""
 
 
 @dataclass(frozen=True, slots=True)
 class SnapshotInstalled:
-    """Answer to `InstallSnapshot`: what the store now holds, as for a replica that starts. # R1 R2"""
+    """The response to `InstallSnapshot`. The replica restarts from the store's new contents (R1, R2)."""
 
     recovery: RecoveredState
 
 
 @dataclass(frozen=True, slots=True)
 class ExecutorVotesReceived:
-    """Votes of executors came by gossip, well-formed; nobody has looked at their signatures. # A14"""
+    """Executor votes arrived by gossip. They are well-formed, but the replica must verify their signatures (A14)."""
 
     votes: tuple[ExecutorVote, ...]
-    """Of one envelope: 1..4,096, at most 64 KiB in all."""
+    """The contents of one gossip message, which has at most 64 KiB."""
 
 
 @dataclass(frozen=True, slots=True)
 class TimerFired:
-    """The time that `get_timer` named has come."""
+    """The time that the replica requested through `get_timer` has been reached."""
 
 
 @dataclass(frozen=True, slots=True)
 class Continued:
-    """Answer to `Continue`: goes on with a slice of execution."""
+    """The response to `Continue`. The replica executes the next slice of its backlog."""
 
 
 Event: TypeAlias = (

@@ -1,4 +1,8 @@
-"""Name what a validator writes down before it speaks, and what it reads back after a restart."""
+"""The records of the vote log, and the state that the store passes to a starting replica.
+
+The vote log is a write-ahead log. A validator records each signature in it before sending the signature, so that it
+never signs anything conflicting after a crash (D1).
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,7 @@ from sequencer.types.vote import Certificate
 
 
 class RecordKind(enum.IntEnum):
-    """What a vote-log record says; kinds 1..6 are those of the signed kind. # D1"""
+    """The type of a vote log record. Values 1 to 6 match `SignatureKind`."""
 
     PROPOSAL = 1
     NOTARIZE = 2
@@ -25,17 +29,17 @@ class RecordKind(enum.IntEnum):
     OWN_BATCH = 5
     COMMITMENT = 6
     HAVE = 7
-    """Which of several batches of one position HAVE names; unsigned, but said only once. # L4"""
+    """Records which of several conflicting batches the validator acknowledged, as it may acknowledge only one (L4)."""
 
 
 @dataclass(frozen=True, slots=True)
 class VoteRecord:
-    """One fact that must be durable before the signature over it is sent. # D1 V10 V11 V12 L1"""
+    """A decision that must be durable before the validator sends it (D1, V10, V11, V12, L1)."""
 
     kind: RecordKind
     epoch: Epoch
     number: int
-    """View, lane position or height, as the kind demands; for HAVE what `compute_have_number` gives."""
+    """A view, lane position or height, depending on `kind`. For HAVE, see `compute_have_number`."""
     digest: Digest
 
 
@@ -43,51 +47,50 @@ _POSITION_BITS = 48
 
 
 def compute_have_number(lane: ValidatorIndex, position: Position) -> int:
-    """Return lane u16 ‖ position u48: the number of a HAVE record. # L4"""
+    """Pack a 16-bit lane and a 48-bit position into the `number` of a HAVE record (L4)."""
     return lane << _POSITION_BITS | position
 
 
 def split_have_number(number: int) -> tuple[ValidatorIndex, Position]:
-    """Return lane and position of a HAVE record."""
+    """Return the lane and position that `compute_have_number` packed."""
     return number >> _POSITION_BITS, number & (1 << _POSITION_BITS) - 1
 
 
 @dataclass(frozen=True, slots=True)
 class RecoveredState:
-    """What the store hands to a replica that starts; for a new node everything is empty. # R1"""
+    """The durable state from which a replica starts (R1)."""
 
     snapshot: bytes | None
-    """Execution state at the header below; None means genesis."""
+    """The encoded execution state after `snapshot_header`, or None to start from the genesis."""
     snapshot_header: BlockHeader | None
-    """Header of the block that the snapshot is the state after."""
     blocks: Iterable[FinalizedBlock]
-    """All stored blocks above the snapshot, consecutive by height; read once."""
+    """The consecutive stored blocks above the snapshot. They can be iterated only once."""
     finalization: Certificate | None
-    """F certificate of the newest finalized view that the store or the vote log knows."""
+    """The newest finalization in the block store or the vote log."""
     finalized_header: BlockHeader | None
-    """Header that `finalization` names."""
+    """The header that `finalization` certifies."""
     votes: tuple[VoteRecord, ...]
-    """Every record of the vote log of this epoch that is not covered by the finalized view."""
+    """The vote log records of this epoch that finalization has not made obsolete."""
     batches: tuple[Batch, ...]
-    """Durable batches above the last stored block's cut."""
+    """The stored batches that no stored block includes yet."""
     commitment: CommitmentCertificate | None
-    """Newest commitment certificate."""
+    """The newest commitment certificate."""
     observer_reason: str | None
-    """Why this node must not sign (log missing or damaged); None for a validator in order. # D1"""
+    """If set, the vote log is missing or corrupt, and the node must follow the chain without signing (D1)."""
     headers: tuple[BlockHeader, ...] = ()
-    """Headers that were logged with votes above the finalized view, in the order of writing. # R1"""
+    """The headers logged with votes above the finalized view, in log order."""
     certificates: tuple[Certificate, ...] = ()
-    """N and Z that were logged with votes above the finalized view, in the order of writing. # R1"""
+    """The notarizations and nullifications logged with those votes, in log order."""
     evidence: tuple[Evidence, ...] = ()
-    """Evidence that was kept, in the order in which it was found; verified again before it counts."""
+    """Stored evidence, oldest first. The replica verifies it again."""
 
 
 EMPTY_RECOVERY = RecoveredState(None, None, (), None, None, (), (), None, None)
-"""A node that starts for the first time."""
+"""The state of a node that starts for the first time."""
 
 
 class FinalizedMark(WireStruct, frozen=True):
-    """Head of every vote-log segment: nothing is signed at or below this view."""
+    """The first record of each vote log segment. The validator never votes at or below this finalized view again."""
 
     epoch: Epoch
     view: View
@@ -95,4 +98,4 @@ class FinalizedMark(WireStruct, frozen=True):
     digest: Digest
     finalization: Certificate | None
     header: BlockHeader | None = None
-    """Header that `digest` names; None at genesis."""
+    """The header of the finalized block, or None at genesis."""

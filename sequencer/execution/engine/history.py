@@ -20,7 +20,7 @@ from sequencer.state.state_proof import KeyProof
 from sequencer.state.state_tree import StateTree
 from sequencer.state.tree_proof import prove
 from sequencer.types.block import BlockHeader
-from sequencer.types.bundle import read_key
+from sequencer.types.bundle import validate_key
 from sequencer.types.commitment import Commitment
 from sequencer.types.leaves import ExecutionEntry, MerklePath
 from sequencer.types.outcome import Status
@@ -147,7 +147,7 @@ class VersionHistory:
         For an external rollup, the proof covers the last state that its executors had certified by `height`.
         """
         try:
-            read_key(key, "key")
+            validate_key(key, "key")
         except DecodeError as error:
             raise LocalError(str(error)) from None
         version = self.get(height)

@@ -20,7 +20,7 @@ from sequencer.types.bundle import (
     Leg,
     NonceIs,
     TimeWindow,
-    read_key,
+    validate_key,
 )
 from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.primitives import Address, Digest, Height, RollupId, StateValue
@@ -147,7 +147,7 @@ def check_arguments(view: LegView, arguments: Sequence[object], pattern: str) ->
 def is_key(key: str) -> bool:
     """Return whether the key is well-formed."""
     try:
-        return bool(read_key(key, "key"))
+        return bool(validate_key(key, "key"))
     except DecodeError:
         return False
 

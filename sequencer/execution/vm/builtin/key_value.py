@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from sequencer.errors import DecodeError
 from sequencer.execution.vm.builtin.context import LegContext, Revert, Value, expect_count, parse_argument
-from sequencer.types.bundle import read_key
+from sequencer.types.bundle import validate_key
 
 KV_PREFIX = "kv/"
 
@@ -77,7 +77,7 @@ def _parse_bound_and_sum(arguments: tuple[Value, ...]) -> tuple[int, int]:
 def _parse_key(arguments: tuple[Value, ...]) -> str:
     key = parse_argument(arguments, 0, str)
     try:
-        read_key(key, "key")
+        validate_key(key, "key")
     except DecodeError as error:
         raise Revert("BAD_KEY", error.reason, repr(key)) from None
     return key
