@@ -5,7 +5,16 @@ A rejected client transaction is not an exception. It is an ordinary result, `ty
 
 
 class SequencerError(Exception):
-    """Base class of all errors that this project raises deliberately."""
+    """Base class of all errors that this project raises deliberately.
+
+    Attributes:
+        check: A stable identifier of the failed check, such as "certificate.quorum", or empty if there is none.
+            Callers and tests use it instead of the message.
+    """
+
+    def __init__(self, *args: object, check: str = "") -> None:
+        super().__init__(*args)
+        self.check = check
 
 
 class LocalError(SequencerError):
@@ -13,41 +22,25 @@ class LocalError(SequencerError):
 
 
 class PeerError(SequencerError):
-    """A peer violated the protocol. Its message is dropped, and the peer may be banned.
-
-    Attributes:
-        check: A stable identifier of the failed check, such as "certificate.quorum". It may be empty.
-    """
-
-    def __init__(self, message: str, *, check: str = "") -> None:
-        super().__init__(message)
-        self.check = check
+    """A peer violated the protocol. Its message is dropped, and the peer may be banned."""
 
 
 class DecodeError(PeerError):
     """The input is not the canonical encoding of a valid value.
 
     Attributes:
-        path: The invalid field, such as "item.body.legs[0].signer".
+        path: The invalid field, such as "item.body.legs[0].signer". It also serves as `check`.
         reason: A description of the problem for human readers.
     """
 
     def __init__(self, path: str, reason: str) -> None:
-        super().__init__(f"{path}: {reason}")
+        super().__init__(f"{path}: {reason}", check=path)
         self.path = path
         self.reason = reason
 
 
 class VerificationError(SequencerError):
-    """A proof, receipt or piece of evidence is invalid.
-
-    Attributes:
-        check: A stable identifier of the failed check, such as "chain.parent". It may be empty.
-    """
-
-    def __init__(self, message: str, *, check: str = "") -> None:
-        super().__init__(message)
-        self.check = check
+    """A proof, receipt or piece of evidence is invalid."""
 
 
 class UnknownEpochError(VerificationError):

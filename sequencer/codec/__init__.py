@@ -74,16 +74,12 @@ class WireStruct(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fi
 
     Constraints are enforced by `decode` and not by the constructor, so tests and simulated Byzantine nodes can build
     invalid objects. `max_length` on a string counts UTF-8 bytes. A subclass with a `cached_property` needs `dict=True`.
+
+    Rules that annotations cannot express belong in a method `validate(self)`, which named tuples may also define.
+    `decode` calls it after checking the fields, and it raises `DecodeError` with a path relative to the object.
     """
 
     __dataclass_fields__ = _DataclassFields()
-
-    def validate(self) -> None:
-        """Check constraints that annotations cannot express. `decode` calls this after it has checked the fields.
-
-        Raises:
-            DecodeError: With a path that is relative to this object.
-        """
 
 
 def encode(value: object) -> bytes:

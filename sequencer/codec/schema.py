@@ -35,7 +35,7 @@ def compile_check(info: Type) -> Check | None:
             return partial(_check_text, limit)
         case StructType() | NamedTupleType():
             fields = [(f.name, f.encode_name, check) for f in info.fields if (check := compile_check(f.type))]
-            validate = vars(info.cls).get("validate")
+            validate = getattr(info.cls, "validate", None)
             return partial(_check_object, fields, validate) if fields or validate else None
         case VarTupleType():
             check = compile_check(info.item_type)

@@ -6,8 +6,6 @@ values are canonical or that the input ends with the value, so the caller must d
 
 from __future__ import annotations
 
-from io import BytesIO
-
 import msgpack
 
 from sequencer.codec import decode_untyped
@@ -23,6 +21,17 @@ _ARRAY_PREFIXES = frozenset([*range(0x90, 0xA0), 0xDC, 0xDD])
 """The bytes with which a MessagePack array can start."""
 
 
+class _BytesReader:
+    """A minimal `io.BytesIO`, because the deterministic core may not import `io`."""
+
+    def __init__(self, data: bytes) -> None:
+        self._data = data
+        self._offset = 0
+
+    def read(self, size: int) -> bytes:
+        self._offset += size
+        return self._data[self._offset - size : self._offset]
+
 
 class ValueStream:
     """A cursor over encoded values. Its methods raise `DecodeError` if the input is malformed or exceeds a limit."""
@@ -32,7 +41,7 @@ class ValueStream:
     def __init__(self, data: bytes, path: str) -> None:
         self._data = data
         self._path = path
-        self._unpacker = msgpack.Unpacker(BytesIO(data), max_buffer_size=MAX_BUFFER_BYTES)
+        self._unpacker = msgpack.Unpacker(_BytesReader(data), max_buffer_size=MAX_BUFFER_BYTES)
 
     @property
     def is_at_array(self) -> bool:

@@ -78,9 +78,13 @@ def make_certified_chain(commitments: Sequence[Commitment], certificate: Commitm
     """Return the chain, or raise `LocalError` unless it is linked and ends at the certified commitment."""
     for parent, child in pairwise(commitments):
         if child.parent != parent.digest:
-            raise LocalError(f"commitment of height {child.height} is not a child of height {parent.height}")
+            raise LocalError(
+                f"commitment of height {child.height} is not a child of height {parent.height}", check="chain.parent"
+            )
     if not commitments or commitments[-1].digest != certificate.digest:
-        raise LocalError(f"the commitments do not end at the certified height {certificate.height}")
+        raise LocalError(
+            f"the commitments do not end at the certified height {certificate.height}", check="certificate.digest"
+        )
     return CertifiedChain(tuple(commitments), certificate)
 
 
@@ -89,14 +93,18 @@ def _find_admitted(executed: ExecutedBlock, bundle_id: Digest) -> int:
     for result in executed.results:
         if result.item_id == bundle_id and result.status is not Status.INADMISSIBLE:
             return result.index
-    raise LocalError(f"bundle {bundle_id.hex()} was not admitted at height {executed.header.height}")
+    raise LocalError(
+        f"bundle {bundle_id.hex()} was not admitted at height {executed.header.height}", check="receipt.admitted"
+    )
 
 
 def _find_outcome(decided: ExecutedBlock, bundle_id: Digest) -> int:
     for index, leaf in enumerate(decided.outcomes):
         if leaf.bundle_id == bundle_id:
             return index
-    raise LocalError(f"bundle {bundle_id.hex()} was not decided at height {decided.header.height}")
+    raise LocalError(
+        f"bundle {bundle_id.hex()} was not decided at height {decided.header.height}", check="receipt.decided"
+    )
 
 
 def build_inclusions(executed: ExecutedBlock, index: int) -> tuple[NamespaceInclusion, tuple[LegInclusion, ...]]:
@@ -153,7 +161,9 @@ def build_inclusion_proof(
 ) -> bytes:
     """Prove that the block contains the item at `index`, or raise `LocalError` if the index is out of range."""
     if not 0 <= index < len(executed.results):
-        raise LocalError(f"index {index} is out of range for the {len(executed.results)} items of the block")
+        raise LocalError(
+            f"index {index} is out of range for the {len(executed.results)} items of the block", check="inclusion.index"
+        )
     envelope, legs = build_inclusions(executed, index)
     kind = get_envelope_kind(executed.namespaces[0].leaves[index])
     chain = make_certified_chain((executed.commitment, *later), certificate)
@@ -175,10 +185,16 @@ def build_list_proof(
         position = listed.index(namespace)
         leaves = executed.namespaces[position].leaves
         if len(leaves) > MAX_ARRAY_LENGTH:
-            raise LocalError(f"the list has {len(leaves)} leaves, but a proof file holds at most {MAX_ARRAY_LENGTH}")
+            raise LocalError(
+                f"the list has {len(leaves)} leaves, but a proof file holds at most {MAX_ARRAY_LENGTH}",
+                check="list.length",
+            )
         data = ListProof(chain, namespace, leaves, MerklePath.build(entries, position)).to_bytes()
         if len(data) > MAX_PROOF_FILE_BYTES:
-            raise LocalError(f"the list has {len(data)} bytes, but a proof file holds at most {MAX_PROOF_FILE_BYTES}")
+            raise LocalError(
+                f"the list has {len(data)} bytes, but a proof file holds at most {MAX_PROOF_FILE_BYTES}",
+                check="list.size",
+            )
         return data
     after = sum(other < namespace for other in listed)
     neighbours = (
@@ -217,4 +233,6 @@ def build_message_proof(
                 entry.receipt_root,
                 MerklePath.build(leaves, position),
             ).to_bytes()
-    raise LocalError(f"the message is not under its source's outbox root at height {executed.header.height}")
+    raise LocalError(
+        f"the message is not under its source's outbox root at height {executed.header.height}", check="message"
+    )

@@ -9,12 +9,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from sequencer.crypto.signatures import Verifier
-from sequencer.errors import DecodeError, VerificationError
+from sequencer.errors import VerificationError
 from sequencer.light.chain import decode_file
 from sequencer.types.attestation import Attestation
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import check_certificate
-from sequencer.types.proofs import decode_certificate_file, encode_certificate_file
+from sequencer.types.proofs import decode_certificate_file
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from sequencer.crypto.signatures import Verifier
-from sequencer.errors import DecodeError, VerificationError
 from sequencer.light.chain import decode_file
 from sequencer.types.evidence import (
     Equivocation,

@@ -32,7 +32,9 @@ def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
         return Rejection(Reason.BAD_WINDOW, "item.body.valid_from", "is above valid_until")
     if rules.embedded_rollups.issuperset(bundle.rollups):
         if bundle.decide_within != 0:
-            return Rejection(Reason.BAD_DECIDE_WITHIN, "item.body.decide_within", "must be 0 if all rollups are embedded")
+            return Rejection(
+                Reason.BAD_DECIDE_WITHIN, "item.body.decide_within", "must be 0 if all rollups are embedded"
+            )
         return _check_legs(bundle)
     return _check_external(bundle, rules) or _check_legs(bundle) or _check_cycles(bundle, rules.executor_sets)
 

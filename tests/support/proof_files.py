@@ -1,4 +1,4 @@
-"""A height with items of many kinds, and every kind of proof file about it."""
+"""A short executed chain and a genuine proof file of every kind, for the tests of the light client."""
 
 from __future__ import annotations
 
@@ -42,19 +42,22 @@ MESSAGES = tuple(
 
 
 class ProofFixture:
-    """Alpha and gamma have items at height 1, nobody at 2, alpha at 3, which is certified."""
+    """Three blocks, of which the last is certified.
+
+    Height 1 has five transfers on alpha, a malformed item, a committed bundle (alpha, gamma, alpha) and an aborted
+    bundle (alpha, gamma). Height 2 is empty, and height 3 has one transfer on alpha.
+    """
 
     def __init__(self) -> None:
-        world = EngineHarness()
-        self.committed = world.make_bundle(LEG, make_leg(GAMMA, set_key("kv/m")), LEG)
-        self.aborted = world.make_bundle(LEG, FAILING_LEG)
-        others = [world.check(world.make_bundle(LEG, payer=CAROL)) for _ in range(5)]
-        wrong = (b"wrong", Rejection(Reason.MALFORMED, "item"))
-        items = [*others, wrong, world.check(self.committed), world.check(self.aborted)]
-        self.block = world.execute_items(items)
-        self.world = world
-        self.empty, self.alone = world.execute(), world.execute(world.make_bundle(LEG))
-        self.later = world.get_commitments(2)
+        harness = EngineHarness()
+        self.committed = harness.make_bundle(LEG, make_leg(GAMMA, set_key("kv/m")), LEG)
+        self.aborted = harness.make_bundle(LEG, FAILING_LEG)
+        others = [harness.check(harness.make_bundle(LEG, payer=CAROL)) for _ in range(5)]
+        malformed = (b"wrong", Rejection(Reason.MALFORMED, "item"))
+        items = [*others, malformed, harness.check(self.committed), harness.check(self.aborted)]
+        self.block = harness.execute_items(items)
+        self.empty, self.alpha_only = harness.execute(), harness.execute(harness.make_bundle(LEG))
+        self.later = harness.get_commitments(2)
         self.certificate = sign_certificate(self.later[-1])
 
     def receipt(self, bundle_id: Digest) -> bytes:
@@ -71,7 +74,7 @@ PROOF_FIXTURE = ProofFixture()
 
 
 def chain_blocks(blocks: Sequence[ExecutedBlock]) -> tuple[ExecutedBlock, ...]:
-    """Return the blocks with commitments to what they hold now, each the parent of the next."""
+    """Recompute the commitments of edited blocks and link them into a chain."""
     chained: list[ExecutedBlock] = []
     for block in blocks:
         changes = {
@@ -84,18 +87,18 @@ def chain_blocks(blocks: Sequence[ExecutedBlock]) -> tuple[ExecutedBlock, ...]:
 
 
 def make_late_receipt(heights: int = 3, status: Status = Status.ABORT, reason: str = "TIMEOUT:delta") -> bytes:
-    """Return the receipt of a bundle that stood open for so many heights."""
-    world = EngineHarness()
-    bundle = world.make_bundle(LEG, make_leg(GAMMA, set_key("kv/m")))
-    world.execute(bundle, world.make_bundle(LEG))
-    world.execute_empty(heights + 1)
-    blocks = list(world.blocks)
+    """Return the receipt of a bundle that is ordered at height 1 and decided `heights` blocks later."""
+    harness = EngineHarness()
+    bundle = harness.make_bundle(LEG, make_leg(GAMMA, set_key("kv/m")))
+    harness.execute(bundle, harness.make_bundle(LEG))
+    harness.execute_empty(heights + 1)
+    blocks = list(harness.blocks)
     result = replace(blocks[0].results[0], status=Status.PENDING)
-    mine = next(leaf for leaf in blocks[0].outcomes if leaf.bundle_id == bundle.id)
+    outcome = next(leaf for leaf in blocks[0].outcomes if leaf.bundle_id == bundle.id)
     blocks[0] = replace(
         blocks[0],
         results=(result, *blocks[0].results[1:]),
-        outcomes=tuple(leaf for leaf in blocks[0].outcomes if leaf != mine),
+        outcomes=tuple(leaf for leaf in blocks[0].outcomes if leaf != outcome),
     )
     blocks[heights] = replace(blocks[heights], outcomes=(OutcomeLeaf(bundle.id, status, reason),))
     chained = chain_blocks(blocks)
@@ -103,43 +106,42 @@ def make_late_receipt(heights: int = 3, status: Status = Status.ABORT, reason: s
     return build_receipt(chained[0], later, sign_certificate(later[-1]), bundle.id, chained[heights])
 
 
-def make_message_proof(place: int = 2) -> bytes:
+def make_message_proof(index: int = 2) -> bytes:
     """Return the proof of one of five messages in alpha's outbox."""
     leaves = tuple(message.to_bytes() for message in MESSAGES)
-    rows = tuple(
-        row._replace(outbox_root=compute_root(leaves)) if row.namespace == ALPHA else row
-        for row in PROOF_FIXTURE.block.exec_entries
+    entries = tuple(
+        entry._replace(outbox_root=compute_root(leaves)) if entry.namespace == ALPHA else entry
+        for entry in PROOF_FIXTURE.block.exec_entries
     )
-    (block,) = chain_blocks([replace(PROOF_FIXTURE.block, exec_entries=rows)])
-    delivery = MessageDelivery(MESSAGES[place], block.header.height, MerklePath.build(leaves, place))
+    (block,) = chain_blocks([replace(PROOF_FIXTURE.block, exec_entries=entries)])
+    delivery = MessageDelivery(MESSAGES[index], block.header.height, MerklePath.build(leaves, index))
     return build_message_proof(block, (), sign_certificate(block.commitment), delivery)
 
 
 def make_verdict(signers: Sequence[int] = (0, 1)) -> bytes:
     """Return the file of a verdict that these executors of delta signed."""
-    statement = VerdictAttestation(DELTA, b"b" * 32, Verdict.YES, "", ((0, "amount", 5),), b"a" * 32)
-    return encode_certificate_file(sign_attestation(statement, signers))
+    attestation = VerdictAttestation(DELTA, b"b" * 32, Verdict.YES, "", ((0, "amount", 5),), b"a" * 32)
+    return encode_certificate_file(sign_attestation(attestation, signers))
 
 
 PROOF_FILES: dict[str, Callable[[], bytes]] = {
     "receipt": lambda: PROOF_FIXTURE.receipt(PROOF_FIXTURE.aborted.id),
     "late receipt": make_late_receipt,
     "inclusion of a bundle": lambda: PROOF_FIXTURE.inclusion(6),
-    "inclusion of a wrong item": lambda: PROOF_FIXTURE.inclusion(5),
+    "inclusion of a malformed item": lambda: PROOF_FIXTURE.inclusion(5),
     "list of a rollup": lambda: PROOF_FIXTURE.list(ALPHA),
     "list of the system": lambda: PROOF_FIXTURE.list(0),
     "absence between": lambda: PROOF_FIXTURE.list(2),
-    "absence above": lambda: build_list_proof(PROOF_FIXTURE.alone, (), PROOF_FIXTURE.certificate, GAMMA),
+    "absence above": lambda: build_list_proof(PROOF_FIXTURE.alpha_only, (), PROOF_FIXTURE.certificate, GAMMA),
     "absence in an empty block": lambda: build_list_proof(
         PROOF_FIXTURE.empty, PROOF_FIXTURE.later[1:], PROOF_FIXTURE.certificate, ALPHA
     ),
     "message": make_message_proof,
     "verdict": make_verdict,
 }
-"""By what they prove."""
 
 
 def verify(data: bytes, genesis: Genesis | None = None) -> VerifiedFile:
-    """Verify a file under the genesis that it belongs to: the split network's for what executors sign."""
+    """Verify a file, by default under the genesis for which this module built it."""
     is_attested = data[2:].startswith(b"ssq-certificate")
     return verify_file(data, genesis or (EXTERNAL_GENESIS if is_attested else GENESIS), verify_ed25519)

@@ -73,7 +73,7 @@ class StateVersion:
         """Return a namespace's state, or raise `LocalError` if this node does not have it."""
         state = self.states.get(namespace)
         if state is None:
-            raise LocalError(f"rollup {namespace} is not executed by this node")
+            raise LocalError(f"rollup {namespace} is not executed by this node", check="state.not_executed")
         return state
 
     def get_committed_entry(self, namespace: RollupId) -> ExecutionEntry:
@@ -166,5 +166,6 @@ class VersionHistory:
             if state is not None and state.root == entry.state_root:
                 return state
         raise LocalError(
-            f"the last certified state of rollup {entry.namespace} is more than {PROOF_HEIGHTS} heights old"
+            f"the last certified state of rollup {entry.namespace} is more than {PROOF_HEIGHTS} heights old",
+            check="state.not_retained",
         )

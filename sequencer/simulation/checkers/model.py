@@ -168,7 +168,12 @@ class ModelTracker(Observer):
         self._push: list[Callable[..., None]] = []
         self._fetch: list[Callable[..., None]] = []
         self._decided: list[Callable[..., None]] = []
-        self._hooks: dict[type, Iterable[Callable[..., None]]] = {Hello: self._hello, Certificate: self._certificate, Batch: self._push, GetBatches: self._fetch}
+        self._hooks: dict[type, Iterable[Callable[..., None]]] = {
+            Hello: self._hello,
+            Certificate: self._certificate,
+            Batch: self._push,
+            GetBatches: self._fetch,
+        }
         self._message_handlers: dict[type, Callable[..., None]] = {
             Vote: self._learn_vote,
             Certificate: self._learn_certificate,

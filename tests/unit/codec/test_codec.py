@@ -1,149 +1,212 @@
-"""The codec accepts exactly one encoding of a value and names the field that is wrong."""
+"""Canonical form, schema validation, error paths, resource limits and thread safety of the codec."""
 
 from __future__ import annotations
 
+import enum
+import gc
+import threading
 import tracemalloc
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from functools import cached_property
+from typing import Annotated, NamedTuple
 
 import msgpack
 import pytest
+from msgspec import Meta
 
-from sequencer.codec import MAX_ARRAY_LENGTH, Fields, decode_untyped, encode, read_digest, read_signature
+from sequencer.codec import MAX_ARRAY_LENGTH, U64, U64_MAX, WireStruct, convert, decode, decode_untyped, encode
 from sequencer.errors import DecodeError
+from sequencer.types.primitives import Digest, Signature
+from tests.support.errors import raises
 
-VALUE = (1, b"two", "three", True, None, (2**64 - 1, ()))
+
+class Label(WireStruct, frozen=True, tag=1, tag_field="kind"):
+    text: Annotated[str, Meta(max_length=3)]
 
 
-def test_encode_nested_value_comes_back_equal() -> None:
-    """What is encoded is read back as the same tuples."""
-    assert decode_untyped(encode(VALUE), "value") == VALUE
+class Range(WireStruct, frozen=True, dict=True, tag=2, tag_field="kind"):
+    low: U64
+    high: U64
+
+    def validate(self) -> None:
+        if self.low > self.high:
+            raise DecodeError("high", "must be at least low")
+
+    @cached_property
+    def width(self) -> int:
+        return self.high - self.low
+
+
+class Sample(WireStruct, frozen=True):
+    number: U64
+    parts: Annotated[tuple[Label | Range, ...], Meta(min_length=1, max_length=2)]
+    flag: bool = False
+
+
+class Colour(enum.IntEnum):
+    RED = 1
+
+
+class Pixel(NamedTuple):
+    colour: Colour
+
+
+SAMPLE = Sample(U64_MAX, (Label("abc"), Range(1, 2)), True)
+DECODERS = [decode_untyped, lambda data, path: decode(data, object, path)]
+Decoder = Callable[[bytes, str], object]
+
+
+def test_untyped_value_round_trips() -> None:
+    value = (1, b"two", "three", True, None, (U64_MAX, ()))
+    assert decode_untyped(encode(value), "value") == value
+
+
+def test_struct_is_encoded_as_an_array_and_round_trips() -> None:
+    assert encode(SAMPLE) == msgpack.packb((U64_MAX, ((1, "abc"), (2, 1, 2)), True))
+    assert decode(encode(SAMPLE), Sample, "sample") == SAMPLE
+
+
+@pytest.mark.parametrize("decoder", DECODERS)
+@pytest.mark.parametrize(
+    "data",
+    [
+        pytest.param(encode((1,)) + b"\x00", id="trailing byte"),
+        pytest.param(b"\x91\xcc\x01", id="u8 for 1"),
+        pytest.param(b"\x91\xcd\x00\x80", id="u16 for 128"),
+        pytest.param(b"\x91\xcf" + bytes(7) + b"\x01", id="u64 for 1"),
+        pytest.param(b"\xdc\x00\x01\x01", id="array16 for one element"),
+        pytest.param(b"\xc5\x00\x01a", id="bin16 for one byte"),
+        pytest.param(b"\xd9\x01a", id="str8 for one byte"),
+        pytest.param(b"", id="empty"),
+        pytest.param(b"\x92\x01", id="truncated"),
+        pytest.param(b"\xdd\xff\xff\xff\xff", id="huge declared length"),
+        pytest.param(b"\xc1", id="reserved byte"),
+        pytest.param(b"\xa1\xff", id="invalid UTF-8"),
+        *(pytest.param(b"\x91" * depth + b"\x90", id=f"depth {depth}") for depth in (2_000, 10_000, 200_000)),
+    ],
+)
+def test_malformed_or_non_canonical_input_is_rejected(decoder: Decoder, data: bytes) -> None:
+    with raises(DecodeError, "value"):
+        decoder(data, "value")
 
 
 @pytest.mark.parametrize(
-    ("data", "reason"),
+    "value",
     [
-        pytest.param(encode((1,)) + b"\x00", "trailing", id="trailing bytes"),
-        pytest.param(b"\x91\xcc\x01", "integer in two bytes", id="u8 for 1"),
-        pytest.param(b"\x91\xcd\x00\x80", "integer in three bytes", id="u16 for 128"),
-        pytest.param(b"\x91\xcf" + bytes(7) + b"\x01", "integer in nine bytes", id="u64 for 1"),
-        pytest.param(b"\xdc\x00\x01\x01", "array16 of one", id="array16 for one"),
-        pytest.param(b"\xc5\x00\x01a", "bin16 of one", id="bin16 for one byte"),
-        pytest.param(b"\xd9\x01a", "str8 of one", id="str8 for one byte"),
-        pytest.param(b"\x80", "map", id="empty map"),
-        pytest.param(msgpack.packb({"a": 1}), "map", id="map"),
-        pytest.param(b"\x92\x01\x80", "map", id="empty map inside"),
-        pytest.param(msgpack.packb(msgpack.ExtType(5, b"x")), "extension", id="extension"),
-        pytest.param(b"\x91\xc7\x00\x05", "extension of no bytes, which reads like [5, b'']", id="empty extension"),
-        pytest.param(msgpack.packb(msgpack.Timestamp(1, 0)), "timestamp", id="timestamp"),
-        pytest.param(b"", "empty", id="nothing"),
-        pytest.param(b"\x92\x01", "truncated", id="truncated"),
-        pytest.param(b"\xc1", "reserved", id="reserved byte"),
-        pytest.param(b"\xa1\xff", "utf-8", id="text that is not UTF-8"),
+        {},
+        {"a": 1},
+        (1, {}),
+        msgpack.ExtType(5, b"x"),
+        (msgpack.ExtType(5, b""),),
+        msgpack.Timestamp(1, 0),
+        (0,) * (MAX_ARRAY_LENGTH + 1),
     ],
 )
-def test_decode_other_than_the_one_canonical_form_is_refused(data: bytes, reason: str) -> None:
-    """Every second spelling of a value, and every type that no message has, is refused with the path."""
+def test_untyped_decoder_rejects_maps_extensions_and_oversized_arrays(value: object) -> None:
+    with raises(DecodeError, "value"):
+        decode_untyped(msgpack.packb(value), "value")
+
+
+@pytest.mark.parametrize(
+    ("schema", "values"),
+    [
+        (U64, [True, -1, 2**64, 1.0, "1", b"1", None]),
+        (bool, [0, 1, 1.0, "true", None]),
+        (Digest, [bytes(31), bytes(33), "x" * 32, 1.0, None]),
+        (Signature, [bytes(63), bytes(65), 1.0]),
+        (Colour, [0, 2, True, 1.0, "RED"]),
+    ],
+)
+def test_scalar_of_wrong_type_or_size_is_rejected(schema: object, values: list[object]) -> None:
+    for value in values:
+        with raises(DecodeError, "value"):
+            convert(value, schema, "value")
+
+
+@pytest.mark.parametrize(
+    ("value", "path"),
+    [
+        pytest.param(b"", "sample", id="not an array"),
+        pytest.param((1,), "sample", id="missing field"),
+        pytest.param((1, SAMPLE.parts), "sample", id="missing field with a default"),
+        pytest.param((1, SAMPLE.parts, True, 0), "sample", id="extra field"),
+        pytest.param((1, SAMPLE.parts, 1), "sample.flag", id="wrong type"),
+        pytest.param(Sample(1, ()), "sample.parts", id="too few elements"),
+        pytest.param(Sample(1, SAMPLE.parts * 2), "sample.parts", id="too many elements"),
+        pytest.param((1, ((3, 0),), True), "sample.parts[0].kind", id="unknown tag"),
+        pytest.param(Sample(1, (Label(""), Range(-1, 2))), "sample.parts[1].low", id="field of a union member"),
+        pytest.param(Sample(1, (Label(""), Range(2, 1))), "sample.parts[1].high", id="validate method"),
+        pytest.param(Sample(1, (Label("éé"),)), "sample.parts[0].text", id="two characters in four bytes"),
+    ],
+)
+def test_error_path_names_the_invalid_field(value: object, path: str) -> None:
+    with raises(DecodeError, path):
+        decode(encode(value), Sample, "sample")
+
+
+def test_input_quoted_in_an_error_cannot_forge_its_path_or_flood_logs() -> None:
+    class File(WireStruct, frozen=True, tag="file", tag_field="format"):
+        pass
+
     with pytest.raises(DecodeError) as raised:
-        decode_untyped(data, "thing")
-    assert raised.value.path == "thing", reason
+        convert(("x" * 10_000 + " - at `$[9][9]`",), File, "file")
+    assert raised.value.path == "file.format"
+    assert len(raised.value.reason) <= 200
 
 
-@pytest.mark.parametrize("depth", [2_000, 10_000, 200_000])
-def test_decode_deep_nesting_raises_decode_error(depth: int) -> None:
-    """Arrays in arrays exhaust no stack."""
-    with pytest.raises(DecodeError):
-        decode_untyped(b"\x91" * depth + b"\x90", "deep")
+def test_subclass_inherits_validation() -> None:
+    class Window(Range, frozen=True):
+        pass
+
+    with raises(DecodeError, "window.high"):
+        convert(Window(2, 1), Window, "window")
 
 
-def test_decode_claimed_length_beyond_limit_is_refused_before_allocation() -> None:
-    """A length that the data does not hold is not believed."""
-    with pytest.raises(DecodeError):
-        decode_untyped(b"\xdd\xff\xff\xff\xff", "huge")
+def test_replace_copies_a_struct_without_its_cached_properties() -> None:
+    original = Range(1, 2)
+    assert (original.width, replace(original, high=5).width) == (1, 4)
 
 
-def test_decode_array_above_limit_is_refused() -> None:
-    """One array has at most 65,536 elements."""
-    with pytest.raises(DecodeError):
-        decode_untyped(encode(tuple([0] * (MAX_ARRAY_LENGTH + 1))), "wide")
-
-
-def test_fields_missing_element_is_named() -> None:
-    """A short array names the first field that it lacks."""
-    read = Fields((1,), "message")
-    read.uint("first")
-    with pytest.raises(DecodeError, match=r"message\.second: is missing"):
-        read.uint("second")
-
-
-def test_fields_unread_element_is_refused_by_finish() -> None:
-    """An array longer than the message is refused."""
-    read = Fields((1, 2), "message")
-    read.uint("first")
-    with pytest.raises(DecodeError, match="has 2 elements, expected 1"):
-        read.finish()
-
-
-@pytest.mark.parametrize("value", [True, -1, 2**64, 1.0, "1", b"1", None])
-def test_uint_other_than_unsigned_64_bits_is_refused(value: object) -> None:
-    """A boolean is no integer, and neither is anything negative or too large."""
-    with pytest.raises(DecodeError, match=r"message\.number"):
-        Fields((value,), "message").uint("number")
-
-
-@pytest.mark.parametrize("method", ["uint", "flag", "digest", "signature"])
-def test_float_is_no_value_of_any_field(method: str) -> None:
-    """No reader takes a float, however it is spelled."""
-    read = Fields(decode_untyped(msgpack.packb((1.0,)), "message"), "message")
-    with pytest.raises(DecodeError, match=r"message\.field"):
-        getattr(read, method)("field")
-
-
-@pytest.mark.parametrize("value", [0, 1, "true", None])
-def test_flag_other_than_boolean_is_refused(value: object) -> None:
-    """An integer is no boolean."""
-    with pytest.raises(DecodeError, match=r"message\.flag"):
-        Fields((value,), "message").flag("flag")
-
-
-@pytest.mark.parametrize("value", [bytes(31), bytes(33), "x" * 32, None])
-def test_digest_other_than_32_bytes_is_refused(value: object) -> None:
-    """Digests have one length."""
-    with pytest.raises(DecodeError, match=r"message\.digest"):
-        Fields((value,), "message").digest("digest")
-
-
-def test_text_longer_in_bytes_than_allowed_is_refused() -> None:
-    """The bound counts UTF-8 bytes, not characters."""
-    with pytest.raises(DecodeError, match=r"message\.name: must have at most 3 bytes"):
-        Fields(("éé",), "message").text("name", 3)
-
-
-def test_array_wrong_element_is_named_with_its_index() -> None:
-    """The path leads down to the wrong element."""
-    with pytest.raises(DecodeError, match=r"message\.list\[1\]"):
-        Fields(((bytes(32), b""),), "message").array("list", 4, read_digest)
-
-
-@pytest.mark.parametrize("elements", [(), (bytes(64),) * 3])
-def test_array_outside_its_bounds_is_refused(elements: tuple[bytes, ...]) -> None:
-    """Too few and too many elements are refused."""
-    with pytest.raises(DecodeError, match=r"must have 1\.\.2 elements"):
-        Fields((elements,), "message").array("list", 2, read_signature, 1)
-
-
-def test_fields_of_no_array_are_refused() -> None:
-    """What must be an array and is none is refused."""
-    with pytest.raises(DecodeError, match="message: must be an array"):
-        Fields(b"", "message")
-
-
-def test_decode_of_arrays_that_end_early_allocates_nothing_for_them() -> None:
-    """1,000 heads that announce 65,535 elements each would take 500 MB and 50 ms of everybody's time."""
-    hollow = b"\xdc\xff\xff" * 1_000
+@pytest.mark.parametrize("decoder", DECODERS)
+def test_truncated_arrays_are_rejected_before_allocation(decoder: Decoder) -> None:
+    """Allocating 1,000 nested arrays of 65,535 elements would take 500 MB."""
     tracemalloc.start()
     try:
-        with pytest.raises(DecodeError, match="No more data"):
-            decode_untyped(hollow, "item")
+        with pytest.raises(DecodeError):
+            decoder(b"\xdc\xff\xff" * 1_000, "item")
         _, peak = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
     assert peak < 100_000
+
+
+def test_thread_switch_inside_the_codec_corrupts_neither_thread() -> None:
+    """Python 3.11 can collect garbage inside a C encoder and switch threads there. This forces such a switch."""
+    pixels = (Pixel(Colour.RED),) * 20
+    data, sample_data = msgpack.packb(pixels), encode(SAMPLE)
+    results = []
+
+    def use_codec() -> None:
+        results.append(encode(pixels) == data and decode_untyped(data, "pixels") == pixels)
+        results.append(decode(sample_data, Sample, "sample") == SAMPLE)
+
+    with ThreadPoolExecutor(1) as pool:
+        worker, garbage = pool.submit(threading.get_ident).result(), []
+
+        def switch(phase: str, _: object) -> None:
+            if phase == "stop" and threading.get_ident() != worker:
+                pool.submit(use_codec).result()
+                garbage.extend([Pixel(Colour.RED) for _ in range(50)])  # Makes the next collection due at once.
+
+        thresholds = gc.get_threshold()
+        gc.callbacks.append(switch)
+        try:
+            gc.set_threshold(1, 10**6, 10**6)
+            use_codec()
+        finally:
+            gc.set_threshold(*thresholds)
+            gc.callbacks.remove(switch)
+    assert len(results) > 2
+    assert all(results)

@@ -1,4 +1,4 @@
-"""What a person or program learns from an evidence file, with nothing but the genesis."""
+"""Offline verification of evidence files."""
 
 from __future__ import annotations
 
@@ -8,35 +8,42 @@ from sequencer.errors import VerificationError
 from sequencer.light import EvidenceSummary, verify_file
 from sequencer.types.evidence import Evidence, encode_evidence
 from tests.support.committee import VERIFY
-from tests.unit.types.test_evidence import EVERY, GROUP, NAMES, make_false_batch, make_false_proposal, make_pair
+from tests.support.errors import raises
+from tests.unit.types.test_evidence import (
+    ALL_EVIDENCE,
+    EVIDENCE_NAMES,
+    VALIDATORS,
+    make_equivocation,
+    make_invalid_batch,
+    make_invalid_proposal,
+)
 
 
-def test_evidence_file_is_recognized_and_names_the_offender() -> None:
-    """The verifier says who, what, where."""
-    view = verify_file(encode_evidence(make_pair()), GROUP.genesis, VERIFY)
-    assert isinstance(view, EvidenceSummary)
-    assert (view.rule, view.name, view.number_kind, view.number) == ("X1", "v1", "view", 7)
-    assert len(view.digests) == 2
+def test_X1_evidence_file_identifies_the_offender_and_view() -> None:
+    summary = verify_file(encode_evidence(make_equivocation()), VALIDATORS.genesis, VERIFY)
+    assert isinstance(summary, EvidenceSummary)
+    assert (summary.rule, summary.name, summary.number_kind, summary.number) == ("X1", "v1", "view", 7)
+    assert len(summary.digests) == 2
 
 
-@pytest.mark.parametrize("evidence", EVERY, ids=NAMES)
-def test_every_kind_of_evidence_has_its_words(evidence: Evidence) -> None:
-    """No kind is left without a description."""
-    view = verify_file(encode_evidence(evidence), GROUP.genesis, VERIFY)
-    assert isinstance(view, EvidenceSummary)
-    assert view.offence
+@pytest.mark.parametrize("evidence", ALL_EVIDENCE, ids=EVIDENCE_NAMES)
+def test_every_kind_of_evidence_has_a_description(evidence: Evidence) -> None:
+    summary = verify_file(encode_evidence(evidence), VALIDATORS.genesis, VERIFY)
+    assert isinstance(summary, EvidenceSummary)
+    assert summary.offence
 
 
-def test_X7_says_which_object_is_false() -> None:
-    """A proposal counts views, a batch positions."""
-    views = [
-        verify_file(encode_evidence(found), GROUP.genesis, VERIFY)
-        for found in (make_false_proposal(), make_false_batch())
+def test_X7_summary_reports_a_view_for_proposals_and_a_position_for_batches() -> None:
+    summaries = [
+        verify_file(encode_evidence(found), VALIDATORS.genesis, VERIFY)
+        for found in (make_invalid_proposal(), make_invalid_batch())
     ]
-    assert [view.number_kind for view in views if isinstance(view, EvidenceSummary)] == ["view", "position"]
+    assert [summary.number_kind for summary in summaries if isinstance(summary, EvidenceSummary)] == [
+        "view",
+        "position",
+    ]
 
 
-def test_trailing_byte_of_an_evidence_file_is_refused() -> None:
-    """A file is exactly one piece of evidence."""
-    with pytest.raises(VerificationError, match="decode"):
-        verify_file(encode_evidence(make_pair()) + b"\0", GROUP.genesis, VERIFY)
+def test_evidence_file_with_a_trailing_byte_is_rejected() -> None:
+    with raises(VerificationError, "evidence"):
+        verify_file(encode_evidence(make_equivocation()) + b"\0", VALIDATORS.genesis, VERIFY)

@@ -1,7 +1,8 @@
-"""Proof files of every kind: the genuine one verifies from the genesis alone, and nothing else does."""
+"""Genuine proof files of every kind verify, and tampered ones do not. `ProofFixture` describes the blocks."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
@@ -34,6 +35,7 @@ from sequencer.types.proofs import (
     decode_certificate_file,
     encode_certificate_file,
 )
+from tests.support.errors import raises
 from tests.support.execution import ALPHA, BETA, GAMMA, GENESIS, make_genesis, sign_certificate
 from tests.support.external_rollups import EXTERNAL_GENESIS
 from tests.support.proof_files import (
@@ -48,69 +50,63 @@ from tests.support.proof_files import (
 
 
 @pytest.mark.parametrize("name", PROOF_FILES)
-def test_every_flipped_byte_is_refused(name: str) -> None:
-    """No byte is uncovered."""
+def test_file_with_any_corrupted_byte_is_rejected(name: str) -> None:
     data = PROOF_FILES[name]()
     verify(data)
     genesis = EXTERNAL_GENESIS if name == "verdict" else GENESIS
-    for place in range(len(data)):
-        damaged = data[:place] + bytes([data[place] ^ 0x01]) + data[place + 1 :]
+    for offset in range(len(data)):
+        corrupted = data[:offset] + bytes([data[offset] ^ 0x01]) + data[offset + 1 :]
         with pytest.raises(VerificationError):
-            verify(damaged, genesis)
+            verify(corrupted, genesis)
 
 
 @pytest.mark.parametrize("name", PROOF_FILES)
-def test_truncated_extended_or_foreign_file_is_refused(name: str) -> None:
-    """Whole, exactly, and of this network."""
+def test_truncated_extended_or_foreign_file_is_rejected(name: str) -> None:
     data = PROOF_FILES[name]()
-    for damaged in (data[:-1], data + b"\x00"):
+    for corrupted in (data[:-1], data + b"\x00"):
         with pytest.raises(VerificationError):
-            verify(damaged)
+            verify(corrupted)
     with pytest.raises(VerificationError):
         verify(data, make_genesis(name="other"))
 
 
-def test_late_receipt_proves_where_the_bundle_stood_and_where_it_ended() -> None:
-    """Ordered at 1, timed out at 4, certified at 5."""
-    view = verify(make_late_receipt())
-    assert isinstance(view, VerifiedReceipt)
-    assert (view.status, view.reason) == (Status.ABORT, "TIMEOUT:delta")
-    assert (view.height, view.decided_height, view.certified_height) == (1, 4, 5)
-    assert view.rollups == (ALPHA, GAMMA)
+def test_late_receipt_shows_the_ordered_decided_and_certified_heights() -> None:
+    verified = verify(make_late_receipt())
+    assert isinstance(verified, VerifiedReceipt)
+    assert (verified.status, verified.reason) == (Status.ABORT, "TIMEOUT:delta")
+    assert (verified.height, verified.decided_height, verified.certified_height) == (1, 4, 5)
+    assert verified.rollups == (ALPHA, GAMMA)
 
 
 @pytest.mark.parametrize(
-    ("change", "step"),
+    ("change", "check"),
     [
         (
             lambda receipt: replace(receipt, outcome=receipt.outcome._replace(status=Status.COMMIT, reason="")),
-            "outcome root of height 4",
+            "outcome",
         ),
-        (lambda receipt: replace(receipt, decided_after=2), "outcome root of height 3"),
-        (lambda receipt: replace(receipt, decided_after=5), "beyond the last commitment"),
-        (lambda receipt: replace(receipt, legs=receipt.legs[:1]), r"legs\[0\]"),
-        (lambda receipt: replace(receipt, legs=()), r"receipt\.legs: must have 1"),
-        (lambda receipt: replace(receipt, kind=5), "envelope: is not under"),
-        (lambda receipt: replace(receipt, kind=2), "must be there iff"),
+        (lambda receipt: replace(receipt, decided_after=2), "outcome"),
+        (lambda receipt: replace(receipt, decided_after=5), "proof.decided_after"),
+        (lambda receipt: replace(receipt, legs=receipt.legs[:1]), "legs[0]"),
+        (lambda receipt: replace(receipt, legs=()), "proof.legs"),
+        (lambda receipt: replace(receipt, kind=5), "envelope"),
+        (lambda receipt: replace(receipt, kind=2), "legs"),
     ],
 )
-def test_changed_late_receipt_is_refused(change: object, step: str) -> None:
-    """Another outcome, height of decision or number of legs."""
+def test_tampered_late_receipt_is_rejected(change: Callable[[Receipt], Receipt], check: str) -> None:
     receipt = Receipt.from_bytes(make_late_receipt())
-    with pytest.raises(VerificationError, match=step):
-        verify(change(receipt).to_bytes())  # type: ignore[operator] # a function of a receipt
+    with raises(VerificationError, check):
+        verify(change(receipt).to_bytes())
 
 
-def test_receipt_decided_later_than_any_deadline_is_refused() -> None:
-    """A21 bounds what a receipt may claim, so a place far back is not the item's."""
-    receipt = replace(Receipt.from_bytes(make_late_receipt()), decided_after=MAX_DECIDED_AFTER + 1)
-    with pytest.raises(VerificationError, match="decided_after"):
-        verify(receipt.to_bytes())
+def test_A21_receipt_decided_after_the_longest_timeout_is_rejected() -> None:
+    verify(make_late_receipt(MAX_DECIDED_AFTER))
+    with raises(VerificationError, "proof.decided_after"):
+        verify(make_late_receipt(MAX_DECIDED_AFTER + 1))
 
 
-def test_receipt_of_a_bundle_decided_elsewhere_cannot_be_built() -> None:
-    """The block that is said to decide it must hold its outcome."""
-    with pytest.raises(LocalError, match="not decided at height 2"):
+def test_receipt_cannot_be_built_from_a_block_without_the_outcome() -> None:
+    with raises(LocalError, "receipt.decided"):
         build_receipt(
             PROOF_FIXTURE.block,
             PROOF_FIXTURE.later,
@@ -120,48 +116,44 @@ def test_receipt_of_a_bundle_decided_elsewhere_cannot_be_built() -> None:
         )
 
 
-def test_inclusion_shows_all_legs_of_a_bundle() -> None:
-    """Index 6 of height 1; two legs on alpha and one on gamma."""
-    view = verify(PROOF_FIXTURE.inclusion(6))
-    assert isinstance(view, VerifiedInclusion)
-    assert (view.kind, view.item_id, view.height, view.index) == (1, PROOF_FIXTURE.committed.id, 1, 6)
-    assert (view.rollups, view.leg_positions) == ((ALPHA, GAMMA, ALPHA), (5, 0, 6))
-    assert view.leg_digests == tuple(leg.digest for leg in PROOF_FIXTURE.committed.legs)
+def test_inclusion_proof_shows_all_legs_of_a_bundle() -> None:
+    verified = verify(PROOF_FIXTURE.inclusion(6))
+    assert isinstance(verified, VerifiedInclusion)
+    assert (verified.kind, verified.item_id, verified.height, verified.index) == (1, PROOF_FIXTURE.committed.id, 1, 6)
+    assert (verified.rollups, verified.leg_positions) == ((ALPHA, GAMMA, ALPHA), (5, 0, 6))
+    assert verified.leg_digests == tuple(leg.digest for leg in PROOF_FIXTURE.committed.legs)
 
 
-def test_inclusion_of_an_item_that_nobody_can_read_has_kind_0() -> None:
-    """It was ordered, though it had no effect."""
-    view = verify(PROOF_FIXTURE.inclusion(5))
-    assert isinstance(view, VerifiedInclusion)
-    assert (view.kind, view.rollups) == (0, ())
+def test_inclusion_proof_of_a_malformed_item_has_kind_0() -> None:
+    verified = verify(PROOF_FIXTURE.inclusion(5))
+    assert isinstance(verified, VerifiedInclusion)
+    assert (verified.kind, verified.rollups) == (0, ())
 
 
 @pytest.mark.parametrize(
-    ("change", "step"),
+    ("change", "check"),
     [
-        (lambda proof: replace(proof, legs=proof.legs[:2]), r"legs\[0\]"),
-        (lambda proof: replace(proof, legs=()), "must be there iff"),
-        (lambda proof: replace(proof, kind=2, legs=()), "envelope: is not under"),
-        (lambda proof: replace(proof, legs=proof.legs[::-1]), r"legs\[0\]"),
-        (lambda proof: replace(proof, envelope=proof.legs[0].inclusion), "not in namespace 0"),
+        (lambda proof: replace(proof, legs=proof.legs[:2]), "legs[0]"),
+        (lambda proof: replace(proof, legs=()), "legs"),
+        (lambda proof: replace(proof, kind=2, legs=()), "envelope"),
+        (lambda proof: replace(proof, legs=proof.legs[::-1]), "legs[0]"),
+        (lambda proof: replace(proof, envelope=proof.legs[0].inclusion), "envelope.namespace"),
         (
             lambda proof: replace(proof, legs=(replace(proof.legs[0], inclusion=proof.envelope), *proof.legs[1:])),
-            r"legs\[0\]: is in namespace 0",
+            "legs[0].namespace",
         ),
     ],
 )
-def test_changed_inclusion_is_refused(change: object, step: str) -> None:
-    """A leg removed with its count, all of them, another kind, order or namespace."""
-    with pytest.raises(VerificationError, match=step):
-        verify(change(InclusionProof.from_bytes(PROOF_FIXTURE.inclusion(6))).to_bytes())  # type: ignore[operator] # of a proof
+def test_tampered_inclusion_proof_is_rejected(change: Callable[[InclusionProof], InclusionProof], check: str) -> None:
+    with raises(VerificationError, check):
+        verify(change(InclusionProof.from_bytes(PROOF_FIXTURE.inclusion(6))).to_bytes())
 
 
-def test_list_holds_every_leg_of_the_rollup_in_order() -> None:
-    """Five others, both of the committed bundle, one of the aborted."""
-    view = verify(PROOF_FIXTURE.list(ALPHA))
-    assert isinstance(view, VerifiedList)
+def test_rollup_list_contains_every_leg_in_order() -> None:
+    verified = verify(PROOF_FIXTURE.list(ALPHA))
+    assert isinstance(verified, VerifiedList)
     others = [result.item_id for result in PROOF_FIXTURE.block.results[:5]]
-    assert list(view.item_ids) == [
+    assert list(verified.item_ids) == [
         *others,
         PROOF_FIXTURE.committed.id,
         PROOF_FIXTURE.committed.id,
@@ -169,11 +161,10 @@ def test_list_holds_every_leg_of_the_rollup_in_order() -> None:
     ]
 
 
-def test_list_of_namespace_0_holds_every_item() -> None:
-    """Inadmissible ones too."""
-    view = verify(PROOF_FIXTURE.list(0))
-    assert isinstance(view, VerifiedList)
-    assert view.item_ids == tuple(result.item_id for result in PROOF_FIXTURE.block.results)
+def test_system_list_contains_every_item_including_inadmissible_ones() -> None:
+    verified = verify(PROOF_FIXTURE.list(0))
+    assert isinstance(verified, VerifiedList)
+    assert verified.item_ids == tuple(result.item_id for result in PROOF_FIXTURE.block.results)
 
 
 FOREIGN_LEAF = encode_leg_leaf(b"x" * 32, 0, 1, b"y" * 32)
@@ -193,27 +184,24 @@ FOREIGN_LEAF = encode_leg_leaf(b"x" * 32, 0, 1, b"y" * 32)
     ],
     ids=["last dropped", "first dropped", "dropped", "last doubled", "doubled", "swapped", "replaced", "reversed"],
 )
-def test_A2_list_that_is_not_the_whole_list_is_refused(change: object) -> None:
-    """The row binds every leaf, their order and their count."""
+def test_A2_tampered_list_is_rejected(change: Callable[[tuple[bytes, ...]], tuple[bytes, ...]]) -> None:
     proof = ListProof.from_bytes(PROOF_FIXTURE.list(ALPHA))
-    with pytest.raises(VerificationError, match="do not give the row of namespace 1"):
-        verify(replace(proof, leaves=change(proof.leaves)).to_bytes())  # type: ignore[operator] # of a tuple
+    with raises(VerificationError, "list"):
+        verify(replace(proof, leaves=change(proof.leaves)).to_bytes())
 
 
-def test_A2_list_of_one_rollup_shown_for_another_is_refused() -> None:
-    """The row names its namespace."""
+def test_A2_list_presented_for_another_rollup_is_rejected() -> None:
     proof = ListProof.from_bytes(PROOF_FIXTURE.list(ALPHA))
-    with pytest.raises(VerificationError, match="row of namespace 2"):
+    with raises(VerificationError, "list"):
         verify(replace(proof, namespace=BETA).to_bytes())
 
 
-def test_id_is_absent_from_a_whole_list_iff_no_leaf_names_it() -> None:
-    """Absence of an item is completeness without it."""
-    view = verify(PROOF_FIXTURE.list(ALPHA))
-    assert isinstance(view, VerifiedList)
-    verify_not_listed(view, bytes(32))
-    with pytest.raises(VerificationError, match="stands at index 5 of namespace 1 at height 1"):
-        verify_not_listed(view, PROOF_FIXTURE.committed.id)
+def test_verify_not_listed_rejects_only_listed_ids() -> None:
+    verified = verify(PROOF_FIXTURE.list(ALPHA))
+    assert isinstance(verified, VerifiedList)
+    verify_not_listed(verified, bytes(32))
+    with raises(VerificationError, "absent"):
+        verify_not_listed(verified, PROOF_FIXTURE.committed.id)
 
 
 @pytest.mark.parametrize(
@@ -224,64 +212,60 @@ def test_id_is_absent_from_a_whole_list_iff_no_leaf_names_it() -> None:
         ("absence in an empty block", (0, ALPHA, BETA, GAMMA)),
     ],
 )
-def test_absence_names_all_rollups_of_the_gap(name: str, namespaces: tuple[int, ...]) -> None:
-    """Beta had nothing at height 1, nobody at 2, only alpha at 3."""
-    view = verify(PROOF_FILES[name]())
-    assert isinstance(view, VerifiedAbsence)
-    assert view.namespaces == namespaces
+def test_absence_proof_covers_every_namespace_in_the_gap(name: str, namespaces: tuple[int, ...]) -> None:
+    verified = verify(PROOF_FILES[name]())
+    assert isinstance(verified, VerifiedAbsence)
+    assert verified.namespaces == namespaces
 
 
-def get_rows() -> dict[int, NamespaceEntryProof]:
-    """Return the genuine rows of height 1 by namespace, with their paths."""
-    rows = {}
+def get_entries() -> dict[int, NamespaceEntryProof]:
+    """Return the genuine entries under the batch root of height 1, by namespace."""
+    entries = {}
     for namespace in (0, ALPHA, GAMMA):
         proof = ListProof.from_bytes(PROOF_FIXTURE.list(namespace))
         root = compute_root(proof.leaves)
-        rows[namespace] = NamespaceEntryProof(namespace, len(proof.leaves), root, proof.entry_path)
-    return rows
+        entries[namespace] = NamespaceEntryProof(namespace, len(proof.leaves), root, proof.entry_path)
+    return entries
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "step"),
+    ("before", "after", "check"),
     [
-        (0, GAMMA, "rows stand between"),
-        (0, None, "rows stand between"),
-        (ALPHA, None, "rows stand between"),
-        (None, ALPHA, "rows stand between"),
-        (None, None, "has items, and no row is shown"),
-        (GAMMA, ALPHA, "rows stand between"),
-        (0, ALPHA, "no rollup of this network"),
+        (0, GAMMA, "absence.adjacency"),
+        (0, None, "absence.adjacency"),
+        (ALPHA, None, "absence.adjacency"),
+        (None, ALPHA, "absence.adjacency"),
+        (None, None, "absence.adjacency"),
+        (GAMMA, ALPHA, "absence.adjacency"),
+        (0, ALPHA, "absence.empty_gap"),
     ],
 )
-def test_absence_where_items_are_is_refused(before: int | None, after: int | None, step: str) -> None:
-    """Every pair of genuine rows but neighbours with a rollup between them."""
-    rows = get_rows()
+def test_absence_proof_without_a_genuine_gap_is_rejected(before: int | None, after: int | None, check: str) -> None:
+    entries = get_entries()
     chain = AbsenceProof.from_bytes(PROOF_FIXTURE.list(BETA)).chain
     forged = AbsenceProof(
-        chain, None if before is None else rows[before], None if after is None else rows[after]
+        chain, None if before is None else entries[before], None if after is None else entries[after]
     ).to_bytes()
-    with pytest.raises(VerificationError, match=step):
+    with raises(VerificationError, check):
         verify(forged)
 
 
-def test_absence_with_a_row_that_was_moved_is_refused() -> None:
-    """A path shows one place only."""
+def test_absence_proof_with_a_moved_or_relabelled_entry_is_rejected() -> None:
     genuine = AbsenceProof.from_bytes(PROOF_FIXTURE.list(BETA))
     assert genuine.before is not None
     assert genuine.after is not None
     moved = replace(genuine.after, path=replace(genuine.after.path, index=1))
-    with pytest.raises(VerificationError, match="after: is not under"):
+    with raises(VerificationError, "after"):
         verify(replace(genuine, after=moved).to_bytes())
     renamed = replace(genuine.before, namespace=0)
-    with pytest.raises(VerificationError, match="before: is not under"):
+    with raises(VerificationError, "before"):
         verify(replace(genuine, before=renamed).to_bytes())
 
 
-def test_message_in_the_outbox_is_proven() -> None:
-    """The third of five."""
-    view = verify(make_message_proof(2))
-    assert isinstance(view, VerifiedMessage)
-    assert (view.message, view.height, view.resolved_height) == (MESSAGES[2], 1, 1)
+def test_A19_message_in_the_outbox_is_provable() -> None:
+    verified = verify(make_message_proof(2))
+    assert isinstance(verified, VerifiedMessage)
+    assert (verified.message, verified.height, verified.resolved_height) == (MESSAGES[2], 1, 1)
 
 
 @pytest.mark.parametrize(
@@ -296,72 +280,62 @@ def test_message_in_the_outbox_is_proven() -> None:
         lambda proof: replace(proof, resolved_height=2),
     ],
 )
-def test_A19_message_that_was_not_sent_is_refused(change: object) -> None:
-    """Another message, amount, source, place or row."""
-    with pytest.raises(VerificationError, match="message: is not under the exec root of height 1"):
-        verify(change(MessageProof.from_bytes(make_message_proof())).to_bytes())  # type: ignore[operator] # of a proof
+def test_A19_tampered_message_proof_is_rejected(change: Callable[[MessageProof], MessageProof]) -> None:
+    with raises(VerificationError, "message"):
+        verify(change(MessageProof.from_bytes(make_message_proof())).to_bytes())
 
 
-def test_message_under_another_outbox_root_cannot_be_built() -> None:
-    """The delivery's path must lead to the row."""
+def test_message_proof_cannot_be_built_for_another_outbox_root() -> None:
     delivery = MessageDelivery(MESSAGES[0], 1, MerklePath(0, 1, ()))
-    with pytest.raises(LocalError, match="outbox root"):
+    with raises(LocalError, "message"):
         build_message_proof(PROOF_FIXTURE.block, PROOF_FIXTURE.later, PROOF_FIXTURE.certificate, delivery)
 
 
-def test_verdict_of_enough_executors_is_attested() -> None:
-    """Two of delta's three; the statement says what it rests on."""
-    view = verify(make_verdict())
-    assert isinstance(view, VerifiedCertificate)
-    assert (view.executors, view.attestation) == (
+def test_A9_verdict_from_two_of_three_executors_verifies() -> None:
+    verified = verify(make_verdict())
+    assert isinstance(verified, VerifiedCertificate)
+    assert (verified.executors, verified.attestation) == (
         ("executor-0", "executor-1"),
         decode_certificate_file(make_verdict()).attestation,
     )
 
 
-def test_A9_verdict_of_f_r_executors_is_refused() -> None:
-    """One of three may lie."""
-    with pytest.raises(VerificationError, match=r"certificate: body\.signers must be at least 2 of 3 executors"):
+def test_A9_verdict_from_one_of_three_executors_is_rejected() -> None:
+    with raises(VerificationError, "certificate.signers"):
         verify(make_verdict((1,)))
 
 
-def test_A9_verdict_turned_round_is_refused() -> None:
-    """YES was signed."""
+def test_A9_inverted_verdict_is_rejected() -> None:
     certificate = decode_certificate_file(make_verdict())
     assert isinstance(certificate.attestation, VerdictAttestation)
-    lie = replace(certificate.attestation, verdict=Verdict.NO, reason="TOO_LOW@legs[0]", outputs=())
-    with pytest.raises(VerificationError, match="is not of executor 0"):
-        verify(encode_certificate_file(replace(certificate, attestation=lie)))
+    forged = replace(certificate.attestation, verdict=Verdict.NO, reason="TOO_LOW@legs[0]", outputs=())
+    with raises(VerificationError, "certificate.signatures[0]"):
+        verify(encode_certificate_file(replace(certificate, attestation=forged)))
 
 
-def test_file_of_no_known_kind_is_refused_by_name() -> None:
-    """The answer says what could be read."""
-    with pytest.raises(VerificationError, match="file: is none of ssq-receipt-2, ssq-inclusion-1"):
+def test_file_of_unknown_format_is_rejected() -> None:
+    with raises(VerificationError, "format"):
         verify(b"\x93\xadssq-unknown-1")
 
 
-def test_place_beyond_the_block_cannot_be_built() -> None:
-    """There are eight items."""
-    with pytest.raises(LocalError, match="index 8"):
+def test_inclusion_proof_cannot_be_built_for_an_index_beyond_the_block() -> None:
+    with raises(LocalError, "inclusion.index"):
         build_inclusion_proof(PROOF_FIXTURE.block, PROOF_FIXTURE.later, PROOF_FIXTURE.certificate, 8)
 
 
-def test_list_beyond_the_size_of_a_file_cannot_be_built(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It is refused where it is made, not where it is read."""
+def test_list_proof_above_the_file_size_limit_cannot_be_built(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sequencer.execution.proofs.MAX_PROOF_FILE_BYTES", 100)
-    with pytest.raises(LocalError, match=r"bytes.* 100"):
+    with raises(LocalError, "list.size"):
         build_list_proof(PROOF_FIXTURE.block, PROOF_FIXTURE.later, PROOF_FIXTURE.certificate, ALPHA)
 
 
-def test_list_with_more_leaves_than_an_array_takes_cannot_be_built(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Nobody could decode it."""
+def test_list_proof_above_the_array_limit_cannot_be_built(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sequencer.execution.proofs.MAX_ARRAY_LENGTH", 6)
-    with pytest.raises(LocalError, match="8 leaves"):
+    with raises(LocalError, "list.length"):
         build_list_proof(PROOF_FIXTURE.block, PROOF_FIXTURE.later, PROOF_FIXTURE.certificate, 0)
 
 
-def test_inclusion_of_many_legs_hashes_each_list_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A bundle has up to 16 legs, and a block thousands of leaves."""
+def test_inclusion_proof_with_several_legs_hashes_each_list_once(monkeypatch: pytest.MonkeyPatch) -> None:
     hashed: list[bytes] = []
     compute_leaf = merkle.compute_leaf
 
@@ -376,7 +350,6 @@ def test_inclusion_of_many_legs_hashes_each_list_once(monkeypatch: pytest.Monkey
     )
 
 
-def test_certificate_that_covers_another_block_proves_nothing() -> None:
-    """The chain must begin at the height that is shown."""
-    with pytest.raises(LocalError, match="child"):
+def test_proof_cannot_be_built_from_a_chain_with_a_gap() -> None:
+    with raises(LocalError, "chain.parent"):
         build_list_proof(PROOF_FIXTURE.block, PROOF_FIXTURE.later[1:], sign_certificate(PROOF_FIXTURE.later[-1]), ALPHA)

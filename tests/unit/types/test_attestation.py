@@ -1,4 +1,4 @@
-"""What executors sign comes back from its bytes and counts for its rollup and its signer only. # A9"""
+"""Encoding and verification of the attestations and votes of executors."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.codec import Fields, decode, decode_untyped, encode
+from sequencer.codec import decode, encode
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.errors import DecodeError, LocalError, PeerError
 from sequencer.types.attestation import (
@@ -16,55 +16,54 @@ from sequencer.types.attestation import (
     RootAttestation,
     Verdict,
     VerdictAttestation,
+    attestation_from_fields,
     compute_assumption,
     compute_attestation_signing_bytes,
     make_executor_certificate,
-    read_statement,
 )
 from sequencer.types.outcome import Status
+from tests.support.errors import raises
 from tests.support.external_rollups import DELTA, EXECUTOR_SIGNERS, EXTERNAL_GENESIS
 
 YES = VerdictAttestation(DELTA, bytes(32), Verdict.YES, "", ((0, "amount", 5), (1, "out", 0)), b"a" * 32)
 NO = VerdictAttestation(DELTA, bytes(32), Verdict.NO, "TOO_LOW@legs[15].conditions[63]", (), b"a" * 32)
-BEAT = HeartbeatAttestation(DELTA, 7)
+HEARTBEAT = HeartbeatAttestation(DELTA, 7)
 ROOT = RootAttestation(DELTA, 7, 6, b"s" * 32, b"r" * 32, b"o" * 32)
-STATEMENTS = (YES, NO, BEAT, ROOT)
+ATTESTATIONS = (YES, NO, HEARTBEAT, ROOT)
 
 
-def sign(statement: Attestation, executor: int, signer: Ed25519Signer | None = None) -> ExecutorVote:
+def sign(attestation: Attestation, executor: int, signer: Ed25519Signer | None = None) -> ExecutorVote:
     """Return the vote of one of delta's executors."""
-    message = compute_attestation_signing_bytes(EXTERNAL_GENESIS.chain_id, statement)
-    return ExecutorVote(statement, executor, (signer or EXECUTOR_SIGNERS[executor]).sign(message))
+    message = compute_attestation_signing_bytes(EXTERNAL_GENESIS.chain_id, attestation)
+    return ExecutorVote(attestation, executor, (signer or EXECUTOR_SIGNERS[executor]).sign(message))
 
 
-@pytest.mark.parametrize("statement", STATEMENTS)
-def test_vote_comes_back_from_its_bytes_and_verifies(statement: Attestation) -> None:
-    """Encoding loses nothing, and the signature holds."""
-    vote = sign(statement, 1)
+@pytest.mark.parametrize("attestation", ATTESTATIONS)
+def test_A9_vote_round_trips_and_verifies(attestation: Attestation) -> None:
+    vote = sign(attestation, 1)
     found = decode(encode(vote), ExecutorVote, "vote")
     found.verify(EXTERNAL_GENESIS, verify_ed25519)
     assert found == vote
 
 
 @pytest.mark.parametrize(
-    ("vote", "reason"),
+    ("vote", "check"),
     [
-        (sign(BEAT, 0, EXECUTOR_SIGNERS[1]), "wrong signature of executor 0"),
-        (replace(sign(BEAT, 0), executor=1), "wrong signature of executor 1"),
-        (replace(sign(BEAT, 0), attestation=HeartbeatAttestation(DELTA, 8)), "wrong signature"),
-        (replace(sign(BEAT, 0), executor=3), "has no executor 3"),
-        (sign(HeartbeatAttestation(1, 7), 0), "rollup 1 has no executor set"),
-        (sign(HeartbeatAttestation(9, 7), 0), "rollup 9 has no executor set"),
+        (sign(HEARTBEAT, 0, EXECUTOR_SIGNERS[1]), "vote.signature"),
+        (replace(sign(HEARTBEAT, 0), executor=1), "vote.signature"),
+        (replace(sign(HEARTBEAT, 0), attestation=HeartbeatAttestation(DELTA, 8)), "vote.signature"),
+        (replace(sign(HEARTBEAT, 0), executor=3), "vote.executor"),
+        (sign(HeartbeatAttestation(1, 7), 0), "vote.rollup"),
+        (sign(HeartbeatAttestation(9, 7), 0), "vote.rollup"),
     ],
 )
-def test_A9_vote_that_counts_for_nobody_is_refused(vote: ExecutorVote, reason: str) -> None:
-    """Another key, executor, statement or rollup than was signed."""
-    with pytest.raises(PeerError, match=reason):
+def test_A9_vote_with_wrong_key_signer_or_rollup_is_rejected(vote: ExecutorVote, check: str) -> None:
+    with raises(PeerError, check):
         vote.verify(EXTERNAL_GENESIS, verify_ed25519)
 
 
 @pytest.mark.parametrize(
-    ("statement", "path"),
+    ("attestation", "path"),
     [
         (replace(YES, reason="X@legs[0]"), "s.reason"),
         (replace(NO, reason=""), "s.reason"),
@@ -73,27 +72,22 @@ def test_A9_vote_that_counts_for_nobody_is_refused(vote: ExecutorVote, reason: s
         (replace(NO, outputs=YES.outputs), "s.outputs"),
         (replace(YES, outputs=YES.outputs[::-1]), "s.outputs"),
         (replace(YES, outputs=((0, "a", 1), (0, "a", 2))), "s.outputs"),
-        (replace(YES, outputs=((16, "a", 1),)), "s.outputs[0].leg"),
-        (replace(YES, outputs=((0, "A", 1),)), "s.outputs[0].name"),
+        (replace(YES, outputs=((16, "a", 1),)), "s.outputs[0][0]"),
+        (replace(YES, outputs=((0, "A", 1),)), "s.outputs[0][1]"),
         (replace(ROOT, resolved_height=8), "s.resolved_height"),
     ],
 )
-def test_statement_that_nobody_may_sign_is_refused_by_its_field(statement: Attestation, path: str) -> None:
-    """One statement has one form, so two executors that agree sign one digest."""
-    fields = decode_untyped(encode(statement.to_fields()), "s")
-    with pytest.raises(DecodeError) as raised:
-        read_statement(statement.KIND, Fields(fields, "s"), "s")
-    assert raised.value.path == path
+def test_malformed_attestation_is_rejected_at_the_invalid_field(attestation: Attestation, path: str) -> None:
+    with raises(DecodeError, path):
+        attestation_from_fields(attestation.KIND, attestation.to_fields(), "s")
 
 
-def test_statements_of_two_kinds_never_share_a_digest() -> None:
-    """The kind is hashed, and each field is."""
+def test_digest_covers_the_kind_and_fields() -> None:
     changed = (replace(YES, assumption=bytes(32)), replace(YES, rollup=9), replace(ROOT, resolved_height=5))
-    assert len({statement.digest for statement in (*STATEMENTS, *changed)}) == 7
+    assert len({attestation.digest for attestation in (*ATTESTATIONS, *changed)}) == 7
 
 
-def test_assumption_depends_on_what_is_assumed_but_not_on_its_order() -> None:
-    """Two executors that met the ancestors in another order sign the same."""
+def test_assumption_depends_on_its_contents_but_not_their_order() -> None:
     outcomes = [(b"b" * 32, Status.COMMIT, b"c" * 32), (b"a" * 32, Status.ABORT, b"c" * 32)]
     inputs = [(1, "out", 2), (0, "out", 1)]
     assumption = compute_assumption(outcomes, inputs)
@@ -108,14 +102,12 @@ def test_assumption_depends_on_what_is_assumed_but_not_on_its_order() -> None:
     assert len({assumption, *others}) == 6
 
 
-def test_certificate_orders_its_signers() -> None:
-    """Votes come in any order."""
+def test_certificate_sorts_its_signers() -> None:
     certificate = make_executor_certificate([sign(ROOT, 2), sign(ROOT, 0)])
     assert (certificate.signers, certificate.signatures[1]) == ((0, 2), sign(ROOT, 2).signature)
 
 
-@pytest.mark.parametrize("votes", [[], [sign(ROOT, 0), sign(BEAT, 1)]])
-def test_certificate_of_no_statement_or_two_is_the_callers_error(votes: list[ExecutorVote]) -> None:
-    """A certificate says one thing."""
+@pytest.mark.parametrize("votes", [[], [sign(ROOT, 0), sign(HEARTBEAT, 1)]])
+def test_certificate_requires_votes_on_exactly_one_attestation(votes: list[ExecutorVote]) -> None:
     with pytest.raises(LocalError):
         make_executor_certificate(votes)

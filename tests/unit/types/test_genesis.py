@@ -1,4 +1,4 @@
-"""A genesis comes back from its bytes, and a network that cannot run is refused by its field."""
+"""Encoding and validation of the genesis and its parameters."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from sequencer.errors import DecodeError, LocalError
 from sequencer.types.genesis import MAX_EXECUTORS, Genesis, GenesisExecutor, Rollup, RollupKind
 from sequencer.types.parameters import BATCH_OVERHEAD_BYTES, MAX_ITEM_BYTES, Parameters
 from tests.support.committee import make_genesis
+from tests.support.errors import raises
 
 GENESIS = make_genesis((3, 2, 1, 1))
 FIRST, SECOND = GENESIS.validators[:2]
@@ -39,8 +40,7 @@ def change_parameters(**changes: int) -> Genesis:
     return replace(GENESIS, parameters=replace(GENESIS.parameters, **changes))
 
 
-def test_genesis_comes_back_from_its_bytes() -> None:
-    """Encoding loses nothing, split rollups and initial state included."""
+def test_genesis_with_an_external_rollup_round_trips() -> None:
     genesis = replace(GENESIS, rollups=(ALPHA, BETA))
     assert Genesis.from_bytes(genesis.to_bytes()) == genesis
 
@@ -49,10 +49,10 @@ def test_genesis_comes_back_from_its_bytes() -> None:
     ("genesis", "path"),
     [
         pytest.param(replace(GENESIS, scheme="ed25519-openssl"), "genesis.scheme", id="scheme"),
-        pytest.param(replace(GENESIS, validators=()), "genesis.validators", id="nobody"),
+        pytest.param(replace(GENESIS, validators=()), "genesis.validators", id="no validators"),
         pytest.param(change_validator(name=SECOND.name), "genesis.validators.name", id="name twice"),
         pytest.param(change_validator(public_key=SECOND.public_key), "genesis.validators.public_key", id="key twice"),
-        pytest.param(change_validator(public_key=bytes(32)), "genesis.validators.v0.public_key", id="small-order key"),
+        pytest.param(change_validator(public_key=bytes(32)), "genesis.validators[0].public_key", id="small-order key"),
         pytest.param(change_validator(power=0), "genesis.validators[0].power", id="no power"),
         pytest.param(change_validator(power=2**32), "genesis.validators[0].power", id="too much power"),
         pytest.param(change_validator(name="V"), "genesis.validators[0].name", id="upper case"),
@@ -62,23 +62,27 @@ def test_genesis_comes_back_from_its_bytes() -> None:
         pytest.param(change_rollup(name="a b"), "genesis.rollups[0].name", id="rollup name"),
         pytest.param(change_rollup(state=(("b", 1), ("a", 1))), "genesis.rollups[0].state", id="state unsorted"),
         pytest.param(change_rollup(state=(("a", 1), ("a", 2))), "genesis.rollups[0].state", id="key twice in state"),
-        pytest.param(change_rollup(state=(("a", 0),)), "genesis.rollups[0].state[0].value", id="zero in state"),
-        pytest.param(change_rollup(state=(("a b", 1),)), "genesis.rollups[0].state[0].key", id="bad state key"),
+        pytest.param(change_rollup(state=(("a", 0),)), "genesis.rollups[0].state[0][1]", id="zero in state"),
+        pytest.param(change_rollup(state=(("a b", 1),)), "genesis.rollups[0].state[0][0]", id="bad state key"),
         pytest.param(replace(GENESIS, rollups=(BETA, ALPHA)), "genesis.rollups", id="rollups unsorted"),
         pytest.param(
             replace(GENESIS, rollups=(ALPHA, replace(BETA, name="alpha"))), "genesis.rollups.name", id="rollup twice"
         ),
         pytest.param(
-            replace(GENESIS, fee_balances=GENESIS.fee_balances[::-1]), "genesis.deposits", id="deposits unsorted"
+            replace(GENESIS, fee_balances=GENESIS.fee_balances[::-1]),
+            "genesis.fee_balances",
+            id="fee balances unsorted",
         ),
         pytest.param(
-            replace(GENESIS, fee_balances=(GENESIS.fee_balances[0],) * 2), "genesis.deposits", id="deposit twice"
+            replace(GENESIS, fee_balances=(GENESIS.fee_balances[0],) * 2),
+            "genesis.fee_balances",
+            id="fee balance twice",
         ),
-        pytest.param(change_executors(), "genesis.rollups[1].executors", id="split without executors"),
+        pytest.param(change_executors(), "genesis.rollups[1].executors", id="external without executors"),
         pytest.param(
             change_executors(*EXECUTORS, kind=RollupKind.EMBEDDED),
             "genesis.rollups[1].executors",
-            id="native with executors",
+            id="embedded with executors",
         ),
         pytest.param(change_executors(*EXECUTORS[::-1]), "genesis.rollups[1].executors", id="executors unsorted"),
         pytest.param(
@@ -98,18 +102,18 @@ def test_genesis_comes_back_from_its_bytes() -> None:
         ),
         pytest.param(
             change_executors(replace(EXECUTORS[0], public_key=bytes(32))),
-            "genesis.rollups[1].executors.beta-0.public_key",
+            "genesis.rollups[1].executors[0].public_key",
             id="executor with a small-order key",
         ),
         pytest.param(
             change_parameters(max_pending_items_per_rollup=255),
             "genesis.parameters.max_pending_items_per_rollup",
-            id="waiting below pending",
+            id="item limit below joint limit",
         ),
         pytest.param(
             change_parameters(max_pending_items_per_rollup=65_536),
             "genesis.parameters.max_pending_items_per_rollup",
-            id="waiting unbounded",
+            id="item limit too high",
         ),
         pytest.param(change_parameters(lane_window=0), "genesis.parameters.lane_window", id="no window"),
         pytest.param(change_parameters(idle_ms=0), "genesis.parameters.idle_ms", id="no idle time"),
@@ -123,30 +127,25 @@ def test_genesis_comes_back_from_its_bytes() -> None:
         ),
     ],
 )
-def test_genesis_that_cannot_run_is_refused_by_its_field(genesis: Genesis, path: str) -> None:
-    """Reading checks the whole network and names what is wrong."""
-    with pytest.raises(DecodeError) as raised:
+def test_invalid_genesis_is_rejected_at_the_invalid_field(genesis: Genesis, path: str) -> None:
+    with raises(DecodeError, path):
         Genesis.from_bytes(genesis.to_bytes())
-    assert raised.value.path == path
 
 
 @pytest.mark.parametrize("change", [lambda data: data + b"\x00", lambda data: data[:-1], lambda data: b""])
-def test_genesis_of_other_bytes_is_refused(change: Callable[[bytes], bytes]) -> None:
-    """Only exactly one encoding is read."""
+def test_extended_truncated_or_empty_genesis_is_rejected(change: Callable[[bytes], bytes]) -> None:
     with pytest.raises(DecodeError):
         Genesis.from_bytes(change(GENESIS.to_bytes()))
 
 
-def test_genesis_with_unknown_rollup_kind_is_refused() -> None:
-    """A rollup is native or split."""
+def test_unknown_rollup_kind_is_rejected() -> None:
     array = list(decode_untyped(GENESIS.to_bytes(), "genesis"))  # type: ignore[call-overload] # a genesis is an array
     array[4] = ((1, "alpha", "key_value", "other", (), ()),)
-    with pytest.raises(DecodeError, match=r"genesis\.rollups\[0\]\.kind"):
+    with raises(DecodeError, "genesis.rollups[0].kind"):
         Genesis.from_bytes(encode(tuple(array)))
 
 
-def test_chain_id_changes_with_every_field() -> None:
-    """The chain id names the whole genesis."""
+def test_chain_id_covers_every_field() -> None:
     others = [
         replace(GENESIS, name="other"),
         replace(GENESIS, time_ms=1),
@@ -161,59 +160,52 @@ def test_chain_id_changes_with_every_field() -> None:
 
 
 @pytest.mark.parametrize(("count", "faults", "threshold"), [(1, 0, 1), (2, 0, 1), (3, 1, 2), (4, 1, 2), (16, 7, 8)])
-def test_A9_threshold_of_executors_outvotes_those_that_may_lie(count: int, faults: int, threshold: int) -> None:
-    """f_r = (n_r - 1) // 2, and one more signature than that is a certificate."""
+def test_A9_executor_threshold_exceeds_the_tolerated_faults(count: int, faults: int, threshold: int) -> None:
     rollup = replace(BETA, executors=(EXECUTORS[0],) * count)
     assert (rollup.executor_faults, rollup.executor_threshold) == (faults, threshold)
 
 
-def test_A21_split_bundles_get_the_heights_of_faulty_leaders_and_five_more() -> None:
-    """Equal powers of 4 and of 7 have F = 1 and 2."""
+def test_A21_minimum_timeout_is_the_longest_faulty_leader_run_plus_five() -> None:
     sizes = [make_genesis((1,) * size).item_rules.min_decide_within for size in (4, 7)]
     assert sizes == [6, 7]
 
 
-def test_genesis_header_binds_the_chain_id() -> None:
-    """Two networks have two blocks at height 0, though both are empty."""
+def test_genesis_header_depends_on_the_chain_id() -> None:
     assert GENESIS.header.digest != replace(GENESIS, name="other").header.digest
 
 
-def test_parameters_may_be_zero_where_that_means_at_once_or_free() -> None:
-    """Pace, rank delay and fees may be 0."""
+def test_pace_rank_delay_and_fees_may_be_zero() -> None:
     replace(Parameters(), pace_ms=0, rank_delay_ms=0, fee_base=0, fee_per_rollup_height=0, fee_per_operation=0).verify()
 
 
-def test_parameters_with_a_pace_that_no_view_outlasts_are_refused() -> None:
-    """Every view would be given up before its leader may propose."""
-    with pytest.raises(DecodeError, match=r"parameters\.pace_ms: must not be above twice view_timeout_base_ms"):
+def test_pace_that_would_time_out_every_view_is_rejected() -> None:
+    with raises(DecodeError, "parameters.pace_ms"):
         replace(Parameters(), pace_ms=2 * Parameters().view_timeout_base_ms + 1).verify()
 
 
-def test_unknown_rollup_raises() -> None:
-    """Asking for a rollup that is not there is the caller's error."""
-    with pytest.raises(LocalError, match="9"):
+def test_lookup_of_an_unknown_rollup_raises() -> None:
+    with pytest.raises(LocalError):
         GENESIS.get_rollup(9)
 
 
 @pytest.mark.parametrize(
     "change", [{"max_batch_bytes": (1 << 20) + 1}, {"max_justification_certificates": 65}, {"max_lane_advance": 17}]
 )
-def test_parameters_above_what_decoders_take_are_refused(change: dict[str, int]) -> None:
-    """Such a batch or proposal is right for its sender and no message for the others: they would ban each other."""
+def test_parameter_above_the_decoder_limit_is_rejected(change: dict[str, int]) -> None:
+    """Honest validators would otherwise ban each other for undecodable messages."""
     with pytest.raises(DecodeError):
         replace(Parameters(), **change).verify()
 
 
 @pytest.mark.parametrize("name", [field.name for field in fields(Parameters) if not field.name.startswith("fee_")])
-def test_parameters_without_end_are_refused(name: str) -> None:
-    """Times, sizes and counts have a largest value, else tables would have none, or a typing error stop the network."""
-    with pytest.raises(DecodeError, match=rf"{name}\b"):
+def test_every_parameter_except_fees_has_an_upper_bound(name: str) -> None:
+    with raises(DecodeError, f"parameters.{name}"):
         replace(Parameters(), **{name: 2**40}).verify()
 
 
-def test_L3_batch_that_no_lane_has_memory_for_is_refused_by_the_genesis() -> None:
-    """64 lanes share 64 MiB: of a batch of 1 MiB and its overhead none would ever be taken when it is pushed."""
+def test_L3_batch_limit_above_a_lanes_memory_share_is_rejected() -> None:
+    """Each of 64 lanes gets 1 MiB, which must also cover the overhead of a batch."""
     largest = (1 << 20) - BATCH_OVERHEAD_BYTES
     make_genesis((1,) * 64, Parameters(max_batch_bytes=largest)).verify()
-    with pytest.raises(DecodeError, match=rf"max_batch_bytes: must be at most {largest} with 64 validators"):
+    with raises(DecodeError, "genesis.parameters.max_batch_bytes"):
         make_genesis((1,) * 64, Parameters(max_batch_bytes=largest + 1)).verify()

@@ -1,4 +1,4 @@
-"""The 85 bytes that every protocol signature covers are pinned. # G2"""
+"""The layout of the bytes that validators and clients sign."""
 
 from __future__ import annotations
 
@@ -19,8 +19,7 @@ CHAIN = bytes(range(32))
 DIGEST = bytes(range(32, 64))
 
 
-def test_G2_signing_bytes_are_pinned() -> None:
-    """Magic, chain, epoch, kind, number and digest lie where the specification says, big endian."""
+def test_G2_signing_bytes_match_the_specified_layout() -> None:
     expected = (
         "53535131"
         "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f"
@@ -32,13 +31,11 @@ def test_G2_signing_bytes_are_pinned() -> None:
     assert compute_signing_bytes(CHAIN, 7, SignatureKind.FINALIZE, 258, DIGEST).hex() == expected
 
 
-def test_G2_signing_bytes_are_85() -> None:
-    """The layout has one width."""
+def test_G2_signing_bytes_have_length_85() -> None:
     assert SIGNING_BYTES == len(compute_signing_bytes(CHAIN, 0, SignatureKind.PROPOSAL, 0, DIGEST)) == 85
 
 
-def test_G2_every_field_changes_the_signing_bytes() -> None:
-    """No two statements share their bytes."""
+def test_G2_signing_bytes_cover_every_field() -> None:
     base = (CHAIN, 1, SignatureKind.NOTARIZE, 2, DIGEST)
     others = [
         (DIGEST, *base[1:]),
@@ -50,19 +47,16 @@ def test_G2_every_field_changes_the_signing_bytes() -> None:
     assert len({compute_signing_bytes(*case) for case in [base, *others]}) == len(others) + 1
 
 
-def test_G2_vote_flags_are_not_signed() -> None:
-    """A resend is the same vote: its signature stays valid."""
+def test_G2_resend_flag_is_not_signed() -> None:
     vote = SigningCommittee().vote(0, VoteKind.NULLIFY, 3)
     assert replace(vote, is_resend=True).compute_signing_bytes(CHAIN) == vote.compute_signing_bytes(CHAIN)
 
 
 @pytest.mark.parametrize("kind", list(VoteKind))
-def test_G2_vote_signs_under_its_own_kind(kind: VoteKind) -> None:
-    """Notarize, nullify and finalize of one view and digest are three statements."""
+def test_G2_vote_is_signed_under_its_own_kind(kind: VoteKind) -> None:
     vote = Vote(kind, 1, 2, DIGEST, bytes(64))
     assert vote.compute_signing_bytes(CHAIN) == compute_signing_bytes(CHAIN, 1, SignatureKind(kind), 2, DIGEST)
 
 
-def test_A1_client_signature_is_never_a_protocol_signature() -> None:
-    """A client signs 36 bytes with a magic of their own."""
+def test_A1_client_signing_bytes_have_their_own_prefix() -> None:
     assert compute_client_signing_bytes(DIGEST) == b"SSQT" + DIGEST
