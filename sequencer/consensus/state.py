@@ -36,6 +36,15 @@ from sequencer.types.primitives import Digest, TableBounds, ValidatorIndex, View
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from sequencer.types.vote import Certificate, Vote, VoteKind
 
+MAX_FUTURE_VIEWS = 16
+"""Votes and proposals are stored for at most this many views ahead. Certificates have no such limit."""
+MAX_GAP_VIEWS = MAX_CERTIFICATES_PER_RESPONSE // 2
+"""The number of views that one certificate response can cover, at two certificates per view (P1)."""
+MAX_STABLE_VIEW_GAP = 3
+"""The largest distance from the finalized view that counts as stable. The normal distance is 2 (P2, V8)."""
+MAX_FUTURE_VOTES_PER_SIGNER = MAX_FUTURE_VIEWS * (2 * MAX_DIGESTS_PER_SIGNER + 1)
+"""Each future view can hold two notarize votes, two finalize votes and one nullify vote per signer."""
+
 
 @dataclass(slots=True)
 class ConsensusCounters:
@@ -54,14 +63,6 @@ class ConsensusCounters:
     """Views abandoned immediately because the leader was inactive (T5)."""
     certificate_requests: int = 0
     """GetCertificates requests sent (P3, C2)."""
-
-
-MAX_FUTURE_VIEWS = 16
-"""Votes and proposals are stored for at most this many views ahead. Certificates have no such limit."""
-MAX_GAP_VIEWS = MAX_CERTIFICATES_PER_RESPONSE // 2
-"""The number of views that one certificate response can cover, at two certificates per view (P1)."""
-MAX_STABLE_VIEW_GAP = 3
-"""The largest distance from the finalized view that counts as stable. The normal distance is 2 (P2, V8)."""
 
 
 class ConsensusState:
@@ -214,10 +215,6 @@ class ConsensusState:
             self.alarm = reason
             self.signer.stop()
             self.effects.append(RaiseAlarm(reason))
-
-
-MAX_FUTURE_VOTES_PER_SIGNER = MAX_FUTURE_VIEWS * (2 * MAX_DIGESTS_PER_SIGNER + 1)
-"""Each future view can hold two notarize votes, two finalize votes and one nullify vote per signer."""
 
 
 def compute_bounds(state: ConsensusState) -> TableBounds:

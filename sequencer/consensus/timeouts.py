@@ -15,51 +15,6 @@ from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import ValidatorIndex, View
 from sequencer.types.vote import Vote
 
-
-class ActivityTracker:
-    """Tracks the last verified message from each validator, measured in views entered by this node (T5)."""
-
-    def __init__(self, committee: Committee, own_index: ValidatorIndex | None) -> None:
-        self._committee = committee
-        self._own_index = own_index
-        self._views_entered = 0
-        self._last_active = [0] * committee.size
-        self._latest_votes: dict[ValidatorIndex, tuple[int, Vote]] = {}
-
-    def on_view_entered(self) -> None:
-        """Advance time by one view."""
-        self._views_entered += 1
-
-    def record_verified(self, signers: Iterable[ValidatorIndex]) -> None:
-        """Mark the signers of a verified proposal or certificate as active."""
-        for signer in signers:
-            self._last_active[signer] = self._views_entered
-
-    def record_unverified(self, peer: ValidatorIndex, vote: Vote) -> None:
-        """Store the peer's latest vote. It is verified only if the peer later appears inactive."""
-        self._latest_votes[peer] = self._views_entered, vote
-
-    def is_inactive(self, leader: ValidatorIndex, verify: Callable[[Vote], bool]) -> bool:
-        """Return whether `leader` has been silent for n views while a quorum was active (n validators)."""
-        if leader == self._own_index or self._is_recent(self._last_active[leader]):
-            return False
-        active = [
-            index
-            for index in range(self._committee.size)
-            if index == self._own_index or self._is_recent(self._last_active[index])
-        ]
-        if not self._committee.is_quorum(active):
-            return False
-        views, vote = self._latest_votes.pop(leader, (0, None))
-        if vote is not None and self._is_recent(views) and verify(vote):
-            self._last_active[leader] = views
-        return not self._is_recent(self._last_active[leader])
-
-    def _is_recent(self, views: int) -> bool:
-        # mutant: inactive_too_soon
-        return self._views_entered - views <= self._committee.size
-
-
 _MAX_EXPONENT = 40
 PROPOSAL_TIMEOUT_FACTOR = 3
 """A validator waits this many view timeouts for a proposal (T2)."""
@@ -67,7 +22,6 @@ ADVANCE_TIMEOUT_FACTOR = 5
 """A validator waits this many view timeouts for a certificate, and between resends of its vote (T3, T4)."""
 MAX_GROWTH_VIEWS = 4
 """The timeout grows after at most this many failed views, so that large committees also adapt quickly."""
-
 DECAY_FINALIZATIONS = 32
 """The backoff exponent falls by one after this many finalizations without growth."""
 FINALITY_DELAYS = 2
@@ -192,7 +146,7 @@ class ViewClock:
         Both count from `work_since_ms`, or from the end of the idle period if that is earlier.
         """
         if self.is_leader_inactive and not is_proposed:
-            return self.entered_ms  # T5
+            return self.entered_ms
         latest_start_ms = self.entered_ms + self.idle_ms
         start_ms = latest_start_ms if self.work_since_ms is None else min(self.work_since_ms, latest_start_ms)
         # mutant: no_nullify, timeout_too_short, timeout_too_long, certificate_not_awaited
@@ -205,3 +159,47 @@ def make_view_clock(
     """Return the clock for a view entered at `now_ms`."""
     timeout_ms = compute_view_timeout(view, finalized_view, committee, parameters, backoff)
     return ViewClock(now_ms, timeout_ms, parameters.idle_ms)
+
+
+class ActivityTracker:
+    """Tracks the last verified message from each validator, measured in views entered by this node (T5)."""
+
+    def __init__(self, committee: Committee, own_index: ValidatorIndex | None) -> None:
+        self._committee = committee
+        self._own_index = own_index
+        self._views_entered = 0
+        self._last_active = [0] * committee.size
+        self._latest_votes: dict[ValidatorIndex, tuple[int, Vote]] = {}
+
+    def on_view_entered(self) -> None:
+        """Advance time by one view."""
+        self._views_entered += 1
+
+    def record_verified(self, signers: Iterable[ValidatorIndex]) -> None:
+        """Mark the signers of a verified proposal or certificate as active."""
+        for signer in signers:
+            self._last_active[signer] = self._views_entered
+
+    def record_unverified(self, peer: ValidatorIndex, vote: Vote) -> None:
+        """Store the peer's latest vote. It is verified only if the peer later appears inactive."""
+        self._latest_votes[peer] = self._views_entered, vote
+
+    def is_inactive(self, leader: ValidatorIndex, verify: Callable[[Vote], bool]) -> bool:
+        """Return whether `leader` has been silent for n views while a quorum was active (n validators)."""
+        if leader == self._own_index or self._is_recent(self._last_active[leader]):
+            return False
+        active = [
+            index
+            for index in range(self._committee.size)
+            if index == self._own_index or self._is_recent(self._last_active[index])
+        ]
+        if not self._committee.is_quorum(active):
+            return False
+        views, vote = self._latest_votes.pop(leader, (0, None))
+        if vote is not None and self._is_recent(views) and verify(vote):
+            self._last_active[leader] = views
+        return not self._is_recent(self._last_active[leader])
+
+    def _is_recent(self, views: int) -> bool:
+        # mutant: inactive_too_soon
+        return self._views_entered - views <= self._committee.size

@@ -61,7 +61,7 @@ class Voter:
         sources = (state.leader, *range(state.committee.size))  # The leader must hold the parent.
         parent = state.get_or_fetch_header(header.parent_digest, sources, now.mono_ms)
         if parent is None:
-            return rules.Wait("header of the parent")  # V4
+            return rules.Wait("header of the parent")
         result = rules.check_against_parent(header, parent, state.parameters, state.availability, now)
         if isinstance(result, rules.Reject) and result.rule == "V5" and state.record.proposal is not None:
             report_invalid_cut(state, state.record.proposal, parent)

@@ -46,39 +46,6 @@ from sequencer.types.primitives import (
 )
 from sequencer.types.recovery import RecordKind, VoteRecord
 
-
-def _compute_bounds(
-    state: LanesState, fetcher: BatchFetcher, own: OwnLane | None, parameters: Parameters, now_ms: int, views_open: int
-) -> TableBounds:
-    sizes = [lane.sizes for lane in state.lanes]
-    max_waiting = MAX_WAITING_BYTES + MAX_ITEM_BYTES + ITEM_OVERHEAD_BYTES + parameters.max_batch_bytes // 2
-    max_pushed = parameters.lane_window + parameters.lane_window_slack
-    return {
-        "lane_chain": _find_fullest_chain(state, max(max_pushed, parameters.max_lane_advance * views_open)),
-        "lane_reorder_buffer": (max(len(lane.reorder_buffer) for lane in state.lanes), MAX_REORDER_BATCHES),
-        "lane_forks": (max(forks for forks, _ in sizes), MAX_FORK_BATCHES),
-        "lane_pushed_bytes": (max(lane.pushed_bytes for lane in state.lanes), state.max_memory_bytes),
-        "lane_retained_bytes": (max(retained for _, retained in sizes), state.max_memory_bytes),
-        "lane_positions_signed": (state.fork_detector.largest_size, MAX_TRACKED_POSITIONS),
-        "haves_per_peer": (max(haves.largest_size for haves in state.haves), MAX_HAVES_PER_PEER),
-        "batch_fetches": (fetcher.size, MAX_BATCH_FETCHES),
-        "batch_requests_per_peer": (max(fetcher.count_requests(now_ms).values(), default=0), MAX_REQUESTS_PER_PEER),
-        "own_lane_waiting_bytes": (own.waiting_bytes if own is not None else 0, max_waiting),
-        "own_lane_receivers": (own.receivers if own is not None else 0, len(state.lanes) - 1),
-    }
-
-
-def _find_fullest_chain(state: LanesState, max_received: int) -> tuple[int, int]:
-    """Return the length and bound of the chain that is closest to its bound.
-
-    A node that lost blocks in a crash restarts with a lower floor, so a restored chain can exceed the window (L4, R1).
-    """
-    chains = [
-        (len(lane.chain), max(max_received, lane.restored_position - lane.floor.position)) for lane in state.lanes
-    ]
-    return max(chains, key=lambda chain: chain[0] - chain[1])
-
-
 MAX_TIP_AGE_TIMERS = 1_024
 """Limit on timers for batches reaching `tip_age_ms`. A batch whose timer is evicted is noticed at the next event."""
 
@@ -417,3 +384,35 @@ class Lanes:
         if self._own_index is None or not (self._state.dirty or self._state.late):
             return None
         return 0 if self._have_sent_ms is None else self._have_sent_ms + self._parameters.have_interval_ms
+
+
+def _compute_bounds(
+    state: LanesState, fetcher: BatchFetcher, own: OwnLane | None, parameters: Parameters, now_ms: int, views_open: int
+) -> TableBounds:
+    sizes = [lane.sizes for lane in state.lanes]
+    max_waiting = MAX_WAITING_BYTES + MAX_ITEM_BYTES + ITEM_OVERHEAD_BYTES + parameters.max_batch_bytes // 2
+    max_pushed = parameters.lane_window + parameters.lane_window_slack
+    return {
+        "lane_chain": _find_fullest_chain(state, max(max_pushed, parameters.max_lane_advance * views_open)),
+        "lane_reorder_buffer": (max(len(lane.reorder_buffer) for lane in state.lanes), MAX_REORDER_BATCHES),
+        "lane_forks": (max(forks for forks, _ in sizes), MAX_FORK_BATCHES),
+        "lane_pushed_bytes": (max(lane.pushed_bytes for lane in state.lanes), state.max_memory_bytes),
+        "lane_retained_bytes": (max(retained for _, retained in sizes), state.max_memory_bytes),
+        "lane_positions_signed": (state.fork_detector.largest_size, MAX_TRACKED_POSITIONS),
+        "haves_per_peer": (max(haves.largest_size for haves in state.haves), MAX_HAVES_PER_PEER),
+        "batch_fetches": (fetcher.size, MAX_BATCH_FETCHES),
+        "batch_requests_per_peer": (max(fetcher.count_requests(now_ms).values(), default=0), MAX_REQUESTS_PER_PEER),
+        "own_lane_waiting_bytes": (own.waiting_bytes if own is not None else 0, max_waiting),
+        "own_lane_receivers": (own.receivers if own is not None else 0, len(state.lanes) - 1),
+    }
+
+
+def _find_fullest_chain(state: LanesState, max_received: int) -> tuple[int, int]:
+    """Return the length and bound of the chain that is closest to its bound.
+
+    A node that lost blocks in a crash restarts with a lower floor, so a restored chain can exceed the window (L4, R1).
+    """
+    chains = [
+        (len(lane.chain), max(max_received, lane.restored_position - lane.floor.position)) for lane in state.lanes
+    ]
+    return max(chains, key=lambda chain: chain[0] - chain[1])

@@ -35,17 +35,6 @@ from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Address, Digest, Height, Instant, TableBounds, ValidatorIndex, get_earliest
 
-
-def compute_rank(bundle_id: Digest, own_index: ValidatorIndex, size: int) -> int:
-    """Return this validator's pseudorandom rank for an item, from 0 to the committee `size` - 1."""
-    own = _compute_weight(bundle_id, own_index)
-    return sum(1 for index in range(size) if _compute_weight(bundle_id, index) < own)
-
-
-def _compute_weight(bundle_id: Digest, index: ValidatorIndex) -> bytes:
-    return hash_tagged(Tag.RANK, bundle_id, index.to_bytes(8, "big"))
-
-
 MAX_ENTRIES = 20_000
 """Limit on the number of transactions."""
 MAX_BYTES = 64 << 20
@@ -58,7 +47,6 @@ LANE_RETRY_MS = 50
 """How long to wait before retrying a full lane."""
 MAX_GOSSIP_ATTEMPTS = 3
 """How often a stalled transaction is gossiped. The limit does not apply to a node without a lane."""
-
 _NO_CONSUMERS: Mapping[tuple[ChannelKey, int], Digest] = {}
 AddToLane: TypeAlias = Callable[[Digest, bytes, Instant], bool]
 """Queues (item id, item bytes, now) for the next batch and returns False if the lane is full."""
@@ -516,3 +504,13 @@ class Mempool:
             del self._channels[entry.channel_key]
             self._gapped.pop(entry.channel_key, None)
             self._lane_queue.pop(entry.channel_key, None)
+
+
+def compute_rank(bundle_id: Digest, own_index: ValidatorIndex, size: int) -> int:
+    """Return this validator's pseudorandom rank for an item, from 0 to the committee `size` - 1."""
+    own = _compute_weight(bundle_id, own_index)
+    return sum(1 for index in range(size) if _compute_weight(bundle_id, index) < own)
+
+
+def _compute_weight(bundle_id: Digest, index: ValidatorIndex) -> bytes:
+    return hash_tagged(Tag.RANK, bundle_id, index.to_bytes(8, "big"))

@@ -19,94 +19,8 @@ from sequencer.types.primitives import Address, Digest, Height
 
 _MIN_SWEEP_SIZE = 1_024
 """A timer queue smaller than this is not worth sweeping."""
-
-
-class TimerQueue:
-    """A heap of transaction timers, keyed by time or by height. A transaction may have several.
-
-    Timers are cancelled lazily. Those of removed transactions are swept out whenever the heap has doubled (I11).
-    """
-
-    def __init__(self) -> None:
-        self._timers: list[tuple[int, int, Digest]] = []
-        self._counter = 0
-        self._sweep_at = _MIN_SWEEP_SIZE
-
-    @property
-    def next_due(self) -> int | None:
-        """The time or height of the earliest timer, or None."""
-        return self._timers[0][0] if self._timers else None
-
-    def add(self, at: int, item_id: Digest, live_ids: Container[Digest]) -> None:
-        """Add a timer for `item_id`. `live_ids` are the transactions whose timers must survive a sweep."""
-        if len(self._timers) >= self._sweep_at:
-            self._sweep(live_ids)
-        self._counter += 1
-        heapq.heappush(self._timers, (at, self._counter, item_id))
-
-    def pop_due(self, limit: int) -> list[Digest]:
-        """Remove the timers up to and including `limit`, and return their ids in order, without duplicates."""
-        due: dict[Digest, None] = {}
-        while self._timers and self._timers[0][0] <= limit:
-            due[heapq.heappop(self._timers)[2]] = None
-        return list(due)
-
-    def _sweep(self, live_ids: Container[Digest]) -> None:
-        live: dict[tuple[int, Digest], int] = {}
-        for at, order, item_id in sorted(self._timers):
-            if item_id in live_ids:
-                live.setdefault((at, item_id), order)
-        # A sorted list is a valid heap.
-        self._timers = [(at, order, item_id) for (at, item_id), order in live.items()]
-        self._sweep_at = max(_MIN_SWEEP_SIZE, 2 * len(self._timers))
-
-
 MAX_DROPPED_TXS = 8_192
 """Limit on records of dropped transactions. The oldest is evicted first."""
-
-
-class DropReason(enum.Enum):
-    """Why a transaction left the mempool without being executed."""
-
-    REPLACED = "replaced"
-    """Another transaction used the same payer, channel and sequence number."""
-    EXPIRED = "expired"
-    """Its validity window ended."""
-
-
-class DroppedTx(NamedTuple):
-    """The record of a dropped transaction."""
-
-    reason: DropReason
-    height: Height
-    """The executed height when it was dropped."""
-    replaced_by: Digest | None
-    """The id of its replacement, if any."""
-
-
-class DroppedTxs:
-    """Recently dropped transactions by bundle id, for status queries. The records are not persisted (A18)."""
-
-    def __init__(self) -> None:
-        self._dropped: OrderedDict[Digest, DroppedTx] = OrderedDict()
-
-    def add(self, bundle_id: Digest, dropped: DroppedTx) -> None:
-        """Record a dropped transaction, replacing any earlier record of it."""
-        self._dropped.pop(bundle_id, None)
-        self._dropped[bundle_id] = dropped
-        if len(self._dropped) > MAX_DROPPED_TXS:
-            self._dropped.popitem(last=False)
-
-    def get(self, bundle_id: Digest) -> DroppedTx | None:
-        """Return the record, or None if the transaction was not dropped recently."""
-        return self._dropped.get(bundle_id)
-
-    @property
-    def size(self) -> int:
-        """The number of records."""
-        return len(self._dropped)
-
-
 ChannelKey: TypeAlias = tuple[Address, int]
 """A payer's public key and one of its channels."""
 
@@ -176,3 +90,85 @@ class FeeReservations:
         """Return the fee that the bundle pays if it stays undecided until its deadline."""
         rent = self._parameters.fee_per_rollup_height * len(bundle.rollups) * bundle.decide_within
         return self._parameters.fee_base + self._parameters.fee_per_operation * bundle.operation_count + rent
+
+
+class TimerQueue:
+    """A heap of transaction timers, keyed by time or by height. A transaction may have several.
+
+    Timers are cancelled lazily. Those of removed transactions are swept out whenever the heap has doubled (I11).
+    """
+
+    def __init__(self) -> None:
+        self._timers: list[tuple[int, int, Digest]] = []
+        self._counter = 0
+        self._sweep_at = _MIN_SWEEP_SIZE
+
+    @property
+    def next_due(self) -> int | None:
+        """The time or height of the earliest timer, or None."""
+        return self._timers[0][0] if self._timers else None
+
+    def add(self, at: int, item_id: Digest, live_ids: Container[Digest]) -> None:
+        """Add a timer for `item_id`. `live_ids` are the transactions whose timers must survive a sweep."""
+        if len(self._timers) >= self._sweep_at:
+            self._sweep(live_ids)
+        self._counter += 1
+        heapq.heappush(self._timers, (at, self._counter, item_id))
+
+    def pop_due(self, limit: int) -> list[Digest]:
+        """Remove the timers up to and including `limit`, and return their ids in order, without duplicates."""
+        due: dict[Digest, None] = {}
+        while self._timers and self._timers[0][0] <= limit:
+            due[heapq.heappop(self._timers)[2]] = None
+        return list(due)
+
+    def _sweep(self, live_ids: Container[Digest]) -> None:
+        live: dict[tuple[int, Digest], int] = {}
+        for at, order, item_id in sorted(self._timers):
+            if item_id in live_ids:
+                live.setdefault((at, item_id), order)
+        # A sorted list is a valid heap.
+        self._timers = [(at, order, item_id) for (at, item_id), order in live.items()]
+        self._sweep_at = max(_MIN_SWEEP_SIZE, 2 * len(self._timers))
+
+
+class DropReason(enum.Enum):
+    """Why a transaction left the mempool without being executed."""
+
+    REPLACED = "replaced"
+    """Another transaction used the same payer, channel and sequence number."""
+    EXPIRED = "expired"
+    """Its validity window ended."""
+
+
+class DroppedTx(NamedTuple):
+    """The record of a dropped transaction."""
+
+    reason: DropReason
+    height: Height
+    """The executed height when it was dropped."""
+    replaced_by: Digest | None
+    """The id of its replacement, if any."""
+
+
+class DroppedTxs:
+    """Recently dropped transactions by bundle id, for status queries. The records are not persisted (A18)."""
+
+    def __init__(self) -> None:
+        self._dropped: OrderedDict[Digest, DroppedTx] = OrderedDict()
+
+    def add(self, bundle_id: Digest, dropped: DroppedTx) -> None:
+        """Record a dropped transaction, replacing any earlier record of it."""
+        self._dropped.pop(bundle_id, None)
+        self._dropped[bundle_id] = dropped
+        if len(self._dropped) > MAX_DROPPED_TXS:
+            self._dropped.popitem(last=False)
+
+    def get(self, bundle_id: Digest) -> DroppedTx | None:
+        """Return the record, or None if the transaction was not dropped recently."""
+        return self._dropped.get(bundle_id)
+
+    @property
+    def size(self) -> int:
+        """The number of records."""
+        return len(self._dropped)
