@@ -133,7 +133,8 @@ def node(
 
     def announce(addresses: NodeAddresses) -> None:
         if as_json:
-            print_json({"event": "listening", "rpc": addresses.rpc, "p2p": {**addresses.hosts}})
+            hosts = dict(addresses.hosts)
+            print_json({"event": "listening", "rpc": addresses.rpc, "p2p": hosts})
         else:
             print_diagnostic(f"{name} is listening: RPC {addresses.rpc}, p2p {', '.join(addresses.hosts.values())}")
         if addresses.observer_reason is not None:

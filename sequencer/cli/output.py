@@ -1,6 +1,6 @@
 """Print results to stdout and diagnostics to stderr.
 
-rich adds colour on terminals and honours NO_COLOR. Output is never wrapped, truncated or parsed as markup, so ids, paths
+rich adds colour on terminals and honours NO_COLOR. Output is never wrapped, truncated or parsed as markup, so ids
 and commands can be copied or piped intact.
 """
 

@@ -1,6 +1,6 @@
 """The output of `sequencer devnet`: a startup banner and a block log, or JSON events.
 
-The devnet supervisor calls these reporters. `ready` is the content of the ready file, which lists the network's rollups,
+The devnet supervisor calls these reporters. `ready` is the parsed ready file, which lists the network's rollups,
 nodes and accounts.
 """
 

@@ -17,6 +17,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import trio
+
 from sequencer.api.encoding import to_hex
 from sequencer.api.transactions import read_bundle
 from sequencer.cli.common import CommandError
@@ -116,7 +118,7 @@ async def open_wallet(client: Client, key_files: Sequence[str], passphrase: byte
     for name in key_files:
         if name in accounts or name.startswith("0x"):
             continue
-        if not Path(name).exists():
+        if not await trio.Path(name).exists():
             known = ", ".join(accounts) or "none"
             raise CommandError(f"{name!r} is neither a key file nor an account (known: {known})", "unknown_key")
         accounts[name] = Account(read_key(Path(name), passphrase), name)

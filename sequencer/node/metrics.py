@@ -64,7 +64,7 @@ class NodeCollector(Collector):
 
     def _collect_rollups(self) -> Iterator[Metric]:
         statuses = describe_rollups(self.genesis, self.replica.engine, self.replica.engine.height)
-        rollups = {self.genesis.get_rollup(status.rollup).name: status for status in statuses}
+        rollups = {status.name: status for status in statuses}
         resolved = {name: status.resolved_height for name, status in rollups.items()}
         suspended = {name: status.is_suspended for name, status in rollups.items()}
         frozen = {name: status.is_frozen for name, status in rollups.items()}

@@ -7,6 +7,8 @@ import signal
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from tests.support.devnet import DevnetProcess, start_devnet
 
 SMALL = ("--validators", "1", "--rollups", "alpha,gamma:key_value:executors=1")
@@ -26,6 +28,7 @@ def read_marker(devnet: DevnetProcess, url: str, rollup: str, key: str) -> objec
     return devnet.call(url, "seq_getState", rollup=rollup, key=key)["value"]
 
 
+@pytest.mark.slow
 def test_executor_attests_bundles_and_retains_its_state_across_a_restart(tmp_path: Path) -> None:
     home = ("--home", str(tmp_path / "net"))
     with start_devnet(tmp_path, *SMALL, *home) as first:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import signal
+import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -96,3 +97,9 @@ def test_second_process_on_a_home_exits_2(devnet: DevnetProcess) -> None:
     assert result.returncode == 2
     assert "Traceback" not in result.stderr
     assert read_home(Path(home)).settings.name == "val0"
+
+
+def test_every_node_serves_prometheus_metrics(devnet: DevnetProcess) -> None:
+    for node in (*devnet.ready["validators"], *devnet.ready["full_nodes"]):
+        with urllib.request.urlopen(f"{node['rpc']}/metrics", timeout=30) as response:
+            assert b"# TYPE" in response.read()

@@ -158,7 +158,7 @@ def test_genesis_lists_the_executors_of_an_external_rollup() -> None:
 
 
 def test_rollup_name_too_long_for_executor_names_is_rejected() -> None:
-    with pytest.raises(LocalError, match="--rollups.*a-0"):
+    with pytest.raises(LocalError, match=r"--rollups.*a-0"):
         generate_network(replace(CONFIG, rollups="a" * 31 + ":transfer:executors=3"))
 
 
