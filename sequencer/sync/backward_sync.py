@@ -62,7 +62,10 @@ class BackwardSync:
         if not 0 <= index < len(run):
             return 0
         if run[index].header.digest != self._proven[-1].digest:
-            raise PeerError(f"synced block {run[index].header.height} conflicts with the finalized chain")
+            raise PeerError(
+                f"synced block {run[index].header.height} conflicts with the finalized chain",
+                check="sync.proven_digest",
+            )
         return index + 1
 
     def add(self, height: Height, digest: Digest) -> bool:

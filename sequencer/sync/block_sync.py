@@ -270,9 +270,13 @@ class BlockSync:
         for block in blocks:
             header = block.header
             if header.height != parent.height + 1 or header.parent_digest != parent.digest:
-                raise PeerError(f"synced block {header.height} does not link to block {parent.height}")
+                raise PeerError(
+                    f"synced block {header.height} does not link to block {parent.height}", check="sync.parent"
+                )
             if header.epoch != self._committee.epoch or len(header.cut) != self._committee.size:
-                raise PeerError(f"synced block {header.height} has the wrong epoch or number of lanes")
+                raise PeerError(
+                    f"synced block {header.height} has the wrong epoch or number of lanes", check="sync.committee"
+                )
             parent = header
 
     def _verify_batch_signatures(self, block: FinalizedBlock) -> None:
@@ -280,14 +284,20 @@ class BlockSync:
         for batch in block.batches:
             key = self._committee.validators[batch.header.lane].public_key
             if not self._verifier(key, batch.header.compute_signing_bytes(self._chain_id), batch.signature):
-                raise PeerError(f"synced block {block.header.height} carries a batch with an invalid signature")
+                raise PeerError(
+                    f"synced block {block.header.height} carries a batch with an invalid signature",
+                    check="sync.batch_signature",
+                )
 
     def _verify_finalization(self, last: FinalizedBlock) -> None:
         certificate = last.finalization
         if certificate is None or certificate.kind is not VoteKind.FINALIZE:
-            raise PeerError(f"synced block {last.header.height} carries no finalization")
+            raise PeerError(f"synced block {last.header.height} carries no finalization", check="sync.no_finalization")
         if certificate.digest != last.header.digest or certificate.view != last.header.view:
-            raise PeerError(f"the finalization of synced block {last.header.height} refers to a different block")
+            raise PeerError(
+                f"the finalization of synced block {last.header.height} refers to a different block",
+                check="sync.finalized_block",
+            )
         certificate.verify(self._chain_id, self._committee, self._verifier)
 
 
@@ -299,7 +309,9 @@ def _verify_batches(blocks: tuple[FinalizedBlock, ...], head: BlockHeader) -> No
     if not any(block.batches for block in blocks):
         return
     if len(blocks) > MAX_SYNC_BLOCKS:
-        raise PeerError(f"sync response has too many blocks with batches: {len(blocks)} > {MAX_SYNC_BLOCKS}")
+        raise PeerError(
+            f"sync response has too many blocks with batches: {len(blocks)} > {MAX_SYNC_BLOCKS}", check="sync.length"
+        )
     parent_cut = head.cut
     for block in blocks:
         batches = {batch.digest: batch for batch in block.batches if batch.is_payload_intact}
@@ -309,8 +321,14 @@ def _verify_batches(blocks: tuple[FinalizedBlock, ...], head: BlockHeader) -> No
             for position in range(tip.position, floor.position, -1):
                 batch = batches.get(digest)
                 if batch is None or (batch.header.lane, batch.header.position) != (lane, position):
-                    raise PeerError(f"synced block {block.header.height} lacks batch {position} of lane {lane}")
+                    raise PeerError(
+                        f"synced block {block.header.height} lacks batch {position} of lane {lane}",
+                        check="sync.missing_batch",
+                    )
                 expected, digest = expected + 1, batch.header.parent
         if expected != len(block.batches):
-            raise PeerError(f"synced block {block.header.height} carries batches that its cut does not add")
+            raise PeerError(
+                f"synced block {block.header.height} carries batches that its cut does not add",
+                check="sync.extra_batch",
+            )
         parent_cut = block.header.cut

@@ -1,4 +1,7 @@
-"""A network with rollups that executors run: gamma by three, delta by one; alpha is native."""
+"""A genesis with external rollups, and helpers that build their bundles, votes and blocks.
+
+Alpha is embedded, gamma has three executors, and delta has one.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,7 @@ from tests.support.committee import TOKEN_SCHEME, VERIFY, make_genesis, make_pay
 
 ALPHA, GAMMA, DELTA = 1, 3, 4
 EXECUTORS = {GAMMA: 3, DELTA: 1}
-"""Split rollup → how many executors it has."""
+"""The number of executors of each external rollup."""
 EMPTY_ASSUMPTION = compute_assumption((), ())
 
 
@@ -44,13 +47,13 @@ def make_executors(rollup: int) -> tuple[GenesisExecutor, ...]:
 
 
 def make_external_genesis() -> Genesis:
-    """Return the network; all rollups have the machine key_value."""
-    split = [
+    """Return the genesis. All of its rollups use the `key_value` VM."""
+    external = [
         Rollup(rollup, name, "key_value", RollupKind.EXTERNAL, (), make_executors(rollup))
         for rollup, name in ((GAMMA, "gamma"), (DELTA, "delta"))
     ]
     genesis = make_genesis()
-    return replace(genesis, rollups=(*genesis.rollups, *split))
+    return replace(genesis, rollups=(*genesis.rollups, *external))
 
 
 GENESIS = make_external_genesis()
@@ -62,24 +65,26 @@ def make_verdict(
     verdict: Verdict = Verdict.YES,
     assumption: Digest = EMPTY_ASSUMPTION,
 ) -> VerdictAttestation:
-    """Return a verdict on the bundle that `name` stands for."""
+    """Return a verdict on the bundle whose id is `name_digest(name)`."""
     reason = "" if verdict is Verdict.YES else "TOO_LOW@legs[0].conditions[0]"
     return VerdictAttestation(rollup, name_digest(name), verdict, reason, (), assumption)
 
 
-def sign_vote(statement: Attestation, index: int, genesis: Genesis = GENESIS) -> ExecutorVote:
-    """Return what executor `index` of the statement's rollup says."""
-    signer = make_executor_signer(statement.rollup, index)
-    return ExecutorVote(statement, index, signer.sign(compute_attestation_signing_bytes(genesis.chain_id, statement)))
+def sign_vote(attestation: Attestation, index: int, genesis: Genesis = GENESIS) -> ExecutorVote:
+    """Return the vote of executor `index` of the attestation's rollup."""
+    signer = make_executor_signer(attestation.rollup, index)
+    return ExecutorVote(
+        attestation, index, signer.sign(compute_attestation_signing_bytes(genesis.chain_id, attestation))
+    )
 
 
-def sign_votes(statement: Attestation, indices: Iterable[int], genesis: Genesis = GENESIS) -> list[ExecutorVote]:
-    """Return what several executors say."""
-    return [sign_vote(statement, index, genesis) for index in indices]
+def sign_votes(attestation: Attestation, indices: Iterable[int], genesis: Genesis = GENESIS) -> list[ExecutorVote]:
+    """Return one vote for each executor in `indices`."""
+    return [sign_vote(attestation, index, genesis) for index in indices]
 
 
 def make_leg(rollup: RollupId, *operations: Operation, conditions: tuple[Condition, ...] = ()) -> Leg:
-    """Return a leg of payer 0 that declares the keys of its operations for writing, those of its conditions to read."""
+    """Return a leg of payer 0 with write access to its operations' keys and read access to its conditions' keys."""
     access = {str(getattr(condition, "key", "kv/none")): AccessMode.READ for condition in conditions}
     access.update({str(operation.arguments[0]): AccessMode.WRITE for operation in operations})
     return Leg(rollup, make_payer(0), conditions, operations, tuple(sorted(access.items())))
@@ -90,15 +95,15 @@ def put(rollup: RollupId, key: str, *conditions: Condition) -> Leg:
     return make_leg(rollup, Operation("set", (f"kv/{key}", 1)), conditions=conditions)
 
 
-class EngineHarness:
-    """Blocks of bundles of one payer, executed by any number of nodes."""
+class LogHarness:
+    """Builds a log of one payer's bundles and executes it on each of the given engines."""
 
     def __init__(self, *nodes: ExecutionEngine, genesis: Genesis = GENESIS) -> None:
         self.genesis = genesis
         self.nodes = nodes
         self._sequence = 0
         self.items: list[CheckedItem] = []
-        """Of the newest block."""
+        """The items of the latest block."""
 
     def sign(self, *legs: Leg, decide_within: int = 8, deps: tuple[Digest, ...] = ()) -> SignedBundle:
         """Return the payer's next bundle."""
@@ -109,7 +114,7 @@ class EngineHarness:
         return SignedBundle(bundle, (signer.sign(bundle.signing_bytes),))
 
     def add(self, *items: bytes, step_ms: int = 40) -> ExecutedBlock:
-        """Execute one block at every node; return what it gave at the first."""
+        """Execute one block on every engine and return the first engine's result."""
         checked = [(item, check_item(item, self.genesis.item_rules, VERIFY)) for item in items]
         self.items = [item for _, item in checked]
         header = make_child(self.nodes[0].header, step_ms)
@@ -125,10 +130,12 @@ class EngineHarness:
         """Execute a block of bundles."""
         return self.add(*[bundle.item_bytes for bundle in bundles])
 
-    def certify(self, *statements: Attestation) -> ExecutedBlock:
+    def certify(self, *attestations: Attestation) -> ExecutedBlock:
         """Execute a block of certificates, each signed by just enough executors."""
-        thresholds = [self.genesis.item_rules.executor_sets[statement.rollup].threshold for statement in statements]
-        votes = [sign_votes(s, range(count), self.genesis) for s, count in zip(statements, thresholds, strict=True)]
+        thresholds = [
+            self.genesis.item_rules.executor_sets[attestation.rollup].threshold for attestation in attestations
+        ]
+        votes = [sign_votes(s, range(count), self.genesis) for s, count in zip(attestations, thresholds, strict=True)]
         return self.add(*[make_executor_certificate(signed).item_bytes for signed in votes])
 
 

@@ -1,4 +1,4 @@
-"""A few replicas joined by hand: performs their effects, carries their messages, keeps what is durable."""
+"""A deterministic in-memory driver for tests that script a few complete replicas."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ from sequencer.types.genesis import Genesis
 from sequencer.types.item import SignedBundle, check_items
 from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.primitives import Digest
-from sequencer.types.recovery import RecoveredState, VoteRecord
+from sequencer.types.recovery import RecordKind, RecoveredState, VoteRecord
 from sequencer.types.vote import Certificate
 from tests.support.committee import TOKEN_SCHEME, VERIFY, at, make_genesis, make_signer
 
 _E = TypeVar("_E")
 HOP_MS = 2
-"""How long a message travels."""
+"""The latency of every message."""
 
 
 def make_bundle(genesis: Genesis, sequence: int, payer: int = 0, channel: int = 0) -> SignedBundle:
@@ -41,7 +41,7 @@ def make_bundle(genesis: Genesis, sequence: int, payer: int = 0, channel: int = 
 
 @dataclass
 class FakeDisk:
-    """What one validator made durable."""
+    """The data that one replica has persisted."""
 
     votes: list[VoteRecord] = field(default_factory=list)
     headers: list[BlockHeader] = field(default_factory=list)
@@ -75,17 +75,17 @@ class FakeDisk:
         return tuple(found)
 
     def load_blocks(self, from_height: int, count: int) -> tuple[FinalizedBlock, ...]:
-        """Return what a store gives for a SYNC. # R2"""
+        """Return the blocks that the real store would load for a sync request (R2)."""
         found = self.blocks[from_height - 1 : from_height - 1 + count]
         above = (block.header.height for block in self.blocks[from_height - 1 + count :] if block.finalization)
         proven_height = next(above, None)
         if any(block.finalization for block in found) or proven_height is None:
             return tuple(found)
-        bare = list_header_only_heights(from_height, count, proven_height)
-        return (*found, *(self.blocks[height - 1] for height in bare))
+        header_only = list_header_only_heights(from_height, count, proven_height)
+        return (*found, *(self.blocks[height - 1] for height in header_only))
 
     def recover(self, **changes: object) -> RecoveredState:
-        """Return what a restarted replica is given."""
+        """Return the state for a restart, overriding the fields in `changes`."""
         final = next((block for block in reversed(self.blocks) if block.finalization is not None), None)
         cut = self.blocks[-1].header.cut if self.blocks else ()
         above = [b for b in self.batches.values() if not cut or b.header.position > cut[b.header.lane].position]
@@ -108,7 +108,7 @@ class FakeDisk:
 
 
 class ReplicaStep(NamedTuple):
-    """One call of a replica and what it gave; the event is None for the start."""
+    """One call to a replica and its effects. The event is None for `start`."""
 
     replica: int
     now_ms: int
@@ -117,7 +117,7 @@ class ReplicaStep(NamedTuple):
 
 
 class ReplicaCluster:
-    """Replicas of one genesis in one time; `turns` are all calls with what they gave."""
+    """Replicas that share a genesis and a virtual clock. `steps` records every call to them."""
 
     def __init__(self, genesis: Genesis | None = None, indices: Sequence[int | None] | None = None) -> None:
         self.genesis = genesis or make_genesis()
@@ -130,13 +130,13 @@ class ReplicaCluster:
         self._tickets = 0
         self._broken: set[frozenset[int]] = set()
         self.effects_left: dict[int, int] = {}
-        """Effects that a validator still performs before it dies in the middle of a turn."""
+        """The number of effects that a validator may still perform before it crashes."""
         for index in range(self.genesis.committee.size) if indices is None else indices:
             assert index is not None
             self.start(index)
 
     def start(self, index: int, recovery: RecoveredState | None = None, **changes: object) -> Replica:
-        """Start a validator and connect it to all that run."""
+        """Start a validator with config overrides from `changes`, and connect it to the running ones."""
         config = ReplicaConfig(self.genesis, index, make_signer(index), VERIFY)
         config = replace(config, **changes)  # type: ignore[arg-type] # any field
         self.disks.setdefault(index, FakeDisk())
@@ -150,7 +150,7 @@ class ReplicaCluster:
         return replica
 
     def stop(self, index: int) -> FakeDisk:
-        """Kill a validator; what is under way to it is lost."""
+        """Crash a validator, losing the events queued for it, and return its disk."""
         self.replicas.pop(index, None)
         self.effects_left.pop(index, None)
         for other in sorted(self.replicas):
@@ -161,7 +161,7 @@ class ReplicaCluster:
         return self.start(index, self.stop(index).recover(**changes))
 
     def disconnect(self, *pairs: tuple[int, int]) -> None:
-        """Break connections both ways; what is under way on them is lost."""
+        """Break each link in both directions and drop its messages in flight."""
         for pair in pairs:
             self._broken.add(frozenset(pair))
             for source, target in (pair, pair[::-1]):
@@ -170,7 +170,7 @@ class ReplicaCluster:
         heapq.heapify(self._queue)
 
     def heal(self) -> None:
-        """Connect again whatever was cut."""
+        """Restore all broken links."""
         broken, self._broken = sorted(sorted(pair) for pair in self._broken), set()
         for first, second in broken:
             self.handle(first, events.PeerConnected(second))
@@ -191,7 +191,7 @@ class ReplicaCluster:
         return effects
 
     def run(self, until_ms: int, is_done: Callable[[], bool] = lambda: False) -> None:
-        """Let time pass, event by event, until `is_done` or the end."""
+        """Process events and timers until `is_done` returns true or the clock reaches `until_ms`."""
         while not is_done():
             timers = [
                 (timer, index) for index, r in sorted(self.replicas.items()) if (timer := r.get_timer()) is not None
@@ -209,16 +209,18 @@ class ReplicaCluster:
             else:
                 self.handle(timer_index, events.TimerFired())
                 after = self.replicas[timer_index].get_timer() if timer_index in self.replicas else None
-                assert after is None or after > self.now_ms, f"timer of {timer_index} stands still at {self.now_ms}"
+                assert after is None or after > self.now_ms, (
+                    f"timer of {timer_index} did not advance beyond {self.now_ms}"
+                )
 
     @property
     def heights(self) -> list[int]:
-        """Return the executed heights of those that run."""
+        """The executed heights of the running replicas."""
         return [self.replicas[index].engine.height for index in sorted(self.replicas)]
 
     def find(self, index: int, kind: type[_E]) -> list[_E]:
-        """Return all effects of one kind that a validator ever gave."""
-        return [e for turn in self.steps if turn.replica == index for e in turn.effects if isinstance(e, kind)]
+        """Return all effects of one type that a replica has produced."""
+        return [e for step in self.steps if step.replica == index for e in step.effects if isinstance(e, kind)]
 
     def _perform(self, index: int, event: events.Event | None, effects: tuple[out.Effect, ...]) -> None:
         self.steps.append(ReplicaStep(index, self.now_ms, event, effects))
@@ -272,6 +274,34 @@ class ReplicaCluster:
             heapq.heappush(self._queue, (self.now_ms + delay_ms, self._tickets, index, self.replicas[index], event))
 
 
-def get_commitments(executors: Iterable[ExecutionEngine]) -> set[Digest]:
-    """Return the digests of the newest commitments."""
-    return {executor.commitment.digest for executor in executors}
+def get_commitments(engines: Iterable[ExecutionEngine]) -> set[Digest]:
+    """Return the distinct digests of the engines' latest commitments."""
+    return {engine.commitment.digest for engine in engines}
+
+
+def get_chains(cluster: ReplicaCluster) -> list[list[bytes]]:
+    return [[block.header.digest for block in cluster.disks[index].blocks] for index in sorted(cluster.disks)]
+
+
+def assert_prefixes(cluster: ReplicaCluster) -> None:
+    """Assert that every replica's chain is a prefix of the longest one (I5)."""
+    longest = max(get_chains(cluster), key=len)
+    assert all(chain == longest[: len(chain)] for chain in get_chains(cluster))
+
+
+def assert_no_equivocation(cluster: ReplicaCluster) -> None:
+    """Assert that no vote log has two digests for one slot, or both nullify and finalize for one view (I9)."""
+    for disk in cluster.disks.values():
+        signed: dict[tuple[RecordKind, int], bytes] = {}
+        for record in disk.votes:
+            assert signed.setdefault((record.kind, record.number), record.digest) == record.digest
+        nullified = {number for kind, number in signed if kind is RecordKind.NULLIFY}
+        assert not nullified & {number for kind, number in signed if kind is RecordKind.FINALIZE}
+
+
+def is_executed(cluster: ReplicaCluster, *ids: bytes) -> bool:
+    """Return whether every running validator has executed these bundles."""
+    return all(not replica.is_pending(i) for replica in cluster.replicas.values() for i in ids) and all(
+        set(ids) <= {r.item_id for e in cluster.find(index, out.StoreExecution) for r in e.block.results}
+        for index in cluster.replicas
+    )

@@ -1,4 +1,4 @@
-"""Make claims of snapshots that a strong set really signed."""
+"""Build snapshot manifests with valid commitment certificates for arbitrary bytes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.support.committee import SigningCommittee, name_digest
 
 
 def make_header(group: SigningCommittee, height: int) -> BlockHeader:
-    """Return some header of a height."""
+    """Return an arbitrary header at `height`."""
     return replace(group.child(group.root), height=height, view=2 * height)
 
 
@@ -44,6 +44,6 @@ def make_chain(
 def make_manifest(
     group: SigningCommittee, data: bytes, height: int = 8, length: int = 3, signers: Sequence[int] | None = None
 ) -> SnapshotManifest:
-    """Return a claim that holds, of these bytes."""
+    """Return a manifest of `data` that passes verification, although its state roots are arbitrary."""
     header = make_header(group, height)
     return SnapshotManifest(header, len(data), compute_chunk_digests(data), make_chain(group, header, length, signers))

@@ -1,4 +1,4 @@
-"""Validators sign scheduled commitments once, certify them together, and stop when they differ. # E2 X6"""
+"""Validators sign checkpoint commitments, assemble certificates and stop signing if their results diverge."""
 
 from __future__ import annotations
 
@@ -28,21 +28,21 @@ from tests.support.committee import INVALID_SIGNATURE, PARAMETERS, VERIFY, Signi
 GROUP = SigningCommittee()
 
 
-def make_executed(height: int, is_scheduled: bool = True, label: str = "") -> ExecutedBlock:
-    """Return what executing a block gave; `label` tells two results of one height apart."""
+def make_executed(height: int, is_checkpoint: bool = True, label: str = "") -> ExecutedBlock:
+    """Return an executed block. Different labels give different commitments at one height."""
     header = replace(GROUP.root, height=height, view=height)
     root = name_digest(f"{height} {label}")
     roots = (ZERO_DIGEST, root, root, root, root, root)
     commitment = Commitment(GROUP.chain_id, 0, height, header.digest, header.time_ms, *roots)
-    return ExecutedBlock(header, commitment, is_scheduled, (), (), (), ())
+    return ExecutedBlock(header, commitment, is_checkpoint, (), (), (), ())
 
 
 def get_digest(height: int, label: str = "") -> Digest:
     return make_executed(height, label=label).commitment.digest
 
 
-class Signing:
-    """Validator 0's commitments; `effects` are those of the last act."""
+class CertifierHarness:
+    """Validator 0's certifier. `effects` holds the effects of the latest call."""
 
     def __init__(
         self,
@@ -62,20 +62,20 @@ class Signing:
         )
         self.effects: list[out.Effect] = []
 
-    def execute(self, *heights: int, is_scheduled: bool = True, label: str = "") -> Signing:
+    def execute(self, *heights: int, is_checkpoint: bool = True, label: str = "") -> CertifierHarness:
         for height in heights:
-            self.core.on_executed(make_executed(height, is_scheduled, label))
-        return self.take()
+            self.core.on_executed(make_executed(height, is_checkpoint, label))
+        return self.drain()
 
-    def vote(self, peer: int, height: int, label: str = "") -> Signing:
+    def vote(self, peer: int, height: int, label: str = "") -> CertifierHarness:
         self.core.on_vote(peer, GROUP.commitment_vote(peer, height, get_digest(height, label)))
-        return self.take()
+        return self.drain()
 
-    def certificate(self, certificate: CommitmentCertificate) -> Signing:
+    def certificate(self, certificate: CommitmentCertificate) -> CertifierHarness:
         self.core.on_certificate(certificate)
-        return self.take()
+        return self.drain()
 
-    def take(self) -> Signing:
+    def drain(self) -> CertifierHarness:
         self.effects = self.core.output.effects.drain()
         return self
 
@@ -92,44 +92,38 @@ class Signing:
         return [e.certificate.height for e in self.effects if isinstance(e, out.StoreCommitmentCertificate)]
 
 
-def test_E2_scheduled_commitment_is_logged_then_signed() -> None:
-    """The record comes first."""
-    effects = Signing().execute(1).effects
+def test_E2_checkpoint_vote_is_persisted_before_it_is_broadcast() -> None:
+    effects = CertifierHarness().execute(1).effects
     assert [type(effect) for effect in effects] == [out.PersistVote, out.Broadcast]
     assert isinstance(effects[0], out.PersistVote)
     assert effects[0].record == replace(effects[0].record, kind=RecordKind.COMMITMENT, number=1, digest=get_digest(1))
 
 
-def test_E2_unscheduled_commitment_is_not_signed() -> None:
-    """A later certificate covers it."""
-    assert Signing().execute(1, is_scheduled=False).effects == []
+def test_E2_block_that_is_not_a_checkpoint_is_not_signed() -> None:
+    assert CertifierHarness().execute(1, is_checkpoint=False).effects == []
 
 
-def test_E2_strong_power_makes_a_certificate() -> None:
-    """Own and two others of four; one fewer does not."""
-    signing = Signing().execute(1)
-    before = signing.vote(1, 1).stored
-    assert (before, signing.vote(2, 1).stored, signing.core.certified_height) == ([], [1], 1)
+def test_E2_quorum_of_votes_forms_a_certificate() -> None:
+    harness = CertifierHarness().execute(1)
+    before = harness.vote(1, 1).stored
+    assert (before, harness.vote(2, 1).stored, harness.core.certified_height) == ([], [1], 1)
 
 
-def test_E2_votes_that_came_before_the_execution_count() -> None:
-    """A slow node is the last to sign, not the last to know."""
-    signing = Signing().vote(1, 1).vote(2, 1)
-    assert signing.execute(1).stored == [1]
+def test_E2_votes_received_before_execution_count() -> None:
+    harness = CertifierHarness().vote(1, 1).vote(2, 1)
+    assert harness.execute(1).stored == [1]
 
 
-def test_E2_votes_for_another_result_do_not_add_up() -> None:
-    """Each digest is counted alone."""
-    assert Signing().execute(1).vote(1, 1, "x").vote(2, 1).stored == []
+def test_E2_votes_for_different_commitments_are_counted_separately() -> None:
+    assert CertifierHarness().execute(1).vote(1, 1, "x").vote(2, 1).stored == []
 
 
-def test_C1_wrong_signature_bans_its_sender_and_does_not_count() -> None:
-    """It is found when it would make a certificate."""
-    signing = Signing().execute(1).vote(1, 1)
-    signing.core.on_vote(2, replace(GROUP.commitment_vote(2, 1, get_digest(1)), signature=INVALID_SIGNATURE))
-    effects = signing.take().effects
-    assert ([e.peer for e in effects if isinstance(e, out.BanPeer)], signing.stored) == ([2], [])
-    assert signing.vote(3, 1).stored == [1]
+def test_C1_invalid_signature_bans_its_sender_and_does_not_count() -> None:
+    harness = CertifierHarness().execute(1).vote(1, 1)
+    harness.core.on_vote(2, replace(GROUP.commitment_vote(2, 1, get_digest(1)), signature=INVALID_SIGNATURE))
+    effects = harness.drain().effects
+    assert ([e.peer for e in effects if isinstance(e, out.BanPeer)], harness.stored) == ([2], [])
+    assert harness.vote(3, 1).stored == [1]
 
 
 @pytest.mark.parametrize(
@@ -140,194 +134,174 @@ def test_C1_wrong_signature_bans_its_sender_and_does_not_count() -> None:
         replace(GROUP.commitment_certificate(1, get_digest(1)), epoch=1),
     ],
 )
-def test_E2_wrong_certificate_is_the_peers_error(certificate: CommitmentCertificate) -> None:
-    """And changes nothing."""
-    signing = Signing().execute(1)
+def test_E2_invalid_certificate_is_rejected(certificate: CommitmentCertificate) -> None:
+    harness = CertifierHarness().execute(1)
     with pytest.raises(PeerError):
-        signing.certificate(certificate)
-    assert (signing.core.certificate, signing.take().effects) == (None, [])
+        harness.certificate(certificate)
+    assert (harness.core.certificate, harness.drain().effects) == (None, [])
 
 
-def test_E2_strong_set_with_another_result_raises_the_alarm() -> None:
-    """This node computes wrongly, or more than F do: it signs nothing more."""
-    signing = Signing().execute(1).certificate(GROUP.commitment_certificate(1, get_digest(1, "x"), (1, 2, 3)))
-    alarms = [e for e in signing.effects if isinstance(e, out.RaiseAlarm)]
-    assert (len(alarms), signing.core.certificate, signing.execute(2).effects) == (1, None, [])
+def test_E2_certificate_for_a_different_result_raises_the_alarm_and_stops_signing() -> None:
+    harness = CertifierHarness().execute(1).certificate(GROUP.commitment_certificate(1, get_digest(1, "x"), (1, 2, 3)))
+    alarms = [e for e in harness.effects if isinstance(e, out.RaiseAlarm)]
+    assert (len(alarms), harness.core.certificate, harness.execute(2).effects) == (1, None, [])
 
 
-def test_E2_certificate_ahead_is_compared_when_its_height_is_executed() -> None:
-    """A node that catches up finds out then."""
-    signing = Signing().certificate(GROUP.commitment_certificate(2, get_digest(2, "x"), (1, 2, 3)))
-    signing.execute(1)
-    assert signing.core.alarm is None
-    signing.execute(2)
-    assert signing.core.alarm is not None
+def test_E2_early_certificate_is_compared_when_its_height_is_executed() -> None:
+    harness = CertifierHarness().certificate(GROUP.commitment_certificate(2, get_digest(2, "x"), (1, 2, 3)))
+    harness.execute(1)
+    assert harness.core.alarm is None
+    harness.execute(2)
+    assert harness.core.alarm is not None
 
 
-def test_E2_stored_certificate_is_compared_with_what_is_executed_again() -> None:
-    """It came ahead of the execution, or the alarm was raised before the restart: the node must not sign again."""
-    signing = Signing(certificate=GROUP.commitment_certificate(1, get_digest(1, "x")))
-    signing.core.on_replayed(make_executed(1))
-    signing.core.start()
-    assert signing.core.alarm is not None
+def test_E2_stored_certificate_is_compared_with_the_replayed_block() -> None:
+    harness = CertifierHarness(certificate=GROUP.commitment_certificate(1, get_digest(1, "x")))
+    harness.core.on_replayed(make_executed(1))
+    harness.core.start()
+    assert harness.core.alarm is not None
 
 
-def test_E2_certificate_covers_the_heights_below() -> None:
-    """Nothing below it is signed or counted any more."""
-    signing = Signing().execute(1, 2, 3).certificate(GROUP.commitment_certificate(3, get_digest(3), (1, 2, 3)))
-    assert (signing.vote(1, 2).vote(2, 2).effects, signing.core.certified_height) == ([], 3)
+def test_E2_votes_below_the_certified_height_are_ignored() -> None:
+    harness = CertifierHarness().execute(1, 2, 3).certificate(GROUP.commitment_certificate(3, get_digest(3), (1, 2, 3)))
+    assert (harness.vote(1, 2).vote(2, 2).effects, harness.core.certified_height) == ([], 3)
 
 
 @pytest.mark.parametrize("certified", [1, 2])
-def test_E2_commitment_whose_certificate_came_first_is_signed_all_the_same(certified: int) -> None:
-    """Certificates are not broadcast: who was not given a liar's signature needs this one. It makes none anew here."""
-    signing = Signing().certificate(GROUP.commitment_certificate(certified, get_digest(certified), (1, 2, 3)))
-    assert (signing.execute(1).voted, signing.stored) == ([1], [])
-    assert [type(effect) for effect in signing.effects] == [out.PersistVote, out.Broadcast]
+def test_E2_recently_certified_checkpoint_is_still_signed(certified: int) -> None:
+    """A peer from which a Byzantine signer withheld its vote needs this one for a quorum."""
+    harness = CertifierHarness().certificate(GROUP.commitment_certificate(certified, get_digest(certified), (1, 2, 3)))
+    assert (harness.execute(1).voted, harness.stored) == ([1], [])
+    assert [type(effect) for effect in harness.effects] == [out.PersistVote, out.Broadcast]
 
 
-def test_E2_commitment_certified_long_ago_is_not_signed() -> None:
-    """Who catches up signs from MAX_LAG below the newest certificate on: nobody waits for the others."""
-    signing = Signing().certificate(GROUP.commitment_certificate(100, get_digest(100), (1, 2, 3)))
-    assert signing.execute(*range(1, 102)).voted == list(range(101 - PARAMETERS.max_delivery_lag, 102))
+def test_E2_checkpoint_far_below_the_certified_height_is_not_signed() -> None:
+    harness = CertifierHarness().certificate(GROUP.commitment_certificate(100, get_digest(100), (1, 2, 3)))
+    assert harness.execute(*range(1, 102)).voted == list(range(101 - PARAMETERS.max_delivery_lag, 102))
 
 
-def test_E2_halt_begins_after_32_scheduled_heights_and_ends_with_a_certificate() -> None:
-    """Leaders then propose empty blocks until somebody certifies."""
-    signing = Signing().execute(*range(1, 32))
-    before = signing.core.is_halted
-    during = signing.execute(32).core.is_halted
-    signing.certificate(GROUP.commitment_certificate(30, get_digest(30), (1, 2, 3)))
-    assert (before, during, signing.core.is_halted) == (False, True, False)
+def test_E2_halt_starts_after_32_uncertified_checkpoints_and_ends_with_a_certificate() -> None:
+    harness = CertifierHarness().execute(*range(1, 32))
+    before = harness.core.is_halted
+    during = harness.execute(32).core.is_halted
+    harness.certificate(GROUP.commitment_certificate(30, get_digest(30), (1, 2, 3)))
+    assert (before, during, harness.core.is_halted) == (False, True, False)
 
 
-# --- restart ----------------------------------------------------------------------------
+# Restarts and reconnections
 
 
-def test_X6_signed_again_after_a_restart_it_is_the_same_and_needs_no_record() -> None:
-    """Re-execution gives the same digest."""
-    signing = Signing(logged={1: get_digest(1)})
-    signing.core.on_replayed(make_executed(1))
-    signing.core.start()
-    assert (signing.take().voted, [type(e) for e in signing.effects]) == ([1], [out.Broadcast])
+def test_X6_logged_vote_is_rebroadcast_after_a_restart_without_a_new_record() -> None:
+    harness = CertifierHarness(logged={1: get_digest(1)})
+    harness.core.on_replayed(make_executed(1))
+    harness.core.start()
+    assert (harness.drain().voted, [type(e) for e in harness.effects]) == ([1], [out.Broadcast])
 
 
-def test_X6_replayed_block_with_another_result_stops_the_node() -> None:
-    """It signed something that it cannot compute again."""
+def test_X6_replayed_block_that_contradicts_the_vote_log_stops_the_node() -> None:
     with pytest.raises(InvariantViolation):
-        Signing(logged={1: get_digest(1, "x")}).core.on_replayed(make_executed(1))
+        CertifierHarness(logged={1: get_digest(1, "x")}).core.on_replayed(make_executed(1))
 
 
-def test_X6_block_executed_anew_with_another_result_stops_the_node() -> None:
-    """A block that came again from peers is compared too."""
+def test_X6_resynced_block_that_contradicts_the_vote_log_stops_the_node() -> None:
     with pytest.raises(InvariantViolation):
-        Signing(logged={1: get_digest(1, "x")}).execute(1)
+        CertifierHarness(logged={1: get_digest(1, "x")}).execute(1)
 
 
-def test_X6_block_executed_anew_below_a_certificate_is_compared_with_what_was_signed() -> None:
-    """The certificate comes when the peers are met, before the blocks that the store lost."""
-    signing = Signing(logged={1: get_digest(1, "x")})
-    signing.certificate(GROUP.commitment_certificate(3, get_digest(3), (1, 2, 3)))
+def test_X6_resynced_block_is_compared_with_the_vote_log_even_below_a_certificate() -> None:
+    harness = CertifierHarness(logged={1: get_digest(1, "x")})
+    harness.certificate(GROUP.commitment_certificate(3, get_digest(3), (1, 2, 3)))
     with pytest.raises(InvariantViolation):
-        signing.execute(1)
+        harness.execute(1)
 
 
-def test_D1_observer_signs_nothing_and_still_counts() -> None:
-    """It learns certificates from others' votes."""
-    signing = Signing(is_signing=False).execute(1)
-    assert signing.effects == []
-    assert signing.vote(1, 1).vote(2, 1).vote(3, 1).stored == [1]
+def test_D1_observer_assembles_certificates_without_signing() -> None:
+    harness = CertifierHarness(is_signing=False).execute(1)
+    assert harness.effects == []
+    assert harness.vote(1, 1).vote(2, 1).vote(3, 1).stored == [1]
 
 
-def test_F5_reconnected_peer_gets_the_certificate_and_the_newest_open_votes() -> None:
-    """What was lost with the connection is said again, in bounds."""
-    signing = Signing().execute(*range(1, 21)).certificate(GROUP.commitment_certificate(2, get_digest(2), (1, 2, 3)))
-    signing.core.send_recent(3)
-    messages = [e.message for e in signing.take().effects if isinstance(e, out.Send) and e.peer == 3]
+def test_F5_reconnected_peer_gets_the_certificate_and_the_latest_uncertified_votes() -> None:
+    harness = (
+        CertifierHarness().execute(*range(1, 21)).certificate(GROUP.commitment_certificate(2, get_digest(2), (1, 2, 3)))
+    )
+    harness.core.send_recent(3)
+    messages = [e.message for e in harness.drain().effects if isinstance(e, out.Send) and e.peer == 3]
     assert isinstance(messages[0], CommitmentCertificate)
     assert [m.height for m in messages[1:] if isinstance(m, CommitmentVote)] == list(range(21 - MAX_RESENT_VOTES, 21))
 
 
-def test_F5_reconnected_peer_is_not_sent_what_is_no_longer_remembered(monkeypatch: pytest.MonkeyPatch) -> None:
-    """With a long interval an open commitment may lie further back than digests are kept."""
+def test_F5_vote_whose_digest_was_pruned_is_not_resent(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(certifier, "MAX_OWN_DIGESTS", 50)
-    signing = Signing().execute(1).execute(*range(2, 60), is_scheduled=False).execute(60)
-    signing.core.send_recent(3)
-    sent = [effect.message for effect in signing.take().effects if isinstance(effect, out.Send)]
+    harness = CertifierHarness().execute(1).execute(*range(2, 60), is_checkpoint=False).execute(60)
+    harness.core.send_recent(3)
+    sent = [effect.message for effect in harness.drain().effects if isinstance(effect, out.Send)]
     assert [message.height for message in sent if isinstance(message, CommitmentVote)] == [60]
 
 
-# --- bounds -----------------------------------------------------------------------------
+# Limits
 
 
-def test_I11_vote_far_ahead_is_not_kept() -> None:
-    """Only so many heights above the executed one are looked at."""
-    signing = Signing().execute(1)
+def test_I11_votes_far_above_the_executed_height_are_ignored() -> None:
+    harness = CertifierHarness().execute(1)
     for peer in (1, 2, 3):
-        signing.vote(peer, 2 + MAX_HEIGHTS_AHEAD)
-    assert signing.core.certificate is None
+        harness.vote(peer, 2 + MAX_HEIGHTS_AHEAD)
+    assert harness.core.certificate is None
 
 
 @pytest.mark.parametrize("flooded", [range(400, 464), range(2, 66), range(2, 510)], ids=["far", "near", "all"])
-def test_E2_flood_of_votes_by_one_validator_stops_no_certificate(flooded: range) -> None:
-    """Whatever heights a Byzantine validator fills, the others' votes find their place."""
-    signing = Signing().execute(1)
+def test_E2_vote_flood_from_one_validator_does_not_prevent_certification(flooded: range) -> None:
+    harness = CertifierHarness().execute(1)
     for height in flooded:
-        signing.vote(3, height, "x")
-    signing.execute(*range(2, 101))
+        harness.vote(3, height, "x")
+    harness.execute(*range(2, 101))
     for peer in (1, 2):
-        signing.vote(peer, 100)
-    assert signing.core.certified_height == 100
+        harness.vote(peer, 100)
+    assert harness.core.certified_height == 100
 
 
-def test_E2_long_stall_leaves_a_certificate_to_come_in_every_span_of_heights() -> None:
-    """A strong set lacked one; what was executed meanwhile is proven by a certificate not too far above it."""
-    signing, heights = Signing(), range(1, 5 * SPAN_HEIGHTS, 16)
+def test_E2_every_span_of_heights_is_certified_after_a_long_stall() -> None:
+    harness, heights = CertifierHarness(), range(1, 5 * SPAN_HEIGHTS, 16)
     for height in heights:
-        signing.execute(height).vote(1, height)
-    certified = [signing.vote(2, height).core.certified_height for height in heights]
+        harness.execute(height).vote(1, height)
+    certified = [harness.vote(2, height).core.certified_height for height in heights]
     assert max(above - below for below, above in pairwise([0, *certified, heights[-1]])) <= SPAN_HEIGHTS + 16
     assert certified[-1] == heights[-1]
 
 
-def test_E2_newest_vote_is_kept_however_long_the_stall_was() -> None:
-    """The votes of 64 spans fill the table; the next certificate comes all the same as soon as it can."""
-    signing, height = Signing(), 1
+def test_E2_latest_vote_survives_eviction_after_a_very_long_stall() -> None:
+    harness, height = CertifierHarness(), 1
     for height in range(1, 70 * SPAN_HEIGHTS, 64):
-        signing.execute(height).vote(1, height)
-    signing.execute(height + 64).vote(1, height + 64)
-    assert signing.vote(2, height + 64).core.certified_height == height + 64
+        harness.execute(height).vote(1, height)
+    harness.execute(height + 64).vote(1, height + 64)
+    assert harness.vote(2, height + 64).core.certified_height == height + 64
 
 
-def test_E2_flood_of_votes_is_bounded() -> None:
-    """A flooder leaves no more than its share."""
-    signing = Signing().execute(1)
+def test_E2_stored_votes_are_limited_per_signer() -> None:
+    harness = CertifierHarness().execute(1)
     for height in range(2, 500):
-        signing.vote(3, height, "x")
-    assert [len(votes) for votes in signing.core._votes] == [1, 0, 0, MAX_OPEN_HEIGHTS]
+        harness.vote(3, height, "x")
+    assert [len(votes) for votes in harness.core._votes] == [1, 0, 0, MAX_OPEN_HEIGHTS]
 
 
-def test_I11_heights_without_a_certificate_are_bounded_and_still_halt() -> None:
-    """However long no certificate comes, only the newest heights wait for one, and leaders stay halted. # E2"""
-    signing = Signing().execute(*range(1, 3 * PARAMETERS.max_uncertified_commitments))
-    assert signing.core.is_halted
-    assert len(signing.core._uncertified) == PARAMETERS.max_uncertified_commitments
+def test_I11_E2_uncertified_heights_stay_bounded_during_a_halt() -> None:
+    harness = CertifierHarness().execute(*range(1, 3 * PARAMETERS.max_uncertified_commitments))
+    assert harness.core.is_halted
+    assert len(harness.core._uncertified) == PARAMETERS.max_uncertified_commitments
 
 
-def test_I11_own_signed_commitments_are_forgotten_with_their_heights(monkeypatch: pytest.MonkeyPatch) -> None:
-    """However long no certificate comes; what a restart brought back and nobody executes again stays."""
+def test_I11_signed_digests_are_pruned_with_their_heights(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(certifier, "MAX_OWN_DIGESTS", 50)
-    signing = Signing(logged={1: get_digest(1), 2: get_digest(2)}).execute(*range(3, 200))
-    assert signing.core.get_bounds()["commitments_logged"][0] == 2 + 50
+    harness = CertifierHarness(logged={1: get_digest(1), 2: get_digest(2)}).execute(*range(3, 200))
+    assert harness.core.get_bounds()["commitments_logged"][0] == 2 + 50
 
 
-def test_I11_of_what_the_vote_log_brings_back_the_newest_signatures_are_kept(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A log that could not go on in a new segment for lack of finality may hold any number."""
+def test_I11_digests_loaded_from_the_vote_log_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(certifier, "MAX_LOGGED_DIGESTS", 50)
-    signing = Signing(logged={height: get_digest(height) for height in range(1, 200)})
-    assert signing.core.get_bounds()["commitments_logged"] == (50, 50)
+    harness = CertifierHarness(logged={height: get_digest(height) for height in range(1, 200)})
+    assert harness.core.get_bounds()["commitments_logged"] == (50, 50)
 
 
-def test_I11_bound_of_signed_commitments_has_room_for_what_the_vote_log_brings_back() -> None:
-    """The replica does not know the store, so this holds the numbers together."""
+def test_I11_signed_digest_limit_matches_the_vote_log_limits() -> None:
+    """Consensus cannot import the store, so this test keeps the constants consistent."""
     assert certifier.MAX_LOGGED_DIGESTS == certifier.MAX_OWN_DIGESTS + MAX_CARRIED_PER_KIND + MAX_SEGMENT_RECORDS

@@ -1,4 +1,7 @@
-"""f_r + 1 equal votes become one certificate; nobody can fill the pool or pass off a vote. # A9 A14"""
+"""The pool aggregates matching executor votes into certificates and withstands forgeries, replays and floods.
+
+Rollup gamma needs two of three executors for a certificate. Rollup delta has one executor.
+"""
 
 from __future__ import annotations
 
@@ -25,18 +28,18 @@ from tests.support.executors import DELTA, GAMMA, GENESIS, make_verdict, sign_vo
 
 
 @dataclass
-class FakeLedger:
-    """A state in which everything is pending but what a test says."""
+class FakeState:
+    """An executed state in which every bundle is pending unless the test specifies otherwise."""
 
     height: int = 10
     decided: set[Digest] = field(default_factory=set)
-    useless: set[Digest] = field(default_factory=set)
-    certain: set[Digest] = field(default_factory=set)
+    stale: set[Digest] = field(default_factory=set)
+    confirmed: set[Digest] = field(default_factory=set)
     unknown: set[Digest] = field(default_factory=set)
-    """Not ordered yet, or decided so long ago that nobody remembers."""
+    """Bundles that are not ordered yet or whose decisions have been pruned."""
 
-    def check_certificate(self, statement: Attestation) -> Rejection | None:
-        return Rejection(Reason.STALE, "item") if statement.digest in self.useless else None
+    def check_certificate(self, attestation: Attestation) -> Rejection | None:
+        return Rejection(Reason.STALE, "item") if attestation.digest in self.stale else None
 
     def get_decided_status(self, bundle_id: Digest) -> Status | None:
         return Status.COMMIT if bundle_id in self.decided else None
@@ -45,34 +48,32 @@ class FakeLedger:
         return None if item_id in self.decided | self.unknown else 50
 
     def is_assumption_final(self, bundle_id: Digest, rollup: RollupId) -> bool:
-        return bundle_id in self.certain
+        return bundle_id in self.confirmed
 
 
 @pytest.fixture
-def ledger() -> FakeLedger:
-    return FakeLedger()
+def state() -> FakeState:
+    return FakeState()
 
 
 @pytest.fixture
-def pool(ledger: FakeLedger) -> AttestationPool:
-    return AttestationPool(GENESIS, VERIFY, ledger, None, has_lane=True)
+def pool(state: FakeState) -> AttestationPool:
+    return AttestationPool(GENESIS, VERIFY, state, None, has_lane=True)
 
 
-def test_A9_certificate_of_f_plus_1_equal_votes_passes_the_stateless_checks(pool: AttestationPool) -> None:
-    """One vote is nothing, a second one is a certificate that every node accepts."""
-    statement = make_verdict("b")
-    pool.on_votes([sign_vote(statement, 2)])
+def test_A9_threshold_of_matching_votes_forms_a_valid_certificate(pool: AttestationPool) -> None:
+    attestation = make_verdict("b")
+    pool.on_votes([sign_vote(attestation, 2)])
     assert list(pool.get_candidates()) == []
-    pool.on_votes([sign_vote(statement, 0)])
-    (wanted,) = pool.get_candidates()
-    checked = check_item(wanted.item, GENESIS.item_rules, VERIFY)
+    pool.on_votes([sign_vote(attestation, 0)])
+    (candidate,) = pool.get_candidates()
+    checked = check_item(candidate.item, GENESIS.item_rules, VERIFY)
     assert isinstance(checked, ExecutorCertificate)
-    assert (checked.attestation, checked.signers) == (statement, (0, 2))
-    assert pool.get_verdicts(name_digest("b"), GAMMA) == [statement]
+    assert (checked.attestation, checked.signers) == (attestation, (0, 2))
+    assert pool.get_verdicts(name_digest("b"), GAMMA) == [attestation]
 
 
-def test_A9_votes_that_differ_are_no_certificate(pool: AttestationPool) -> None:
-    """A liar beside an honest executor moves nothing; the third vote does."""
+def test_A9_differing_votes_do_not_form_a_certificate(pool: AttestationPool) -> None:
     yes, no = make_verdict("b"), make_verdict("b", verdict=Verdict.NO)
     pool.on_votes([sign_vote(yes, 0), sign_vote(no, 1)])
     assert not pool.drain_new_candidates()
@@ -81,8 +82,7 @@ def test_A9_votes_that_differ_are_no_certificate(pool: AttestationPool) -> None:
     assert pool.get_verdicts(name_digest("b"), GAMMA) == [yes]
 
 
-def test_A9_same_executor_twice_counts_once(pool: AttestationPool) -> None:
-    """Saying it again is not saying it with another voice."""
+def test_A9_repeated_vote_counts_once(pool: AttestationPool) -> None:
     pool.on_votes([sign_vote(make_verdict("b"), 1)] * 3)
     assert list(pool.get_candidates()) == []
 
@@ -97,32 +97,30 @@ def test_A9_same_executor_twice_counts_once(pool: AttestationPool) -> None:
         replace(sign_vote(make_verdict("b"), 0), attestation=make_verdict("b", 1)),
     ],
 )
-def test_A9_vote_that_its_executor_did_not_sign_is_refused(pool: AttestationPool, vote: ExecutorVote) -> None:
-    """Another's signature, another's name, another bundle, a native rollup: each is counted and forgotten."""
+def test_A9_forged_vote_is_rejected(pool: AttestationPool, vote: ExecutorVote) -> None:
     pool.on_votes([vote])
     assert (pool.counters.rejected, pool.counters.stored) == (1, 0)
 
 
-def test_A9_decided_bundle_leaves_nothing_and_comes_not_back(pool: AttestationPool, ledger: FakeLedger) -> None:
-    """What is decided costs neither memory nor a verification."""
+def test_A9_votes_on_a_decided_bundle_are_pruned_and_no_longer_verified(
+    pool: AttestationPool, state: FakeState
+) -> None:
     pool.on_votes(sign_votes(make_verdict("b"), (0, 1)))
-    ledger.decided.add(name_digest("b"))
+    state.decided.add(name_digest("b"))
     pool.on_executed([name_digest("b")])
     pool.on_votes([replace(sign_vote(make_verdict("b"), 2), signature=INVALID_SIGNATURE)])
     assert {size for size, _ in pool.get_bounds().values()} == {0}
     assert pool.counters.rejected == 0
 
 
-def test_A9_certificate_that_would_have_no_effect_is_not_wanted(pool: AttestationPool, ledger: FakeLedger) -> None:
-    """Certificates are free of charge, so nobody includes one in vain."""
-    statement = make_verdict("b")
-    pool.on_votes(sign_votes(statement, (0, 1)))
-    ledger.useless.add(statement.digest)
+def test_A9_certificate_without_effect_is_not_a_candidate(pool: AttestationPool, state: FakeState) -> None:
+    attestation = make_verdict("b")
+    pool.on_votes(sign_votes(attestation, (0, 1)))
+    state.stale.add(attestation.digest)
     assert list(pool.get_candidates()) == []
 
 
-def test_A14_ninth_variant_takes_the_place_of_the_first(pool: AttestationPool) -> None:
-    """Who votes for every possible past fills eight places; what is foreseen last always gets through."""
+def test_A14_vote_beyond_the_per_bundle_limit_replaces_the_oldest(pool: AttestationPool) -> None:
     variants = [make_verdict("b", assumption=name_digest(str(number))) for number in range(MAX_VOTES_PER_BUNDLE + 1)]
     pool.on_votes([sign_vote(variant, 0) for variant in variants])
     assert pool.counters.replaced == 1
@@ -133,12 +131,13 @@ def test_A14_ninth_variant_takes_the_place_of_the_first(pool: AttestationPool) -
     assert pool.drain_new_candidates()
 
 
-def test_A14_only_the_last_word_of_enough_executors_is_wanted(pool: AttestationPool) -> None:
-    """A certificate that its executors have given up is not included; said again, it is."""
+def test_A14_certificate_is_a_candidate_only_while_it_matches_enough_latest_votes(pool: AttestationPool) -> None:
     first, second = (make_verdict("b", assumption=name_digest(name)) for name in ("1", "2"))
     pool.on_votes([*sign_votes(first, (0, 1)), *sign_votes(second, (0, 1))])
-    (wanted,) = pool.get_candidates()
-    assert check_item(wanted.item, GENESIS.item_rules, VERIFY) == make_executor_certificate(sign_votes(second, (0, 1)))
+    (candidate,) = pool.get_candidates()
+    assert check_item(candidate.item, GENESIS.item_rules, VERIFY) == make_executor_certificate(
+        sign_votes(second, (0, 1))
+    )
     pool.on_votes(sign_votes(first, (1,)))
     assert list(pool.get_candidates()) == []
     pool.on_votes(sign_votes(first, (0,)))
@@ -146,42 +145,42 @@ def test_A14_only_the_last_word_of_enough_executors_is_wanted(pool: AttestationP
     assert pool.get_verdicts(name_digest("b"), GAMMA) == [first, second]
 
 
-def test_A14_old_votes_said_again_do_not_hide_what_is_certain(pool: AttestationPool, ledger: FakeLedger) -> None:
-    """Anybody can send an executor's older votes once more; where the assumption is known they are worth nothing."""
+def test_A14_replayed_votes_do_not_hide_the_verdict_with_the_confirmed_assumption(
+    pool: AttestationPool, state: FakeState
+) -> None:
     first, second = (make_verdict("b", assumption=name_digest(name)) for name in ("1", "2"))
     pool.on_votes([*sign_votes(first, (0, 1)), *sign_votes(second, (0, 1))])
-    ledger.certain.add(name_digest("b"))
-    ledger.useless.add(first.digest)
+    state.confirmed.add(name_digest("b"))
+    state.stale.add(first.digest)
     pool.on_votes(sign_votes(first, (0, 1)))
-    (wanted,) = pool.get_candidates()
-    assert check_item(wanted.item, GENESIS.item_rules, VERIFY) == make_executor_certificate(sign_votes(second, (0, 1)))
+    (candidate,) = pool.get_candidates()
+    assert check_item(candidate.item, GENESIS.item_rules, VERIFY) == make_executor_certificate(
+        sign_votes(second, (0, 1))
+    )
     pool.on_votes([replace(sign_vote(first, 2), signature=INVALID_SIGNATURE)])
     assert pool.counters.rejected == 0
 
 
-def test_A21_certificate_is_urgent_when_only_the_shortest_time_is_left(pool: AttestationPool) -> None:
-    """F + 5 heights before the deadline are enough with F faulty leaders, not with a faulty rank 0 besides."""
+def test_A21_verdict_becomes_urgent_when_only_the_minimum_decision_time_remains(pool: AttestationPool) -> None:
     pool.on_votes([*sign_votes(make_verdict("b"), (0, 1)), *sign_votes(HeartbeatAttestation(DELTA, 11), (0,))])
     assert GENESIS.item_rules.min_decide_within == 6
-    assert [wanted.urgent_height for wanted in pool.get_candidates()] == [45, None]
+    assert [candidate.urgent_height for candidate in pool.get_candidates()] == [45, None]
 
 
-def test_A9_wrong_signature_ends_its_envelope(pool: AttestationPool) -> None:
-    """A verification is dear: who packs 800 wrong signatures into an envelope buys one."""
-    wrong = [
+def test_A9_invalid_signature_discards_the_rest_of_the_message(pool: AttestationPool) -> None:
+    forged = [
         replace(sign_vote(HeartbeatAttestation(GAMMA, 11 + number), 0), signature=INVALID_SIGNATURE)
         for number in range(800)
     ]
-    pool.on_votes([sign_vote(make_verdict("b"), 0), *wrong, sign_vote(make_verdict("c"), 0)])
+    pool.on_votes([sign_vote(make_verdict("b"), 0), *forged, sign_vote(make_verdict("c"), 0)])
     assert (pool.counters.received, pool.counters.stored, pool.counters.rejected) == (2, 1, 1)
     pool.on_votes([sign_vote(make_verdict("c"), 0)])
     assert pool.counters.stored == 2
 
 
-def test_A14_executor_has_so_many_votes_verified_between_two_blocks(
+def test_A14_verification_budget_is_per_executor_and_resets_each_block(
     pool: AttestationPool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """What is beyond waits until it is said again; others' votes are not concerned."""
     monkeypatch.setattr(attestation_pool, "MAX_VERIFIED_PER_EXECUTOR", 3)
     pool.on_votes([sign_vote(make_verdict(f"x{number}"), 0) for number in range(5)])
     assert (pool.counters.stored, pool.counters.postponed) == (3, 2)
@@ -191,14 +190,13 @@ def test_A14_executor_has_so_many_votes_verified_between_two_blocks(
     assert pool.drain_new_candidates()
 
 
-def test_A14_votes_on_forgotten_bundles_said_again_leave_room_for_what_is_open(
-    pool: AttestationPool, ledger: FakeLedger, monkeypatch: pytest.MonkeyPatch
+def test_A14_votes_on_unknown_bundles_leave_budget_for_pending_ones(
+    pool: AttestationPool, state: FakeState, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Anybody can take signatures on bundles of long ago from the log; they may not use up what is verified."""
     monkeypatch.setattr(attestation_pool, "MAX_VERIFIED_PER_EXECUTOR", 4)
     monkeypatch.setattr(attestation_pool, "MAX_EARLY_PER_EXECUTOR", 2)
     old = [f"old{number}" for number in range(9)]
-    ledger.unknown.update(map(name_digest, old))
+    state.unknown.update(map(name_digest, old))
     for executor in (0, 1):
         pool.on_votes([sign_vote(make_verdict(name), executor) for name in old])
     assert (pool.counters.stored, pool.counters.postponed) == (4, 14)
@@ -206,10 +204,7 @@ def test_A14_votes_on_forgotten_bundles_said_again_leave_room_for_what_is_open(
     assert len(pool.drain_new_candidates()) == 3
 
 
-def test_A14_vote_that_is_said_again_stays_when_others_come(
-    pool: AttestationPool, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """What an executor still says goes after what it has long given up."""
+def test_A14_republished_vote_is_evicted_last(pool: AttestationPool, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(attestation_pool, "MAX_VOTES_PER_EXECUTOR", 3)
     for name in ("b", "x1", "x2", "b", "x3"):
         pool.on_votes([sign_vote(make_verdict(name), 0)])
@@ -217,60 +212,58 @@ def test_A14_vote_that_is_said_again_stays_when_others_come(
     assert pool.drain_new_candidates()
 
 
-def test_A14_outputs_of_one_executor_are_bounded(pool: AttestationPool, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Votes that state much leave as many others of the same executor."""
+def test_A14_output_limit_evicts_only_the_same_executors_votes(
+    pool: AttestationPool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(attestation_pool, "MAX_OUTPUTS_PER_EXECUTOR", 100)
     wide = [replace(make_verdict(name), outputs=tuple((0, f"n{i:02}", 1) for i in range(40))) for name in "abcd"]
-    pool.on_votes([sign_vote(make_verdict("small"), 1), *[sign_vote(statement, 0) for statement in wide]])
+    pool.on_votes([sign_vote(make_verdict("small"), 1), *[sign_vote(attestation, 0) for attestation in wide]])
     assert pool.get_bounds()["outputs_per_executor"] == (80, 100)
-    assert (pool.counters.evicted, pool.get_bounds()["statements"][0]) == (2, 3)
-    pool.on_executed([statement.bundle_id for statement in wide])
+    assert (pool.counters.evicted, pool.get_bounds()["attestations"][0]) == (2, 3)
+    pool.on_executed([attestation.bundle_id for attestation in wide])
     assert pool.get_bounds()["outputs_per_executor"][0] == 0
 
 
-@pytest.mark.parametrize(("verdict", "is_telling"), [(Verdict.YES, False), (Verdict.NO, True)])
-def test_A14_plain_yes_changes_no_expectation(pool: AttestationPool, verdict: Verdict, is_telling: bool) -> None:
-    """Everybody expects a YES anyway, so nothing has to be foretold anew."""
+@pytest.mark.parametrize(("verdict", "changes_prediction"), [(Verdict.YES, False), (Verdict.NO, True)])
+def test_A14_no_verdict_changes_predictions_but_a_plain_yes_does_not(
+    pool: AttestationPool, verdict: Verdict, changes_prediction: bool
+) -> None:
     pool.on_votes(sign_votes(make_verdict("b", verdict=verdict), (0, 1)))
-    assert pool.pop_prediction_changed() is is_telling
+    assert pool.pop_prediction_changed() is changes_prediction
     assert not pool.pop_prediction_changed()
 
 
-def test_A14_flood_of_one_executor_pushes_out_only_its_own_votes(
+def test_A14_flooding_executor_evicts_only_its_own_votes(
     pool: AttestationPool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The oldest vote of the same executor goes; an honest one's stays and still counts."""
     monkeypatch.setattr(attestation_pool, "MAX_VOTES_PER_EXECUTOR", 4)
     pool.on_votes([sign_vote(make_verdict("b"), 1)])
     pool.on_votes([sign_vote(make_verdict(f"x{number}"), 0) for number in range(9)])
     assert pool.counters.evicted == 5
     assert pool.get_bounds()["votes_per_executor"][0] == 4
-    assert pool.get_bounds()["statements"][0] == 5
+    assert pool.get_bounds()["attestations"][0] == 5
     pool.on_votes([sign_vote(make_verdict("b"), 2)])
     assert pool.drain_new_candidates()
 
 
-def test_A13_old_beats_are_forgotten(pool: AttestationPool, ledger: FakeLedger) -> None:
-    """A beat without its like waits 64 heights, and an older one is not taken in."""
+def test_A13_expired_heartbeat_votes_are_pruned_and_ignored(pool: AttestationPool, state: FakeState) -> None:
     pool.on_votes([sign_vote(HeartbeatAttestation(GAMMA, 9), 0), sign_vote(HeartbeatAttestation(DELTA, 70), 0)])
-    ledger.height = 73
+    state.height = 73
     pool.on_executed([])
     pool.on_votes([sign_vote(HeartbeatAttestation(GAMMA, 9), 1)])
-    assert [wanted.subject for wanted in pool.get_candidates()] == [HeartbeatAttestation(DELTA, 70).digest]
-    assert pool.get_bounds()["statements"][0] == 1
+    assert [candidate.subject for candidate in pool.get_candidates()] == [HeartbeatAttestation(DELTA, 70).digest]
+    assert pool.get_bounds()["attestations"][0] == 1
 
 
-def test_A11_only_the_newest_root_is_wanted(pool: AttestationPool) -> None:
-    """An older one would be stale by the time it is ordered."""
+def test_A11_only_the_latest_certified_roots_are_a_candidate(pool: AttestationPool) -> None:
     roots = [RootAttestation(GAMMA, height, height, bytes(32), bytes(32), bytes(32)) for height in (8, 9, 7)]
     for root in roots:
         pool.on_votes(sign_votes(root, (0, 1)))
-    assert [wanted.subject for wanted in pool.get_candidates()] == [roots[1].digest]
+    assert [candidate.subject for candidate in pool.get_candidates()] == [roots[1].digest]
 
 
-def test_executor_without_lane_leaves_out_votes_on_its_own_rollup(ledger: FakeLedger) -> None:
-    """It needs others' verdicts to foresee outcomes, and its own it has."""
-    pool = AttestationPool(GENESIS, VERIFY, ledger, GAMMA, has_lane=False)
+def test_executor_without_a_lane_ignores_votes_for_its_own_rollup(state: FakeState) -> None:
+    pool = AttestationPool(GENESIS, VERIFY, state, GAMMA, has_lane=False)
     pool.on_votes([sign_vote(make_verdict("b"), 0), sign_vote(make_verdict("b", DELTA), 0)])
     assert pool.counters.stored == 1
     assert len(pool.get_verdicts(name_digest("b"), DELTA)) == 1

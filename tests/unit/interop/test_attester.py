@@ -1,4 +1,4 @@
-"""An executor says what it owes, again if it is lost, and nothing that it cannot stand for. # A9 A12 A13 A14"""
+"""An executor signs verdicts, roots and heartbeats when they are due and republishes lost votes."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from tests.support.executors import (
     DELTA,
     GAMMA,
     GENESIS,
-    EngineHarness,
+    LogHarness,
     make_executor_signer,
     make_verdict,
     put,
@@ -38,39 +38,39 @@ from tests.support.executors import (
 NEVER = AtLeast("kv/never", 1)
 
 
-class Gamma:
-    """Executor 1 of gamma with its duties, and the log."""
+class AttesterHarness:
+    """Executor 1 of the external rollup gamma, with a log that the test appends to."""
 
     def __init__(self) -> None:
-        self.executor = ExecutionEngine(GENESIS, frozenset({GAMMA}))
+        self.engine = ExecutionEngine(GENESIS, frozenset({GAMMA}))
         identity = ExecutorIdentity(GAMMA, 1, make_executor_signer(GAMMA, 1))
-        self.duties = Attester(identity, GENESIS, self.executor)
-        self.pool = AttestationPool(GENESIS, VERIFY, self.executor, GAMMA, has_lane=False)
-        self.chain = EngineHarness(self.executor)
+        self.attester = Attester(identity, GENESIS, self.engine)
+        self.pool = AttestationPool(GENESIS, VERIFY, self.engine, GAMMA, has_lane=False)
+        self.chain = LogHarness(self.engine)
 
-    def note(self, block: ExecutedBlock, late_ms: int = 0) -> list[ExecutorVote]:
-        """Tell the duties of a block; return what they say."""
+    def on_block(self, block: ExecutedBlock, late_ms: int = 0) -> list[ExecutorVote]:
+        """Report an executed block that is `late_ms` old and return the resulting votes."""
         self.pool.on_executed([decision.item_id for decision in block.decisions])
-        self.duties.on_executed(block, self.chain.items, block.header.time_ms + late_ms)
-        return self.speak()
+        self.attester.on_executed(block, self.chain.items, block.header.time_ms + late_ms)
+        return self.poll()
 
-    def speak(self) -> list[ExecutorVote]:
-        return self.duties.sign_due_votes(self.pool, self.pool.pop_prediction_changed())
+    def poll(self) -> list[ExecutorVote]:
+        return self.attester.sign_due_votes(self.pool, self.pool.pop_prediction_changed())
 
     def run_empty(self, count: int, step_ms: int = 1) -> list[list[ExecutorVote]]:
-        """Return what is said after each of so many empty blocks."""
-        return [self.note(self.chain.add(step_ms=step_ms)) for _ in range(count)]
+        """Execute `count` empty blocks and return the votes after each."""
+        return [self.on_block(self.chain.add(step_ms=step_ms)) for _ in range(count)]
 
 
 @pytest.fixture
-def gamma() -> Gamma:
-    return Gamma()
+def gamma() -> AttesterHarness:
+    return AttesterHarness()
 
 
-def order_late(gamma: Gamma) -> list[ExecutorVote]:
-    """Order a bundle of another rollup in a block whose height is scheduled; return what is said."""
+def order_at_checkpoint(gamma: AttesterHarness) -> list[ExecutorVote]:
+    """Order an alpha bundle in a checkpoint block and return the resulting votes."""
     bundle = gamma.chain.sign(put(ALPHA, "x"))
-    return gamma.note(gamma.chain.add(bundle.item_bytes, step_ms=60_000))
+    return gamma.on_block(gamma.chain.add(bundle.item_bytes, step_ms=60_000))
 
 
 def get_roots(votes: Sequence[ExecutorVote]) -> list[RootAttestation]:
@@ -78,122 +78,112 @@ def get_roots(votes: Sequence[ExecutorVote]) -> list[RootAttestation]:
 
 
 def get_verdicts(votes: Sequence[ExecutorVote]) -> list[tuple[Digest, Verdict]]:
-    statements = [vote.attestation for vote in votes if isinstance(vote.attestation, VerdictAttestation)]
-    return [(statement.bundle_id, statement.verdict) for statement in statements]
+    attestations = [vote.attestation for vote in votes if isinstance(vote.attestation, VerdictAttestation)]
+    return [(attestation.bundle_id, attestation.verdict) for attestation in attestations]
 
 
 @pytest.mark.parametrize(("max_visits", "expected"), [(attester.MAX_VISITS_PER_BLOCK, 32), (6, 3)])
-def test_A14_other_rollups_cannot_keep_an_executor_foreseeing(
-    gamma: Gamma, monkeypatch: pytest.MonkeyPatch, max_visits: int, expected: int
+def test_A14_speculation_triggered_by_other_rollups_is_limited_per_block(
+    gamma: AttesterHarness, monkeypatch: pytest.MonkeyPatch, max_visits: int, expected: int
 ) -> None:
-    """Each certified NO may change what is expected of all that is open; the more is open, the fewer count."""
     monkeypatch.setattr(attester, "MAX_VISITS_PER_BLOCK", max_visits)
-    walks: list[None] = []
-    foresee = Speculation.predict
+    passes: list[None] = []
+    predict = Speculation.predict
 
-    def count(self: Speculation, heard: CertifiedVerdicts) -> list[VerdictAttestation]:
-        walks.append(None)
-        return foresee(self, heard)
+    def count(self: Speculation, certified: CertifiedVerdicts) -> list[VerdictAttestation]:
+        passes.append(None)
+        return predict(self, certified)
 
     monkeypatch.setattr(Speculation, "predict", count)
-    gamma.note(gamma.chain.order(gamma.chain.sign(put(GAMMA, "x")), gamma.chain.sign(put(GAMMA, "y"))))
+    gamma.on_block(gamma.chain.order(gamma.chain.sign(put(GAMMA, "x")), gamma.chain.sign(put(GAMMA, "y"))))
     for number in range(100):
         gamma.pool.on_votes(sign_votes(make_verdict(f"{number}", DELTA, Verdict.NO), [0]))
-        gamma.speak()
-    assert len(walks) == expected
+        gamma.poll()
+    assert len(passes) == expected
     gamma.run_empty(1)
-    assert len(walks) == expected + 1
+    assert len(passes) == expected + 1
 
 
-def test_A9_executor_votes_once_and_its_signature_is_good(gamma: Gamma) -> None:
-    """Every undecided bundle that touches the rollup gets one vote; others get none."""
+def test_A9_executor_signs_one_valid_vote_per_bundle_on_its_rollup(gamma: AttesterHarness) -> None:
     mine, other = gamma.chain.sign(put(GAMMA, "x")), gamma.chain.sign(put(DELTA, "x"))
-    votes = gamma.note(gamma.chain.order(mine, other))
+    votes = gamma.on_block(gamma.chain.order(mine, other))
     assert get_verdicts(votes) == [(mine.id, Verdict.YES)]
     votes[0].verify(GENESIS, VERIFY)
-    assert gamma.speak() == []
+    assert gamma.poll() == []
 
 
-def test_A14_vote_that_is_lost_is_said_again_until_it_is_in_the_log(gamma: Gamma) -> None:
-    """Gossip may lose it; the log says when it is not needed any more."""
-    (vote,) = gamma.note(gamma.chain.order(gamma.chain.sign(put(GAMMA, "x"), put(DELTA, "x"))))
+def test_A14_vote_is_republished_until_it_reaches_the_log(gamma: AttesterHarness) -> None:
+    (vote,) = gamma.on_block(gamma.chain.order(gamma.chain.sign(put(GAMMA, "x"), put(DELTA, "x"))))
     assert gamma.run_empty(REPUBLISH_HEIGHTS) == [[]] * (REPUBLISH_HEIGHTS - 1) + [[vote]]
-    gamma.note(gamma.chain.certify(vote.attestation))
+    gamma.on_block(gamma.chain.certify(vote.attestation))
     assert gamma.run_empty(2) == [[], []]
 
 
-def test_A14_who_connects_hears_again_what_is_open(gamma: Gamma) -> None:
-    """A validator that was away knows nothing of what was said meanwhile."""
-    (vote,) = gamma.note(gamma.chain.order(gamma.chain.sign(put(GAMMA, "x"))))
-    gamma.duties.on_connected()
+def test_A14_new_connection_republishes_outstanding_votes(gamma: AttesterHarness) -> None:
+    (vote,) = gamma.on_block(gamma.chain.order(gamma.chain.sign(put(GAMMA, "x"))))
+    gamma.attester.on_connected()
     assert gamma.run_empty(1) == [[vote]]
 
 
-def test_A14_refusal_heard_leads_to_another_vote(gamma: Gamma) -> None:
-    """f_r + 1 of another rollup say NO, so what stands behind is voted on anew, at once."""
+def test_A14_no_verdict_from_another_rollup_triggers_a_new_vote_on_dependents(gamma: AttesterHarness) -> None:
     first, second = gamma.chain.sign(put(GAMMA, "x"), put(DELTA, "z")), gamma.chain.sign(put(GAMMA, "x"))
-    votes = gamma.note(gamma.chain.order(first, second))
+    votes = gamma.on_block(gamma.chain.order(first, second))
     assumption = votes[0].attestation.assumption if isinstance(votes[0].attestation, VerdictAttestation) else b""
-    refusal = VerdictAttestation(DELTA, first.id, Verdict.NO, "TOO_LOW@legs[1].conditions[0]", (), assumption)
-    gamma.pool.on_votes(sign_votes(refusal, (0,)))
-    assert get_verdicts(gamma.speak()) == [(second.id, Verdict.YES)]
+    no_verdict = VerdictAttestation(DELTA, first.id, Verdict.NO, "TOO_LOW@legs[1].conditions[0]", (), assumption)
+    gamma.pool.on_votes(sign_votes(no_verdict, (0,)))
+    assert get_verdicts(gamma.poll()) == [(second.id, Verdict.YES)]
 
 
-def test_A14_flickering_expectations_cost_eight_votes_per_block(gamma: Gamma) -> None:
-    """However often a vote changes between two blocks, only so many are said."""
-    duties, forecasts = gamma.duties, []
-    gamma.note(gamma.chain.order(gamma.chain.sign(put(GAMMA, "x"))))
+def test_A14_changing_predictions_produce_a_limited_number_of_votes_per_block(gamma: AttesterHarness) -> None:
+    signer, verdicts = gamma.attester, []
+    gamma.on_block(gamma.chain.order(gamma.chain.sign(put(GAMMA, "x"))))
     for number in range(MAX_VOTES_PER_BUNDLE + 3):
-        forecasts.append(VerdictAttestation(GAMMA, bytes(32), Verdict.YES, "", (), number.to_bytes(32, "big")))
-    said = [duties._vote(forecast) for forecast in forecasts]
-    assert [vote is not None for vote in said] == [True] * MAX_VOTES_PER_BUNDLE + [False] * 3
-    assert duties.withheld == 3
+        verdicts.append(VerdictAttestation(GAMMA, bytes(32), Verdict.YES, "", (), number.to_bytes(32, "big")))
+    published = [signer._vote(verdict) for verdict in verdicts]
+    assert [vote is not None for vote in published] == [True] * MAX_VOTES_PER_BUNDLE + [False] * 3
+    assert signer.withheld == 3
     gamma.run_empty(1)
-    assert duties._vote(forecasts[-1]) is not None
+    assert signer._vote(verdicts[-1]) is not None
 
 
-def test_A11_row_is_signed_at_scheduled_heights(gamma: Gamma) -> None:
-    """The row that is certified is the one that this node has."""
-    (root,) = get_roots(order_late(gamma))
-    row = gamma.executor.get_local_entry(GAMMA)
-    assert row is not None
-    assert (root.height, root.state_root) == (1, row.state_root)
+def test_A11_local_roots_are_signed_at_a_checkpoint(gamma: AttesterHarness) -> None:
+    (root,) = get_roots(order_at_checkpoint(gamma))
+    entry = gamma.engine.get_local_entry(GAMMA)
+    assert entry is not None
+    assert (root.height, root.state_root) == (1, entry.state_root)
 
 
-def test_A11_idle_rollup_states_its_last_row_until_that_is_certified_and_then_nothing(gamma: Gamma) -> None:
-    """Else every row's certificate would make a block whose time calls for the next row."""
-    order_late(gamma)
+def test_A11_idle_rollup_stops_signing_roots_once_they_are_certified(gamma: AttesterHarness) -> None:
+    order_at_checkpoint(gamma)
     lost, root = (get_roots(votes)[0] for votes in gamma.run_empty(2, step_ms=60_000))
     assert (lost.height, root.height) == (2, 3)
-    assert get_roots(gamma.note(gamma.chain.certify(root))) == []
+    assert get_roots(gamma.on_block(gamma.chain.certify(root))) == []
     assert [get_roots(votes) for votes in gamma.run_empty(3, step_ms=60_000)] == [[], [], []]
-    assert len(get_roots(order_late(gamma))) == 1
+    assert len(get_roots(order_at_checkpoint(gamma))) == 1
 
 
-def test_A11_idle_rollup_states_its_row_anew_before_proofs_of_it_end(gamma: Gamma) -> None:
-    """A stranger can prove what the state holds however long nothing happens."""
-    said = gamma.run_empty(MAX_ROOTS_AGE_HEIGHTS + 1, step_ms=60_000)
-    assert [len(get_roots(votes)) for votes in said] == [0] * (MAX_ROOTS_AGE_HEIGHTS - 1) + [1, 1]
+def test_A11_idle_rollup_signs_its_roots_again_before_they_expire(gamma: AttesterHarness) -> None:
+    published = gamma.run_empty(MAX_ROOTS_AGE_HEIGHTS + 1, step_ms=60_000)
+    assert [len(get_roots(votes)) for votes in published] == [0] * (MAX_ROOTS_AGE_HEIGHTS - 1) + [1, 1]
 
 
-def suspend(world: Gamma, rollup: RollupId) -> None:
-    """Let one bundle's verdict be missing until it times out."""
-    world.note(world.chain.order(world.chain.sign(put(rollup, "x"), decide_within=6)))
-    world.run_empty(6)
-    assert world.executor.is_suspended(rollup)
+def suspend(harness: AttesterHarness, rollup: RollupId) -> None:
+    """Suspend a rollup by letting one of its bundles time out."""
+    harness.on_block(harness.chain.order(harness.chain.sign(put(rollup, "x"), decide_within=6)))
+    harness.run_empty(6)
+    assert harness.engine.is_suspended(rollup)
 
 
-def test_A13_beats_are_signed_while_suspended_and_lift_it(gamma: Gamma) -> None:
-    """All executors sign at the same heights, so their signatures meet."""
+def test_A13_heartbeats_are_signed_until_one_lifts_the_suspension(gamma: AttesterHarness) -> None:
     suspend(gamma, GAMMA)
-    said = gamma.run_empty(HEARTBEAT_HEIGHTS)
-    (beat,) = [
-        vote.attestation for votes in said for vote in votes if isinstance(vote.attestation, HeartbeatAttestation)
+    published = gamma.run_empty(HEARTBEAT_HEIGHTS)
+    (heartbeat,) = [
+        vote.attestation for votes in published for vote in votes if isinstance(vote.attestation, HeartbeatAttestation)
     ]
-    assert beat.height % HEARTBEAT_HEIGHTS == 0
-    gamma.note(gamma.chain.add())
-    gamma.note(gamma.chain.certify(beat))
-    assert not gamma.executor.is_suspended(GAMMA)
+    assert heartbeat.height % HEARTBEAT_HEIGHTS == 0
+    gamma.on_block(gamma.chain.add())
+    gamma.on_block(gamma.chain.certify(heartbeat))
+    assert not gamma.engine.is_suspended(GAMMA)
     assert not any(
         isinstance(v.attestation, HeartbeatAttestation)
         for votes in gamma.run_empty(2 * HEARTBEAT_HEIGHTS)
@@ -201,28 +191,27 @@ def test_A13_beats_are_signed_while_suspended_and_lift_it(gamma: Gamma) -> None:
     )
 
 
-def test_A13_who_catches_up_signs_no_beat(gamma: Gamma) -> None:
-    """A beat says that the rollup is back: at old blocks it is not."""
+def test_A13_no_heartbeat_is_signed_for_old_blocks(gamma: AttesterHarness) -> None:
     suspend(gamma, GAMMA)
-    said = [gamma.note(gamma.chain.add(step_ms=1), late_ms=60_000) for _ in range(2 * HEARTBEAT_HEIGHTS)]
-    assert not any(isinstance(vote.attestation, HeartbeatAttestation) for votes in said for vote in votes)
+    published = [gamma.on_block(gamma.chain.add(step_ms=1), late_ms=60_000) for _ in range(2 * HEARTBEAT_HEIGHTS)]
+    assert not any(isinstance(vote.attestation, HeartbeatAttestation) for votes in published for vote in votes)
 
 
-def test_A12_frozen_rollup_signs_nothing_more(gamma: Gamma) -> None:
-    """More than f_r certified YES where this executor computes NO: it stops, and says so."""
-    lied = gamma.chain.sign(put(GAMMA, "x", NEVER))
-    (vote,) = gamma.note(gamma.chain.order(lied))
+def test_A12_executor_stops_signing_after_a_false_verdict_is_certified(gamma: AttesterHarness) -> None:
+    failing = gamma.chain.sign(put(GAMMA, "x", NEVER))
+    (vote,) = gamma.on_block(gamma.chain.order(failing))
     assert isinstance(vote.attestation, VerdictAttestation)
-    truth = vote.attestation
-    gamma.note(gamma.chain.certify(VerdictAttestation(GAMMA, lied.id, Verdict.YES, "", (), truth.assumption)))
-    assert gamma.duties.get_status().is_frozen
-    assert gamma.note(gamma.chain.order(gamma.chain.sign(put(GAMMA, "y")))) == []
+    correct = vote.attestation
+    gamma.on_block(gamma.chain.certify(VerdictAttestation(GAMMA, failing.id, Verdict.YES, "", (), correct.assumption)))
+    assert gamma.attester.get_status().is_frozen
+    assert gamma.on_block(gamma.chain.order(gamma.chain.sign(put(GAMMA, "y")))) == []
 
 
-def test_publications_are_packed_within_their_bytes(gamma: Gamma, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Votes leave in order, in envelopes of a bounded size, none of them empty."""
+def test_votes_are_packed_in_order_within_the_size_limit(
+    gamma: AttesterHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
     bundles = [gamma.chain.sign(put(GAMMA, f"x{number}")) for number in range(10)]
-    votes = gamma.note(gamma.chain.order(*bundles))
+    votes = gamma.on_block(gamma.chain.order(*bundles))
     monkeypatch.setattr(attester, "MAX_PUBLICATION_BYTES", 700)
     packed = pack_votes(votes)
     assert [vote for publication in packed for vote in publication.votes] == votes

@@ -1,4 +1,4 @@
-"""Messages reach a lane by the one whose rank it is, and the validators that cannot prove them by gossip. # A19"""
+"""The relay includes deliveries in rank order and gossips those that validators cannot prove."""
 
 from __future__ import annotations
 
@@ -18,22 +18,24 @@ from tests.support.committee import at, name_digest
 
 SIZE = 4
 MAX_LAG = 32
-NATIVE, SPLIT, THERE = 1, 2, 3
+EMBEDDED, EXTERNAL, DESTINATION = 1, 2, 3
 PATH = MerklePath(0, 1, ())
 
 
-def make_message(name: str = "message", source: int = NATIVE) -> CrossRollupMessage:
-    return CrossRollupMessage(source, THERE, "USD", name_digest("from"), name_digest("to"), 5, name_digest(name), 0, 0)
+def make_message(name: str = "message", source: int = EMBEDDED) -> CrossRollupMessage:
+    return CrossRollupMessage(
+        source, DESTINATION, "USD", name_digest("from"), name_digest("to"), 5, name_digest(name), 0, 0
+    )
 
 
-class World:
-    """An executor reduced to outboxes: messages, the newest root's height, the heights remembered."""
+class FakeOutboxes:
+    """Outboxes whose messages, latest root height and still-valid root heights the test controls."""
 
     def __init__(self, *messages: CrossRollupMessage) -> None:
         self.height = 10
         self.messages = {message.id: message for message in messages}
         self.root_height: int | None = 10
-        self.remembered = {10}
+        self.valid_roots = {10}
         self.delivered: set[Digest] = set()
         self.proofs_made = 0
         self.in_flight = 1_024
@@ -52,20 +54,20 @@ class World:
     def check_delivery(self, delivery: MessageDelivery) -> Rejection | None:
         if delivery.message.id in self.delivered:
             return Rejection(Reason.DELIVERED, "item")
-        return None if delivery.height in self.remembered else Rejection(Reason.NO_PROOF, "item")
+        return None if delivery.height in self.valid_roots else Rejection(Reason.NO_PROOF, "item")
 
     def get_in_flight(self, source: RollupId) -> int:
         return self.in_flight
 
 
-class Node:
-    """A relay with a lane that takes everything."""
+class RelayHarness:
+    """A relay with an unbounded lane."""
 
-    def __init__(self, world: World, index: int | None = 0) -> None:
-        self.world = world
+    def __init__(self, outboxes: FakeOutboxes, index: int | None = 0) -> None:
+        self.outboxes = outboxes
         self.lane: list[bytes] = []
-        door = RankedInclusion(index, SIZE, None if index is None else self.add)
-        self.relay = MessageRelay(world, (SPLIT,), door, MAX_LAG)
+        inclusion = RankedInclusion(index, SIZE, None if index is None else self.add)
+        self.relay = MessageRelay(outboxes, (EXTERNAL,), inclusion, MAX_LAG)
         self.published: list[bytes] = []
 
     def add(self, item_id: Digest, item: bytes, now: Instant) -> bool:
@@ -73,14 +75,14 @@ class Node:
         return True
 
     def execute(self, count: int = 1, lag: int = 0) -> None:
-        """Let so many heights pass."""
+        """Execute `count` blocks and poll the relay after each."""
         for _ in range(count):
-            self.world.height += 1
+            self.outboxes.height += 1
             self.relay.on_executed()
             for publication in self.relay.poll(lag, at(0)):
                 self.published.extend(publication.items)
 
-    def take_published(self) -> list[bytes]:
+    def drain_published(self) -> list[bytes]:
         published, self.published = self.published, []
         return published
 
@@ -89,66 +91,61 @@ def find_index(rank: int, message: CrossRollupMessage) -> int:
     return next(index for index in range(SIZE) if compute_rank(message.id, index, SIZE) == rank)
 
 
-def test_A19_first_rank_relays_as_soon_as_a_root_proves_the_message() -> None:
-    """Without a root nothing can be proven; with one it takes a single height."""
+def test_A19_first_rank_includes_a_delivery_once_a_root_proves_it() -> None:
     message = make_message()
-    node = Node(World(message), find_index(0, message))
-    node.world.root_height = None
+    node = RelayHarness(FakeOutboxes(message), find_index(0, message))
+    node.outboxes.root_height = None
     node.execute()
     assert node.lane == []
-    node.world.root_height = 10
+    node.outboxes.root_height = 10
     node.execute(3)
     assert node.lane == [MessageDelivery(message, 10, PATH).item_bytes]
 
 
-def test_A19_next_rank_relays_only_what_is_still_undelivered() -> None:
-    """Two heights later it is its turn; a message that arrived meanwhile is left out."""
+def test_A19_second_rank_waits_its_turn_and_skips_delivered_messages() -> None:
     message, arrived = make_message(), make_message("arrived")
-    node = Node(World(message, arrived), find_index(1, message))
+    node = RelayHarness(FakeOutboxes(message, arrived), find_index(1, message))
     node.execute(HEIGHTS_PER_RANK)
     assert MessageDelivery(message, 10, PATH).item_bytes not in node.lane
-    del node.world.messages[arrived.id]
+    del node.outboxes.messages[arrived.id]
     node.lane.clear()
     node.execute(HEIGHTS_PER_RANK * SIZE)
     assert node.lane == [MessageDelivery(message, 10, PATH).item_bytes]
 
 
-def test_A19_proof_is_made_anew_only_when_its_root_is_forgotten() -> None:
-    """A newer proof is another item, which may have its turn again."""
+def test_A19_proof_is_rebuilt_only_when_its_root_expires() -> None:
     message = make_message()
-    node = Node(World(message), find_index(0, message))
-    node.world.root_height, node.world.remembered = 12, {10, 12}
+    node = RelayHarness(FakeOutboxes(message), find_index(0, message))
+    node.outboxes.root_height, node.outboxes.valid_roots = 12, {10, 12}
     node.execute(3)
-    assert node.world.proofs_made == 1
-    node.world.root_height, node.world.remembered = 20, {20}
+    assert node.outboxes.proofs_made == 1
+    node.outboxes.root_height, node.outboxes.valid_roots = 20, {20}
     node.execute()
-    assert node.world.proofs_made == 2
+    assert node.outboxes.proofs_made == 2
     assert node.lane == [MessageDelivery(message, height, PATH).item_bytes for height in (12, 20)]
 
 
-def test_A19_delivery_that_had_no_effect_has_its_turn_again() -> None:
-    """The destination had no room, say: every 64 heights it is tried once more, as long as it is undelivered."""
+def test_A19_delivery_is_retried_until_the_message_is_delivered() -> None:
     message = make_message()
-    node = Node(World(message), find_index(0, message))
+    node = RelayHarness(FakeOutboxes(message), find_index(0, message))
     node.execute(3 * RETRY_HEIGHTS)
     assert len(node.lane) in (3, 4)
-    node.world.messages.clear()
+    node.outboxes.messages.clear()
     before = len(node.lane)
     node.execute(2 * RETRY_HEIGHTS)
     assert len(node.lane) == before
 
 
 @pytest.mark.parametrize("size", [4, 12, 25, 100])
-def test_A19_any_validator_alone_relays_in_the_end(size: int) -> None:
-    """However many before it in rank are dead, and though each try ends before their turns would."""
+def test_A19_every_rank_eventually_gets_a_turn(size: int) -> None:
     message = make_message()
     for rank in range(0, size, max(1, size // 8)):
         index = next(index for index in range(size) if compute_rank(message.id, index, size) == rank)
-        world, lane = World(message), list[bytes]()
-        door = RankedInclusion(index, size, _make_lane(lane), DELIVERY_HEIGHTS_PER_RANK)
-        relay = MessageRelay(world, (SPLIT,), door, MAX_LAG)
+        outboxes, lane = FakeOutboxes(message), list[bytes]()
+        inclusion = RankedInclusion(index, size, _make_lane(lane), DELIVERY_HEIGHTS_PER_RANK)
+        relay = MessageRelay(outboxes, (EXTERNAL,), inclusion, MAX_LAG)
         for _ in range((size // 8 + 2) * RETRY_HEIGHTS):
-            world.height += 1
+            outboxes.height += 1
             relay.on_executed()
             relay.poll(0, at(0))
         assert lane, f"rank {rank} of {size}"
@@ -162,102 +159,94 @@ def _make_lane(lane: list[bytes]) -> AddToLane:
     return add
 
 
-def test_A19_messages_of_split_sources_are_gossiped_and_again_while_undelivered() -> None:
-    """Native ones every validator proves itself; who has no lane does not even prove them."""
-    split = make_message("external", SPLIT)
-    node = Node(World(make_message(), split), index=None)
+def test_A19_node_without_a_lane_periodically_gossips_only_external_deliveries() -> None:
+    external = make_message("external", EXTERNAL)
+    node = RelayHarness(FakeOutboxes(make_message(), external), index=None)
     node.execute()
-    assert node.take_published() == [MessageDelivery(split, 10, PATH).item_bytes]
-    assert node.world.proofs_made == 1
+    assert node.drain_published() == [MessageDelivery(external, 10, PATH).item_bytes]
+    assert node.outboxes.proofs_made == 1
     node.execute(REGOSSIP_HEIGHTS - 1)
-    assert node.take_published() == []
+    assert node.drain_published() == []
     node.execute()
-    assert node.take_published() == [MessageDelivery(split, 10, PATH).item_bytes]
+    assert node.drain_published() == [MessageDelivery(external, 10, PATH).item_bytes]
 
 
-def test_A19_good_delivery_from_gossip_is_relayed_until_it_has_taken_effect() -> None:
-    """A validator that does not execute the source relays it by the same rank, and does not gossip it on."""
-    message = make_message("external", SPLIT)
-    node = Node(World(), find_index(0, message))
+def test_A19_gossiped_delivery_is_included_and_then_pruned_without_being_republished() -> None:
+    message = make_message("external", EXTERNAL)
+    node = RelayHarness(FakeOutboxes(), find_index(0, message))
     node.relay.on_gossiped([MessageDelivery(message, 10, PATH), Rejection(Reason.MALFORMED, "item")])
     node.execute(2)
     assert node.lane == [MessageDelivery(message, 10, PATH).item_bytes]
-    assert node.take_published() == []
-    node.world.delivered.add(message.id)
+    assert node.drain_published() == []
+    node.outboxes.delivered.add(message.id)
     node.execute()
     assert node.relay.get_bounds()["deliveries_gossiped"][0] == 0
 
 
-def test_A19_delivery_without_proof_from_gossip_is_not_relayed() -> None:
-    """Control: neither one by a root that nobody remembers, nor one that has arrived."""
-    message, arrived = make_message("external", SPLIT), make_message("arrived", SPLIT)
-    node = Node(World(), find_index(0, message))
-    node.world.delivered.add(arrived.id)
+def test_A19_unproven_or_already_delivered_gossip_is_ignored() -> None:
+    message, arrived = make_message("external", EXTERNAL), make_message("arrived", EXTERNAL)
+    node = RelayHarness(FakeOutboxes(), find_index(0, message))
+    node.outboxes.delivered.add(arrived.id)
     node.relay.on_gossiped([MessageDelivery(message, 9, PATH), MessageDelivery(arrived, 10, PATH)])
     node.execute(2 * SIZE * HEIGHTS_PER_RANK)
     assert (node.lane, node.relay.counters.gossiped) == ([], 0)
 
 
-def test_A19_other_proof_of_a_gossiped_message_is_no_second_item() -> None:
-    """Executors that stand at different heights prove by different roots: one of them is enough while it is good."""
-    message = make_message("external", SPLIT)
-    node = Node(World(), find_index(0, message))
-    node.world.remembered = {10, 11}
+def test_A19_second_proof_of_a_message_is_ignored_while_the_first_is_valid() -> None:
+    message = make_message("external", EXTERNAL)
+    node = RelayHarness(FakeOutboxes(), find_index(0, message))
+    node.outboxes.valid_roots = {10, 11}
     node.relay.on_gossiped([MessageDelivery(message, 10, PATH), MessageDelivery(message, 11, PATH)])
     node.execute(2)
     node.relay.on_gossiped([MessageDelivery(message, 11, PATH)])
     node.execute(2)
     assert node.lane == [MessageDelivery(message, 10, PATH).item_bytes]
-    node.world.remembered = {11}
+    node.outboxes.valid_roots = {11}
     node.execute()
     node.relay.on_gossiped([MessageDelivery(message, 11, PATH)])
     node.execute()
     assert node.lane == [MessageDelivery(message, height, PATH).item_bytes for height in (10, 11)]
 
 
-def test_gossip_beyond_the_bound_is_dropped_and_counted(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Of a message that is remembered already another proof is not even looked at."""
+def test_gossip_beyond_the_limit_is_dropped_and_counted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(message_relay, "MAX_GOSSIPED_DELIVERIES", 2)
-    node = Node(World())
-    messages = [make_message(name, SPLIT) for name in ("first", "second", "third", "first")]
+    node = RelayHarness(FakeOutboxes())
+    messages = [make_message(name, EXTERNAL) for name in ("first", "second", "third", "first")]
     node.relay.on_gossiped([MessageDelivery(message, 10, PATH) for message in messages])
     assert node.relay.get_bounds() == {"deliveries_gossiped": (2, 2)}
     assert (node.relay.counters.gossiped, node.relay.counters.gossiped_dropped) == (2, 1)
 
 
-def test_A19_of_gossip_no_more_is_relayed_than_the_source_has_sent() -> None:
-    """Lying executors prove what they like; it would have no effect, and make this lane one of spam."""
-    node = Node(World())
-    node.world.in_flight = 3
-    node.relay.on_gossiped([MessageDelivery(make_message(str(number), SPLIT), 10, PATH) for number in range(9)])
+def test_A19_gossip_is_limited_to_the_sources_messages_in_flight() -> None:
+    """Byzantine executors could otherwise fill this lane with deliveries that count as spam."""
+    node = RelayHarness(FakeOutboxes())
+    node.outboxes.in_flight = 3
+    node.relay.on_gossiped([MessageDelivery(make_message(str(number), EXTERNAL), 10, PATH) for number in range(9)])
     assert (node.relay.counters.gossiped, node.relay.counters.gossiped_dropped) == (3, 6)
 
 
-def test_A19_gossip_of_one_source_leaves_room_for_others(monkeypatch: pytest.MonkeyPatch) -> None:
-    """One rollup whose executors all lie must not keep the messages of another from arriving."""
+def test_A19_flood_from_one_source_leaves_capacity_for_others(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(message_relay, "MAX_GOSSIPED_DELIVERIES", 4)
-    relay = MessageRelay(World(), (SPLIT, THERE + 1), RankedInclusion(0, SIZE, None), MAX_LAG)
-    relay.on_gossiped([MessageDelivery(make_message(str(number), SPLIT), 10, PATH) for number in range(9)])
-    relay.on_gossiped([MessageDelivery(make_message("honest", THERE + 1), 10, PATH)])
+    relay = MessageRelay(FakeOutboxes(), (EXTERNAL, DESTINATION + 1), RankedInclusion(0, SIZE, None), MAX_LAG)
+    relay.on_gossiped([MessageDelivery(make_message(str(number), EXTERNAL), 10, PATH) for number in range(9)])
+    relay.on_gossiped([MessageDelivery(make_message("honest", DESTINATION + 1), 10, PATH)])
     assert (relay.counters.gossiped, relay.counters.gossiped_dropped) == (3, 7)
 
 
-def test_only_the_oldest_messages_of_a_source_are_relayed_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The others follow when those have arrived."""
+def test_oldest_messages_are_relayed_first(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(message_relay, "MAX_RELAYED_PER_SOURCE", 2)
-    messages = [make_message(name, SPLIT) for name in ("first", "second", "third")]
-    node = Node(World(*messages), index=None)
+    messages = [make_message(name, EXTERNAL) for name in ("first", "second", "third")]
+    node = RelayHarness(FakeOutboxes(*messages), index=None)
     node.execute()
-    assert node.take_published() == [MessageDelivery(message, 10, PATH).item_bytes for message in messages[:2]]
-    del node.world.messages[messages[0].id]
+    assert node.drain_published() == [MessageDelivery(message, 10, PATH).item_bytes for message in messages[:2]]
+    del node.outboxes.messages[messages[0].id]
     node.execute()
-    assert node.take_published() == [MessageDelivery(messages[2], 10, PATH).item_bytes]
+    assert node.drain_published() == [MessageDelivery(messages[2], 10, PATH).item_bytes]
 
 
-def test_node_that_lags_relays_nothing_until_it_has_caught_up() -> None:
-    """What it sees as undelivered has arrived long ago, mostly."""
+def test_lagging_node_relays_nothing_until_it_catches_up() -> None:
     message = make_message()
-    node = Node(World(message), find_index(0, message))
+    node = RelayHarness(FakeOutboxes(message), find_index(0, message))
     node.execute(3, lag=MAX_LAG + 1)
     assert node.lane == []
     assert node.relay.poll(MAX_LAG, at(0)) == []

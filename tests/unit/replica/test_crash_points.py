@@ -1,4 +1,4 @@
-"""Killed after any single effect, a validator comes back, contradicts nothing and goes on. # D1 R1 I9"""
+"""Validators recover without equivocating after a crash between any two effects."""
 
 from __future__ import annotations
 
@@ -11,12 +11,11 @@ from sequencer.types.parameters import Parameters
 from sequencer.types.recovery import RecordKind
 from sequencer.types.vote import VoteKind
 from tests.support.committee import SigningCommittee, make_genesis
-from tests.support.replicas import ReplicaCluster, make_bundle
-from tests.unit.replica.test_cluster import assert_no_contradiction, assert_prefixes, is_executed
+from tests.support.replicas import ReplicaCluster, assert_no_equivocation, assert_prefixes, is_executed, make_bundle
 
 
-def run_until_death(victims: tuple[int, ...], effect_count: int) -> ReplicaCluster:
-    """Let validators die each after so many effects, in the middle of whatever turn that is."""
+def run_until_crash(victims: tuple[int, ...], effect_count: int) -> ReplicaCluster:
+    """Run a workload in which each victim crashes after about `effect_count` effects."""
     cluster = ReplicaCluster()
     for victim in victims:
         cluster.effects_left[victim] = effect_count + 5 * victim
@@ -29,34 +28,31 @@ def run_until_death(victims: tuple[int, ...], effect_count: int) -> ReplicaClust
 
 
 @pytest.mark.parametrize("effect_count", range(1, 160, 6))
-def test_R1_validator_killed_after_any_effect_contradicts_nothing(effect_count: int) -> None:
-    """What was not performed is lost, what was performed stays."""
-    cluster = run_until_death((0,), effect_count)
+def test_R1_D1_I9_validator_that_crashes_mid_step_recovers_without_equivocating(effect_count: int) -> None:
+    cluster = run_until_crash((0,), effect_count)
     cluster.restart(0)
     before = max(cluster.heights)
     cluster.run(cluster.now_ms + 6_000, lambda: min(cluster.heights) > before + 1)
     assert min(cluster.heights) > before + 1
-    assert_no_contradiction(cluster)
+    assert_no_equivocation(cluster)
     assert_prefixes(cluster)
 
 
 @pytest.mark.parametrize("effect_count", range(20, 200, 18))
-def test_R1_all_killed_in_the_middle_of_their_turns_go_on(effect_count: int) -> None:
-    """All at nearly the same time, each at another point, and then all come back."""
-    cluster = run_until_death((0, 1, 2, 3), effect_count)
+def test_R1_chain_resumes_after_all_validators_crash_at_different_effects(effect_count: int) -> None:
+    cluster = run_until_crash((0, 1, 2, 3), effect_count)
     recoveries = [cluster.stop(index).recover() for index in range(4)]
     for index, recovery in enumerate(recoveries):
         cluster.start(index, recovery)
     before = max(cluster.heights)
     cluster.run(cluster.now_ms + 30_000, lambda: min(cluster.heights) > before + 1)
     assert min(cluster.heights) > before + 1
-    assert_no_contradiction(cluster)
+    assert_no_equivocation(cluster)
     assert_prefixes(cluster)
 
 
 @pytest.mark.parametrize("size", [1, 4])
-def test_P4_without_a_pace_every_turn_still_ends(size: int) -> None:
-    """With T_PACE 0 blocks follow each other as fast as messages travel, or as there is something to order."""
+def test_P4_step_loop_terminates_with_zero_pacing(size: int) -> None:
     cluster = ReplicaCluster(make_genesis((1,) * size, Parameters(pace_ms=0, max_batch_delay_ms=1)))
     bundles = [make_bundle(cluster.genesis, sequence, payer) for payer in range(4) for sequence in range(16)]
     cluster.submit(0, *bundles)
@@ -64,8 +60,7 @@ def test_P4_without_a_pace_every_turn_still_ends(size: int) -> None:
     assert is_executed(cluster, *(bundle.id for bundle in bundles))
 
 
-def test_C2_alarm_ends_all_signing() -> None:
-    """After a contradiction no vote, no batch and no commitment is signed."""
+def test_C2_conflicting_certificates_stop_all_signing() -> None:
     group = SigningCommittee()
     cluster = ReplicaCluster()
     cluster.run(600)

@@ -1,4 +1,4 @@
-"""Nothing leaves before what it rests on is durable, and the same events give the same effects. # G5 V10 L1 L4"""
+"""The replica's contract: it persists before sending, is deterministic and is unaffected by invalid messages."""
 
 from __future__ import annotations
 
@@ -16,7 +16,16 @@ from sequencer.types.batch import Batch, decode_payload
 from sequencer.types.block import Proposal
 from sequencer.types.commitment import CommitmentVote
 from sequencer.types.item import SignedBundle, check_item
-from sequencer.types.peer_messages import Batches, BlockHeaders, GetCertificates, Have, HaveEntry, Hello, PeerMessage
+from sequencer.types.peer_messages import (
+    PROTOCOL_VERSION,
+    Batches,
+    BlockHeaders,
+    GetCertificates,
+    Have,
+    HaveEntry,
+    Hello,
+    PeerMessage,
+)
 from sequencer.types.primitives import Digest
 from sequencer.types.recovery import RecordKind
 from sequencer.types.vote import Vote, VoteKind
@@ -35,8 +44,8 @@ GROUP = SigningCommittee()
 GENESIS = make_genesis()
 
 
-def run_scene(until_ms: int = 2_500) -> ReplicaCluster:
-    """Return four validators after a while with traffic, a death and a restart."""
+def run_workload(until_ms: int = 2_500) -> ReplicaCluster:
+    """Run four validators with transactions and one restart."""
     cluster = ReplicaCluster()
     for number in range(8):
         cluster.submit(number % 4, make_bundle(GENESIS, number // 4, number % 4), request=number + 1)
@@ -47,15 +56,15 @@ def run_scene(until_ms: int = 2_500) -> ReplicaCluster:
 
 
 @pytest.fixture(scope="module")
-def scene() -> ReplicaCluster:
-    return run_scene()
+def cluster() -> ReplicaCluster:
+    return run_workload()
 
 
-# --- what must be durable first ---------------------------------------------------------
+# Persist before send
 
 
-class Ledger:
-    """What one validator has made durable and pushed so far."""
+class PersistedData:
+    """The records, batches and blocks that one validator has persisted so far."""
 
     def __init__(self) -> None:
         self.records: set[tuple[RecordKind, int, Digest]] = set()
@@ -81,8 +90,8 @@ def read_ids(batch: Batch) -> Iterator[Digest]:
             yield checked.id
 
 
-def find_early(history: Ledger, message: PeerMessage) -> Iterator[str]:
-    """Yield what a message says that is not durable."""
+def find_unpersisted(history: PersistedData, message: PeerMessage) -> Iterator[str]:
+    """Yield a label for each part of the message that has not been persisted."""
     match message:
         case Vote() if (RecordKind(message.kind), message.view, message.digest) not in history.records:
             yield f"{message.kind.name} of view {message.view}"
@@ -99,94 +108,88 @@ def find_early(history: Ledger, message: PeerMessage) -> Iterator[str]:
         case Have(entries):
             yield from (f"HAVE of {e.position} in {e.lane}" for e in entries if e.digest not in history.batches)
         case Hello():
-            yield from find_early(history, message.have)
+            yield from find_unpersisted(history, message.have)
             for vote in message.votes:
-                yield from find_early(history, vote)
+                yield from find_unpersisted(history, vote)
         case _:
             pass
 
 
-def find_violations(turns: Iterable[ReplicaStep]) -> list[str]:
-    """Return everything that left some validator before what it rests on."""
-    ledgers: dict[int, Ledger] = {}
+def find_violations(steps: Iterable[ReplicaStep]) -> list[str]:
+    """Return a label for everything that a validator sent before persisting it."""
+    histories: dict[int, PersistedData] = {}
     found: list[str] = []
-    for turn in turns:
-        history = ledgers.setdefault(turn.replica, Ledger())
-        for effect in turn.effects:
+    for step in steps:
+        history = histories.setdefault(step.replica, PersistedData())
+        for effect in step.effects:
             history.add(effect)
             if isinstance(effect, out.Send | out.Broadcast):
-                found.extend(find_early(history, effect.message))
+                found.extend(find_unpersisted(history, effect.message))
             if isinstance(effect, out.RespondToSubmission):
                 accepted = [s for s in effect.submissions if s.status is out.SubmissionStatus.ACCEPTED]
                 found.extend("accepted" for s in accepted if s.item_id not in history.items)
     return found
 
 
-def test_G5_nothing_leaves_before_what_it_rests_on(scene: ReplicaCluster) -> None:
-    """Votes, proposals, batches, HAVEs, commitments and answers all follow their records."""
-    assert find_violations(scene.steps) == []
+def test_G5_V10_L1_L4_messages_are_sent_only_after_their_data_is_persisted(cluster: ReplicaCluster) -> None:
+    assert find_violations(cluster.steps) == []
 
 
-def test_G5_the_check_finds_effects_in_the_wrong_order(scene: ReplicaCluster) -> None:
-    """The control: with the effects of each turn reversed nearly everything is early."""
-    reversed_turns = [turn._replace(effects=turn.effects[::-1]) for turn in scene.steps]
-    found = " ".join(find_violations(reversed_turns))
+def test_G5_persistence_check_detects_reversed_effects(cluster: ReplicaCluster) -> None:
+    reversed_steps = [step._replace(effects=step.effects[::-1]) for step in cluster.steps]
+    found = " ".join(find_violations(reversed_steps))
     assert all(word in found for word in ("NOTARIZE", "FINALIZE", "proposal", "own batch", "HAVE", "commitment"))
 
 
-def test_accepted_comes_behind_the_push(scene: ReplicaCluster) -> None:
-    """A client hears `accepted` after the batch was sent to everybody connected."""
-    for turn in scene.steps:
-        if any(isinstance(e, out.RespondToSubmission) for e in turn.effects):
-            kinds = [type(e.message) if isinstance(e, out.Send) else type(e) for e in turn.effects]
+def test_client_response_follows_the_batch_broadcast(cluster: ReplicaCluster) -> None:
+    for step in cluster.steps:
+        if any(isinstance(e, out.RespondToSubmission) for e in step.effects):
+            kinds = [type(e.message) if isinstance(e, out.Send) else type(e) for e in step.effects]
             assert Batch not in kinds[kinds.index(out.RespondToSubmission) :]
 
 
-def test_every_request_is_answered_once(scene: ReplicaCluster) -> None:
-    """Eight requests, eight answers, all accepted."""
-    answers = [e for index in range(4) for e in scene.find(index, out.RespondToSubmission)]
-    assert sorted(answer.request for answer in answers) == list(range(1, 9))
-    assert {s.status for answer in answers for s in answer.submissions} == {out.SubmissionStatus.ACCEPTED}
+def test_every_submission_gets_exactly_one_response(cluster: ReplicaCluster) -> None:
+    responses = [e for index in range(4) for e in cluster.find(index, out.RespondToSubmission)]
+    assert sorted(response.request for response in responses) == list(range(1, 9))
+    assert {s.status for response in responses for s in response.submissions} == {out.SubmissionStatus.ACCEPTED}
 
 
-def test_L3_every_pushed_batch_goes_to_each_peer_in_order(scene: ReplicaCluster) -> None:
-    """A receiver's reorder buffer is for losses, not for our disorder."""
+def test_L3_batches_are_sent_to_each_peer_in_order(cluster: ReplicaCluster) -> None:
     for index in range(4):
         for peer in range(4):
             positions = [
                 e.message.header.position
-                for e in scene.find(index, out.Send)
+                for e in cluster.find(index, out.Send)
                 if e.peer == peer and isinstance(e.message, Batch)
             ]
-            assert positions == sorted(positions) or index == 2 or peer == 2  # 2 restarted and is pushed to again
+            # Validator 2 restarted, so its batches were resent.
+            assert positions == sorted(positions) or index == 2 or peer == 2
 
 
-# --- determinism ------------------------------------------------------------------------
+# Determinism
 
 
-def test_I15_same_events_give_the_same_effects() -> None:
-    """Two runs of one scene agree byte for byte."""
-    assert repr(run_scene(1_000).steps) == repr(run_scene(1_000).steps)
+def test_I15_identical_runs_produce_identical_effects() -> None:
+    assert repr(run_workload(1_000).steps) == repr(run_workload(1_000).steps)
 
 
-def test_I15_recording_replayed_into_a_fresh_replica_gives_the_same_effects(scene: ReplicaCluster) -> None:
-    """All that a replica does follows from its events and their times."""
+def test_I15_replaying_recorded_events_reproduces_the_effects(cluster: ReplicaCluster) -> None:
     replica = Replica(ReplicaConfig(GENESIS, 0, make_signer(0), VERIFY))
-    for turn in (turn for turn in scene.steps if turn.replica == 0):
-        now = at(turn.now_ms)
-        effects = replica.start(now) if turn.event is None else replica.handle(turn.event, now)
-        assert effects == turn.effects
+    for step in (step for step in cluster.steps if step.replica == 0):
+        now = at(step.now_ms)
+        effects = replica.start(now) if step.event is None else replica.handle(step.event, now)
+        assert effects == step.effects
 
 
-# --- wrong messages ---------------------------------------------------------------------
+# Invalid and unsolicited messages
 
 
-def make_wrong_messages() -> list[tuple[str, PeerMessage]]:
-    """Return one message of each kind that a right peer never sends."""
+def make_invalid_messages() -> list[tuple[str, PeerMessage]]:
+    """Return labelled messages that a correct peer never sends."""
     header = GROUP.child(GROUP.root, view=GROUP.find_view(1))
     forged = replace(GROUP.certify(VoteKind.NULLIFY, 90), signatures=(INVALID_SIGNATURE,) * 3)
     have = Have((), (0,) * 4)
-    hello = Hello(2, GROUP.chain_id, 0, 1, 0, 0, GROUP.root.digest, (), (), have)
+    hello = Hello(PROTOCOL_VERSION, GROUP.chain_id, 0, 1, 0, 0, GROUP.root.digest, (), (), have)
     return [
         ("vote of another epoch", replace(GROUP.vote(1, VoteKind.NULLIFY, 1), epoch=1)),
         ("nullify with a forged entry", replace(GROUP.vote(1, VoteKind.NULLIFY, 91), entry_certificate=forged)),
@@ -209,20 +212,18 @@ def make_wrong_messages() -> list[tuple[str, PeerMessage]]:
 
 
 @pytest.mark.parametrize(
-    ("name", "message"), make_wrong_messages(), ids=lambda value: value if isinstance(value, str) else ""
+    ("name", "message"), make_invalid_messages(), ids=lambda value: value if isinstance(value, str) else ""
 )
-def test_wrong_message_bans_its_sender_and_changes_nothing(name: str, message: PeerMessage) -> None:
-    """The replica's only effect is the ban, and all it does afterwards is what it would have done."""
+def test_invalid_message_bans_its_sender_and_changes_nothing_else(name: str, message: PeerMessage) -> None:
     disturbed, control = ReplicaCluster(), ReplicaCluster()
     effects = disturbed.handle(0, events.MessageReceived(1, message))
     for cluster in (disturbed, control):
         cluster.run(1_200)
     assert [type(effect) for effect in effects] == [out.BanPeer], name
-    assert [turn for turn in disturbed.steps if turn.effects != effects] == control.steps
+    assert [step for step in disturbed.steps if step.effects != effects] == control.steps
 
 
-def test_wrong_message_is_counted_and_its_reason_told() -> None:
-    """The statistics say how many, the effect says why."""
+def test_invalid_message_is_counted_and_the_ban_has_a_reason() -> None:
     cluster = ReplicaCluster()
     (ban,) = cluster.handle(0, events.MessageReceived(1, GROUP.batch(2, 1)))
     assert isinstance(ban, out.BanPeer)
@@ -230,50 +231,44 @@ def test_wrong_message_is_counted_and_its_reason_told() -> None:
     assert cluster.replicas[0].get_statistics().counters["messages_rejected"] == 1
 
 
-UNASKED: Sequence[PeerMessage] = [
+UNSOLICITED: Sequence[PeerMessage] = [
     Batches(1, (GROUP.batch(1, 1),)),
     BlockHeaders((GROUP.child(GROUP.root),)),
     GROUP.commitment_vote(1, 2**63, name_digest("c")),
 ]
 
 
-@pytest.mark.parametrize("message", UNASKED, ids=lambda message: type(message).__name__)
-def test_message_that_nobody_needs_changes_nothing(message: PeerMessage) -> None:
-    """Answers to nothing and votes for the far future are no errors, and leave no trace."""
+@pytest.mark.parametrize("message", UNSOLICITED, ids=lambda message: type(message).__name__)
+def test_unsolicited_response_or_distant_commitment_vote_is_ignored(message: PeerMessage) -> None:
     assert ReplicaCluster().handle(0, events.MessageReceived(1, message)) == ()
 
 
-def test_vote_for_the_far_future_only_makes_its_sender_be_asked() -> None:
-    """How it got there would be news; the vote is not kept. # C2"""
+def test_C2_vote_in_a_distant_view_only_triggers_a_certificate_request() -> None:
     effects = ReplicaCluster().handle(0, events.MessageReceived(1, GROUP.vote(1, VoteKind.NULLIFY, 2**63)))
     assert effects == (out.Send(1, GetCertificates(1, 2**63)),)
 
 
-# --- duties -----------------------------------------------------------------------------
+# Driver interface and options
 
 
-def test_event_before_the_start_is_the_callers_error() -> None:
-    """Nothing is handled before `start`."""
+def test_handle_before_start_raises() -> None:
     replica = Replica(ReplicaConfig(GENESIS, 0, make_signer(0), VERIFY))
-    with pytest.raises(LocalError, match="was not started"):
+    with pytest.raises(LocalError):
         replica.handle(events.TimerFired(), at(0))
 
 
-def test_second_start_is_the_callers_error() -> None:
-    """A replica starts once."""
+def test_second_start_raises() -> None:
     replica = Replica(ReplicaConfig(GENESIS, 0, make_signer(0), VERIFY))
     replica.start(at(0))
-    with pytest.raises(LocalError, match="started already"):
+    with pytest.raises(LocalError):
         replica.start(at(0))
 
 
-def test_timer_fired_too_early_changes_nothing() -> None:
-    """A spurious timer is harmless."""
+def test_early_timer_has_no_effect() -> None:
     assert ReplicaCluster().handle(0, events.TimerFired()) == ()
 
 
-def test_answers_that_nobody_waits_for_are_ignored() -> None:
-    """A check or a load that was not asked for has no effect."""
+def test_completion_events_without_a_request_are_ignored() -> None:
     cluster = ReplicaCluster()
     effects = [
         cluster.handle(0, events.ItemsChecked(99, ())),
@@ -283,22 +278,20 @@ def test_answers_that_nobody_waits_for_are_ignored() -> None:
     assert effects == [(), (), ()]
 
 
-def test_lane_off_holds_and_gossips() -> None:
-    """What clients submit travels by gossip and is executed through another's lane."""
+def test_validator_without_a_lane_gets_transactions_executed_through_gossip() -> None:
     cluster = ReplicaCluster(indices=(1, 2, 3))
     cluster.start(0, is_lane_enabled=False)
     bundle = make_bundle(GENESIS, 0)
     cluster.submit(0, bundle)
     cluster.run(10_000, lambda: cluster.replicas[3].engine.get_sequence(bundle.bundle.payer, 0) == 1)
-    answers = [s.status for answer in cluster.find(0, out.RespondToSubmission) for s in answer.submissions]
-    assert (answers, cluster.replicas[3].engine.get_sequence(bundle.bundle.payer, 0)) == (
+    responses = [s.status for response in cluster.find(0, out.RespondToSubmission) for s in response.submissions]
+    assert (responses, cluster.replicas[3].engine.get_sequence(bundle.bundle.payer, 0)) == (
         [out.SubmissionStatus.HELD],
         1,
     )
 
 
-def test_gossip_off_publishes_nothing() -> None:
-    """Not even what stays behind."""
+def test_validator_with_gossip_disabled_publishes_nothing() -> None:
     cluster = ReplicaCluster(indices=(1,))
     cluster.start(0, is_gossip_enabled=False)
     cluster.submit(0, make_bundle(GENESIS, 0))

@@ -1,4 +1,7 @@
-"""Validators and executors of a split rollup decide together, whoever of the executors is there. # A9 A13 A14"""
+"""Validators and executors decide bundles together despite executor crashes and lost votes.
+
+Rollup alpha is embedded. Rollup gamma is external and needs two of its three executors for a certificate.
+"""
 
 from __future__ import annotations
 
@@ -28,19 +31,19 @@ from sequencer.types.peer_messages import PeerMessage, SyncRequest
 from sequencer.types.primitives import Digest, Height, RollupId
 from sequencer.types.recovery import EMPTY_RECOVERY, RecoveredState
 from tests.support.committee import VERIFY, at
-from tests.support.executors import ALPHA, DELTA, GAMMA, GENESIS, EngineHarness, make_executor_signer, put
+from tests.support.executors import ALPHA, DELTA, GAMMA, GENESIS, LogHarness, make_executor_signer, put
 from tests.support.replicas import FakeDisk, ReplicaCluster, get_commitments
 
 EXECUTOR = 100
-"""Number of gamma's executor 0 in the cluster; the others follow."""
+"""The cluster index of gamma's first executor."""
 
 
-class SplitCluster(ReplicaCluster):
-    """Four validators, and executors of gamma that follow them as full nodes do."""
+class ExecutorCluster(ReplicaCluster):
+    """Four validators, and executors of gamma that follow them by block sync."""
 
     def __init__(self, genesis: Genesis = GENESIS) -> None:
         super().__init__(genesis)
-        self.chain = EngineHarness(genesis=genesis)
+        self.chain = LogHarness(genesis=genesis)
 
     def start_executor(self, index: int, recovery: RecoveredState = EMPTY_RECOVERY) -> None:
         identity = ExecutorIdentity(GAMMA, index, make_executor_signer(GAMMA, index))
@@ -53,43 +56,43 @@ class SplitCluster(ReplicaCluster):
             self.handle(number, events.PeerConnected(validator))
 
     def kill_executor(self, index: int) -> None:
-        """What is under way to it is lost."""
+        """Crash an executor, losing the events queued for it."""
         del self.replicas[EXECUTOR + index]
 
     def restart_executor(self, index: int) -> None:
-        """Start an executor that was killed, with what it made durable."""
+        """Restart a crashed executor from its disk."""
         self.start_executor(index, self.disks[EXECUTOR + index].recover())
 
     def _carry(self, source: int, targets: Sequence[int], message: PeerMessage) -> None:  # type: ignore[override] # lists
-        """An executor asks validators for blocks, and nobody sends it anything else."""
+        """Route messages as usual, except that executors only send sync requests and receive the responses."""
         if source < EXECUTOR:
             super()._carry(source, [target for target in targets if target < EXECUTOR], message)
         elif isinstance(message, SyncRequest):
             (target,) = targets
             first = message.from_height - 1
             blocks = tuple(self.disks[target].blocks[first : first + message.count])
-            answer = make_blocks_response(events.BlocksLoaded(1, blocks, None))
-            self._post(source, 10, events.MessageReceived(target, answer))
+            response = make_blocks_response(events.BlocksLoaded(1, blocks, None))
+            self._post(source, 10, events.MessageReceived(target, response))
 
     def submit_all(self, *bundles: SignedBundle) -> None:
-        """Hand each bundle to validator 0."""
+        """Submit each bundle to validator 0."""
         for number, bundle in enumerate(bundles, 1):
             self.submit(0, bundle, request=number)
 
     @property
     def decisions(self) -> dict[Digest, tuple[int, Decision]]:
-        """Return height and decision of every bundle, as validator 0 sees it."""
+        """The decision height and decision of each bundle on validator 0."""
         blocks = [effect.block for effect in self.find(0, out.StoreExecution)]
         return {d.item_id: (block.header.height, d) for block in blocks for d in block.decisions}
 
     def run_until_decided(self, *bundles: SignedBundle, until_ms: int = 20_000) -> list[Decision]:
-        """Let time pass until all are decided, and return how."""
+        """Run until all the bundles are decided and return their decisions."""
         self.run(until_ms, lambda: all(bundle.id in self.decisions for bundle in bundles))
         return [self.decisions[bundle.id][1] for bundle in bundles]
 
 
-def sign_pairs(cluster: SplitCluster, count: int, *conditions: AtLeast) -> list[SignedBundle]:
-    """Return bundles over alpha and gamma, each behind the one before it."""
+def sign_pairs(cluster: ExecutorCluster, count: int, *conditions: AtLeast) -> list[SignedBundle]:
+    """Return bundles on alpha and gamma that all write one gamma key and therefore depend on each other."""
     return [
         cluster.chain.sign(put(ALPHA, f"a{number}"), put(GAMMA, "hot", *conditions), decide_within=64)
         for number in range(count)
@@ -97,13 +100,12 @@ def sign_pairs(cluster: SplitCluster, count: int, *conditions: AtLeast) -> list[
 
 
 @pytest.fixture
-def cluster() -> SplitCluster:
-    return SplitCluster()
+def cluster() -> ExecutorCluster:
+    return ExecutorCluster()
 
 
 @pytest.mark.parametrize("present", [(0, 1, 2), (0, 2)])
-def test_A9_bundles_are_decided_with_one_executor_missing(cluster: SplitCluster, present: Sequence[int]) -> None:
-    """f_r + 1 of three are enough: all commit, soon, and executors and validators agree."""
+def test_A9_bundles_commit_with_at_most_one_executor_missing(cluster: ExecutorCluster, present: Sequence[int]) -> None:
     for index in present:
         cluster.start_executor(index)
     bundles = sign_pairs(cluster, 6)
@@ -113,55 +115,53 @@ def test_A9_bundles_are_decided_with_one_executor_missing(cluster: SplitCluster,
     waited = [cluster.decisions[decision.item_id][0] - decision.ordered_height for decision in decided]
     assert max(waited) <= 8
     cluster.run(cluster.now_ms + 2_000)
-    executors = [cluster.replicas[EXECUTOR + index].engine for index in present]
-    assert {executor.get_state_value(GAMMA, "kv/hot") for executor in executors} == {1}
+    engines = [cluster.replicas[EXECUTOR + index].engine for index in present]
+    assert {engine.get_state_value(GAMMA, "kv/hot") for engine in engines} == {1}
     with pytest.raises(LocalError):
         cluster.replicas[0].engine.get_state_value(GAMMA, "kv/hot")
-    assert len({executor.get_local_entry(GAMMA) for executor in executors}) == 1
-    assert get_commitments(e for e in executors if e.height == executors[0].height) == {executors[0].commitment.digest}
+    assert len({engine.get_local_entry(GAMMA) for engine in engines}) == 1
+    assert get_commitments(e for e in engines if e.height == engines[0].height) == {engines[0].commitment.digest}
 
 
 @pytest.mark.parametrize("rollup", [ALPHA, GAMMA])
-def test_A9_executor_signs_what_each_height_gave_when_a_slice_finishes_several(
-    cluster: SplitCluster, rollup: RollupId
+def test_A9_executor_signs_each_heights_own_roots_when_one_slice_finishes_several_blocks(
+    cluster: ExecutorCluster, rollup: RollupId
 ) -> None:
-    """A signature check that ends behind the next one's leaves two blocks for one slice."""
     post = cluster._post
 
     def post_late(index: int, delay_ms: int, event: events.Event) -> None:
         is_late = index >= EXECUTOR and isinstance(event, events.ItemsChecked) and event.request % 3 == 0
         post(index, 100 if is_late else delay_ms, event)
 
-    cluster._post = post_late  # type: ignore[method-assign]  # the worker threads of the executors
+    cluster._post = post_late  # type: ignore[method-assign]  # delays the executors' item checks
     cluster.start_executor(0)
     for number in range(40):
         cluster.submit(0, cluster.chain.sign(put(rollup, f"k{number}"), decide_within=64), request=number + 1)
         cluster.run(cluster.now_ms + 50)
     votes = [vote for published in cluster.find(EXECUTOR, out.PublishExecutorVotes) for vote in published.votes]
-    rows = {vote.attestation for vote in votes if isinstance(vote.attestation, RootAttestation)}
-    truth = compute_rows(cluster, max(row.height for row in rows))
-    assert len(rows) > 5
-    assert [row for row in rows if row.to_fields()[2:] != truth[row.height][1:]] == []
+    entries = {vote.attestation for vote in votes if isinstance(vote.attestation, RootAttestation)}
+    expected = compute_roots(cluster, max(entry.height for entry in entries))
+    assert len(entries) > 5
+    assert [entry for entry in entries if entry.to_fields()[2:] != expected[entry.height][1:]] == []
 
 
-def compute_rows(cluster: SplitCluster, last: Height) -> dict[Height, ExecutionEntry]:
-    """Return gamma's row of every height, of an executor that runs one block after the other."""
-    config, executor = (
+def compute_roots(cluster: ExecutorCluster, last: Height) -> dict[Height, ExecutionEntry]:
+    """Return gamma's roots at each height by executing the blocks one at a time."""
+    config, engine = (
         ReplicaConfig(cluster.genesis, None, None, VERIFY),
         ExecutionEngine(cluster.genesis, frozenset({GAMMA})),
     )
-    rows = {}
+    entries = {}
     for block in cluster.disks[0].blocks:
         if block.header.height <= last:
-            execute_block(config, executor, block)
-            row = executor.get_local_entry(GAMMA)
-            assert row is not None
-            rows[block.header.height] = row
-    return rows
+            execute_block(config, engine, block)
+            entry = engine.get_local_entry(GAMMA)
+            assert entry is not None
+            entries[block.header.height] = entry
+    return entries
 
 
-def test_A9_few_certificates_are_included_in_vain(cluster: SplitCluster) -> None:
-    """Ranks keep validators from including the same certificate: nearly every one takes effect."""
+def test_A9_few_redundant_certificates_are_ordered(cluster: ExecutorCluster) -> None:
     for index in range(3):
         cluster.start_executor(index)
     for _ in range(4):
@@ -169,12 +169,11 @@ def test_A9_few_certificates_are_included_in_vain(cluster: SplitCluster) -> None
         cluster.submit_all(*bundles)
         cluster.run_until_decided(*bundles, until_ms=cluster.now_ms + 5_000)
     results = [result for effect in cluster.find(0, out.StoreExecution) for result in effect.block.results]
-    vain = [result for result in results if result.reason in ("DUPLICATE", "STALE")]
-    assert len(vain) <= len(results) // 10
+    redundant = [result for result in results if result.reason in ("DUPLICATE", "STALE")]
+    assert len(redundant) <= len(results) // 10
 
 
-def test_A14_refusal_reaches_the_other_side(cluster: SplitCluster) -> None:
-    """What gamma refuses leaves nothing on alpha."""
+def test_A14_no_verdict_from_an_external_rollup_aborts_the_embedded_leg(cluster: ExecutorCluster) -> None:
     cluster.start_executor(0)
     cluster.start_executor(1)
     (bundle,) = sign_pairs(cluster, 1, AtLeast("kv/never", 1))
@@ -184,8 +183,9 @@ def test_A14_refusal_reaches_the_other_side(cluster: SplitCluster) -> None:
     assert cluster.replicas[0].engine.get_state_value(ALPHA, "kv/a0") is None
 
 
-def test_A13_dead_executors_cost_a_timeout_and_their_return_a_beat(cluster: SplitCluster) -> None:
-    """Without executors the bundle times out and the rollup is suspended; back again, they lift it by themselves."""
+def test_A13_rollup_is_suspended_after_a_timeout_and_resumes_when_its_executors_return(
+    cluster: ExecutorCluster,
+) -> None:
     first = cluster.chain.sign(put(ALPHA, "a"), put(GAMMA, "x"), decide_within=6)
     cluster.submit_all(first)
     (decision,) = cluster.run_until_decided(first)
@@ -201,34 +201,33 @@ def test_A13_dead_executors_cost_a_timeout_and_their_return_a_beat(cluster: Spli
     assert cluster.run_until_decided(third, until_ms=cluster.now_ms + 20_000)[0].status is Status.COMMIT
 
 
-def test_A13_client_gets_a_living_rollup_suspended_for_a_few_heights_only(cluster: SplitCluster) -> None:
-    """With executors 100 ms away the shortest deadline is missed and nobody is at fault: a beat lifts it at once."""
+def test_A13_suspension_provoked_by_a_short_deadline_is_lifted_within_a_few_blocks(cluster: ExecutorCluster) -> None:
+    """Correct executors that are 100 ms away cannot meet the shortest deadline."""
     post = cluster._post
 
     def post_far(index: int, delay_ms: int, event: events.Event) -> None:
         post(index, delay_ms + (100 if index >= EXECUTOR else 0), event)
 
-    cluster._post = post_far  # type: ignore[method-assign]  # the way to the executors
+    cluster._post = post_far  # type: ignore[method-assign]  # adds latency to the executors
     for index in range(3):
         cluster.start_executor(index)
-    executor = cluster.replicas[0].engine
-    for strike in range(3):
-        while not executor.is_suspended(GAMMA):
+    engine = cluster.replicas[0].engine
+    for attempt in range(3):
+        while not engine.is_suspended(GAMMA):
             cluster.submit_all(cluster.chain.sign(put(GAMMA, "short"), decide_within=6))
             cluster.run(cluster.now_ms + 50)
-            assert cluster.now_ms < 10_000 * (strike + 1)
-        height = executor.height
-        while executor.is_suspended(GAMMA):
+            assert cluster.now_ms < 10_000 * (attempt + 1)
+        height = engine.height
+        while engine.is_suspended(GAMMA):
             cluster.submit_all(cluster.chain.sign(put(ALPHA, "a"), decide_within=0))
             cluster.run(cluster.now_ms + 50)
-        assert executor.height - height <= 16
+        assert engine.height - height <= 16
     bundle = cluster.chain.sign(put(ALPHA, "a"), put(GAMMA, "x"), decide_within=64)
     cluster.submit_all(bundle)
     assert cluster.run_until_decided(bundle, until_ms=cluster.now_ms + 5_000)[0].status is Status.COMMIT
 
 
-def test_A9_votes_that_are_lost_are_said_again(cluster: SplitCluster) -> None:
-    """Gossip may lose everything that is said once."""
+def test_A9_bundles_commit_after_the_first_votes_are_lost(cluster: ExecutorCluster) -> None:
     cluster.start_executor(0)
     cluster.start_executor(1)
     bundles = sign_pairs(cluster, 2)
@@ -241,31 +240,29 @@ def test_A9_votes_that_are_lost_are_said_again(cluster: SplitCluster) -> None:
         else:
             posted(index, delay_ms, event)
 
-    cluster._post = lose_first  # type: ignore[method-assign] # a network that loses
+    cluster._post = lose_first  # type: ignore[method-assign] # drops votes
     cluster.submit_all(*bundles)
     assert {decision.status for decision in cluster.run_until_decided(*bundles)} == {Status.COMMIT}
     assert len(lost) == 20
 
 
-def test_A11_idle_network_certifies_the_last_row_and_rests(cluster: SplitCluster) -> None:
-    """Rows call for no further rows: blocks come at the pace of an idle network, without items."""
+def test_A11_idle_network_certifies_the_final_roots_and_then_orders_nothing(cluster: ExecutorCluster) -> None:
     for index in range(3):
         cluster.start_executor(index)
     (bundle,) = sign_pairs(cluster, 1)
     cluster.submit_all(bundle)
     cluster.run_until_decided(bundle)
     cluster.run(cluster.now_ms + 5_000)
-    executor, decided = cluster.replicas[0].engine, cluster.decisions[bundle.id][0]
-    before = executor.height
-    assert decided <= executor.get_certified_height(GAMMA) < before
+    engine, decided = cluster.replicas[0].engine, cluster.decisions[bundle.id][0]
+    before = engine.height
+    assert decided <= engine.get_certified_height(GAMMA) < before
     cluster.run(cluster.now_ms + 10_000)
-    assert executor.height - before <= 10_000 // GENESIS.parameters.idle_ms + 1
+    assert engine.height - before <= 10_000 // GENESIS.parameters.idle_ms + 1
     blocks = [effect.block for effect in cluster.find(0, out.StoreExecution)]
     assert not any(block.results for block in blocks if block.header.height > before)
 
 
-def test_R1_executors_that_all_restart_in_mid_log_go_on(cluster: SplitCluster) -> None:
-    """They replay the log and vote on what is undecided; nothing else had to be durable."""
+def test_R1_pending_bundles_commit_after_all_executors_restart(cluster: ExecutorCluster) -> None:
     for index in range(3):
         cluster.start_executor(index)
     before, after = sign_pairs(cluster, 4), sign_pairs(cluster, 4)
@@ -281,8 +278,7 @@ def test_R1_executors_that_all_restart_in_mid_log_go_on(cluster: SplitCluster) -
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_A8_outcomes_agree_with_what_is_on_both_sides_whatever_is_lost(cluster: SplitCluster, seed: int) -> None:
-    """Lost votes, killed executors and false conditions: each marker is on alpha and gamma, or on neither."""
+def test_A8_bundles_stay_atomic_under_lost_votes_and_executor_crashes(cluster: ExecutorCluster, seed: int) -> None:
     random, network = Random(seed), Random(seed + 1_000)
     for index in range(3):
         cluster.start_executor(index)
@@ -292,12 +288,12 @@ def test_A8_outcomes_agree_with_what_is_on_both_sides_whatever_is_lost(cluster: 
         if not isinstance(event, events.ExecutorVotesReceived) or network.random() < 0.7:
             posted(index, delay_ms + network.randrange(20), event)
 
-    cluster._post = lose  # type: ignore[method-assign] # a network that loses and delays
+    cluster._post = lose  # type: ignore[method-assign] # drops and delays events
     bundles = []
     for number in range(24):
-        refuses = (AtLeast("kv/hot", random.choice((1, 9))),) if random.random() < 0.4 else ()
+        conditions = (AtLeast("kv/hot", random.choice((1, 9))),) if random.random() < 0.4 else ()
         keys = [f"m{number}", "hot"] if random.random() < 0.5 else [f"m{number}"]
-        legs = [put(GAMMA, key, *refuses) for key in keys]
+        legs = [put(GAMMA, key, *conditions) for key in keys]
         bundles.append(cluster.chain.sign(*legs, put(ALPHA, f"m{number}"), decide_within=random.choice((8, 64))))
         cluster.submit_all(bundles[-1])
         cluster.run(cluster.now_ms + random.randrange(60))
@@ -320,8 +316,7 @@ def test_A8_outcomes_agree_with_what_is_on_both_sides_whatever_is_lost(cluster: 
     assert {decision.status for decision in decided} == {Status.COMMIT, Status.ABORT}
 
 
-def test_I11_what_was_voted_on_is_forgotten_with_the_decision(cluster: SplitCluster) -> None:
-    """Counters tell what was kept; tables are empty again."""
+def test_I11_executor_prunes_its_vote_when_the_bundle_is_decided(cluster: ExecutorCluster) -> None:
     cluster.start_executor(0)
     cluster.start_executor(1)
     bundles = sign_pairs(cluster, 1)
@@ -338,8 +333,7 @@ def test_I11_what_was_voted_on_is_forgotten_with_the_decision(cluster: SplitClus
     assert DELTA not in cluster.replicas[EXECUTOR].engine.local_rollups
 
 
-def test_R1_nodes_that_restart_on_a_snapshot_with_open_bundles_go_on(cluster: SplitCluster) -> None:
-    """A validator takes what is open from it, an executor also the state that only executors keep."""
+def test_R1_validator_and_executor_restart_from_snapshots_with_pending_bundles(cluster: ExecutorCluster) -> None:
     for index in range(3):
         cluster.start_executor(index)
     first, then = sign_pairs(cluster, 3), sign_pairs(cluster, 3)
@@ -358,7 +352,7 @@ def test_R1_nodes_that_restart_on_a_snapshot_with_open_bundles_go_on(cluster: Sp
     cluster.submit_all(last)
     cluster.run_until_decided(last)
     cluster.run(cluster.now_ms + 2_000)
-    executors = [cluster.replicas[EXECUTOR + index].engine for index in range(3)]
-    assert len({executor.get_state(GAMMA).root for executor in executors}) == 1
+    engines = [cluster.replicas[EXECUTOR + index].engine for index in range(3)]
+    assert len({engine.get_state(GAMMA).root for engine in engines}) == 1
     newest = [cluster.replicas[n].engine for n in (0, 1, EXECUTOR)]
     assert get_commitments(e for e in newest if e.height == newest[0].height) == {newest[0].commitment.digest}

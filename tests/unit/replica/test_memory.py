@@ -1,4 +1,4 @@
-"""No peer and no length of time makes a replica grow beyond its bounds. # I11"""
+"""A replica's memory stays bounded under floods and over long runs."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from sequencer.lanes import state
 from sequencer.mempool import tables
 from sequencer.types import events
 from sequencer.types.peer_messages import (
+    PROTOCOL_VERSION,
     Batches,
     BlockHeaders,
     GetBatches,
@@ -32,13 +33,10 @@ from tests.support.replicas import ReplicaCluster, make_bundle
 
 GROUP = SigningCommittee()
 SKIPPED = (
-    "executor",
+    "engine",
+    "_engine",
     "_accounts",
-    "_executor",
-    "_ledger",
     "_config",
-    "_recovered",
-    "_restored_batches",
     "_committee",
     "_signer",
     "_verifier",
@@ -46,7 +44,7 @@ SKIPPED = (
 
 
 def count_elements(root: object) -> int:
-    """Return how many elements the containers below an object have, at any depth; the executed state is left out."""
+    """Count the container elements reachable from `root`, without following the attributes in `SKIPPED`."""
     seen: set[int] = set()
     waiting = [root]
     total = 0
@@ -75,7 +73,7 @@ def get_fields(value: object) -> Iterator[object]:
 
 
 def make_flood(number: int) -> list[PeerMessage]:
-    """Return what a Byzantine validator 1 may send as its `number`-th handful."""
+    """Return round `number` of a flood from the Byzantine validator 1."""
     noise = name_digest(f"noise {number}")
     near, far = 1 + number % 40, 2**20 + number
     leading = GROUP.find_view(1, number % 30)
@@ -96,12 +94,12 @@ def make_flood(number: int) -> list[PeerMessage]:
         Batches(1, (GROUP.batch(1, 1, noise, (noise,)),)),
         BlockHeaders((header,)),
         SyncResponse((), None),
-        Hello(2, GROUP.chain_id, 0, far, 2**60, 0, noise, (), (), have),
+        Hello(PROTOCOL_VERSION, GROUP.chain_id, 0, far, 2**60, 0, noise, (), (), have),
     ]
 
 
 def flood(cluster: ReplicaCluster, first: int, last: int) -> int:
-    """Send so many handfuls to validator 0 and return how large it is then."""
+    """Send a range of flood rounds to validator 0 and return its size in elements."""
     for number in range(first, last):
         for message in make_flood(number):
             cluster.handle(0, events.MessageReceived(1, message))
@@ -110,24 +108,21 @@ def flood(cluster: ReplicaCluster, first: int, last: int) -> int:
     return count_elements(cluster.replicas[0])
 
 
-def test_I11_flood_by_one_validator_leaves_a_bounded_replica() -> None:
-    """Three times the flood leaves hardly more than once."""
+def test_I11_tripling_a_flood_barely_grows_the_replica() -> None:
     cluster = ReplicaCluster(indices=(0, 2, 3))
     once = flood(cluster, 0, 150)
     thrice = flood(cluster, 150, 450)
     assert thrice < once * 1.15, (once, thrice)
 
 
-def test_I11_the_count_sees_what_grows() -> None:
-    """The control: an element more is counted, however deep."""
+def test_I11_element_count_detects_deeply_nested_growth() -> None:
     replica = ReplicaCluster(indices=(0,)).replicas[0]
     before = count_elements(replica)
     replica._lanes._state.haves[2]._tips[3] = deque([Tip(1, name_digest("x"))])
     assert count_elements(replica) > before
 
 
-def test_I11_long_run_does_not_grow_once_its_windows_are_full(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Beyond the newest heights nothing is remembered of what was executed; the windows are made short here."""
+def test_I11_replica_stops_growing_once_its_windows_are_full(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tables, "_MIN_SWEEP_SIZE", 100)
     monkeypatch.setattr(state, "MAX_LANES_MEMORY_BYTES", 400_000)
     monkeypatch.setattr(certifier, "MAX_OWN_DIGESTS", 150)
@@ -144,20 +139,19 @@ def test_I11_long_run_does_not_grow_once_its_windows_are_full(monkeypatch: pytes
     assert sizes[-1] < sizes[-2] * 1.05, sizes
 
 
-def test_flood_is_made_of_messages_that_travel() -> None:
-    """The control: most of the flood is accepted without an error, so it reaches the tables."""
+def test_most_flood_messages_pass_validation() -> None:
+    """Otherwise the flood would never reach the tables."""
     cluster = ReplicaCluster(indices=(0,))
-    refused = 0
+    rejected = 0
     for message in make_flood(3):
         try:
             cluster.replicas[0]._dispatch(events.MessageReceived(1, message), [], at(0))
         except SequencerError:
-            refused += 1
-    assert refused <= 2
+            rejected += 1
+    assert rejected <= 2
 
 
-def test_I11_every_table_of_a_running_replica_is_named_and_within_its_bound() -> None:
-    """At every moment of a run with transactions, and for a replica that has only started."""
+def test_I11_every_reported_table_stays_within_its_limit() -> None:
     cluster = ReplicaCluster()
     for sequence in range(8):
         cluster.submit(sequence % 4, make_bundle(cluster.genesis, sequence // 4, payer=sequence % 4))

@@ -1,4 +1,4 @@
-"""Every validator lacks the certificate of another old view: leaders ask for what keeps them from a parent. # P1 I12"""
+"""Leaders recover when each correct validator lacks the nullification of a different old view."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.support.committee import SigningCommittee
 from tests.support.replicas import ReplicaCluster, make_bundle
 
 GROUP = SigningCommittee()
-B, C, LIAR, A = (GROUP.committee.get_leader(view) for view in range(1, 5))
+B, C, BYZANTINE, A = (GROUP.committee.get_leader(view) for view in range(1, 5))
 PRESENT = (
     (A, B, C),
     (B, C),
@@ -26,11 +26,11 @@ PRESENT = (
     (A, C),
     (A, C),
 )
-"""Who sees each view from 1 on; the third is shown a later certificate, and jumps."""
+"""The validators that enter each view, starting at view 1. The third skips it by way of a later certificate."""
 
 
 class SlowCluster(ReplicaCluster):
-    """Messages between replicas wait while `is_slow`."""
+    """A cluster that holds back all messages while `is_slow` is set."""
 
     is_slow = False
 
@@ -38,21 +38,21 @@ class SlowCluster(ReplicaCluster):
         self._held: list[tuple[int, int, PeerMessage]] = []
         super().__init__(GROUP.genesis, sorted((A, B, C)))
 
-    def end_slowness(self) -> None:
+    def release_messages(self) -> None:
         self.is_slow = False
         for source, target, message in self._held:
             self._carry(source, [target], message)
 
-    def has_given_up(self, index: int, view: int) -> bool:
+    def has_nullified(self, index: int, view: int) -> bool:
         votes = [e.message for e in self.find(index, out.Broadcast)]
         return any((getattr(v, "kind", None), getattr(v, "view", None)) == (VoteKind.NULLIFY, view) for v in votes)
 
-    def show_nullification(self, view: int, targets: Iterable[int]) -> None:
-        """The liar adds its vote to those of two who gave up, and shows the certificate to whom it likes."""
-        voters = [index for index in PRESENT[view - 1] if self.has_given_up(index, view)][:2]
-        certificate = GROUP.certify(VoteKind.NULLIFY, view, signers=sorted((*voters, LIAR)))
+    def send_nullification(self, view: int, targets: Iterable[int]) -> None:
+        """Add the Byzantine vote to two correct nullify votes and send the certificate to `targets` only."""
+        voters = [index for index in PRESENT[view - 1] if self.has_nullified(index, view)][:2]
+        certificate = GROUP.certify(VoteKind.NULLIFY, view, signers=sorted((*voters, BYZANTINE)))
         for target in targets:
-            self.handle(target, events.MessageReceived(LIAR, certificate))
+            self.handle(target, events.MessageReceived(BYZANTINE, certificate))
 
     def _carry(self, source: int, targets: Iterable[int], message: PeerMessage) -> None:
         if self.is_slow:
@@ -61,24 +61,23 @@ class SlowCluster(ReplicaCluster):
             super()._carry(source, targets, message)
 
 
-def go_past_other_certificates(cluster: SlowCluster, view: int, present: tuple[int, ...]) -> None:
-    """All who are present enter a view by the certificate of the one before, and give it up."""
+def enter_and_nullify(cluster: SlowCluster, view: int, present: tuple[int, ...]) -> None:
+    """Move the `present` validators into the view and run until they vote to nullify it."""
     if view > 1:
-        cluster.show_nullification(view - 1, present)
-    cluster.run(60_000, lambda: all(cluster.has_given_up(index, view) for index in present))
+        cluster.send_nullification(view - 1, present)
+    cluster.run(60_000, lambda: all(cluster.has_nullified(index, view) for index in present))
 
 
-def test_I12_certificates_that_each_leader_lacks_are_asked_for_and_blocks_go_on() -> None:
-    """Before the network is quick, a liar leads three validators over eleven views, each past other certificates."""
+def test_I12_P1_leaders_request_missing_nullifications_and_the_chain_resumes() -> None:
     cluster = SlowCluster()
     for index in (A, B, C):
-        cluster.handle(index, events.PeerConnected(LIAR))
+        cluster.handle(index, events.PeerConnected(BYZANTINE))
     cluster.run(20)
     cluster.is_slow = True
     for view, present in enumerate(PRESENT, 1):
-        go_past_other_certificates(cluster, view, present)
-    cluster.show_nullification(len(PRESENT), (A, B, C))
-    cluster.end_slowness()
+        enter_and_nullify(cluster, view, present)
+    cluster.send_nullification(len(PRESENT), (A, B, C))
+    cluster.release_messages()
     for number, index in enumerate((A, B, C)):
         cluster.submit(index, make_bundle(GROUP.genesis, 0, payer=number))
     cluster.run(cluster.now_ms + 60_000, lambda: min(cluster.heights) > 3)

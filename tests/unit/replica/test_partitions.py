@@ -1,4 +1,4 @@
-"""Networks that break and heal: no fork while they are broken, progress when they are whole. # I1 I12 L2b F5"""
+"""The chain does not fork during a partition and resumes when the partition heals."""
 
 from __future__ import annotations
 
@@ -13,14 +13,13 @@ from sequencer.types import events
 from sequencer.types.item import check_items
 from sequencer.types.outcome import Status
 from tests.support.committee import VERIFY, at, make_genesis
-from tests.support.replicas import ReplicaCluster, make_bundle
-from tests.unit.replica.test_cluster import assert_no_contradiction, assert_prefixes
+from tests.support.replicas import ReplicaCluster, assert_no_equivocation, assert_prefixes, make_bundle
 
 ALL = tuple(combinations(range(4), 2))
 HALVES = ((0, 2), (0, 3), (1, 2), (1, 3))
 ALONE = ((0, 1), (0, 2), (0, 3))
 BRIDGE = ((0, 1), (0, 2), (1, 2))
-"""Only validator 3 is connected with anybody."""
+"""The links to cut so that the other validators can reach only validator 3."""
 
 
 def count_committed(cluster: ReplicaCluster, index: int) -> int:
@@ -29,8 +28,9 @@ def count_committed(cluster: ReplicaCluster, index: int) -> int:
 
 
 @pytest.mark.parametrize("pairs", [HALVES, ALL, BRIDGE], ids=["halves", "all", "bridge"])
-def test_I12_partition_without_strong_power_stops_and_resumes(pairs: tuple[tuple[int, int], ...]) -> None:
-    """Nobody finalizes anything meanwhile; afterwards everything that was accepted is executed."""
+def test_I12_I1_F5_partition_without_a_quorum_stalls_and_resumes_after_healing(
+    pairs: tuple[tuple[int, int], ...],
+) -> None:
     cluster = ReplicaCluster()
     cluster.run(700)
     cluster.disconnect(*pairs)
@@ -45,11 +45,10 @@ def test_I12_partition_without_strong_power_stops_and_resumes(pairs: tuple[tuple
     assert during <= before + 1
     assert [count_committed(cluster, index) for index in range(4)] == [4] * 4
     assert_prefixes(cluster)
-    assert_no_contradiction(cluster)
+    assert_no_equivocation(cluster)
 
 
-def test_I12_validator_alone_lets_the_others_go_on_and_joins_again() -> None:
-    """What the lone one accepted is executed after it is back."""
+def test_I12_isolated_validator_does_not_stop_the_others_and_rejoins() -> None:
     cluster = ReplicaCluster()
     cluster.run(600)
     cluster.disconnect(*ALONE)
@@ -60,12 +59,11 @@ def test_I12_validator_alone_lets_the_others_go_on_and_joins_again() -> None:
     cluster.heal()
     cluster.run(30_000, lambda: count_committed(cluster, 1) == 1 and cluster.heights[0] >= cluster.heights[1] - 1)
     assert count_committed(cluster, 0) == count_committed(cluster, 1) == 1
-    assert_no_contradiction(cluster)
+    assert_no_equivocation(cluster)
 
 
 @pytest.mark.parametrize("pair", [(0, 1), (1, 3), (2, 3)])
-def test_I12_one_broken_link_costs_hardly_anything(pair: tuple[int, int]) -> None:
-    """Two validators that never hear each other are both heard by the others."""
+def test_I12_all_transactions_commit_with_one_broken_link(pair: tuple[int, int]) -> None:
     cluster = ReplicaCluster()
     cluster.disconnect(pair)
     for number in range(4):
@@ -75,8 +73,7 @@ def test_I12_one_broken_link_costs_hardly_anything(pair: tuple[int, int]) -> Non
     assert_prefixes(cluster)
 
 
-def test_L2b_lane_full_behind_a_partition_flows_off_afterwards() -> None:
-    """More than a window of batches waits in one lane; all of them are executed after the healing."""
+def test_L2b_lane_backlog_from_a_partition_is_executed_after_healing() -> None:
     cluster = ReplicaCluster()
     cluster.run(600)
     cluster.disconnect(*ALL)
@@ -86,12 +83,11 @@ def test_L2b_lane_full_behind_a_partition_flows_off_afterwards() -> None:
         cluster.run(cluster.now_ms + 25)
     cluster.heal()
     cluster.run(60_000, lambda: count_committed(cluster, 3) >= 68)
-    assert count_committed(cluster, 3) >= 68  # of each payer 17 are admitted at once
+    assert count_committed(cluster, 3) >= 68  # The mempool admits 17 sequences for each of four payers.
     assert_prefixes(cluster)
 
 
-def test_I12_links_that_flap_all_the_time_do_not_stop_the_chain() -> None:
-    """Each connection breaks again and again, with all that is under way."""
+def test_I12_chain_progresses_while_links_flap() -> None:
     cluster = ReplicaCluster()
     for number in range(120):
         cluster.disconnect(ALL[number % 6])
@@ -100,11 +96,10 @@ def test_I12_links_that_flap_all_the_time_do_not_stop_the_chain() -> None:
         cluster.run(cluster.now_ms + 40)
     assert min(cluster.heights) >= 8
     assert_prefixes(cluster)
-    assert_no_contradiction(cluster)
+    assert_no_equivocation(cluster)
 
 
-def test_full_node_holds_and_gossips_and_keeps_its_timers_moving() -> None:
-    """Without an index there is no vote, no lane and no batch, only gossip."""
+def test_full_node_only_gossips_submissions_and_its_timer_advances() -> None:
     genesis = make_genesis()
     replica = Replica(ReplicaConfig(genesis, None, None, VERIFY))
     effects = list(replica.start(at(0)))

@@ -1,4 +1,4 @@
-"""A jump to a snapshot loses nothing that others wait for, and nobody can make it fail. # R2"""
+"""Peer state and certificates are carried over correctly when a snapshot is installed."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ LATE = 3
 
 
 def make_late() -> ReplicaCluster:
-    """Return a new validator that is connected to another one."""
+    """Return a cluster in which validator `LATE` is at the genesis and has one peer."""
     return ReplicaCluster(indices=(2, LATE))
 
 
-def jump(late: ReplicaCluster) -> tuple[Effect, ...]:
-    """Let the late validator stand on a snapshot of some height."""
+def install_snapshot(late: ReplicaCluster) -> tuple[Effect, ...]:
+    """Install a snapshot from a more advanced cluster on validator `LATE`."""
     ahead = ReplicaCluster(indices=(0, 1, 2))
     ahead.run(5_000, lambda: ahead.heights[0] >= 2)
     fetched = make_fetched(ahead.replicas[0].engine)
@@ -42,19 +42,19 @@ def jump(late: ReplicaCluster) -> tuple[Effect, ...]:
     return effects
 
 
-def test_R2_hello_with_a_false_have_cannot_stop_a_node_that_jumps() -> None:
-    """Its sender is banned at once, but the end of its connection is heard only after the jump."""
+def test_R2_invalid_have_in_a_hello_does_not_break_snapshot_installation() -> None:
+    """The sender is banned, but its disconnection may be reported only after the installation."""
     late = make_late()
     hello = next(e.message for e in late.find(2, Send) if isinstance(e.message, Hello))
     effects = late.handle(LATE, MessageReceived(2, replace(hello, have=Have((), (0,)))))
     assert any(isinstance(effect, BanPeer) for effect in effects)
-    jump(late)
+    install_snapshot(late)
 
 
-def test_F4_who_jumped_still_shows_the_way_out_of_the_view_that_it_left() -> None:
-    """One validator alone was given Z and went on. It signs nothing below its view, so without Z all stand still."""
+def test_F4_certificate_is_still_forwarded_after_snapshot_installation() -> None:
+    """This validator may be its only holder and no longer votes in that view, so losing it would stall the chain."""
     late, nullification = make_late(), GROUP.certify(VoteKind.NULLIFY, 9)
     late.handle(LATE, MessageReceived(2, nullification))
-    jump(late)
+    install_snapshot(late)
     stuck = replace(GROUP.vote(1, VoteKind.NULLIFY, 9), is_resend=True)
     assert Send(1, nullification) in late.handle(LATE, MessageReceived(1, stuck))

@@ -1,4 +1,4 @@
-"""A finalization far above proves a run of blocks that no answer holds, from the top down. # R2"""
+"""One distant finalization proves a range of blocks that is longer than a sync response."""
 
 from __future__ import annotations
 
@@ -40,8 +40,8 @@ DISK = FakeDisk(blocks=RUN)
 
 
 @pytest.fixture(autouse=True)
-def short_answers(monkeypatch: pytest.MonkeyPatch) -> None:
-    """As if an answer held no more blocks without batches than with them."""
+def short_responses(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Lower the header limit so that a short range needs several responses."""
     for module in (backward_sync, interface):
         monkeypatch.setattr(module, "MAX_SYNC_HEADERS", MAX_SYNC_BLOCKS)
 
@@ -52,114 +52,111 @@ def serve(request: SyncRequest) -> SyncResponse:
     )
 
 
-def play(
-    catch_up: BlockSync, rounds: int, spoil: Callable[[SyncResponse], SyncResponse] = lambda answer: answer
+def run_sync(
+    sync: BlockSync, rounds: int, tamper: Callable[[SyncResponse], SyncResponse] = lambda response: response
 ) -> list[FinalizedBlock]:
-    """Return what so many requests bring, each answered by the peer that is asked."""
+    """Perform `rounds` requests, passing each response through `tamper`, and return the verified blocks."""
     delivered: list[FinalizedBlock] = []
     for number in range(1, rounds + 1):
         head = delivered[-1].header if delivered else GROUP.root
-        send = catch_up.poll(head.height, 0, at(number * 2_000))
+        send = sync.poll(head.height, 0, at(number * 2_000))
         assert send is not None
         assert isinstance(send.message, SyncRequest)
-        delivered.extend(catch_up.verify_response(send.peer, spoil(serve(send.message)), head))
+        delivered.extend(sync.verify_response(send.peer, tamper(serve(send.message)), head))
     return delivered
 
 
-def make_catch_up(following: PeerRotation | None = None) -> BlockSync:
-    """Return a node that can ask validators 1 and 2."""
-    catch_up = BlockSync(GROUP.chain_id, GROUP.committee, VERIFY, following)
+def make_sync(rotation: PeerRotation | None = None) -> BlockSync:
+    """Return a block sync with validators 1 and 2 as peers."""
+    sync = BlockSync(GROUP.chain_id, GROUP.committee, VERIFY, rotation)
     for peer in (1, 2):
-        catch_up.on_connected(peer)
-        catch_up.on_peer_height(peer, RUN_BLOCKS)
-    return catch_up
+        sync.on_connected(peer)
+        sync.on_peer_height(peer, RUN_BLOCKS)
+    return sync
 
 
-@pytest.mark.parametrize("following", [None, PeerRotation()])
-def test_R2_run_longer_than_an_answer_is_proven_down_and_taken_up(following: PeerRotation | None) -> None:
-    """By validators and full nodes, with about two requests for what an answer holds."""
-    assert play(make_catch_up(following), 2 * RUN_BLOCKS // MAX_SYNC_BLOCKS + 3) == RUN
+@pytest.mark.parametrize("rotation", [None, PeerRotation()])
+def test_R2_long_range_is_synced_in_about_two_requests_per_segment(rotation: PeerRotation | None) -> None:
+    assert run_sync(make_sync(rotation), 2 * RUN_BLOCKS // MAX_SYNC_BLOCKS + 3) == RUN
 
 
-def test_R2_forged_finalization_of_a_block_that_its_digest_proves_bans_its_sender() -> None:
-    """Stored with it the block would mislead others, and they would ban this node."""
-    catch_up = make_catch_up()
-    play(catch_up, 1)
+def test_R2_forged_finalization_on_an_already_proven_block_is_rejected() -> None:
+    """The node would otherwise store the certificate, serve it and be banned for it."""
+    sync = make_sync()
+    run_sync(sync, 1)
     head = RUN[RUN_BLOCKS - 11].header
     last = RUN[RUN_BLOCKS - 2]
     forged = Certificate(
         VoteKind.FINALIZE, 0, last.header.view, last.header.digest, encode_signers((0, 1, 2)), (INVALID_SIGNATURE,) * 3
     )
-    answer = SyncResponse((*RUN[RUN_BLOCKS - 10 : RUN_BLOCKS - 2], replace(last, finalization=forged)), None)
-    assert catch_up.poll(head.height, 0, at(10_000)) is not None
-    with pytest.raises(PeerError, match="wrong signature"):
-        catch_up.verify_response(2, answer, head)
+    response = SyncResponse((*RUN[RUN_BLOCKS - 10 : RUN_BLOCKS - 2], replace(last, finalization=forged)), None)
+    assert sync.poll(head.height, 0, at(10_000)) is not None
+    with pytest.raises(PeerError) as raised:
+        sync.verify_response(2, response, head)
+    assert raised.value.check == "certificate.signature"
 
 
-def test_R2_answer_that_proves_itself_is_taken_whole_whatever_else_is_proven() -> None:
-    """A liar could plant a digest right above the head, so that every answer is worth one block."""
-    catch_up = make_catch_up()
-    play(catch_up, 1)
+def test_R2_response_with_its_own_finalization_is_accepted_beyond_the_proven_digest() -> None:
+    """Otherwise a faulty peer could plant a digest just above the head and limit each response to one block."""
+    sync = make_sync()
+    run_sync(sync, 1)
     head = RUN[RUN_BLOCKS - 11].header
-    assert catch_up.poll(head.height, 0, at(10_000)) is not None
-    assert catch_up.verify_response(2, SyncResponse(tuple(RUN[RUN_BLOCKS - 10 :]), None), head) == tuple(RUN[-10:])
+    assert sync.poll(head.height, 0, at(10_000)) is not None
+    assert sync.verify_response(2, SyncResponse(tuple(RUN[RUN_BLOCKS - 10 :]), None), head) == tuple(RUN[-10:])
 
 
-def replace_last(answer: SyncResponse, **changes: object) -> SyncResponse:
-    last = replace(answer.blocks[-1], **changes)  # type: ignore[arg-type] # any field
-    return replace(answer, blocks=(*answer.blocks[:-1], last))
+def replace_last(response: SyncResponse, **changes: object) -> SyncResponse:
+    last = replace(response.blocks[-1], **changes)  # type: ignore[arg-type] # any field
+    return replace(response, blocks=(*response.blocks[:-1], last))
 
 
-def test_R2_far_block_without_a_finalization_proves_nothing() -> None:
-    """Whoever answers with it lies."""
-    with pytest.raises(PeerError, match=f"synced block {RUN_BLOCKS} carries no finalization"):
-        play(make_catch_up(), 1, lambda answer: replace_last(answer, finalization=None))
+def test_R2_distant_block_without_a_finalization_is_rejected() -> None:
+    with pytest.raises(PeerError) as raised:
+        run_sync(make_sync(), 1, lambda response: replace_last(response, finalization=None))
+    assert raised.value.check == "sync.no_finalization"
 
 
-def forge_run(answer: SyncResponse) -> SyncResponse:
-    """Return the answer with other blocks below the finalized one, each linked to the next."""
-    blocks = [answer.blocks[0]]
-    for block in answer.blocks[1:-1]:
+def forge_run(response: SyncResponse) -> SyncResponse:
+    """Replace the blocks below the finalized one with a different, correctly linked chain."""
+    blocks = [response.blocks[0]]
+    for block in response.blocks[1:-1]:
         header = replace(block.header, time_ms=block.header.time_ms + 1, parent_digest=blocks[-1].header.digest)
         blocks.append(replace(block, header=header))
-    return replace(answer, blocks=(*blocks, answer.blocks[-1]))
+    return replace(response, blocks=(*blocks, response.blocks[-1]))
 
 
-def test_R2_run_that_contradicts_what_is_proven_bans_its_sender() -> None:
-    """The first answer proves the block below the finalized one, the second says that it is another."""
-    with pytest.raises(PeerError, match=f"synced block {RUN_BLOCKS - 1} is not the one that is final"):
-        play(make_catch_up(), 2, forge_run)
+def test_R2_range_that_conflicts_with_a_proven_digest_is_rejected() -> None:
+    with pytest.raises(PeerError) as raised:
+        run_sync(make_sync(), 2, forge_run)
+    assert raised.value.check == "sync.proven_digest"
 
 
-def test_R2_follower_leaves_a_validator_whose_answers_lead_no_further_down() -> None:
-    """It says the same over and over."""
+def test_R2_full_node_switches_peers_when_a_response_makes_no_progress() -> None:
     first = serve(SyncRequest(1, MAX_SYNC_BLOCKS))
     peers = []
     for rounds in (1, 2):
-        following = PeerRotation()
-        play(make_catch_up(following), rounds, lambda answer: first)
-        peers.append(following.peer)
+        rotation = PeerRotation()
+        run_sync(make_sync(rotation), rounds, lambda response: first)
+        peers.append(rotation.peer)
     assert peers == [1, None]
 
 
-def test_R2_jump_forgets_what_was_proven() -> None:
-    """The node stands elsewhere."""
-    catch_up = make_catch_up()
-    play(catch_up, 2)
-    catch_up.on_snapshot_installed()
-    send = catch_up.poll(MAX_SYNC_BLOCKS, 0, at(10_000))
+def test_R2_snapshot_installation_discards_the_proven_digests() -> None:
+    sync = make_sync()
+    run_sync(sync, 2)
+    sync.on_snapshot_installed()
+    send = sync.poll(MAX_SYNC_BLOCKS, 0, at(10_000))
     assert send is not None
     assert send.message == SyncRequest(MAX_SYNC_BLOCKS + 1, MAX_SYNC_BLOCKS)
 
 
-def test_I11_digests_of_a_run_are_bounded_and_the_lowest_stay(monkeypatch: pytest.MonkeyPatch) -> None:
-    """They lead to the newest delivered block; the others are found again from there."""
+def test_I11_sync_completes_within_the_limit_on_proven_digests(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(backward_sync, "MAX_PROVEN_DIGESTS", 2)
-    catch_up, sizes = make_catch_up(), []
+    sync, sizes = make_sync(), []
 
-    def measure(answer: SyncResponse) -> SyncResponse:
-        sizes.append(catch_up.backward_sync.size)
-        return answer
+    def measure(response: SyncResponse) -> SyncResponse:
+        sizes.append(sync.backward_sync.size)
+        return response
 
-    assert play(catch_up, 30, measure) == RUN
+    assert run_sync(sync, 30, measure) == RUN
     assert max(sizes) == 2

@@ -1,4 +1,4 @@
-"""Catching up trusts no peer: an answer proves all of itself or changes nothing. # R2"""
+"""Block sync verifies responses, rotates among peers and detects when state sync is needed."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ CHAIN = GROUP.chain(1, 3)
 
 
 def make_blocks() -> list[FinalizedBlock]:
-    """Return three finalized blocks: with two batches, empty, with one."""
+    """Return three finalized blocks with two, zero and one batches."""
     blocks: list[FinalizedBlock] = []
     parent = GROUP.root
     for batches in (CHAIN[:2], [], CHAIN[2:]):
@@ -38,48 +38,46 @@ def make_blocks() -> list[FinalizedBlock]:
 BLOCKS = make_blocks()
 
 
-def make_catch_up(*heights: int) -> BlockSync:
-    """Return a node to which validator i + 1 said height heights[i]."""
-    catch_up = BlockSync(GROUP.chain_id, GROUP.committee, VERIFY)
+def make_sync(*heights: int) -> BlockSync:
+    """Return a block sync to which validator i + 1 has reported `heights[i]`."""
+    sync = BlockSync(GROUP.chain_id, GROUP.committee, VERIFY)
     for index, height in enumerate(heights):
-        catch_up.on_peer_height(index + 1, height)
-    return catch_up
+        sync.on_peer_height(index + 1, height)
+    return sync
 
 
-def ask(catch_up: BlockSync, delivered: int = 0, now_ms: int = 0, blocked: int | None = None) -> int | None:
-    """Return whom is asked now."""
-    send = catch_up.poll(delivered, blocked, at(now_ms))
+def poll(sync: BlockSync, delivered: int = 0, now_ms: int = 0, blocked: int | None = None) -> int | None:
+    """Poll and return the peer to which a request is sent, if any."""
+    send = sync.poll(delivered, blocked, at(now_ms))
     return None if send is None else send.peer
 
 
-def answer(blocks: list[FinalizedBlock], peer: int = 1) -> tuple[FinalizedBlock, ...]:
-    """Return what an answer to an open request to validator 1 proves."""
-    catch_up = make_catch_up(100)
-    assert ask(catch_up) == 1
-    return catch_up.verify_response(peer, SyncResponse(tuple(blocks), None), GROUP.root)
+def respond(blocks: list[FinalizedBlock], peer: int = 1) -> tuple[FinalizedBlock, ...]:
+    """Respond to a request to validator 1 with `blocks` and return the verified ones."""
+    sync = make_sync(100)
+    assert poll(sync) == 1
+    return sync.verify_response(peer, SyncResponse(tuple(blocks), None), GROUP.root)
 
 
-# --- answers ----------------------------------------------------------------------------
+# Response verification
 
 
-def test_R2_right_answer_is_taken() -> None:
-    """The control of all refusals below."""
-    assert answer(BLOCKS) == tuple(BLOCKS)
+def test_R2_valid_response_is_accepted() -> None:
+    assert respond(BLOCKS) == tuple(BLOCKS)
 
 
-def test_R2_answer_to_a_request_before_a_restart_that_lost_blocks_bans_nobody() -> None:
-    """An honest peer may answer what was asked with more delivered: another is asked, and its right answer counts."""
-    catch_up = make_catch_up(100, 100)
-    assert ask(catch_up) == 1
-    assert catch_up.verify_response(1, SyncResponse(tuple(BLOCKS[1:]), None), GROUP.root) == ()
-    assert ask(catch_up) == 2
-    assert catch_up.verify_response(1, SyncResponse(tuple(BLOCKS), None), GROUP.root) == tuple(BLOCKS)
+def test_R2_response_with_a_gap_switches_peers_without_a_ban() -> None:
+    """A correct peer may be responding to a request made before a restart that lost blocks."""
+    sync = make_sync(100, 100)
+    assert poll(sync) == 1
+    assert sync.verify_response(1, SyncResponse(tuple(BLOCKS[1:]), None), GROUP.root) == ()
+    assert poll(sync) == 2
+    assert sync.verify_response(1, SyncResponse(tuple(BLOCKS), None), GROUP.root) == tuple(BLOCKS)
 
 
 def test_R2_only_the_last_block_needs_a_finalization() -> None:
-    """The chain of parents proves the rest."""
     blocks = [replace(block, finalization=None) for block in BLOCKS[:2]] + [BLOCKS[2]]
-    assert answer(blocks) == tuple(blocks)
+    assert respond(blocks) == tuple(blocks)
 
 
 def change_batch(**changes: object) -> list[FinalizedBlock]:
@@ -95,24 +93,26 @@ LAST = BLOCKS[2].header
 
 
 @pytest.mark.parametrize(
-    ("blocks", "reason"),
+    ("blocks", "check"),
     [
-        pytest.param([BLOCKS[0], BLOCKS[2]], "does not link", id="gap"),
-        pytest.param([BLOCKS[0], BLOCKS[2], BLOCKS[1]], "does not link", id="order"),
-        pytest.param([BLOCKS[0], *BLOCKS], "does not link", id="block twice"),
+        pytest.param([BLOCKS[0], BLOCKS[2]], "sync.parent", id="gap"),
+        pytest.param([BLOCKS[0], BLOCKS[2], BLOCKS[1]], "sync.parent", id="order"),
+        pytest.param([BLOCKS[0], *BLOCKS], "sync.parent", id="block twice"),
         pytest.param(
-            [replace(BLOCKS[0], header=replace(BLOCKS[0].header, time_ms=1)), *BLOCKS[1:]], "link", id="header"
+            [replace(BLOCKS[0], header=replace(BLOCKS[0].header, time_ms=1)), *BLOCKS[1:]], "sync.parent", id="header"
         ),
-        pytest.param(change_last(finalization=None), "carries no finalization", id="no finalization"),
+        pytest.param(change_last(finalization=None), "sync.no_finalization", id="no finalization"),
         pytest.param(
             change_last(finalization=GROUP.certify(VoteKind.NOTARIZE, LAST.view, LAST.digest)),
-            "carries no finalization",
+            "sync.no_finalization",
             id="only notarized",
         ),
-        pytest.param(change_last(finalization=BLOCKS[1].finalization), "of another block", id="another's finalization"),
+        pytest.param(
+            change_last(finalization=BLOCKS[1].finalization), "sync.finalized_block", id="another's finalization"
+        ),
         pytest.param(
             change_last(finalization=GROUP.certify(VoteKind.FINALIZE, LAST.view, LAST.digest, (0, 1))),
-            "below strong",
+            "certificate.quorum",
             id="weak finalization",
         ),
         pytest.param(
@@ -121,43 +121,45 @@ LAST = BLOCKS[2].header
                     GROUP.certify(VoteKind.FINALIZE, LAST.view, LAST.digest), signatures=(INVALID_SIGNATURE,) * 3
                 )
             ),
-            "wrong signature",
+            "certificate.signature",
             id="forged finalization",
         ),
-        pytest.param(change_last(batches=()), "lacks batch 3 of lane 1", id="batch missing"),
-        pytest.param(change_last(batches=(CHAIN[2], CHAIN[0])), "does not add", id="batch too many"),
-        pytest.param(change_last(batches=(CHAIN[2], CHAIN[2])), "does not add", id="batch twice"),
-        pytest.param(change_last(batches=(CHAIN[1],)), "lacks batch", id="another batch"),
-        pytest.param(change_batch(payload=b"\x90"), "lacks batch", id="payload"),
-        pytest.param(change_batch(header=replace(CHAIN[2].header, item_count=9)), "lacks batch", id="batch header"),
-        pytest.param(change_batch(signature=INVALID_SIGNATURE), "wrong signature", id="batch without its owner"),
+        pytest.param(change_last(batches=()), "sync.missing_batch", id="batch missing"),
+        pytest.param(change_last(batches=(CHAIN[2], CHAIN[0])), "sync.extra_batch", id="batch too many"),
+        pytest.param(change_last(batches=(CHAIN[2], CHAIN[2])), "sync.extra_batch", id="batch twice"),
+        pytest.param(change_last(batches=(CHAIN[1],)), "sync.missing_batch", id="another batch"),
+        pytest.param(change_batch(payload=b"\x90"), "sync.missing_batch", id="payload"),
+        pytest.param(
+            change_batch(header=replace(CHAIN[2].header, item_count=9)), "sync.missing_batch", id="batch header"
+        ),
+        pytest.param(change_batch(signature=INVALID_SIGNATURE), "sync.batch_signature", id="batch signature"),
     ],
 )
-def test_R2_answer_with_one_wrong_thing_is_the_peers_error(blocks: list[FinalizedBlock], reason: str) -> None:
-    """Nothing of it is taken."""
-    with pytest.raises(PeerError, match=reason):
-        answer(blocks)
+def test_R2_invalid_response_is_rejected(blocks: list[FinalizedBlock], check: str) -> None:
+    with pytest.raises(PeerError) as raised:
+        respond(blocks)
+    assert raised.value.check == check
 
 
 @pytest.mark.parametrize("change", [lambda h: replace(h, epoch=1), lambda h: replace(h, cut=h.cut[:3])])
-def test_R2_block_of_another_committee_is_the_peers_error(change: Callable[..., object]) -> None:
-    """It may even be finalized there."""
+def test_R2_block_with_the_wrong_epoch_or_lane_count_is_rejected(change: Callable[..., object]) -> None:
     header = change(BLOCKS[0].header)
     certificate = GROUP.certify(VoteKind.FINALIZE, 1, header.digest)  # type: ignore[attr-defined] # a header
-    with pytest.raises(PeerError, match="of another committee"):
-        answer([FinalizedBlock(header, certificate, ())])  # type: ignore[arg-type] # a header
+    with pytest.raises(PeerError) as raised:
+        respond([FinalizedBlock(header, certificate, ())])  # type: ignore[arg-type] # a header
+    assert raised.value.check == "sync.committee"
 
 
-def test_R2_cut_that_goes_back_proves_no_batches() -> None:
-    """A finalized chain never has one; the answer cannot make the lanes go back."""
+def test_R2_batch_in_a_block_that_rewinds_its_lane_is_rejected() -> None:
     back = GROUP.child(BLOCKS[0].header, cut=set_tip(GROUP.root.cut, 1, Tip(1, CHAIN[0].digest)))
     last = FinalizedBlock(back, GROUP.certify(VoteKind.FINALIZE, back.view, back.digest), (CHAIN[0],))
-    with pytest.raises(PeerError, match="does not add"):
-        answer([BLOCKS[0], last])
+    with pytest.raises(PeerError) as raised:
+        respond([BLOCKS[0], last])
+    assert raised.value.check == "sync.extra_batch"
 
 
 def make_long_run(batches: tuple[Batch, ...] = ()) -> list[FinalizedBlock]:
-    """Return more blocks than an answer may have with batches; the first adds one, only the last is finalized."""
+    """Return `MAX_SYNC_BLOCKS` + 1 blocks. The first orders a batch, and only the last has a finalization."""
     header = GROUP.child(GROUP.root, cut=set_tip(GROUP.root.cut, 1, tip(CHAIN[0])))
     blocks = [FinalizedBlock(header, None, batches)]
     for _ in range(MAX_SYNC_BLOCKS):
@@ -167,74 +169,67 @@ def make_long_run(batches: tuple[Batch, ...] = ()) -> list[FinalizedBlock]:
     return [*blocks[:-1], replace(blocks[-1], finalization=certificate)]
 
 
-def test_R2_long_run_that_one_finalization_proves_is_taken_without_its_batches() -> None:
-    """With them its length is the peer's error, for nobody has room for so many."""
-    assert len(answer(make_long_run())) == MAX_SYNC_BLOCKS + 1
-    with pytest.raises(PeerError, match="too many"):
-        answer(make_long_run((CHAIN[0],)))
+def test_R2_response_above_the_block_limit_is_accepted_only_without_batches() -> None:
+    assert len(respond(make_long_run())) == MAX_SYNC_BLOCKS + 1
+    with pytest.raises(PeerError) as raised:
+        respond(make_long_run((CHAIN[0],)))
+    assert raised.value.check == "sync.length"
 
 
-def test_R2_answer_nobody_asked_for_is_ignored() -> None:
-    """Neither from a peer that was not asked, nor twice from the one that was."""
-    catch_up = make_catch_up(100)
-    ask(catch_up)
+def test_R2_unsolicited_or_repeated_response_is_ignored() -> None:
+    sync = make_sync(100)
+    poll(sync)
     reply = SyncResponse(tuple(BLOCKS), None)
-    assert catch_up.verify_response(2, reply, GROUP.root) == ()
-    assert catch_up.verify_response(1, reply, GROUP.root) == tuple(BLOCKS)
-    assert catch_up.verify_response(1, reply, GROUP.root) == ()
+    assert sync.verify_response(2, reply, GROUP.root) == ()
+    assert sync.verify_response(1, reply, GROUP.root) == tuple(BLOCKS)
+    assert sync.verify_response(1, reply, GROUP.root) == ()
 
 
-def test_R2_answer_of_a_peer_that_was_given_up_is_taken_once() -> None:
-    """Where every answer takes too long, nobody would else ever catch up."""
-    catch_up = make_catch_up(100, 100)
-    assert [ask(catch_up), ask(catch_up, now_ms=RESPONSE_TIMEOUT_MS)] == [1, 2]
+def test_R2_late_response_is_accepted_once() -> None:
+    """Otherwise a node whose peers are all slow would never catch up."""
+    sync = make_sync(100, 100)
+    assert [poll(sync), poll(sync, now_ms=RESPONSE_TIMEOUT_MS)] == [1, 2]
     reply = SyncResponse(tuple(BLOCKS), None)
-    assert catch_up.verify_response(1, reply, GROUP.root) == tuple(BLOCKS)
-    assert catch_up.verify_response(1, reply, GROUP.root) == ()
+    assert sync.verify_response(1, reply, GROUP.root) == tuple(BLOCKS)
+    assert sync.verify_response(1, reply, GROUP.root) == ()
 
 
-def test_R2_late_answer_that_others_overtook_costs_its_sender_nothing() -> None:
-    """It is asked again in its turn."""
-    catch_up = make_catch_up(100, 100)
-    assert [ask(catch_up), ask(catch_up, now_ms=RESPONSE_TIMEOUT_MS)] == [1, 2]
+def test_R2_late_redundant_response_does_not_penalize_its_sender() -> None:
+    sync = make_sync(100, 100)
+    assert [poll(sync), poll(sync, now_ms=RESPONSE_TIMEOUT_MS)] == [1, 2]
     reply = SyncResponse(tuple(BLOCKS), None)
-    catch_up.verify_response(2, reply, GROUP.root)
-    assert catch_up.verify_response(1, reply, BLOCKS[-1].header) == ()
-    assert ask(catch_up, delivered=3, now_ms=RESPONSE_TIMEOUT_MS) == 1
+    sync.verify_response(2, reply, GROUP.root)
+    assert sync.verify_response(1, reply, BLOCKS[-1].header) == ()
+    assert poll(sync, delivered=3, now_ms=RESPONSE_TIMEOUT_MS) == 1
 
 
-def test_R2_blocks_that_came_meanwhile_are_left_out() -> None:
-    """The ordinary way was faster for the first block."""
-    catch_up = make_catch_up(100)
-    ask(catch_up)
-    blocks = catch_up.verify_response(1, SyncResponse(tuple(BLOCKS), None), BLOCKS[0].header)
+def test_R2_already_delivered_blocks_are_skipped() -> None:
+    sync = make_sync(100)
+    poll(sync)
+    blocks = sync.verify_response(1, SyncResponse(tuple(BLOCKS), None), BLOCKS[0].header)
     assert blocks == tuple(BLOCKS[1:])
 
 
-# --- when to ask whom -------------------------------------------------------------------
+# Request scheduling
 
 
-def test_R2_request_names_the_next_height() -> None:
-    """One request, of at most 32 blocks."""
-    assert make_catch_up(100).poll(5, None, at(0)) == Send(1, SyncRequest(6, MAX_SYNC_BLOCKS))
+def test_R2_request_starts_at_the_next_height() -> None:
+    assert make_sync(100).poll(5, None, at(0)) == Send(1, SyncRequest(6, MAX_SYNC_BLOCKS))
 
 
 @pytest.mark.parametrize(("ahead", "peer"), [(MIN_BEHIND_HEIGHTS - 1, None), (MIN_BEHIND_HEIGHTS, 1)])
-def test_R2_small_distance_is_left_to_the_ordinary_way(ahead: int, peer: int | None) -> None:
-    """Votes and batches usually arrive sooner."""
-    assert ask(make_catch_up(50 + ahead), delivered=50) == peer
+def test_R2_sync_starts_only_when_a_peer_is_far_enough_ahead(ahead: int, peer: int | None) -> None:
+    assert poll(make_sync(50 + ahead), delivered=50) == peer
 
 
 @pytest.mark.parametrize(("blocked_ms", "peer"), [(MIN_BLOCKED_MS - 1, None), (MIN_BLOCKED_MS, 1)])
-def test_R2_delivery_that_waits_too_long_asks(blocked_ms: int, peer: int | None) -> None:
-    """Though nobody is known to be ahead."""
-    assert ask(make_catch_up(0), now_ms=blocked_ms, blocked=0) == peer
+def test_R2_sync_starts_when_delivery_has_been_blocked_long_enough(blocked_ms: int, peer: int | None) -> None:
+    assert poll(make_sync(0), now_ms=blocked_ms, blocked=0) == peer
 
 
-def test_R2_one_request_at_a_time() -> None:
-    """The next leaves when the first is answered or given up, to the next peer."""
-    catch_up = make_catch_up(100, 100, 100)
-    assert [ask(catch_up, now_ms=now) for now in (0, 1, RESPONSE_TIMEOUT_MS - 1, RESPONSE_TIMEOUT_MS)] == [
+def test_R2_no_second_request_is_sent_before_the_first_times_out() -> None:
+    sync = make_sync(100, 100, 100)
+    assert [poll(sync, now_ms=now) for now in (0, 1, RESPONSE_TIMEOUT_MS - 1, RESPONSE_TIMEOUT_MS)] == [
         1,
         None,
         None,
@@ -242,146 +237,132 @@ def test_R2_one_request_at_a_time() -> None:
     ]
 
 
-def test_R2_peers_are_asked_in_turn() -> None:
-    """A peer that never answers does not hold the others back."""
-    catch_up = make_catch_up(100, 100, 100)
-    assert [ask(catch_up, now_ms=n * RESPONSE_TIMEOUT_MS) for n in range(5)] == [1, 2, 3, 1, 2]
+def test_R2_requests_rotate_among_unresponsive_peers() -> None:
+    sync = make_sync(100, 100, 100)
+    assert [poll(sync, now_ms=n * RESPONSE_TIMEOUT_MS) for n in range(5)] == [1, 2, 3, 1, 2]
 
 
-def test_R2_peer_that_disconnects_is_no_longer_waited_for() -> None:
-    """The next one is asked at once."""
-    catch_up = make_catch_up(100, 100)
-    ask(catch_up)
-    catch_up.on_disconnected(1)
-    assert ask(catch_up, now_ms=1) == 2
+def test_R2_disconnection_moves_the_request_to_the_next_peer() -> None:
+    sync = make_sync(100, 100)
+    poll(sync)
+    sync.on_disconnected(1)
+    assert poll(sync, now_ms=1) == 2
 
 
-def test_R2_peer_without_the_blocks_is_not_asked_again_and_again() -> None:
-    """An empty answer takes back what the peer said of its height."""
-    catch_up = make_catch_up(2**60)
-    asked = 0
+def test_R2_empty_response_cancels_the_peers_claimed_height() -> None:
+    sync = make_sync(2**60)
+    requested = 0
     for now_ms in range(0, 1_000, 10):
-        if ask(catch_up, now_ms=now_ms) == 1:
-            asked += 1
-            catch_up.verify_response(1, SyncResponse((), None), GROUP.root)
-    assert asked == 1
+        if poll(sync, now_ms=now_ms) == 1:
+            requested += 1
+            sync.verify_response(1, SyncResponse((), None), GROUP.root)
+    assert requested == 1
 
 
-def test_I14_peer_whose_answer_is_wrong_is_not_asked_until_it_says_hello_again() -> None:
-    """A ban closes the connection a little later; until then request and lie must not chase each other."""
-    catch_up = make_catch_up(100)
-    assert ask(catch_up) == 1
+def test_I14_peer_with_an_invalid_response_is_skipped_until_it_reports_a_height_again() -> None:
+    """The ban takes a moment to close the connection, and requests must not loop in the meantime."""
+    sync = make_sync(100)
+    assert poll(sync) == 1
     with pytest.raises(PeerError):
-        catch_up.verify_response(1, SyncResponse((replace(BLOCKS[0], finalization=None),), None), GROUP.root)
-    assert ask(catch_up) is None
-    assert ask(catch_up, now_ms=5_000, blocked=0) is None
-    catch_up.on_peer_height(1, 100)
-    assert ask(catch_up, now_ms=6_000) == 1
+        sync.verify_response(1, SyncResponse((replace(BLOCKS[0], finalization=None),), None), GROUP.root)
+    assert poll(sync) is None
+    assert poll(sync, now_ms=5_000, blocked=0) is None
+    sync.on_peer_height(1, 100)
+    assert poll(sync, now_ms=6_000) == 1
 
 
-def test_R2_liar_that_stays_silent_is_asked_seldom() -> None:
-    """A peer that claims 2^60 and answers nothing costs one request in two seconds."""
-    catch_up = make_catch_up(2**60)
-    asked = [now for now in range(0, 20_000, 10) if ask(catch_up, now_ms=now) == 1]
-    assert len(asked) == 20_000 // RESPONSE_TIMEOUT_MS
+def test_R2_silent_peer_with_a_false_height_gets_one_request_per_timeout() -> None:
+    sync = make_sync(2**60)
+    requested = [now for now in range(0, 20_000, 10) if poll(sync, now_ms=now) == 1]
+    assert len(requested) == 20_000 // RESPONSE_TIMEOUT_MS
 
 
-def test_R2_liar_does_not_starve_an_honest_peer() -> None:
-    """Whoever is behind the liar in turn is asked next."""
-    catch_up = make_catch_up(2**60, 40)
-    assert [ask(catch_up, now_ms=n * RESPONSE_TIMEOUT_MS) for n in range(4)] == [1, 2, 1, 2]
+def test_R2_peer_with_a_false_height_does_not_starve_a_correct_peer() -> None:
+    sync = make_sync(2**60, 40)
+    assert [poll(sync, now_ms=n * RESPONSE_TIMEOUT_MS) for n in range(4)] == [1, 2, 1, 2]
 
 
-def test_R2_blocked_node_repeats_with_a_pause() -> None:
-    """Empty answers to a blocked node are not asked for without end."""
-    catch_up = make_catch_up(0, 0, 0)
-    asked = 0
+def test_R2_blocked_node_pauses_between_retries() -> None:
+    sync = make_sync(0, 0, 0)
+    requested = 0
     for now_ms in range(MIN_BLOCKED_MS, MIN_BLOCKED_MS + 2_000, 10):
-        peer = ask(catch_up, now_ms=now_ms, blocked=0)
+        peer = poll(sync, now_ms=now_ms, blocked=0)
         if peer is not None:
-            asked += 1
-            catch_up.verify_response(peer, SyncResponse((), None), GROUP.root)
-    assert asked <= 2_000 // (MIN_BLOCKED_MS // 4) + 1
+            requested += 1
+            sync.verify_response(peer, SyncResponse((), None), GROUP.root)
+    assert requested <= 2_000 // (MIN_BLOCKED_MS // 4) + 1
 
 
 @pytest.mark.parametrize("heights", [(), (0,), (0, 100), (2**60,)])
 @pytest.mark.parametrize("blocked", [None, 0, 700])
-def test_timers_always_move_forward(heights: tuple[int, ...], blocked: int | None) -> None:
-    """With peers or without, blocked or not: after the work of a timer the next is later, or there is none."""
-    catch_up = make_catch_up(*heights)
+def test_timer_always_advances_after_a_poll(heights: tuple[int, ...], blocked: int | None) -> None:
+    sync = make_sync(*heights)
     now_ms = 0
     for _ in range(40):
-        ask(catch_up, now_ms=now_ms, blocked=blocked if blocked is not None and blocked <= now_ms else None)
-        timer = catch_up.get_timer(blocked)
+        poll(sync, now_ms=now_ms, blocked=blocked if blocked is not None and blocked <= now_ms else None)
+        timer = sync.get_timer(blocked)
         if timer is None:
             break
         assert timer > now_ms
         now_ms = timer
 
 
-# --- when only a snapshot leads further ------------------------------------------------
+# Switching to state sync
 
 
-def get_need(catch_up: BlockSync, delivered: int = 0) -> SnapshotNeed:
-    """Return what a validator needs where 100 heights are kept."""
-    return catch_up.get_snapshot_need(delivered, 100, has_asked=True)
+def get_need(sync: BlockSync, delivered: int = 0) -> SnapshotNeed:
+    """Return the snapshot need of a validator in a network that retains 100 blocks."""
+    return sync.get_snapshot_need(delivered, 100, has_requested=True)
 
 
-def say_pruned(catch_up: BlockSync, *peers: int, oldest: int = 50) -> None:
-    """Ask until each of the peers said that it keeps no block below `oldest`."""
+def report_pruned(sync: BlockSync, *peers: int, oldest: int = 50) -> None:
+    """Let each peer respond in turn that it has pruned the blocks below `oldest`."""
     for number, peer in enumerate(peers):
-        assert ask(catch_up, now_ms=number * RESPONSE_TIMEOUT_MS) == peer
-        catch_up.verify_response(peer, SyncResponse((), None, oldest, 60), GROUP.root)
+        assert poll(sync, now_ms=number * RESPONSE_TIMEOUT_MS) == peer
+        sync.verify_response(peer, SyncResponse((), None, oldest, 60), GROUP.root)
 
 
 @pytest.mark.parametrize(
     ("heights", "need"), [((100, 100, 7), SnapshotNeed.FAR_BEHIND), ((100, 99, 99), SnapshotNeed.NONE)]
 )
-def test_R2_only_a_weak_set_makes_a_node_far_behind(heights: tuple[int, ...], need: SnapshotNeed) -> None:
-    """A single validator may claim any height; of a weak set one is correct."""
-    assert get_need(make_catch_up(*heights)) is need
+def test_R2_node_is_far_behind_only_if_a_weak_quorum_is_far_ahead(heights: tuple[int, ...], need: SnapshotNeed) -> None:
+    assert get_need(make_sync(*heights)) is need
 
 
-def test_R2_weak_set_that_keeps_no_next_block_makes_a_node_stuck() -> None:
-    """One may lie about it while others are left; of two one is correct."""
-    catch_up = make_catch_up(60, 60, 60)
-    say_pruned(catch_up, 1)
-    assert get_need(catch_up) is SnapshotNeed.NONE
-    say_pruned(catch_up, 2)
-    assert get_need(catch_up) is SnapshotNeed.BLOCKS_PRUNED
+def test_R2_state_sync_starts_when_a_weak_quorum_has_pruned_the_next_block() -> None:
+    sync = make_sync(60, 60, 60)
+    report_pruned(sync, 1)
+    assert get_need(sync) is SnapshotNeed.NONE
+    report_pruned(sync, 2)
+    assert get_need(sync) is SnapshotNeed.BLOCKS_PRUNED
 
 
-def test_R2_node_whose_only_peer_keeps_no_next_block_is_stuck() -> None:
-    """There is nobody else to ask."""
-    catch_up = make_catch_up(60)
-    say_pruned(catch_up, 1)
-    assert get_need(catch_up) is SnapshotNeed.BLOCKS_PRUNED
+def test_R2_state_sync_starts_when_the_only_peer_has_pruned_the_next_block() -> None:
+    sync = make_sync(60)
+    report_pruned(sync, 1)
+    assert get_need(sync) is SnapshotNeed.BLOCKS_PRUNED
 
 
-def test_R2_block_that_came_ends_being_stuck() -> None:
-    """Whatever was said of another height says nothing any more."""
-    catch_up = make_catch_up(60)
-    say_pruned(catch_up, 1)
-    assert get_need(catch_up, delivered=1) is SnapshotNeed.NONE
+def test_R2_pruning_reports_expire_when_the_next_block_is_delivered() -> None:
+    sync = make_sync(60)
+    report_pruned(sync, 1)
+    assert get_need(sync, delivered=1) is SnapshotNeed.NONE
 
 
-def test_R2_empty_answer_that_keeps_the_next_block_is_no_pruning() -> None:
-    """Control: a peer that has no more blocks than this node leaves it where it is."""
-    catch_up = make_catch_up(60, 60)
-    say_pruned(catch_up, 1, 2, oldest=1)
-    assert get_need(catch_up) is SnapshotNeed.NONE
+def test_R2_empty_response_from_unpruned_peer_does_not_start_state_sync() -> None:
+    sync = make_sync(60, 60)
+    report_pruned(sync, 1, 2, oldest=1)
+    assert get_need(sync) is SnapshotNeed.NONE
 
 
-def test_R2_full_node_asks_for_snapshots_before_any_block() -> None:
-    """It hears of no height, so it asks once; afterwards only when it is stuck."""
-    catch_up = BlockSync(GROUP.chain_id, GROUP.committee, VERIFY, PeerRotation())
-    assert catch_up.get_snapshot_need(0, 100, has_asked=False) is SnapshotNeed.FAR_BEHIND
-    assert catch_up.get_snapshot_need(0, 100, has_asked=True) is SnapshotNeed.NONE
+def test_R2_full_node_requests_snapshot_offers_once_before_blocks() -> None:
+    sync = BlockSync(GROUP.chain_id, GROUP.committee, VERIFY, PeerRotation())
+    assert sync.get_snapshot_need(0, 100, has_requested=False) is SnapshotNeed.FAR_BEHIND
+    assert sync.get_snapshot_need(0, 100, has_requested=True) is SnapshotNeed.NONE
 
 
-def test_R2_answer_from_before_a_jump_is_ignored() -> None:
-    """It belongs to a height that the node has left behind."""
-    catch_up = make_catch_up(100)
-    assert ask(catch_up) == 1
-    catch_up.on_snapshot_installed()
-    assert catch_up.verify_response(1, SyncResponse(tuple(BLOCKS[1:]), None), GROUP.root) == ()
+def test_R2_response_to_a_request_from_before_snapshot_installation_is_ignored() -> None:
+    sync = make_sync(100)
+    assert poll(sync) == 1
+    sync.on_snapshot_installed()
+    assert sync.verify_response(1, SyncResponse(tuple(BLOCKS[1:]), None), GROUP.root) == ()
