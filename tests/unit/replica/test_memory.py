@@ -10,6 +10,7 @@ import pytest
 
 from sequencer.consensus import block_tree, certifier
 from sequencer.errors import SequencerError
+from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.lanes import state
 from sequencer.mempool import tables
 from sequencer.types import events
@@ -33,9 +34,6 @@ from tests.support.replicas import ReplicaCluster, make_bundle
 
 GROUP = SigningCommittee()
 SKIPPED = (
-    "engine",
-    "_engine",
-    "_accounts",
     "_config",
     "_committee",
     "_signer",
@@ -44,13 +42,13 @@ SKIPPED = (
 
 
 def count_elements(root: object) -> int:
-    """Count the container elements reachable from `root`, without following the attributes in `SKIPPED`."""
+    """Count the container elements reachable from `root`, excluding the execution state and the attributes in `SKIPPED`."""
     seen: set[int] = set()
     waiting = [root]
     total = 0
     while waiting:
         value = waiting.pop()
-        if id(value) in seen or isinstance(value, bytes | str | int | type):
+        if id(value) in seen or isinstance(value, bytes | str | int | type | ExecutionEngine):
             continue
         seen.add(id(value))
         if isinstance(value, dict):

@@ -283,9 +283,9 @@ def test_R2_snapshot_pruned_during_the_download_is_replaced_without_blame() -> N
 def test_R2_unresponsive_provider_gets_a_limited_number_of_requests() -> None:
     harness = serve(DATA, DATA)
     respond = harness.respond
-    harness.respond = lambda send: (
+    harness.respond = lambda send: (  # type: ignore[method-assign] # silence
         None if send.peer == 1 and isinstance(send.message, GetSnapshotChunk) else respond(send)
-    )  # type: ignore[method-assign] # silence
+    )
     assert harness.run(CHUNK_TIMEOUT_MS * (MAX_CHUNK_TIMEOUTS + 1)) is not None
     late = [send for send in harness.requested if send.peer == 1 and isinstance(send.message, GetSnapshotChunk)]
     assert 1 <= len(late) <= MAX_CHUNK_TIMEOUTS
