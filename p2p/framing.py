@@ -21,6 +21,8 @@ _TOTAL: Final = struct.Struct("!Q")
 
 
 class RecordType(enum.IntEnum):
+    """The first byte of a record."""
+
     HEARTBEAT = 0
     """An empty keepalive record."""
     ACKNOWLEDGE = 1
@@ -41,6 +43,7 @@ _BODY_BYTES: Final[dict[int, tuple[int, int]]] = {
 
 
 def encode_record(kind: RecordType, body: bytes | memoryview = b"") -> bytes:
+    """Prefix `body` with its type and length."""
     return b"".join((_HEADER.pack(kind << 24 | len(body)), body))
 
 
@@ -50,6 +53,7 @@ def encode_acknowledgement(total: int) -> bytes:
 
 
 def decode_acknowledgement(body: bytes) -> int:
+    """Return the cumulative byte count in the body of an ACKNOWLEDGE record."""
     total: int = _TOTAL.unpack(body)[0]
     return total
 

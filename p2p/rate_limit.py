@@ -47,7 +47,8 @@ class RateLimiter:
 
     def acquire(self, key: str, cost: float, now: float) -> float:
         """Charge `key` and return 0. If it has too few tokens, charge nothing and return the seconds to wait."""
-        bucket = self._buckets[key] = self._buckets.pop(key, None) or TokenBucket(self._rate, self._burst)
+        bucket = self._buckets.setdefault(key, TokenBucket(self._rate, self._burst))
+        self._buckets.move_to_end(key)
         if len(self._buckets) > self._max_keys:
             self._buckets.popitem(last=False)
         delay = bucket.get_delay(now, cost)

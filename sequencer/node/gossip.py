@@ -144,5 +144,5 @@ def decode_envelope(data: bytes) -> tuple[bytes, ...]:
         raise DecodeError("envelope", f"has {len(data)} bytes, at most {MAX_GOSSIP_BYTES} are allowed")
     timestamp, *entries = decode(data, _Envelope, "envelope")
     if len(timestamp) != TIME_BYTES or not entries:
-        raise DecodeError("envelope", f"must be a time of {TIME_BYTES} bytes and at least one entry")
+        raise DecodeError("envelope", f"expected a timestamp of {TIME_BYTES} bytes and at least one entry")
     return tuple(entries)

@@ -263,6 +263,7 @@ def validate_settings(settings: NodeSettings) -> None:
 
 
 def is_host_and_port(text: str) -> bool:
+    """Return whether `text` has the form HOST:PORT. The host is not resolved."""
     host, _, port = text.rpartition(":")
     return bool(host) and re.fullmatch(r"[0-9]{1,5}", port) is not None and int(port) <= MAX_PORT
 

@@ -70,7 +70,7 @@ class NodeCollector(Collector):
         frozen = {name: status.is_frozen for name, status in rollups.items()}
         yield _make_gauge("resolved_height", "Height up to which the rollup's items are resolved.", "rollup", resolved)
         yield _make_gauge("suspended", "1 if the rollup is suspended.", "rollup", suspended)
-        yield _make_gauge("frozen", "1 if this executor has stopped serving the rollup's state.", "rollup", frozen)
+        yield _make_gauge("frozen", "1 if a certified result contradicts this executor's own.", "rollup", frozen)
 
 
 def _collect_events(*sources: Mapping[str, int]) -> Metric:

@@ -161,7 +161,7 @@ class NodeCluster:
         addresses = self.nodes[name].addresses
         assert addresses is not None
         async with httpx.AsyncClient() as client:
-            lines = (await client.get(f"{addresses.rpc}/metrics")).text.splitlines()
+            lines = (await client.get(f"{addresses.rpc}/metrics")).raise_for_status().text.splitlines()
         return [float(line.rpartition(" ")[2]) for line in lines if text in line and not line.startswith("#")]
 
     def read_log(self, name: str) -> list[dict[str, Any]]:

@@ -12,8 +12,10 @@ from pathlib import Path
 
 import pytest
 
+from sequencer.cli.main import main
 from sequencer.devnet.network import DevnetConfig, generate_network, write_homes
-from sequencer.keys import write_key
+from sequencer.devnet.ports import find_free_ports
+from sequencer.keys import PASSPHRASE_VARIABLE, write_key
 from sequencer.node.home import NodeSettings
 
 
@@ -96,6 +98,24 @@ def test_key_that_does_not_match_the_genesis_prevents_startup(home: Path) -> Non
     output, errors = rejected.communicate(timeout=30)
     assert (rejected.returncode, json.loads(output)["error"]) == (2, "key_mismatch")
     assert b"keys/consensus.pem" in errors
+
+
+def test_encrypted_home_starts_only_with_its_passphrase(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    candidates = (find_free_ports(4, os.getpid() + 4 * attempt) for attempt in range(100))
+    port = next(ports[0] for ports in candidates if ports[3] == ports[0] + 3)
+    monkeypatch.setenv(PASSPHRASE_VARIABLE, "secret")
+    assert main(["init", "--home", str(tmp_path / "net"), "--validators", f"a=127.0.0.1:{port}"]) == 0
+    home = tmp_path / "net" / "a"
+
+    monkeypatch.delenv(PASSPHRASE_VARIABLE)
+    assert json.loads(start(home).communicate(timeout=30)[0])["error"] == "passphrase_required"
+
+    (tmp_path / "passphrase").write_text("secret")
+    options = ["--home", str(home), "--json", "--passphrase-file", str(tmp_path / "passphrase")]
+    with start(home, [sys.executable, "-m", "sequencer", "node", *options, "--stop-when-stdin-closes"]) as running:
+        assert running.stdout is not None
+        assert json.loads(running.stdout.readline())["event"] == "listening"
+    assert running.returncode == 0
 
 
 def test_D1_validator_without_a_vote_log_warns_on_stderr(home: Path) -> None:

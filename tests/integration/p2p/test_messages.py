@@ -100,7 +100,7 @@ async def test_sending_an_oversized_message_raises() -> None:
 
 async def test_send_to_an_unknown_peer_or_unused_channel_returns_false() -> None:
     async with run_cluster(2) as (first, _):
-        assert not first.network.send("nobody", "votes", b"x")
+        assert not first.network.send("unknown", "votes", b"x")
         assert not first.network.send("node1", "open", b"x")
 
 

@@ -140,7 +140,7 @@ async def test_undecodable_message_bans_its_sender(nursery: trio.Nursery, genesi
     await wait_until(lambda: harness.inbox)
     assert harness.inbox.pop() == PeerDisconnected(1)
     assert harness.router.counters["messages_undecodable"] == 1
-    assert [reason.partition(":")[0] for reason in harness.get_logged_bans()] == ["message"]
+    assert [reason.partition(":")[0] for reason in harness.get_logged_bans()] == ["message.number"]
     nursery.cancel_scope.cancel()
 
 
