@@ -14,7 +14,7 @@ from pathlib import Path
 from sequencer.simulation.mutants.catalogue import MUTANTS
 
 ROOT = Path(__file__).resolve().parents[1]
-RULE_ID = re.compile(r"(?<![A-Za-z0-9])[GLPVCFTODREXAI][1-9]\d?b?(?![A-Za-z0-9])")
+RULE_ID = re.compile(r"(?<![A-Za-z0-9])[GLPVCFTODREXAI][1-4]?\db?(?![A-Za-z0-9])")  # P50 and P99 are percentiles.
 
 
 def read_rules() -> list[tuple[str, str]]:
