@@ -42,7 +42,7 @@ SKIPPED = (
 
 
 def count_elements(root: object) -> int:
-    """Count the container elements reachable from `root`, excluding the execution state and the attributes in `SKIPPED`."""
+    """Count the container elements reachable from `root`, excluding the execution state and `SKIPPED`."""
     seen: set[int] = set()
     waiting = [root]
     total = 0
