@@ -243,7 +243,7 @@ def refuse_rot(cluster: Cluster, report: Report, figures: dict[str, object]) -> 
 def find_bans(home: Path) -> dict[str, str]:
     """Return whom a node banned, and why, from its event log."""
     lines = [json.loads(line) for line in (home / "events.jsonl").read_text().splitlines()]
-    return {line["peer"]: line["text"] for line in lines if line["event"] == "fault" and "banned" in line["text"]}
+    return {line["peer"]: line["reason"] for line in lines if line["event"] == "peer_banned"}
 
 
 if __name__ == "__main__":

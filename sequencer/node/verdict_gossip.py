@@ -86,7 +86,7 @@ class VerdictGossip:
         try:
             votes = decode_votes(data)
         except DecodeError:
-            self.counters["verdict_envelopes_bad"] += 1
+            self.counters["verdict_envelopes_invalid"] += 1
             self._network.report_misbehaviour(peer_id)
             return ()
         self.counters["gossip_verdicts_received"] += len(votes)
