@@ -137,9 +137,9 @@ def test_statement_of_executors_is_that_of_the_worked_example() -> None:
         compute_attestation_signing_bytes(fill(0x11), statement),
     ] == [
         read_hex(OBJECTS, "assumption"),
-        read_hex(OBJECTS, "statement"),
-        read_hex(OBJECTS, "statement-digest"),
-        read_hex(OBJECTS, "statement-signing-bytes"),
+        read_hex(OBJECTS, "attestation"),
+        read_hex(OBJECTS, "attestation-digest"),
+        read_hex(OBJECTS, "attestation-signing-bytes"),
     ]
 
 
