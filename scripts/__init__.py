@@ -1,1 +1,1 @@
-"""Ask one question of a running network each; run by people and CI."""
+"""Long-running checks, benchmarks and fault injection scenarios. See README.md in this directory."""

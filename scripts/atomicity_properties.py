@@ -1,9 +1,9 @@
-"""Play many random cases of bundles over split rollups, and count what happened in them.
+"""Check the atomicity invariants on many random logs of bundles over external rollups.
 
     uv run python scripts/atomicity_properties.py [--cases N] [--start SEED] [--workers N] [--json]
 
-Each case is a log over three rollups with three executors each: `sequencer.simulation.external`. All promises are checked
-after every block. Exit status 1 if one is broken, or if with 5,000 cases or more something happened 100 times or less.
+Each seed generates one case (see `sequencer.simulation.external`), which is checked after every block. The exit status
+is 1 if an invariant is violated, or if a run of at least 5,000 cases exercises a required event 100 times or fewer.
 """
 
 from __future__ import annotations
@@ -11,21 +11,15 @@ from __future__ import annotations
 import argparse
 import json
 import sys
-import time
 from collections import Counter
-from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
-from pathlib import Path
-from typing import NamedTuple
-
-sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from sequencer.simulation.external.case import run_case
 from sequencer.simulation.external.checks import InvariantError
 
-LONG_CASES = 5_000
-MIN_SEEN = 100
-KINDS = (
+FULL_RUN_CASES = 5_000
+RARE_COUNT = 100
+REQUIRED_EVENTS = (
     "commits",
     "aborts NO",
     "aborts DEP",
@@ -37,8 +31,7 @@ KINDS = (
     "re-votes",
     "heartbeats",
 )
-"""What must have happened often enough to have been tested, and for which reasons items must have been inadmissible."""
-REASONS = (
+REQUIRED_REJECTIONS = (
     "BAD_DECIDE_WITHIN",
     "BAD_REFERENCE",
     "BAD_SIGNATURE",
@@ -56,93 +49,49 @@ REASONS = (
     "UNFUNDED",
     "WRONG_CHAIN",
 )
-PROGRESS_CASES = 500
-"""Cases after which the script says how far it is."""
-CHUNK = 25
-"""Cases that a process plays before it reports."""
-
-
-class Played(NamedTuple):
-    """What one case came to."""
-
-    seed: int
-    counts: Counter[str]
-    broken: str
-    """The promise that does not hold, or empty."""
+CASES_PER_PROGRESS_LINE = 500
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description="Play random cases of bundles over split rollups.")
-    parser.add_argument("--cases", type=int, default=LONG_CASES, help=f"cases to play (default {LONG_CASES})")
-    parser.add_argument("--start", type=int, default=0, help="first seed (default 0)")
-    parser.add_argument("--workers", type=int, default=1, help="processes (default 1)")
-    parser.add_argument("--json", action="store_true", help="one JSON object as the last line")
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("--cases", type=int, default=FULL_RUN_CASES, help="number of cases (default: %(default)s)")
+    parser.add_argument("--start", type=int, default=0, help="first seed (default: 0)")
+    parser.add_argument("--workers", type=int, default=1, help="number of processes (default: 1)")
+    parser.add_argument("--json", action="store_true", help="print the results as JSON")
     arguments = parser.parse_args()
     seeds = range(arguments.start, arguments.start + arguments.cases)
-    start, counts, broken = time.monotonic(), Counter[str](), list[Played]()
-    for played in play_all(seeds, arguments.workers):
-        counts.update(played.counts)
-        if played.broken:
-            broken.append(played)
-            print(f"seed {played.seed}: {played.broken}", file=sys.stderr, flush=True)
-        if (played.seed + 1) % PROGRESS_CASES == 0:
-            print(f"up to seed {played.seed}: {len(broken)} broken promises", file=sys.stderr, flush=True)
-    rare = find_rare(counts) if arguments.cases >= LONG_CASES else []
-    report(arguments.cases, counts, broken, rare, time.monotonic() - start, arguments.json)
-    return 1 if broken or rare else 0
+    counts, failed_seeds = run_all(seeds, arguments.workers)
+    required = (*REQUIRED_EVENTS, *(f"inadmissible {reason}" for reason in REQUIRED_REJECTIONS))
+    rare = [event for event in required if counts[event] <= RARE_COUNT] if len(seeds) >= FULL_RUN_CASES else []
+    if arguments.json:
+        print(json.dumps({"cases": len(seeds), "failed_seeds": failed_seeds, "rare_events": rare, "events": counts}))
+    else:
+        for event in sorted({*counts, *required}):
+            print(f"{counts[event]:8} {event}{' (too rare)' if event in rare else ''}")
+        print(f"{len(seeds)} cases, {len(failed_seeds)} violations")
+    return 1 if failed_seeds or rare else 0
 
 
-def play_all(seeds: range, workers: int) -> Iterator[Played]:
-    """Play the cases, in any number of processes; results come in the order of the seeds."""
-    if workers <= 1:
-        yield from map(play, seeds)
-        return
+def run_all(seeds: range, workers: int) -> tuple[Counter[str], list[int]]:
+    """Return the total event counts and the failing seeds, printing progress to standard error."""
+    total, failed_seeds = Counter[str](), []
     with ProcessPoolExecutor(workers) as pool:
-        yield from pool.map(play, seeds, chunksize=CHUNK)
+        for seed, (counts, violation) in zip(seeds, pool.map(check_case, seeds, chunksize=25), strict=True):
+            total.update(counts)
+            if violation is not None:
+                failed_seeds.append(seed)
+                print(f"seed {seed}: {violation}", file=sys.stderr)
+            if (seed + 1) % CASES_PER_PROGRESS_LINE == 0:
+                print(f"{len(failed_seeds)} violations up to seed {seed}", file=sys.stderr)
+    return total, failed_seeds
 
 
-def play(seed: int) -> Played:
-    """Play one case; a broken promise is a result, anything else that is raised is an error of the product."""
+def check_case(seed: int) -> tuple[Counter[str], str | None]:
+    """Return a case's event counts and the description of its violation, if any."""
     try:
-        return Played(seed, run_case(seed), "")
-    except InvariantError as broken:
-        return Played(seed, Counter(), str(broken))
-
-
-def find_rare(counts: Counter[str]) -> list[str]:
-    """Return what happened too seldom to have been tested."""
-    kinds = (*KINDS, *(f"inadmissible {reason}" for reason in REASONS))
-    return [kind for kind in kinds if counts[kind] <= MIN_SEEN]
-
-
-def report(
-    cases: int, counts: Counter[str], broken: list[Played], rare: list[str], seconds: float, is_json: bool
-) -> None:
-    """Say what was played."""
-    for kind in rare:
-        print(f"only {counts[kind]} times: {kind}", file=sys.stderr)
-    if not is_json:
-        print(f"{cases} cases, {len(broken)} broken promises, {seconds:.0f} s")
-        print("\n".join(f"{count:8} {kind}" for kind, count in sorted(counts.items())))
-        return
-    found = {
-        "cases": cases,
-        "violations": len(broken),
-        "commits": counts["commits"],
-        "aborts": select(counts, "aborts "),
-        "inadmissible": select(counts, "inadmissible "),
-        **{
-            kind.replace("-", "_"): counts[kind]
-            for kind in ("freezes", "messages", "restarts", "re-votes", "heartbeats")
-        },
-        "seeds_broken": [played.seed for played in broken],
-    }
-    print(json.dumps(found))
-
-
-def select(counts: Counter[str], prefix: str) -> dict[str, int]:
-    """Return the counts of what begins so, without the prefix."""
-    return {kind.removeprefix(prefix): counts[kind] for kind in sorted(counts) if kind.startswith(prefix)}
+        return run_case(seed), None
+    except InvariantError as error:
+        return Counter(), str(error)
 
 
 if __name__ == "__main__":

@@ -31,7 +31,7 @@ def main() -> None:
     }
     names = (name for path in ROOT.glob("tests/**/*.py") for name in re.findall(r"def test_\w+", path.read_text()))
     tests = Counter(rule for name in names for rule in RULE_ID.findall(name))
-    mutants = Counter(rule for mutant in MUTANTS for rule in {mutant.rule, *mutant.caught_by[:1]})
+    mutants = Counter(rule for mutant in MUTANTS.values() for rule in {mutant.rule, *mutant.killed_by[:1]})
     print("| Rule | Checkers | Mutants | Tests |\n|---|---|--:|--:|")
     for rule, title in read_rules():
         reporting = ", ".join(name for name, source in checkers.items() if f'"{rule}"' in source)

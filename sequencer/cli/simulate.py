@@ -94,7 +94,7 @@ class NetworkFlags:
     def to_options(self, defaults: SimulationOptions | None) -> SimulationOptions:
         """Apply the flags on top of a mutant's options, or the standard ones, and validate the result."""
         from sequencer.simulation.byzantine.registry import BEHAVIOURS
-        from sequencer.simulation.faults.disk import DAMAGES
+        from sequencer.simulation.faults.disk import CORRUPTING_FAULTS
         from sequencer.simulation.faults.plan import ALL_FAULTS
         from sequencer.simulation.options import SimulationOptions
 
@@ -120,7 +120,7 @@ class NetworkFlags:
         options.verify()
         if self.behaviours is not None and not options.byzantine:
             raise CommandError("--behaviours requires --byzantine")
-        corrupting = [name for name in faults if name in DAMAGES]
+        corrupting = [name for name in faults if name in CORRUPTING_FAULTS]
         if corrupting and self.faults not in (None, "all") and not options.allows_unreliable():
             raise CommandError(
                 f"--faults: {corrupting[0]} would make more validators faulty than the network tolerates; "

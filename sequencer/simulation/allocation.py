@@ -33,8 +33,8 @@ class GenesisAllocation:
         self.accounts: tuple[Address, ...] = tuple(self._signers)
         self.fee_balances = tuple(sorted((account, FEE_BALANCE) for account in self.accounts[:-1]))
         self.rollups = tuple(
-            Rollup(rollup, name, machine, RollupKind.EMBEDDED, tuple(sorted(self._make_state(machine))))
-            for rollup, name, machine in ROLLUPS
+            Rollup(rollup, name, vm, RollupKind.EMBEDDED, tuple(sorted(self._make_state(vm))))
+            for rollup, name, vm in ROLLUPS
         )
         if executors:
             members = tuple(
@@ -60,11 +60,11 @@ class GenesisAllocation:
     def _sign(self, address: Address, message: bytes) -> Signature:
         return self._signers[address].sign(message)
 
-    def _make_state(self, machine: str) -> Iterator[tuple[str, int]]:
-        if machine in ("transfer", "amm"):
+    def _make_state(self, vm: str) -> Iterator[tuple[str, int]]:
+        if vm in ("transfer", "amm"):
             for account in self.accounts:
                 yield from ((f"balance/{asset}/{account.hex()}", BALANCE) for asset in ASSETS)
-        if machine == "amm":
+        if vm == "amm":
             yield from ((f"pool/{'-'.join(sorted(ASSETS))}/{asset}", RESERVE) for asset in ASSETS)
 
     def _sum_asset(self, rollup: Rollup, asset: str) -> tuple[tuple[str, ...], int]:

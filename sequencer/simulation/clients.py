@@ -10,10 +10,9 @@ import random
 from collections.abc import Callable, Sequence
 
 from sequencer.simulation.checkers.history import RunHistory
-from sequencer.simulation.faults.fault import HEAL_US
 from sequencer.simulation.reference import ReferenceInterpreter
 from sequencer.simulation.runtime.node import SimulatedNode
-from sequencer.simulation.runtime.scheduler import MILLISECOND, SECOND, Scheduler
+from sequencer.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
 from sequencer.simulation.workload import FOREVER, Workload
 from sequencer.types.bundle import Bundle
 from sequencer.types.item import CheckedItem, SignedBundle

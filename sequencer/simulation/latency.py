@@ -3,11 +3,6 @@
 One client per validator submits transfers at random times. A batch's latency runs from the moment its creator has
 stored it until the last validator has stored a finalized block that contains it. Messages take either a fixed delay or
 half the round-trip time between two cloud regions. `sequencer simulate --latency` prints the result.
-
-Give the message delays of validators that are spread over the world.
-
-Average round trips between ten cloud regions from 27 July to 25 August 2024, as IBM Cloud publishes them in
-its documentation of virtual private clouds ("Inter-region latency"); a message takes half of one.
 """
 
 from __future__ import annotations

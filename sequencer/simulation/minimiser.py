@@ -7,8 +7,10 @@ rule first.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from itertools import pairwise
+
+from msgspec.structs import replace
 
 from sequencer.simulation.faults.fault import Fault
 from sequencer.simulation.options import SimulationOptions

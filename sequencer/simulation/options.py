@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import random
-from dataclasses import dataclass, replace
+from dataclasses import replace
+
+from msgspec import Struct
 
 from sequencer.codec import U32_MAX
 from sequencer.errors import LocalError
@@ -34,13 +36,13 @@ def draw_parameters(rng: random.Random, max_faulty: int = 1) -> Parameters:
     The liveness check (I12) expects three blocks within ten seconds of the last fault, even after `max_faulty`
     consecutive faulty leaders. The timeouts therefore shrink as `max_faulty` grows.
     """
-    timeout_max_ms = 1_440 // (2 + max_faulty)
-    timeout_ms = min(rng.choice((80, 250, 400)), timeout_max_ms)
+    max_timeout_ms = 1_440 // (2 + max_faulty)
+    timeout_ms = min(rng.choice((80, 250, 400)), max_timeout_ms)
     retain_heights = rng.choice((6, 12, 10_000))  # Short retention forces lagging nodes to use state sync.
     return replace(
         SIMULATION_PARAMETERS,
         view_timeout_base_ms=timeout_ms,
-        max_view_timeout_ms=timeout_max_ms,
+        max_view_timeout_ms=max_timeout_ms,
         # A pace above three timeouts would make every view time out.
         pace_ms=min(rng.choice((400, 800, 1_000)), 2 * timeout_ms),
         idle_ms=rng.choice((1_300, 1_600, 1_800)) * 3 // (2 + max_faulty),
@@ -52,8 +54,7 @@ def draw_parameters(rng: random.Random, max_faulty: int = 1) -> Parameters:
     )
 
 
-@dataclass(frozen=True, slots=True)
-class SimulationOptions:
+class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     """The settings that all seeds of a campaign share."""
 
     validators: int = 4
@@ -86,9 +87,7 @@ class SimulationOptions:
         return max(1, count)
 
     def allows_unreliable(self) -> bool:
-        """Return whether the committee tolerates a validator with unreliable hardware in addition to the Byzantine
-        ones.
-        """
+        """Return whether the committee tolerates unreliable hardware in addition to its Byzantine validators."""
         powers = sorted(self.get_powers())
         return sum(powers[: self.byzantine + 1]) <= (sum(powers) - 1) // 3
 

@@ -32,7 +32,7 @@ def format_faults(faults: Iterable[Fault]) -> list[str]:
     return [
         f"  fault {fault.kind} {fault.number}: {fault.start_us / 1e6:.3f}..{fault.end_us / 1e6:.3f} s, "
         f"validators {_join(fault.nodes)}{f' to {_join(fault.targets)}' if fault.targets else ''}"
-        f"{f', size {fault.size}' if fault.size else ''}"
+        f"{f', magnitude {fault.magnitude}' if fault.magnitude else ''}"
         for fault in faults
     ]
 

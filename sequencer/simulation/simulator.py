@@ -15,8 +15,8 @@ from functools import cache, partial
 from sequencer.crypto.signatures import SCHEME
 from sequencer.replica.config import ReplicaConfig
 from sequencer.simulation.allocation import ACCOUNTS, GenesisAllocation
-from sequencer.simulation.byzantine.conspiracy import Conspiracy, WatchedSigner, Witness
-from sequencer.simulation.byzantine.node import ByzantineNode
+from sequencer.simulation.byzantine.adversary import Adversary, ByzantineObserver, RecordingSigner
+from sequencer.simulation.byzantine.behaviour import ByzantineNode
 from sequencer.simulation.byzantine.registry import BEHAVIOURS, draw_behaviours
 from sequencer.simulation.checkers.agreement import CertificateChecker, OrderChecker, PrefixChecker
 from sequencer.simulation.checkers.amplification import AmplificationChecker
@@ -31,7 +31,7 @@ from sequencer.simulation.checkers.progress import BanChecker, InclusionChecker,
 from sequencer.simulation.checkers.submissions import SubmissionChecker
 from sequencer.simulation.checkers.votes import DoubleSignChecker, VotingRulesChecker
 from sequencer.simulation.clients import STOP_US, Clients
-from sequencer.simulation.faults.fault import HEAL_US, Fault
+from sequencer.simulation.faults.fault import Fault
 from sequencer.simulation.faults.injector import FaultInjector
 from sequencer.simulation.faults.plan import plan_faults
 from sequencer.simulation.faults.roles import draw_roles
@@ -40,7 +40,7 @@ from sequencer.simulation.reference import ReferenceInterpreter
 from sequencer.simulation.runtime.network import DelayProfile, SimulatedNetwork
 from sequencer.simulation.runtime.node import Environment, SimulatedNode
 from sequencer.simulation.runtime.observers import Observers
-from sequencer.simulation.runtime.scheduler import MILLISECOND, SECOND, Scheduler
+from sequencer.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
 from sequencer.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 from sequencer.simulation.trace import Recorder, Trace
 from sequencer.types.genesis import Genesis, GenesisValidator, HostAddress
@@ -109,8 +109,8 @@ class Simulation:
         self._rng = random.Random(f"{seed}/run")
         scheme = SimulatedScheme()
         self._verifier = scheme.make_verifier()
-        economy = GenesisAllocation(scheme, self.account_count, self.executor_count)
-        self.genesis = make_genesis(seed, options, scheme, economy)
+        allocation = GenesisAllocation(scheme, self.account_count, self.executor_count)
+        self.genesis = make_genesis(seed, options, scheme, allocation)
         self._check_item = cache(partial(check_item, rules=self.genesis.item_rules, verifier=self._verifier))
         """Stateless validation has the same result on every node, so the nodes share a cache."""
         self.trace = Trace(self.scheduler)
@@ -121,11 +121,11 @@ class Simulation:
             random.Random(f"{seed}/behaviours"), self.genesis.committee, self.roles.byzantine, options.behaviours
         )
         """The names of each Byzantine validator's behaviours."""
-        self.conspiracy = Conspiracy(self.roles.byzantine)
+        self.adversary = Adversary(self.roles.byzantine)
         self.observers = Observers()
         if self.roles.byzantine:
-            self.observers.add(self.conspiracy)
-        self._attach_checkers(economy)
+            self.observers.add(self.adversary)
+        self._attach_checkers(allocation)
         self.network = SimulatedNetwork(self.scheduler, str(seed), options.validators, self._rng.choice(DELAY_PROFILES))
         self.nodes = self._make_nodes(scheme)
         self.correct = [node for node in self.nodes if node.index not in self.roles.byzantine]
@@ -141,21 +141,23 @@ class Simulation:
         size, drift_ms = self.options.validators, self.genesis.parameters.max_clock_drift_ms
         return plan_faults(self.seed, size, self.roles, drift_ms, self.options.faults)
 
-    def _attach_checkers(self, economy: GenesisAllocation) -> None:
+    def _attach_checkers(self, allocation: GenesisAllocation) -> None:
         size, history = self.options.validators, self.history
         self.recorder = Recorder(self.trace)
         self.certificates = CertificateChecker(history)
         self.progress = ProgressChecker(history)
         self.inclusion = InclusionChecker(history, STOP_US)
         reference = ReferenceInterpreter(self.genesis)
-        workload = economy.make_workload(self.genesis, random.Random(f"{self.seed}/workload"))
+        workload = allocation.make_workload(self.genesis, random.Random(f"{self.seed}/workload"))
         clients_rng = random.Random(f"{self.seed}/clients")
         self.clients = Clients(self.scheduler, clients_rng, workload, history, self._check_item, reference)
         self.execution = ExecutionChecker(history, reference, self._check_item)
         self.commitments = CommitmentChecker(history)
-        self.atomicity = AtomicityChecker(history, economy, self.clients, self.execution.counts)
+        self.atomicity = AtomicityChecker(
+            history, allocation, self.clients.bundles, self.clients.get_marker, self.execution.counts
+        )
         self.evidence = EvidenceChecker(history, self._verifier)
-        self.offences = EquivocationChecker(history, self.evidence, self.behaviours)
+        self.equivocations = EquivocationChecker(history, self.evidence, self.behaviours)
         self.bans = BanChecker(history)
         self.bounds = BoundsChecker(history)
         for observer in (
@@ -181,7 +183,7 @@ class Simulation:
         ):
             self.observers.add(observer)
         if self.roles.byzantine:
-            self.observers.add(self.offences)
+            self.observers.add(self.equivocations)
             self.observers.add(self.bans)
 
     def _make_nodes(self, scheme: SimulatedScheme) -> list[SimulatedNode]:
@@ -204,11 +206,11 @@ class Simulation:
         config = ReplicaConfig(self.genesis, index, signer, self._verifier, cached_check=self._check_item)
         if index not in self.roles.byzantine:
             return SimulatedNode(environment, config, index, offset_ms)
-        watched = WatchedSigner(signer, index, self.genesis, self.history.add_signed)
-        environment = replace(environment, observer=Witness(self.history, self.recorder))
-        config = replace(config, signer=watched)
-        node = ByzantineNode(environment, config, index, offset_ms, self.conspiracy)
-        node.corrupt(tuple(BEHAVIOURS[name] for name in self.behaviours[index]), f"{self.seed}/byzantine")
+        recording_signer = RecordingSigner(signer, index, self.genesis, self.history.add_signed)
+        environment = replace(environment, observer=ByzantineObserver(self.history, self.recorder))
+        config = replace(config, signer=recording_signer)
+        node = ByzantineNode(environment, config, index, offset_ms, self.adversary)
+        node.set_behaviours(tuple(BEHAVIOURS[name] for name in self.behaviours[index]), f"{self.seed}/byzantine")
         return node
 
     def _gossip(self, origin: int, items: tuple[bytes, ...]) -> None:
@@ -270,7 +272,7 @@ class Simulation:
         self.commitments.check_end(self.correct)
         self.atomicity.check_end(self.correct)
         self.clients.check_end()
-        self.offences.check_end()
+        self.equivocations.check_end()
         self.bans.check_end()
 
     def _count_fired(self) -> dict[str, int]:
@@ -278,7 +280,7 @@ class Simulation:
             state_sync=sum(node.snapshots_installed for node in self.correct),
             pruned=sum(node.blocks_pruned for node in self.correct),
         )
-        return dict(sorted((self.injector.fired + self.conspiracy.fired + rare).items()))
+        return dict(sorted((self.injector.fired + self.adversary.fired + rare).items()))
 
     def _make_result(self) -> SeedResult:
         counts = self.execution.counts
@@ -307,7 +309,9 @@ def compute_event_limit(validators: int) -> int:
     return max(MAX_EVENT_COUNT, MAX_EVENTS_PER_PAIR * validators**2)
 
 
-def make_genesis(seed: int, options: SimulationOptions, scheme: SimulatedScheme, economy: GenesisAllocation) -> Genesis:
+def make_genesis(
+    seed: int, options: SimulationOptions, scheme: SimulatedScheme, allocation: GenesisAllocation
+) -> Genesis:
     """Return the genesis for a seed. Each seed has its own chain id and therefore its own leader schedule."""
     host = HostAddress("simulated", "/memory/0")
     validators = tuple(
@@ -319,8 +323,8 @@ def make_genesis(seed: int, options: SimulationOptions, scheme: SimulatedScheme,
         time_ms=GENESIS_TIME_MS,
         scheme=SCHEME,
         validators=validators,
-        rollups=economy.rollups,
-        fee_balances=economy.fee_balances,
+        rollups=allocation.rollups,
+        fee_balances=allocation.fee_balances,
         parameters=options.parameters
         or draw_parameters(random.Random(f"{seed}/parameters"), options.count_tolerated_faulty()),
     )

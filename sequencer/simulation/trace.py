@@ -128,10 +128,10 @@ class Recorder(Observer):
         text = f"{evidence.kind.rule} against {evidence.signer}"
         self._add(node.index, Action.STORE_EVIDENCE, evidence.number, evidence.digests[-1], *codes, text=text)
 
-    def on_response(self, node: SimulatedNode, answer: RespondToSubmission) -> None:
-        for submission in answer.submissions:
+    def on_response(self, node: SimulatedNode, response: RespondToSubmission) -> None:
+        for submission in response.submissions:
             code, text = _STATUS_NUMBERS[submission.status], submission.status.value
-            self._add(node.index, Action.RESPOND, answer.request, submission.item_id, code, text=text)
+            self._add(node.index, Action.RESPOND, response.request, submission.item_id, code, text=text)
 
     def on_banned(self, node: SimulatedNode, peer: int, reason: str) -> None:
         self._add(node.index, Action.BAN, peer, text=reason)

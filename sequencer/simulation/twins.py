@@ -1,12 +1,14 @@
-"""Run two replicas under one key through chosen leaders and recipients, view by view, and demand agreement.
+"""Systematic equivocation tests after "Twins: BFT Systems Made Robust" (Bano et al., 2021).
 
-A scenario says for each of its first views who leads and, for each correct validator, which of
-the two replicas of every Byzantine key it is with: the first, the second, or both. Correct
-validators reach each other if they are with a common one. The split of view v concerns the
-messages of view v and ends at v · SLOT_US; at the end all connections break, so that HELLO
-mends what was lost, and progress is demanded. # T1 F4 F5
+Each Byzantine validator runs as two unmodified replicas, called twins, that share a key. For each of the first few
+views, a scenario fixes the leader and a network partition. The partition connects each correct validator to the first
+twins, the second twins or both. Two correct validators can communicate if they share a side.
 
-Scenarios that differ only in the names of validators, or of the two replicas, are one.
+The partition for view v applies to that view's proposals, votes and certificates until time v * `SLOT_US`. Afterwards
+all connections are reset, so that the handshake recovers lost messages (F5), and the network must make progress.
+
+Two scenarios are equivalent if they differ only by renumbering validators or swapping the twins. `scripts/twins.py`
+runs one scenario from each equivalence class.
 """
 
 from __future__ import annotations
@@ -18,9 +20,8 @@ from dataclasses import dataclass
 from itertools import permutations, product
 from typing import NamedTuple, TypeAlias
 
-from sequencer.simulation.byzantine.behaviour import Behaviour
-from sequencer.simulation.byzantine.node import ByzantineNode
-from sequencer.simulation.byzantine.twins import SecondNode
+from sequencer.simulation.byzantine.behaviour import Behaviour, ByzantineNode
+from sequencer.simulation.byzantine.twins import TwinNode
 from sequencer.simulation.checkers.history import Violation
 from sequencer.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
 from sequencer.simulation.runtime.network import LOST
@@ -34,15 +35,15 @@ from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.primitives import ValidatorIndex
 from sequencer.types.vote import Certificate, Vote, VoteKind
 
-FIRST, SECOND_TWIN, BOTH = 1, 2, 3
-"""Which of the two replicas of a key a correct validator is with, as a set of bits."""
+FIRST_TWIN, SECOND_TWIN, BOTH = 1, 2, 3
+"""The sides of a partition, as a bit mask."""
 SLOT_US = 700 * MILLISECOND
-"""Time that the split of one more view lasts: longer than a view whose leader is silent."""
+"""The time allowed for each partitioned view. It exceeds the duration of a view that times out."""
 PROGRESS_US = 10 * SECOND
-"""Time after the last split within which every correct validator delivers new heights."""
+"""Every correct validator must deliver `MIN_HEIGHTS` new blocks within this time after the last partition."""
 MIN_HEIGHTS = 3
 SCHEDULE_VIEWS = 512
-"""Views for which the harness chooses leaders; no scenario gets as far."""
+"""The length of the overridden leader schedule, which is longer than any scenario."""
 PARAMETERS = Parameters(
     view_timeout_base_ms=100,
     max_view_timeout_ms=2_000,
@@ -50,118 +51,118 @@ PARAMETERS = Parameters(
     idle_ms=100,
     commitment_interval_ms=SIMULATION_PARAMETERS.commitment_interval_ms,
 )
-"""Views of a tenth of a second, so that a slot holds a view that fails."""
+"""Short timeouts, so that a failed view fits in `SLOT_US`."""
 
 
 class ViewPlan(NamedTuple):
-    """One view of a scenario; Byzantine validators come first in the numbering."""
+    """The leader and partition of one view. Validators are numbered with the Byzantine ones first."""
 
     leader: int
     sides: tuple[int, ...]
-    """Per correct validator: FIRST, SECOND_TWIN or BOTH."""
+    """The side of each correct validator: `FIRST_TWIN`, `SECOND_TWIN` or `BOTH`."""
 
 
-Plan: TypeAlias = tuple[ViewPlan, ...]
+TwinsScenario: TypeAlias = tuple[ViewPlan, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Shape:
-    """All scenarios of one size."""
+class ScenarioSpace:
+    """The set of scenarios for a committee size and a number of partitioned views."""
 
     validators: int
     twins: int
-    """Byzantine keys, each with two replicas."""
+    """The number of Byzantine validators."""
     views: int
     leaders: int | None = None
-    """Only the first so many validators lead while it is split, Byzantine ones first; None: everybody."""
-    sides: tuple[int, ...] = (FIRST, SECOND_TWIN, BOTH)
-    """With which replicas a correct validator may be."""
+    """If set, only validators numbered below this may lead a partitioned view."""
+    sides: tuple[int, ...] = (FIRST_TWIN, SECOND_TWIN, BOTH)
+    """The sides to which a correct validator may be assigned."""
 
     @property
     def view_plans(self) -> list[ViewPlan]:
-        """Every plan of one view."""
+        """All combinations of leader and partition for one view."""
         sides = product(self.sides, repeat=self.validators - self.twins)
         leaders = self.validators if self.leaders is None else self.leaders
         return [ViewPlan(leader, chosen) for chosen in sides for leader in range(leaders)]
 
     @property
     def scenario_count(self) -> int:
-        """Scenarios before any of them are found equal."""
+        """The number of scenarios, including equivalent ones."""
         return int(len(self.view_plans) ** self.views)
 
 
-def enumerate_plans(shape: Shape) -> Iterator[Plan]:
-    """Yield one scenario of each class of equal ones."""
-    for plan in product(shape.view_plans, repeat=shape.views):
-        if plan == canonicalize(shape, plan):
-            yield plan
+def enumerate_scenarios(space: ScenarioSpace) -> Iterator[TwinsScenario]:
+    """Yield one scenario from each equivalence class."""
+    for scenario in product(space.view_plans, repeat=space.views):
+        if scenario == canonicalize(space, scenario):
+            yield scenario
 
 
-def sample_plans(shape: Shape, rng: random.Random, count: int) -> list[Plan]:
-    """Return up to `count` scenarios, no two of them equal."""
-    options = shape.view_plans
-    found: dict[Plan, None] = {}
+def sample_scenarios(space: ScenarioSpace, rng: random.Random, count: int) -> list[TwinsScenario]:
+    """Return up to `count` random scenarios, no two of which are equivalent."""
+    options = space.view_plans
+    found: dict[TwinsScenario, None] = {}
     for _ in range(4 * count):
         if len(found) == count:
             break
-        found[canonicalize(shape, tuple(rng.choice(options) for _ in range(shape.views)))] = None
+        found[canonicalize(space, tuple(rng.choice(options) for _ in range(space.views)))] = None
     return list(found)
 
 
-def canonicalize(shape: Shape, plan: Plan) -> Plan:
-    """Return the least of the scenarios that differ from `plan` in names only."""
-    best = None
-    for order in permutations(range(shape.validators - shape.twins)):
-        for is_swapped in (False, True):
-            candidate = _rename_twins(shape, tuple(_rename(shape, view, order, is_swapped) for view in plan))
-            best = candidate if best is None or candidate < best else best
-    assert best is not None  # there is always the identity
-    return best
+def canonicalize(space: ScenarioSpace, scenario: TwinsScenario) -> TwinsScenario:
+    """Return the lexicographically smallest equivalent scenario."""
+    return min(
+        _renumber_byzantine(space, tuple(_renumber_correct(space, view, order, is_swapped) for view in scenario))
+        for order in permutations(range(space.validators - space.twins))
+        for is_swapped in (False, True)
+    )
 
 
-def _rename(shape: Shape, view: ViewPlan, order: tuple[int, ...], is_swapped: bool) -> ViewPlan:
-    """Give correct validators other numbers, and perhaps exchange first and second."""
-    leader = view.leader if view.leader < shape.twins else shape.twins + order.index(view.leader - shape.twins)
-    sides = tuple(view.sides[place] for place in order)
+def _renumber_correct(space: ScenarioSpace, view: ViewPlan, order: tuple[int, ...], is_swapped: bool) -> ViewPlan:
+    """Permute the correct validators by `order`, and optionally swap the two sides."""
+    leader = view.leader if view.leader < space.twins else space.twins + order.index(view.leader - space.twins)
+    sides = tuple(view.sides[index] for index in order)
     if is_swapped:
         sides = tuple(BOTH if side == BOTH else BOTH - side for side in sides)
     return ViewPlan(leader, sides)
 
 
-def _rename_twins(shape: Shape, plan: Plan) -> Plan:
-    """Number Byzantine leaders in the order in which they lead: nothing else tells them apart."""
-    names: dict[int, int] = {}
-    for view in plan:
-        if view.leader < shape.twins:
-            names.setdefault(view.leader, len(names))
-    return tuple(ViewPlan(names.get(view.leader, view.leader), view.sides) for view in plan)
+def _renumber_byzantine(space: ScenarioSpace, scenario: TwinsScenario) -> TwinsScenario:
+    """Renumber the Byzantine validators in the order in which they first lead, which is their only difference."""
+    numbers: dict[int, int] = {}
+    for view in scenario:
+        if view.leader < space.twins:
+            numbers.setdefault(view.leader, len(numbers))
+    return tuple(ViewPlan(numbers.get(view.leader, view.leader), view.sides) for view in scenario)
 
 
 @dataclass(frozen=True, slots=True)
-class PlanResult:
-    """What one scenario gave."""
+class TwinsResult:
+    """The result of one scenario."""
 
     violations: tuple[Violation, ...]
-    is_contradictory: bool
-    """Whether a Byzantine key signed two votes of one kind for one split view: the attack took place."""
+    has_equivocation: bool
+    """Whether a Byzantine key signed two different votes of one kind in a partitioned view."""
     heights: int
 
 
-def run_plan(shape: Shape, plan: Plan, seed: int = 0) -> PlanResult:
-    """Run one scenario: the splits, the healing, and as much time as progress takes."""
-    simulation = make_simulation(shape, plan, seed)
+def run_twins(space: ScenarioSpace, scenario: TwinsScenario, seed: int = 0) -> TwinsResult:
+    """Run the partitioned views, reset all connections, and check that the network makes progress."""
+    simulation = make_simulation(space, scenario, seed)
     simulation.start()
-    simulation.advance(len(plan) * SLOT_US)
-    for left in range(shape.validators):
-        for right in range(left + 1, shape.validators):
+    simulation.advance(len(scenario) * SLOT_US)
+    for left in range(space.validators):
+        for right in range(left + 1, space.validators):
             simulation.network.break_connection(left, right)
-    _demand_progress(simulation)
+    _check_progress(simulation)
     history = simulation.history
-    return PlanResult(tuple(history.violations), _has_contradiction(simulation, len(plan)), max(history.log, default=0))
+    return TwinsResult(
+        tuple(history.violations), _has_equivocated(simulation, len(scenario)), max(history.log, default=0)
+    )
 
 
-def _demand_progress(simulation: Simulation) -> None:
-    """Demand new heights of every correct validator; ends as soon as they are there. # I12"""
+def _check_progress(simulation: Simulation) -> None:
+    """Run until every correct validator has delivered new blocks, or report a liveness violation (I12)."""
     goal = max(simulation.history.log, default=0) + MIN_HEIGHTS
     end_us = simulation.scheduler.now_us + PROGRESS_US
     while simulation.scheduler.now_us < end_us and not simulation.history.has_failed:
@@ -170,11 +171,11 @@ def _demand_progress(simulation: Simulation) -> None:
         if not late:
             return
     if not simulation.history.violations:
-        simulation.history.report("I12", goal, late[0].index, f"{goal} heights were due")
+        simulation.history.report("I12", goal, late[0].index, f"did not reach height {goal} after the partitions ended")
 
 
-def _has_contradiction(simulation: Simulation, views: int) -> bool:
-    """Tell whether a Byzantine key voted twice with one kind in a view that was split."""
+def _has_equivocated(simulation: Simulation, views: int) -> bool:
+    """Return whether a Byzantine key signed two different votes of one kind in any of the first `views` views."""
     signed: set[tuple[int, VoteKind, int]] = set()
     for (kind, view, _), signers in simulation.history.votes.items():
         for signer in sorted(signers & simulation.roles.byzantine) if view <= views else ():
@@ -184,57 +185,57 @@ def _has_contradiction(simulation: Simulation, views: int) -> bool:
     return False
 
 
-def make_simulation(shape: Shape, plan: Plan, seed: int) -> Simulation:
-    """Return a network whose first views follow `plan`; nothing happens until it is started."""
+def make_simulation(space: ScenarioSpace, scenario: TwinsScenario, seed: int) -> Simulation:
+    """Return an unstarted simulation whose first views follow the scenario."""
     options = SimulationOptions(
-        validators=shape.validators,
+        validators=space.validators,
         faults=(),
         parameters=PARAMETERS,
-        byzantine=shape.twins,
+        byzantine=space.twins,
         behaviours=("twins",),
     )
     simulation = Simulation(seed, options)
-    script = _Script(simulation, plan)
+    script = _Script(simulation, scenario)
     for node in simulation.nodes:
         if isinstance(node, ByzantineNode):
-            node.corrupt((_ScriptedTwins,), "")
+            node.set_behaviours((_ScriptedTwins,), "")
             behaviour = node.behaviours[0]
-            assert isinstance(behaviour, _ScriptedTwins)  # corrupt made it
+            assert isinstance(behaviour, _ScriptedTwins)
             behaviour.script = script
     simulation.network.intercept = script.intercept
     return simulation
 
 
 class _Script:
-    """What a scenario lets through; knows which replica of a key sent what."""
+    """Applies a scenario's leaders and partitions to a simulation."""
 
-    def __init__(self, simulation: Simulation, plan: Plan) -> None:
+    def __init__(self, simulation: Simulation, scenario: TwinsScenario) -> None:
         self._scheduler = simulation.scheduler
-        self._plan = plan
+        self._scenario = scenario
         twins = sorted(simulation.roles.byzantine)
         correct = [index for index in range(len(simulation.nodes)) if index not in simulation.roles.byzantine]
-        self._names: list[ValidatorIndex] = [*twins, *correct]
-        self._numbers = {index: number for number, index in enumerate(self._names)}
+        self._indices: list[ValidatorIndex] = [*twins, *correct]
+        self._numbers = {index: number for number, index in enumerate(self._indices)}
         self._twins = len(twins)
         self._origins: dict[int, tuple[PeerMessage, int]] = {}
-        self._fix_leaders(simulation)
+        self._override_leaders(simulation)
 
-    def _fix_leaders(self, simulation: Simulation) -> None:
-        """Put the scenario's leaders in the place of the schedule, in this run's committee only. # E7"""
-        led = [self._names[view.leader] for view in self._plan]
-        later = [self._names[number % len(self._names)] for number in range(SCHEDULE_VIEWS - 1 - len(led))]
-        leaders = (self._names[0], *led, *later)
+    def _override_leaders(self, simulation: Simulation) -> None:
+        """Override the cached leader schedule of this run's committee (E7)."""
+        scripted = [self._indices[view.leader] for view in self._scenario]
+        later = [self._indices[number % len(self._indices)] for number in range(SCHEDULE_VIEWS - 1 - len(scripted))]
+        leaders = (self._indices[0], *scripted, *later)
         vars(simulation.genesis.committee)["_schedule"] = simulation.history.leader_override = leaders
 
-    def note_origin(self, message: PeerMessage, side: int) -> PeerMessage:
-        """Return a copy of a message that remembers which replica of its key sent it."""
+    def record_origin(self, message: PeerMessage, side: int) -> PeerMessage:
+        """Return a copy of the message, and record which twin sends that copy."""
         sent = copy.copy(message)
         self._origins[id(sent)] = (sent, side)
         return sent
 
     def get_sides(self, peer: ValidatorIndex, message: PeerMessage) -> int:
-        """Return with which replica of a Byzantine key `peer` is, when this message is under way."""
-        view = self._find_split(message)
+        """Return the sides that `peer` is on for this message. A Byzantine peer is on the sending twin's side."""
+        view = self._find_partition(message)
         if view is None:
             return BOTH
         if self._numbers[peer] < self._twins:
@@ -243,51 +244,50 @@ class _Script:
         return view.sides[self._numbers[peer] - self._twins]
 
     def intercept(self, source: ValidatorIndex, target: ValidatorIndex, message: PeerMessage) -> int | None:
-        """Lose what passes between correct validators that are with different replicas."""
+        """Drop messages between correct validators on different sides. The twins filter their own traffic."""
         if min(self._numbers[source], self._numbers[target]) < self._twins:
             return None
         return None if self.get_sides(source, message) & self.get_sides(target, message) else LOST
 
-    def _find_split(self, message: PeerMessage) -> ViewPlan | None:
-        """Return the plan of the message's view while its split lasts."""
+    def _find_partition(self, message: PeerMessage) -> ViewPlan | None:
+        """Return the plan for the message's view if that view is still partitioned."""
         if isinstance(message, Proposal):
             number = message.header.view
         elif isinstance(message, Vote | Certificate):
             number = message.view
         else:
             return None
-        is_external = number <= len(self._plan) and self._scheduler.now_us < number * SLOT_US
-        return self._plan[number - 1] if is_external else None
+        is_partitioned = number <= len(self._scenario) and self._scheduler.now_us < number * SLOT_US
+        return self._scenario[number - 1] if is_partitioned else None
 
 
 class _ScriptedTwins(Behaviour):
-    """Both replicas of a key, each with the peers that the script gives it."""
+    """Runs both twins and routes their messages according to a `_Script`."""
 
     name = "twins"
     script: _Script
 
     def start(self) -> None:
-        """Start the second replica on an empty disk."""
-        self._second = SecondNode(self.node, self._send_from_second)
+        self._second = TwinNode(self.node, self._send_from_second)
         self._second.boot()
 
-    def see(self, event: Event) -> bool:
-        """Give a message to those whom its sender is with, and all else to both."""
+    def on_event(self, event: Event) -> bool:
+        """Route a message to the twins on its sender's side, and other events to both twins."""
         sides = self.script.get_sides(event.peer, event.message) if isinstance(event, MessageReceived) else BOTH
         if sides & SECOND_TWIN:
             self._second.handle(event)
-        return bool(sides & FIRST)
+        return bool(sides & FIRST_TWIN)
 
-    def replace(self, effect: Effect) -> tuple[Effect, ...]:
-        """Let only those hear the first replica who are with it."""
+    def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
+        """Restrict the first twin's messages to the peers on its side."""
         if not isinstance(effect, Broadcast | Send):
             return (effect,)
         peers = self.peers if isinstance(effect, Broadcast) else (effect.peer,)
-        message = self.script.note_origin(effect.message, FIRST)
-        return tuple(Send(peer, message) for peer in self._filter(peers, message, FIRST))
+        message = self.script.record_origin(effect.message, FIRST_TWIN)
+        return tuple(Send(peer, message) for peer in self._filter(peers, message, FIRST_TWIN))
 
     def _send_from_second(self, peers: Sequence[ValidatorIndex], message: PeerMessage) -> None:
-        sent = self.script.note_origin(message, SECOND_TWIN)
+        sent = self.script.record_origin(message, SECOND_TWIN)
         for peer in self._filter(peers, sent, SECOND_TWIN):
             self.send(peer, sent)
 

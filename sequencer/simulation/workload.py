@@ -83,8 +83,8 @@ class Workload:
     _funded: list[Address] = field(init=False)
 
     def __post_init__(self) -> None:
-        deposits = dict(self.genesis.fee_balances)
-        self._funded = [address for address in self.accounts if deposits.get(address, 0) > 0]
+        fee_balances = dict(self.genesis.fee_balances)
+        self._funded = [address for address in self.accounts if fee_balances.get(address, 0) > 0]
 
     def make_item(self, height: Height) -> bytes:
         """Return the next item, made for inclusion near `height`."""

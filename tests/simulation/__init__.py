@@ -1,1 +1,1 @@
-"""Run whole replicas under faults, and prove that the checkers can fail."""
+"""Tests that run whole replicas in the simulator, and tests that the invariant checkers detect violations."""

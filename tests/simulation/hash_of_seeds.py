@@ -1,8 +1,6 @@
-"""Print the trace hash of a few seeds: run as a program, once per process, to compare processes.
+"""Print the combined trace hash of two seeds, so that test_determinism.py can compare separate processes.
 
-    python -m tests.simulation.hash_of_seeds [--seeds N] [--workers N] [--byzantine K] [--shuffled]
-
-With --shuffled a set of strings is iterated where the order matters: a planted bug against determinism.
+With `--shuffled`, batches are delivered in the iteration order of a set, which is deliberately nondeterministic.
 """
 
 from __future__ import annotations
@@ -27,16 +25,11 @@ def compute_shuffled_order(*arguments: Any) -> tuple[Any, ...]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seeds", type=int, default=SEEDS)
-    parser.add_argument("--workers", type=int, default=1)
-    parser.add_argument("--byzantine", type=int, default=0)
     parser.add_argument("--shuffled", action="store_true")
     arguments = parser.parse_args()
-    options = SimulationOptions(byzantine=arguments.byzantine)
-    is_shuffled = arguments.shuffled
-    shuffle = patch.object(delivery, "compute_batch_order", compute_shuffled_order) if is_shuffled else nullcontext()
-    with shuffle:
-        print(simulate(Campaign(0, arguments.seeds, options, arguments.workers)).get_trace_hash())
+    shuffle = patch.object(delivery, "compute_batch_order", compute_shuffled_order)
+    with shuffle if arguments.shuffled else nullcontext():
+        print(simulate(Campaign(0, SEEDS, SimulationOptions())).get_trace_hash())
 
 
 if __name__ == "__main__":

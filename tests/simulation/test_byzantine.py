@@ -1,93 +1,83 @@
-"""Byzantine validators: each behaviour hits correct ones and breaks nothing; more than F break agreement."""
+"""Byzantine behaviours affect correct validators, and violate invariants only above the tolerated voting power."""
 
 from __future__ import annotations
 
 import pkgutil
 import random
-from importlib import import_module
 
 import pytest
 
 from sequencer.cli.main import main
 from sequencer.simulation import byzantine
-from sequencer.simulation.byzantine.registry import BEHAVIOURS, MAX_AT_ONCE, draw_behaviours
+from sequencer.simulation.byzantine.registry import BEHAVIOURS, MAX_BEHAVIOURS_PER_VALIDATOR, draw_behaviours
 from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.runner import run_seed
 from sequencer.simulation.simulator import Simulation
 from sequencer.types.peer_messages import decode_message, encode_message, get_channel
 from tests.unit.specs.markdown import get_section, read_document, read_tables
 
-MACHINERY = {"behaviour", "conspiracy", "node", "registry"}
-"""Files of the package that are no behaviour."""
-TRAITORS = ("equivocating_leader", "conflicting_voter")
+SUPPORT_MODULES = {"behaviour", "adversary", "registry"}
+COLLUSION = ("equivocating_leader", "conflicting_voter")
 
 
-def test_behaviours_of_the_table_are_the_files_of_the_package() -> None:
-    """One file each, named as on the command line, and its first sentence says what it replaces."""
-    files = {module.name for module in pkgutil.iter_modules(byzantine.__path__)} - MACHINERY
+def test_each_behaviour_has_a_module_of_the_same_name() -> None:
+    files = {module.name for module in pkgutil.iter_modules(byzantine.__path__)} - SUPPORT_MODULES
     assert files == set(BEHAVIOURS)
-    for name in files:
-        assert (import_module(f"{byzantine.__name__}.{name}").__doc__ or "").startswith("Replace ")
+    for name, behaviour in BEHAVIOURS.items():
+        assert behaviour.__module__ == f"{byzantine.__name__}.{name}"
 
 
 @pytest.mark.parametrize("name", BEHAVIOURS)
-def test_behaviour_hits_correct_validators_and_breaks_nothing(name: str) -> None:
-    """One of four shows it, under all faults: safety, liveness and the trace hold, and somebody was really hit."""
+def test_behaviour_of_one_validator_in_four_fires_without_a_violation(name: str) -> None:
     options = SimulationOptions(byzantine=1, behaviours=(name,))
     result = run_seed(1, options)
     assert result.violations == ()
     assert result.fired.get(name, 0) > 0
 
 
-def test_two_traitors_of_four_break_agreement() -> None:
-    """Control: beyond F the same behaviours do break I1 under one of a few seeds, and the checker says so."""
-    options = SimulationOptions(validators=4, byzantine=2, behaviours=TRAITORS)
-    broken = ({violation.rule for violation in run_seed(seed, options).violations} for seed in range(6))
-    assert any("I1" in rules for rules in broken)
+def test_I1_two_colluding_validators_in_four_violate_agreement() -> None:
+    options = SimulationOptions(validators=4, byzantine=2, behaviours=COLLUSION)
+    violated = ({violation.rule for violation in run_seed(seed, options).violations} for seed in range(6))
+    assert any("I1" in rules for rules in violated)
 
 
 @pytest.mark.parametrize("seed", range(2))
-def test_two_traitors_of_seven_break_nothing(seed: int) -> None:
-    """Within F the very same conspiracy is harmless."""
-    result = run_seed(seed, SimulationOptions(validators=7, byzantine=2, behaviours=TRAITORS))
+def test_I1_two_colluding_validators_in_seven_cause_no_violation(seed: int) -> None:
+    result = run_seed(seed, SimulationOptions(validators=7, byzantine=2, behaviours=COLLUSION))
     assert result.violations == ()
-    assert all(result.fired[name] for name in TRAITORS)
+    assert all(result.fired[name] for name in COLLUSION)
 
 
-def test_everything_that_a_behaviour_sends_can_travel() -> None:
-    """An adversary sends bytes: each made-up message encodes, and decodes to the same message."""
+def test_forged_messages_survive_the_wire_encoding() -> None:
+    """The simulator passes objects, but a real attacker can send only messages that decode."""
     for name in BEHAVIOURS:
         simulation = Simulation(1, SimulationOptions(byzantine=1, behaviours=(name,), faults=()))
         simulation.start()
         simulation.advance(6_000_000)
-        for message, _ in simulation.conspiracy.marked.values():
+        for message, _ in simulation.adversary.tracked.values():
             assert decode_message(encode_message(message), get_channel(message)) == message, name
 
 
-def test_same_seed_with_byzantine_validators_gives_the_same_trace() -> None:
-    """Behaviours draw from the seed only."""
+def test_I15_byzantine_run_is_deterministic() -> None:
     first, second = (run_seed(5, SimulationOptions(validators=7, byzantine=2)) for _ in range(2))
     assert (first.trace_hash, first.fired) == (second.trace_hash, second.fired)
 
 
-def test_drawn_behaviours_are_few_within_f_and_all_beyond_it() -> None:
-    """Two of four act together with everything named; one of four shows one or two."""
+def test_validators_get_all_behaviours_only_above_the_tolerated_power() -> None:
     committee = Simulation(1, SimulationOptions()).genesis.committee
-    both = draw_behaviours(random.Random(1), committee, frozenset({1, 2}), TRAITORS)
-    assert both == {1: TRAITORS, 2: TRAITORS}
+    both = draw_behaviours(random.Random(1), committee, frozenset({1, 2}), COLLUSION)
+    assert both == {1: COLLUSION, 2: COLLUSION}
     for seed in range(20):
         alone = draw_behaviours(random.Random(seed), committee, frozenset({3}), ())
-        assert 1 <= len(alone[3]) <= MAX_AT_ONCE
+        assert 1 <= len(alone[3]) <= MAX_BEHAVIOURS_PER_VALIDATOR
 
 
-def test_unknown_behaviour_on_the_command_line_is_a_usage_error(capsys: pytest.CaptureFixture[str]) -> None:
-    """The message lists the names there are."""
+def test_unknown_behaviour_exits_2_and_lists_the_valid_names(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["simulate", "--seeds", "0:1", "--byzantine", "1", "--behaviours", "rude_peer"]) == 2
     assert "rude_peer" in (printed := capsys.readouterr().err)
     assert "silent_leader" in printed
 
 
-def test_specification_lists_every_behaviour() -> None:
-    """The table of specs/threats.md and the command line know the same names, in the same order."""
+def test_specification_lists_every_behaviour_in_order() -> None:
     (table,) = read_tables(get_section(read_document("specs/threats.md"), "Behaviours in the simulator"))
     assert [row[0] for row in table] == list(BEHAVIOURS)

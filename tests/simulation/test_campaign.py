@@ -1,4 +1,4 @@
-"""The short form of the campaign: a few seeds of every size, all faults, no violation."""
+"""Short campaigns (ranges of seeds) with all faults enabled, and the reporting of their results."""
 
 from __future__ import annotations
 
@@ -22,8 +22,7 @@ def run_campaign(validators: int, first_seed: int, end_seed: int, powers: tuple[
     return result
 
 
-def test_campaign_of_four_validators_keeps_every_promise() -> None:
-    """Nothing is violated, and there are enough heights and transactions."""
+def test_four_validators_make_progress_without_a_violation() -> None:
     result = run_campaign(4, 0, 12)
     summary = result.to_json()
     assert summary["median_heights"] >= 30  # type: ignore[operator] # JSON values are objects
@@ -35,48 +34,43 @@ def test_campaign_of_four_validators_keeps_every_promise() -> None:
 @pytest.mark.parametrize(
     ("validators", "powers"), [(5, ()), (7, ()), (4, (1, 2, 3, 4))], ids=["five", "seven", "unequal"]
 )
-def test_campaign_of_other_committees_keeps_every_promise(validators: int, powers: tuple[int, ...]) -> None:
-    """Sizes at which n-f differs from 2f+1, and unequal powers."""
+def test_other_committee_sizes_and_unequal_powers_cause_no_violation(validators: int, powers: tuple[int, ...]) -> None:
     run_campaign(validators, 0, 3, powers)
 
 
-def test_failure_report_names_rule_faults_and_the_last_actions() -> None:
-    """What a person is told is enough to understand the failure, and the same each time."""
-    bug = MUTANTS["fee_not_burned"]
-    first, second = (run_seed(0, bug.options, bug.apply) for _ in range(2))
+def test_failure_report_is_reproducible_and_lists_the_rule_faults_and_last_actions() -> None:
+    mutant = MUTANTS["fee_not_burned"]
+    first, second = (run_seed(0, mutant.options, mutant.apply) for _ in range(2))
     assert first.violations
     assert first.trace_hash == second.trace_hash
-    lines = format_failure(first, bug.options)
-    assert lines[0].startswith("seed 0 broke A17 at ")
+    lines = format_failure(first, mutant.options)
+    assert {"0", "A17"} <= set(lines[0].split())
     assert len([line for line in lines if line.startswith("  fault ")]) == len(first.faults)
     assert 0 < len(lines[lines.index("last actions:") + 1 :]) <= LAST_ACTIONS
-    assert "--seeds 0:1 --validators 4 --faults all" in format_command(0, bug.options)
+    assert "--seeds 0:1 --validators 4 --faults all" in format_command(0, mutant.options)
 
 
 @pytest.mark.parametrize("validators", [4, 40, 128])
-def test_event_limit_leaves_room_for_a_committee_of_any_size(validators: int) -> None:
-    """Everybody sends to everybody: forty validators without faults are no loop."""
+def test_event_limit_allows_for_quadratic_message_growth(validators: int) -> None:
     count = run_seed(0, SimulationOptions(plan=())).event_count
     assert compute_event_limit(validators) > 5 * count * (validators / 4) ** 2
 
 
-def test_kind_that_hardly_ever_fires_makes_the_campaign_fail() -> None:
-    """A fault that is on and felt by nobody tests nothing; below 200 seeds nothing is said of it."""
+def test_fault_is_ineffective_if_it_fires_in_under_half_of_at_least_200_seeds() -> None:
     result = CampaignResult()
-    result.seeds_enabled.update({"loud": 300, "silent": 300, "rare": 199})
-    result.seeds_fired.update({"loud": 150, "silent": 149, "rare": 0})
-    assert result.get_ineffective() == ["silent"]
+    result.seeds_enabled.update({"effective": 300, "ineffective": 300, "rare": 199})
+    result.seeds_fired.update({"effective": 150, "ineffective": 149, "rare": 0})
+    assert result.get_ineffective() == ["ineffective"]
 
 
-def test_collector_that_rests_during_a_seed_works_again_after_it() -> None:
-    """What was enabled before is enabled after, though the seed raised, and nothing stays frozen."""
+def test_garbage_collection_is_restored_after_an_exception() -> None:
 
-    def plant() -> AbstractContextManager[object]:
+    def mutate() -> AbstractContextManager[object]:
         assert not gc.isenabled()
         raise LookupError("no such bug")
 
     with pytest.raises(LookupError):
-        run_seed(0, SimulationOptions(), plant)
+        run_seed(0, SimulationOptions(), mutate)
     assert gc.isenabled()
     assert gc.get_freeze_count() == 0
 

@@ -1,4 +1,4 @@
-"""Equal seeds give equal runs, in every process and with any number of workers. # I15"""
+"""A seed produces the same run in every process and with any number of workers (I15)."""
 
 from __future__ import annotations
 
@@ -21,20 +21,17 @@ def get_hash_in_new_process(hash_seed: str, *arguments: str) -> str:
     ).stdout.strip()
 
 
-def test_I15_trace_hash_is_the_same_whatever_the_hash_seed() -> None:
-    """Two processes that order their sets differently give the same actions."""
+def test_I15_trace_hash_does_not_depend_on_pythonhashseed() -> None:
     assert get_hash_in_new_process("1") == get_hash_in_new_process("2")
 
 
-def test_I15_shuffle_that_depends_on_the_process_changes_the_trace_hash() -> None:
-    """Control: a planted iteration over a set of strings is noticed."""
+def test_I15_trace_hash_detects_iteration_over_a_set() -> None:
     assert get_hash_in_new_process("1", "--shuffled") != get_hash_in_new_process("2", "--shuffled")
 
 
 def test_I15_aggregate_does_not_depend_on_the_number_of_workers() -> None:
-    """One and two workers give the same sums and the same hash."""
     options = SimulationOptions()
-    alone, together = (simulate(Campaign(0, 2, options, workers)).to_json() for workers in (1, 2))
-    for result in (alone, together):
+    serial, parallel = (simulate(Campaign(0, 2, options, workers)).to_json() for workers in (1, 2))
+    for result in (serial, parallel):
         del result["cpu_seconds"], result["seeds_per_minute"]
-    assert alone == together
+    assert serial == parallel

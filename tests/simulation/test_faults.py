@@ -1,15 +1,15 @@
-"""Faults are data with streams of their own, each kind hits what it says, and the disk damage is real bytes."""
+"""Fault plans are valid and independent per kind, and injected faults have their intended effect."""
 
 from __future__ import annotations
 
 import random
-from dataclasses import replace
 
+import msgspec
 import pytest
 
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.errors import LocalError
-from sequencer.simulation.faults.fault import HEAL_US, Fault, fault_from_value, fault_to_value
+from sequencer.simulation.faults.fault import Fault
 from sequencer.simulation.faults.plan import ALL_FAULTS, CATALOGUE, plan_faults
 from sequencer.simulation.faults.roles import Roles
 from sequencer.simulation.options import SimulationOptions
@@ -17,14 +17,14 @@ from sequencer.simulation.runner import run_seed
 from sequencer.simulation.runtime.clock import NodeClock
 from sequencer.simulation.runtime.crash_points import CRASH_POINTS, CrashPoint, ScheduledCrash, Survival
 from sequencer.simulation.runtime.node import Observer, SimulatedNode
-from sequencer.simulation.runtime.scheduler import MILLISECOND, SECOND, Scheduler
+from sequencer.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
 from sequencer.simulation.runtime.store import SimulatedStore
 from sequencer.simulation.simulator import Simulation
 from sequencer.types.effects import Broadcast, PersistVote
 from sequencer.types.peer_messages import Have, PeerMessage
 from sequencer.types.recovery import RecordKind, VoteRecord
 
-CAST = Roles(frozenset(), frozenset({1}))
+ROLES = Roles(frozenset(), frozenset({1}))
 SINGLE = {
     "gst": Fault("gst", 0, 0, 6 * SECOND, (0, 1, 2, 3), (0, 1, 2, 3), 800_000),
     "one_way_slow": Fault("one_way_slow", 0, 2 * SECOND, 12 * SECOND, (0,), (1,), 900_000),
@@ -36,7 +36,7 @@ SINGLE = {
 
 
 class ReceiverObserver(Observer):
-    """Notes who receives one message."""
+    """Records which nodes receive a given message object."""
 
     def __init__(self, message: PeerMessage, receivers: list[int]) -> None:
         self._message = message
@@ -54,43 +54,32 @@ def make_store(records: int) -> SimulatedStore:
     return store
 
 
-def test_plan_leaving_out_a_kind_does_not_change_the_others() -> None:
-    """Each kind draws from a stream of its own."""
+def test_excluding_one_kind_leaves_the_rest_of_the_plan_unchanged() -> None:
     for seed in range(20):
-        plan = plan_faults(seed, 4, CAST, 500, ALL_FAULTS)
-        without = plan_faults(seed, 4, CAST, 500, [kind for kind in ALL_FAULTS if kind != "crash"])
+        plan = plan_faults(seed, 4, ROLES, 500, ALL_FAULTS)
+        without = plan_faults(seed, 4, ROLES, 500, [kind for kind in ALL_FAULTS if kind != "crash"])
         assert without == tuple(fault for fault in plan if fault.kind != "crash")
 
 
 @pytest.mark.parametrize("size", [2, 4, 5, 10])
-def test_plan_hits_existing_nodes_and_ends_before_the_healing(size: int) -> None:
-    """Damage beyond the crash model hits fragile validators only."""
+def test_planned_faults_are_valid_and_corrupt_only_unreliable_validators(size: int) -> None:
     for seed in range(60):
-        for fault in plan_faults(seed, size, CAST, 500, ALL_FAULTS):
+        for fault in plan_faults(seed, size, ROLES, 500, ALL_FAULTS):
             assert fault.start_us <= fault.end_us < HEAL_US
-            CATALOGUE[fault.kind].verify(fault)  # a replay file is read with it
+            CATALOGUE[fault.kind].verify(fault)
             assert set(fault.nodes) | set(fault.targets) <= set(range(size))
-            if fault.kind in ("lost_fsync", "vote_log_rot", "bit_rot", "empty_disk"):
+            if fault.kind in ("lost_fsync", "vote_log_corruption", "bit_rot", "empty_disk"):
                 assert fault.nodes == (1,)
-            assert fault_from_value(fault_to_value(fault), "fault") == fault
-
-
-def test_fault_of_wrong_shape_is_refused_by_the_name_of_the_field() -> None:
-    """What a replay file holds is checked."""
-    value = fault_to_value(SINGLE["pause"])
-    with pytest.raises(LocalError, match=r"plan\[0\].start_us"):
-        fault_from_value({**value, "start_us": "soon"}, "plan[0]")
+            assert msgspec.json.decode(msgspec.json.encode(fault), type=Fault) == fault
 
 
 @pytest.mark.parametrize("kind", SINGLE)
-def test_single_fault_fires_and_the_healed_network_goes_on(kind: str) -> None:
-    """One fault alone is felt by correct validators, and nothing is violated."""
+def test_single_fault_fires_without_a_violation(kind: str) -> None:
     result = run_seed(1, SimulationOptions(plan=(SINGLE[kind],)))
     assert (result.violations, set(result.fired) & set(ALL_FAULTS)) == ((), {kind})
 
 
-def test_fault_that_hits_nobody_does_not_count_as_fired() -> None:
-    """Control: a crash point that is never reached, and a fault of a validator that is not correct."""
+def test_fault_does_not_fire_if_it_is_unreached_or_affects_only_a_faulty_validator() -> None:
     unreached = Fault("crash_point", 0, HEAL_US - 2 * SECOND, HEAL_US - SECOND, (1,), (), len(CRASH_POINTS) * 10_000)
     assert "crash_point" not in run_seed(1, SimulationOptions(plan=(unreached,))).fired
     simulation = Simulation(1, SimulationOptions(plan=(SINGLE["pause"],)))
@@ -98,11 +87,10 @@ def test_fault_that_hits_nobody_does_not_count_as_fired() -> None:
     assert "pause" not in simulation.run().fired
 
 
-@pytest.mark.parametrize("boundary", range(len(CRASH_POINTS)), ids=[boundary.value for boundary in CRASH_POINTS])
-def test_crash_point_at_every_boundary_kills_and_harms_nobody(boundary: int) -> None:
-    """Before and after each write, within the sync, before, within and after sending."""
+@pytest.mark.parametrize("point", range(len(CRASH_POINTS)), ids=[point.value for point in CRASH_POINTS])
+def test_D1_crash_at_each_crash_point_causes_no_violation(point: int) -> None:
     plan = tuple(
-        Fault("crash_point", node, (3 + 4 * node) * SECOND, (5 + 4 * node) * SECOND, (node,), (), boundary)
+        Fault("crash_point", node, (3 + 4 * node) * SECOND, (5 + 4 * node) * SECOND, (node,), (), point)
         for node in range(4)
     )
     result = run_seed(2, SimulationOptions(plan=plan))
@@ -110,20 +98,19 @@ def test_crash_point_at_every_boundary_kills_and_harms_nobody(boundary: int) -> 
 
 
 def test_torn_write_leaves_a_prefix_of_whole_records() -> None:
-    """The file ends at any byte; every number of survivors is met, and never more than were written."""
     survivors = set()
     for seed in range(80):
         store = make_store(3)
         votes, _, lost = store.crash(random.Random(seed), Survival.TORN)
         assert [vote.number for vote in votes] == list(range(1, len(votes) + 1))
-        assert store.load().observer_reason is None  # though what follows the torn sector may be there
+        assert store.load().observer_reason is None  # The torn write must not be mistaken for corruption.
         assert len(votes) + lost == 3
         survivors.add(len(votes))
     assert survivors == {0, 1, 2}
 
 
-def test_rot_of_the_vote_log_is_noticed_or_makes_the_validator_faulty() -> None:
-    """A bit before the newest write makes an observer; in that one it looks like a torn tail."""
+def test_vote_log_corruption_is_detected_or_marks_the_validator_as_faulty() -> None:
+    """Corruption in the last write is indistinguishable from a torn write."""
     outcomes = set()
     for seed in range(60):
         store = make_store(3)
@@ -138,8 +125,7 @@ def test_rot_of_the_vote_log_is_noticed_or_makes_the_validator_faulty() -> None:
     assert outcomes == {True, False}
 
 
-def test_lost_fsync_forgets_the_newest_sync_only() -> None:
-    """Older records stay; the validator that goes on without the newest may contradict itself."""
+def test_lost_fsync_drops_only_the_last_sync() -> None:
     store = make_store(2)
     store.sync()
     store.append_vote(PersistVote(VoteRecord(RecordKind.NULLIFY, 0, 3, bytes(32))))
@@ -149,8 +135,7 @@ def test_lost_fsync_forgets_the_newest_sync_only() -> None:
     assert len(store.durable.votes) == 2
 
 
-def test_rotten_record_is_neither_served_nor_loaded_until_it_is_written_again() -> None:
-    """What cannot be read is fetched from peers."""
+def test_recovery_truncates_at_a_corrupt_block_unless_a_snapshot_covers_it() -> None:
     simulation = Simulation(1, SimulationOptions(faults=()))
     simulation.run()
     store = simulation.nodes[0].store
@@ -162,8 +147,7 @@ def test_rotten_record_is_neither_served_nor_loaded_until_it_is_written_again() 
     assert unreadable == [] or kept < newest or unreadable[0] <= store.load().snapshot_header.height  # type: ignore[union-attr] # a snapshot exists at this height
 
 
-def test_clock_that_runs_fast_reaches_its_timers_early_and_never_goes_back() -> None:
-    """Due times follow the rate; the wall clock may jump, the monotonic clock may not."""
+def test_fast_clock_reaches_timers_early_and_stays_monotonic() -> None:
     scheduler = Scheduler()
     clock = NodeClock(scheduler, 1_000_000)
     reads = list[str]()
@@ -182,42 +166,39 @@ def test_clock_that_runs_fast_reaches_its_timers_early_and_never_goes_back() -> 
     assert clock.read().mono_ms == 3_010
 
 
-def test_options_with_unknown_fault_are_refused_by_name() -> None:
-    """A typing error is not silently a run without faults."""
+def test_unknown_fault_kind_is_rejected() -> None:
     with pytest.raises(LocalError, match="flood"):
-        replace(SimulationOptions(), faults=("flood",)).verify()
+        SimulationOptions(faults=("flood",)).verify()
 
 
-def test_node_that_dies_while_it_sends_writes_nothing_more() -> None:
-    """A record that follows the send at which a process died never reaches its disk. # D1"""
+def test_crash_during_a_broadcast_prevents_later_writes() -> None:
     simulation = Simulation(0, SimulationOptions(faults=()))
     simulation.start()
     simulation.advance(SECOND)
     node = simulation.nodes[0]
-    held = node.store.unsynced_count, len(node.store.vote_log)
+    before = node.store.unsynced_count, len(node.store.vote_log)
     node.scheduled_crash = ScheduledCrash(CrashPoint.SENDING, 0, node.crash)
     record = VoteRecord(RecordKind.NULLIFY, 0, 1_000, ZERO_DIGEST)
     node._perform((Broadcast(Have((), ())), PersistVote(record)))
-    assert (node.is_running, (node.store.unsynced_count, len(node.store.vote_log))) == (False, held)
+    assert (node.is_running, (node.store.unsynced_count, len(node.store.vote_log))) == (False, before)
 
 
-def test_crash_point_between_two_copies_reaches_some_peers_and_not_all() -> None:
-    """What was sent before the death arrives, and nobody else ever has it. # D1"""
+def test_crash_during_a_broadcast_delivers_it_to_only_some_peers() -> None:
     simulation = Simulation(0, SimulationOptions(faults=()))
     simulation.start()
     simulation.advance(SECOND)
     node, have = simulation.nodes[0], Have((), ())
-    place = CRASH_POINTS.index(CrashPoint.SENDING)
-    sizes, reached = set[int](), tuple[int, ...]()
+    point = CRASH_POINTS.index(CrashPoint.SENDING)
+    sizes, recipients = set[int](), tuple[int, ...]()
     for number in range(20):
-        fault = Fault("crash_point", number, SECOND, 2 * SECOND, (0,), (), place)
-        CATALOGUE[fault.kind].inflict(fault, simulation.injector._make_site(fault))
+        fault = Fault("crash_point", number, SECOND, 2 * SECOND, (0,), (), point)
+        CATALOGUE[fault.kind].inject(fault, simulation.injector._make_context(fault))
         assert node.scheduled_crash is not None
-        reached = node.scheduled_crash.recipients
-        sizes.add(len(reached))
+        recipients = node.scheduled_crash.recipients
+        sizes.add(len(recipients))
     assert sizes == {1, 2}
     receivers = list[int]()
     simulation.observers.add(ReceiverObserver(have, receivers))
     node._perform((Broadcast(have),))
     simulation.advance(SECOND)
-    assert (node.is_running, sorted(receivers)) == (False, sorted(reached))
+    assert (node.is_running, sorted(receivers)) == (False, sorted(recipients))

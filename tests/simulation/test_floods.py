@@ -1,4 +1,4 @@
-"""Every flood fills the tables that it attacks up to their bounds, and none beyond; a bound that is gone is noticed."""
+"""Floods fill a replica's in-memory tables up to their bounds and no further (I11)."""
 
 from __future__ import annotations
 
@@ -6,39 +6,42 @@ import pytest
 
 from sequencer.consensus import certifier
 from sequencer.simulation.checkers.bounds import BoundsChecker
-from sequencer.simulation.floods.registry import FLOODS, run_floods
+from sequencer.simulation.floods.registry import FLOODS, Flood, run_flood
 from tests.support.checkers import CheckerHarness
 
-SLOW = {"grow_old", "submit_successors", "submit_requests_that_wait", "submit_fat_transactions"}
-"""Floods of seconds; `scripts/bounds.py` runs them."""
+SLOW = {"long_chain", "sequence_gaps", "waiting_requests", "large_transactions"}
 
 
-@pytest.mark.parametrize("name", sorted(set(FLOODS) - SLOW))
-def test_flood_fills_its_tables_to_their_bounds_and_not_beyond(name: str) -> None:
-    """I11: size ≤ bound after every message, and 90 % of it are reached: the bound is what stops the flood."""
-    report = run_floods((name,))
-    assert (report.violations, report.not_filled) == ([], [])
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=pytest.mark.slow if name in SLOW else ()) for name in FLOODS]
+)
+def test_I11_flood_fills_its_tables_without_exceeding_a_bound(name: str) -> None:
+    result = run_flood(FLOODS[name])
+    assert (result.violations, result.unfilled) == ([], {})
 
 
-def test_flood_of_a_table_without_its_bound_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Control: votes on commitments are kept without end, and I11 says so."""
-    monkeypatch.setattr(certifier.CommitmentCertifier, "_count", _keep_everything)
-    report = run_floods(("sign_every_commitment",))
-    assert {violation.rule for violation in report.violations} == {"I11"}
+def test_flood_that_sends_nothing_reports_its_table_as_unfilled() -> None:
+    result = run_flood(Flood(lambda harness: None, ("lane_chain",)))
+    assert list(result.unfilled) == ["lane_chain"]
 
 
-def _keep_everything(
+def test_I11_flood_detects_an_unbounded_table(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(certifier.CommitmentCertifier, "_count", _store_without_limit)
+    result = run_flood(FLOODS["future_commitments"])
+    assert {violation.rule for violation in result.violations} == {"I11"}
+
+
+def _store_without_limit(
     self: certifier.CommitmentCertifier, signer: int, height: int, digest: bytes, signature: bytes
 ) -> None:
     self._votes[signer][height] = (digest, signature)
 
 
-def test_bounds_checker_keeps_the_fullest_and_reports_what_is_above() -> None:
-    """A table at its bound is full, one above it is broken."""
-    scene = CheckerHarness()
-    checker = BoundsChecker(scene.history)
+def test_I11_checker_records_the_peak_size_and_reports_only_sizes_above_the_bound() -> None:
+    harness = CheckerHarness()
+    checker = BoundsChecker(harness.history)
     for size in (3, 4, 2):
         checker.check_tables(0, {"table": (size, 4)})
-    assert (checker.largest, scene.rules) == ({"table": (4, 4)}, [])
+    assert (checker.largest, harness.rules) == ({"table": (4, 4)}, [])
     checker.check_tables(0, {"table": (5, 4)})
-    assert scene.rules == ["I11"]
+    assert harness.rules == ["I11"]

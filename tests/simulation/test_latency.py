@@ -1,4 +1,4 @@
-"""Latency in message delays when nothing goes wrong: what the protocol promises, measured on whole replicas. # P2 L5"""
+"""Fault-free ordering latency in simulated time, measured in message delays (P2, L5)."""
 
 from __future__ import annotations
 
@@ -21,10 +21,11 @@ from sequencer.simulation.latency import (
 from sequencer.types.peer_messages import PeerMessage
 
 DELAY_MS = 100
+SIZES = [4, pytest.param(10, marks=pytest.mark.slow)]
 
 
-def measure(is_optimistic: bool) -> LatencyResult:
-    return measure_latency(LatencyOptions(4, DELAY_MS, is_optimistic, seconds=15))
+def measure(is_optimistic: bool, validators: int = 4) -> LatencyResult:
+    return measure_latency(LatencyOptions(validators, DELAY_MS, is_optimistic, seconds=15))
 
 
 def get_delays(result: LatencyResult, field: str) -> float:
@@ -33,30 +34,29 @@ def get_delays(result: LatencyResult, field: str) -> float:
     return value
 
 
-def test_P2_optimistic_tips_are_final_in_less_than_five_delays() -> None:
-    """One delay to the leader, on average one until it proposes, three until everybody has it final."""
-    result = measure(is_optimistic=True)
+@pytest.mark.parametrize("validators", SIZES)
+def test_P2_optimistic_tips_are_final_within_five_delays(validators: int) -> None:
+    """A batch needs one delay to reach the leader, about one to be proposed, and three to be finalized."""
+    result = measure(is_optimistic=True, validators=validators)
     assert 4.0 <= get_delays(result, "p50_delays") <= 5.0
     assert get_delays(result, "finality_p50_delays") == pytest.approx(3.0, abs=0.02)
     assert result.unfinished == 0
 
 
-def test_P2_supported_tips_need_one_delay_more() -> None:
-    """The control of the figure above: waiting for HAVE is seen."""
-    result = measure(is_optimistic=False)
+@pytest.mark.parametrize("validators", SIZES)
+def test_P2_waiting_for_supported_tips_adds_one_delay(validators: int) -> None:
+    result = measure(is_optimistic=False, validators=validators)
     assert get_delays(result, "p50_delays") == pytest.approx(6.0, abs=0.4)
     assert get_delays(result, "finality_p50_delays") == pytest.approx(3.0, abs=0.02)
 
 
-def test_P4_pacing_is_seen_in_the_latency(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The control: a leader that waits costs what it waits."""
-    genuine = LatencyOptions.make_parameters
-    monkeypatch.setattr(LatencyOptions, "make_parameters", lambda self: replace(genuine(self), pace_ms=6 * DELAY_MS))
+def test_P4_pacing_increases_latency(monkeypatch: pytest.MonkeyPatch) -> None:
+    original = LatencyOptions.make_parameters
+    monkeypatch.setattr(LatencyOptions, "make_parameters", lambda self: replace(original(self), pace_ms=6 * DELAY_MS))
     assert get_delays(measure(is_optimistic=True), "p50_delays") > 5.5
 
 
-def test_latency_counts_the_bytes_of_every_copy(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Messages of a fixed size give that size times their number, per validator and second."""
+def test_traffic_counts_a_broadcast_once_per_recipient(monkeypatch: pytest.MonkeyPatch) -> None:
     sent: list[int] = []
 
     def encode(message: PeerMessage) -> bytes:
@@ -70,15 +70,13 @@ def test_latency_counts_the_bytes_of_every_copy(monkeypatch: pytest.MonkeyPatch)
     assert len(sent) * 1_000 < total <= 3 * len(sent) * 1_000
 
 
-def test_latency_of_a_world_of_regions_is_above_that_of_its_pairs() -> None:
-    """Ten validators in ten regions need longer than the three delays of a typical pair."""
+def test_ten_regions_finalize_within_one_simulated_second() -> None:
     result = measure_latency(LatencyOptions(10, None, seconds=3))
     assert 250_000 < result.finalities_us[0] < 1_000_000
     assert "p50_delays" not in result.to_json()
 
 
-def test_regions_have_one_delay_per_pair() -> None:
-    """The table is a triangle; both directions are the same, and a region is near itself."""
+def test_region_delays_are_complete_and_symmetric() -> None:
     assert [len(row) for row in ROUND_TRIPS_MS] == list(range(len(REGIONS) - 1, 0, -1))
     assert get_delay_us(0, 9) == get_delay_us(9, 0) == 73_000
     assert get_delay_us(8, 9) == 142_000
@@ -93,16 +91,14 @@ def test_regions_have_one_delay_per_pair() -> None:
         (LatencyOptions(seconds=0), "seconds"),
     ],
 )
-def test_latency_options_that_cannot_run_are_refused(options: LatencyOptions, name: str) -> None:
-    """The error names the option."""
+def test_out_of_range_option_is_rejected_by_name(options: LatencyOptions, name: str) -> None:
     with pytest.raises(LocalError, match=name):
         measure_latency(options)
 
 
-def test_command_measures_latency(capsys: pytest.CaptureFixture[str]) -> None:
-    """`simulate --latency --json` ends with the figures."""
+def test_latency_command_prints_json(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["simulate", "--latency", "--delay-ms", "20", "--seconds", "2", "--json"]) == 0
-    told = json.loads(capsys.readouterr().out.splitlines()[-1])
-    assert told["validators"] == 4
-    assert 4.0 <= told["p50_delays"] <= 5.0
-    assert told["bytes_per_validator_second"] > 0
+    result = json.loads(capsys.readouterr().out.splitlines()[-1])
+    assert result["validators"] == 4
+    assert 4.0 <= result["p50_delays"] <= 5.0
+    assert result["bytes_per_validator_second"] > 0

@@ -14,10 +14,10 @@ from sequencer.simulation.checkers.decisions import VoteMonitor
 from sequencer.simulation.checkers.forwarding import ForwardingMonitor
 from sequencer.simulation.checkers.model import MAX_FUTURE_VIEWS, SYNC_TIMEOUT_MS, ModelTracker
 from sequencer.simulation.checkers.timing import TimeoutMonitor
-from sequencer.simulation.faults.fault import HEAL_US
 from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.runner import run_seed
 from sequencer.simulation.runtime.node import SimulatedNode
+from sequencer.simulation.runtime.scheduler import HEAL_US
 from sequencer.types.block import FinalizedBlock, Proposal
 from sequencer.types.effects import Broadcast, Effect, InstallSnapshot, Send
 from sequencer.types.events import Event, MessageReceived, PeerDisconnected, SnapshotInstalled, TimerFired

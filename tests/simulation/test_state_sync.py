@@ -1,4 +1,4 @@
-"""Whole replicas: a validator that no blocks can help joins by a snapshot; lies name the liar. # R2 R3 L7"""
+"""A validator whose missing blocks are pruned catches up from a snapshot and identifies faulty servers (R2, R3, L7)."""
 
 from __future__ import annotations
 
@@ -29,38 +29,38 @@ RETAIN = 4
 PARAMETERS = replace(
     SIMULATION_PARAMETERS, retain_heights=RETAIN, snapshot_interval_heights=RETAIN, commitment_interval_ms=1_000
 )
-AWAY = 3
-"""The validator that was away."""
+LAGGING = 3
+"""The index of the validator that falls behind."""
 Alter = Callable[[int, PeerMessage], PeerMessage | None]
-"""What a peer sends to it instead; None: nothing."""
+"""Maps (sender, message) to the message that the lagging validator receives, or None to drop it."""
 
 
-class Stage:
-    """Four validators and their clients; one leaves, the others forget what it lacks, it comes back."""
+class SyncHarness:
+    """Four validators with clients. The lagging validator's traffic is recorded, and its input can be altered."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.simulation = Simulation(1, SimulationOptions(faults=(), parameters=PARAMETERS))
         self.simulation.start()
         self.simulation.clients.start(self.simulation.nodes)
         self.alter: Alter = lambda source, message: message
-        self.heard: list[tuple[int, PeerMessage]] = []
-        self.said: list[PeerMessage] = []
+        self.received: list[tuple[int, PeerMessage]] = []
+        self.sent: list[PeerMessage] = []
         send = SimulatedNetwork.send
 
         def send_altered(network: SimulatedNetwork, source: int, target: int, message: PeerMessage) -> None:
-            if source == AWAY:
-                self.said.append(message)
-            altered = self.alter(source, message) if target == AWAY else message
+            if source == LAGGING:
+                self.sent.append(message)
+            altered = self.alter(source, message) if target == LAGGING else message
             if altered is not None:
-                if target == AWAY:
-                    self.heard.append((source, altered))
+                if target == LAGGING:
+                    self.received.append((source, altered))
                 send(network, source, target, altered)
 
         monkeypatch.setattr(SimulatedNetwork, "send", send_altered)
 
     @property
     def node(self) -> SimulatedNode:
-        return self.simulation.nodes[AWAY]
+        return self.simulation.nodes[LAGGING]
 
     @property
     def heights(self) -> list[int]:
@@ -73,31 +73,31 @@ class Stage:
     def advance(self, seconds: float) -> None:
         self.simulation.advance(int(seconds * SECOND))
 
-    def leave(self) -> None:
+    def crash(self) -> None:
         self.node.crash()
-        self.simulation.network.drop_node(AWAY)
+        self.simulation.network.drop_node(LAGGING)
 
-    def come_back(self) -> None:
+    def restart(self) -> None:
         self.node.boot()
-        self.simulation.network.reconnect_node(AWAY)
+        self.simulation.network.reconnect_node(LAGGING)
 
-    def go_away(self, alter: Alter | None = None, liars: tuple[int, ...] = ()) -> None:
-        """Leave for so long that nobody keeps the next block, and come back to peers of which some lie."""
-        self.simulation.history.faulty.update(liars)
+    def fall_behind(self, alter: Alter | None = None, faulty_peers: tuple[int, ...] = ()) -> None:
+        """Stop the validator until its peers have pruned its next block, and then restart it."""
+        self.simulation.history.faulty.update(faulty_peers)
         self.advance(3)
-        self.leave()
+        self.crash()
         self.advance(25)
         self.alter = alter or self.alter
-        self.come_back()
+        self.restart()
 
-    def get_liars(self) -> dict[int, str]:
+    def get_faulty_peers(self) -> dict[int, str]:
         assert self.node.replica is not None
         return dict(self.node.replica.get_statistics().faulty_snapshot_peers)
 
 
 @pytest.fixture
-def stage(monkeypatch: pytest.MonkeyPatch) -> Stage:
-    return Stage(monkeypatch)
+def harness(monkeypatch: pytest.MonkeyPatch) -> SyncHarness:
+    return SyncHarness(monkeypatch)
 
 
 def alter_chunk(message: PeerMessage) -> PeerMessage:
@@ -106,134 +106,128 @@ def alter_chunk(message: PeerMessage) -> PeerMessage:
     return message
 
 
-def test_R2_validator_that_was_away_for_long_joins_by_snapshot_and_signs(stage: Stage) -> None:
-    """The control of all below: nobody keeps its next block, so it jumps, and votes as before."""
-    stage.go_away()
-    stage.advance(10)
-    votes = len(stage.node.store.vote_log)
-    stage.advance(5)
-    assert stage.node.snapshots_installed == 1
-    assert stage.heights[AWAY] >= stage.heights[0] - 1
-    assert len(stage.node.store.vote_log) > votes
-    assert (stage.get_liars(), stage.violations) == ({}, [])
+def test_R2_lagging_validator_installs_a_snapshot_and_resumes_voting(harness: SyncHarness) -> None:
+    harness.fall_behind()
+    harness.advance(10)
+    votes = len(harness.node.store.vote_log)
+    harness.advance(5)
+    assert harness.node.snapshots_installed == 1
+    assert harness.heights[LAGGING] >= harness.heights[0] - 1
+    assert len(harness.node.store.vote_log) > votes
+    assert (harness.get_faulty_peers(), harness.violations) == ({}, [])
 
 
-def test_L7_store_lets_go_only_of_what_a_certified_snapshot_replaces(stage: Stage) -> None:
-    """Blocks go as heights come, never more than RETAIN allows, never what the older snapshot needs."""
+def test_L7_store_prunes_only_old_blocks_that_a_certified_snapshot_covers(harness: SyncHarness) -> None:
     for _ in range(12):
-        stage.advance(3)
-        for node in stage.simulation.nodes:
+        harness.advance(3)
+        for node in harness.simulation.nodes:
             durable = node.store.durable
             if durable.blocks and min(durable.blocks) > 1:
                 assert min(durable.blocks) <= max(durable.blocks) - RETAIN + 1
                 assert min(durable.blocks) <= sorted(durable.snapshots)[-2] + 1 <= durable.certified_height + 1
-    assert min(stage.simulation.nodes[0].store.durable.blocks) > 1
-    assert stage.violations == []
+    assert min(harness.simulation.nodes[0].store.durable.blocks) > 1
+    assert harness.violations == []
 
 
-def test_R2_wrong_chunk_of_one_names_it_and_the_others_serve(stage: Stage) -> None:
-    """One altered byte: its server is banned and named, the node joins."""
-    stage.go_away(lambda source, message: alter_chunk(message) if source == 1 else message, (1,))
-    stage.advance(15)
-    assert stage.heights[AWAY] >= stage.heights[0] - 1
-    served = {source for source, message in stage.heard if isinstance(message, SnapshotChunk)}
-    assert set(stage.get_liars()) == served & {1}
-    assert stage.violations == []
+def test_R2_peer_with_a_corrupt_chunk_is_reported_and_sync_completes(harness: SyncHarness) -> None:
+    harness.fall_behind(lambda source, message: alter_chunk(message) if source == 1 else message, (1,))
+    harness.advance(15)
+    assert harness.heights[LAGGING] >= harness.heights[0] - 1
+    served = {source for source, message in harness.received if isinstance(message, SnapshotChunk)}
+    assert set(harness.get_faulty_peers()) == served & {1}
+    assert harness.violations == []
 
 
-@pytest.mark.parametrize("first", [0, 1, 2])
-def test_R2_false_manifest_of_one_names_it_whoever_it_is(stage: Stage, first: int) -> None:
-    """Two others agree on another manifest and are right: who offered the false one is named though never asked."""
+@pytest.mark.parametrize("faulty", [0, 1, 2])
+def test_R2_peer_with_a_forged_manifest_is_reported_and_sync_completes(harness: SyncHarness, faulty: int) -> None:
 
     def alter(source: int, message: PeerMessage) -> PeerMessage:
-        if source == first and isinstance(message, SnapshotOffer) and message.manifest is not None:
+        if source == faulty and isinstance(message, SnapshotOffer) and message.manifest is not None:
             return replace(
                 message, manifest=replace(message.manifest, chunks=compute_chunk_digests(bytes(message.manifest.size)))
             )
         return message
 
-    stage.go_away(alter, (first,))
-    stage.advance(15)
-    assert stage.heights[AWAY] >= stage.heights[0] - 1
-    offered = {source for source, message in stage.heard if isinstance(message, SnapshotOffer) and message.manifest}
-    assert set(stage.get_liars()) == offered & {first}
-    assert stage.violations == []
+    harness.fall_behind(alter, (faulty,))
+    harness.advance(15)
+    assert harness.heights[LAGGING] >= harness.heights[0] - 1
+    offered = {
+        source for source, message in harness.received if isinstance(message, SnapshotOffer) and message.manifest
+    }
+    assert set(harness.get_faulty_peers()) == offered & {faulty}
+    assert harness.violations == []
 
 
-def test_R2_wrong_chunks_of_all_are_refused_and_no_height_is_claimed(stage: Stage) -> None:
-    """All altered: it names all, stays where it was, and tells nobody a height that it does not have."""
-    stage.go_away(lambda source, message: alter_chunk(message), (0, 1, 2))
-    before = stage.heights[AWAY]
-    stage.advance(25)
-    assert stage.heights[AWAY] == before
-    assert stage.node.snapshots_installed == 0
-    assert set(stage.get_liars()) == {0, 1, 2}
-    assert stage.violations == []
-    stage.alter = lambda source, message: message
-    stage.advance(150)
-    assert stage.heights[AWAY] >= stage.heights[0] - 1
+def test_R2_no_snapshot_is_installed_while_all_peers_serve_corrupt_chunks(harness: SyncHarness) -> None:
+    harness.fall_behind(lambda source, message: alter_chunk(message), (0, 1, 2))
+    before = harness.heights[LAGGING]
+    harness.advance(25)
+    assert harness.heights[LAGGING] == before
+    assert harness.node.snapshots_installed == 0
+    assert set(harness.get_faulty_peers()) == {0, 1, 2}
+    assert harness.violations == []
+    harness.alter = lambda source, message: message
+    harness.advance(150)
+    assert harness.heights[LAGGING] >= harness.heights[0] - 1
 
 
-def test_R2_restart_in_the_middle_of_a_snapshot_starts_over(stage: Stage) -> None:
-    """A crash while chunks come, or between the last one and the disk, leaves the old state whole."""
-    stage.go_away(lambda source, message: None if isinstance(message, SnapshotChunk) else message)
-    before = stage.heights[AWAY]
-    stage.advance(3)
-    assert any(isinstance(message, GetSnapshotChunk) for message in stage.said)
-    stage.leave()
-    assert stage.heights[AWAY] == before
-    stage.alter = lambda source, message: message
-    stage.come_back()
-    stage.advance(10)
-    assert stage.node.snapshots_installed == 1
-    assert (stage.heights[AWAY] >= stage.heights[0] - 1, stage.violations) == (True, [])
+def test_R2_crash_during_a_download_preserves_the_old_state_and_restarts_the_sync(harness: SyncHarness) -> None:
+    harness.fall_behind(lambda source, message: None if isinstance(message, SnapshotChunk) else message)
+    before = harness.heights[LAGGING]
+    harness.advance(3)
+    assert any(isinstance(message, GetSnapshotChunk) for message in harness.sent)
+    harness.crash()
+    assert harness.heights[LAGGING] == before
+    harness.alter = lambda source, message: message
+    harness.restart()
+    harness.advance(10)
+    assert harness.node.snapshots_installed == 1
+    assert (harness.heights[LAGGING] >= harness.heights[0] - 1, harness.violations) == (True, [])
 
 
-def test_R2_restart_right_after_a_snapshot_goes_on_from_it(stage: Stage) -> None:
-    """What was made durable is where the next life starts."""
-    stage.go_away()
+def test_R2_restart_after_installing_a_snapshot_resumes_from_it(harness: SyncHarness) -> None:
+    harness.fall_behind()
     for _ in range(2_000):
-        if stage.node.snapshots_installed:
+        if harness.node.snapshots_installed:
             break
-        stage.advance(0.005)
-    stage.leave()
-    snapshot = stage.node.store.durable.snapshot
+        harness.advance(0.005)
+    harness.crash()
+    snapshot = harness.node.store.durable.snapshot
     assert snapshot is not None
-    stage.come_back()
-    assert stage.node.replica is not None
-    assert stage.node.replica.engine.height >= snapshot.header.height
-    stage.advance(10)
-    assert (stage.heights[AWAY] >= stage.heights[0] - 1, stage.violations) == (True, [])
+    harness.restart()
+    assert harness.node.replica is not None
+    assert harness.node.replica.engine.height >= snapshot.header.height
+    harness.advance(10)
+    assert (harness.heights[LAGGING] >= harness.heights[0] - 1, harness.violations) == (True, [])
 
 
-def test_D1_R2_block_store_behind_the_vote_log_is_made_up_by_a_snapshot(stage: Stage) -> None:
-    """Blocks and batches are lost, the vote log is not: it joins by snapshot and contradicts nothing that it signed."""
-    stage.advance(20)
-    stage.leave()
-    log = stage.node.store.vote_log
+def test_D1_R2_validator_with_only_a_vote_log_recovers_by_snapshot_without_equivocating(harness: SyncHarness) -> None:
+    harness.advance(20)
+    harness.crash()
+    log = harness.node.store.vote_log
     signed = {record.number for record in log if record.kind is RecordKind.OWN_BATCH}
     assert signed
     store = SimulatedStore()
     store.is_corrupted = True
-    store.vote_log, store.durable.votes = log, stage.node.store.durable.votes
-    store.durable.headers = stage.node.store.durable.headers
-    store.durable.certificates = stage.node.store.durable.certificates
-    stage.node.store = store
-    stage.advance(15)
-    stage.come_back()
-    assert stage.node.replica is not None
-    assert stage.node.replica.observer_reason is not None  # an own batch is signed, and nowhere
-    stage.advance(15)
-    assert stage.violations == []
-    assert stage.node.snapshots_installed >= 1
-    assert stage.node.replica.observer_reason is None  # the snapshot's cut covers it
-    assert (stage.heights[AWAY] >= stage.heights[0] - 1, stage.violations) == (True, [])
-    own = find_digests(stage.node, RecordKind.OWN_BATCH)
+    store.vote_log, store.durable.votes = log, harness.node.store.durable.votes
+    store.durable.headers = harness.node.store.durable.headers
+    store.durable.certificates = harness.node.store.durable.certificates
+    harness.node.store = store
+    harness.advance(15)
+    harness.restart()
+    assert harness.node.replica is not None
+    assert harness.node.replica.observer_reason is not None  # It has lost a batch that it signed.
+    harness.advance(15)
+    assert harness.violations == []
+    assert harness.node.snapshots_installed >= 1
+    assert harness.node.replica.observer_reason is None  # The snapshot covers that batch.
+    assert (harness.heights[LAGGING] >= harness.heights[0] - 1, harness.violations) == (True, [])
+    own = find_digests(harness.node, RecordKind.OWN_BATCH)
     assert all(len(digests) == 1 for digests in own.values())
 
 
 def find_digests(node: SimulatedNode, kind: RecordKind) -> dict[int, set[Digest]]:
-    """Return what was signed for each number."""
+    """Return the digests that the node signed for each view or position."""
     found: dict[int, set[Digest]] = {}
     for record in node.store.vote_log:
         if record.kind is kind:
@@ -241,17 +235,16 @@ def find_digests(node: SimulatedNode, kind: RecordKind) -> dict[int, set[Digest]
     return found
 
 
-def test_R2_no_block_is_asked_for_while_a_snapshot_is_on_its_way(stage: Stage) -> None:
-    """Blocks that nobody keeps are asked for once, to learn that."""
-    stage.go_away()
-    stage.advance(10)
-    installed = max(find_claimed(stage.heard))
-    asked = [message.from_height for message in stage.said if isinstance(message, SyncRequest)]
-    assert len([height for height in asked if height <= installed]) <= 4
-    pruned = [m for _, m in stage.heard if isinstance(m, SyncResponse) and not m.blocks and m.oldest]
+def test_R2_pruned_blocks_are_not_requested_repeatedly_during_state_sync(harness: SyncHarness) -> None:
+    harness.fall_behind()
+    harness.advance(10)
+    installed = max(find_offered_heights(harness.received))
+    requested = [message.from_height for message in harness.sent if isinstance(message, SyncRequest)]
+    assert len([height for height in requested if height <= installed]) <= 4
+    pruned = [m for _, m in harness.received if isinstance(m, SyncResponse) and not m.blocks and m.oldest]
     assert pruned
 
 
-def find_claimed(heard: Iterable[tuple[int, PeerMessage]]) -> list[int]:
+def find_offered_heights(received: Iterable[tuple[int, PeerMessage]]) -> list[int]:
     """Return the heights of the snapshots that were offered."""
-    return [m.manifest.height for _, m in heard if isinstance(m, SnapshotOffer) and m.manifest is not None]
+    return [m.manifest.height for _, m in received if isinstance(m, SnapshotOffer) and m.manifest is not None]

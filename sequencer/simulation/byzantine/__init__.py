@@ -1,10 +1,9 @@
-"""Turn validators into adversaries: each behaviour is a genuine replica with one rule replaced at its border.
+"""Byzantine validators for the simulator.
 
-behaviour   what every behaviour may do: see events, replace effects, send at will, sign with its own key
-node        a simulated machine whose replica's events and effects pass through behaviours
-conspiracy  what the Byzantine validators of one run know of each other, and what really hit a correct one
-registry    behaviours by name, and who is Byzantine in a seed
+A Byzantine validator runs an unmodified replica whose inputs and outputs pass through one or more behaviours. A
+behaviour can drop, alter or invent messages. It can sign only with the validator's own key, and it cannot impersonate a
+peer because connections are authenticated.
 
-Each other file is one behaviour; its name is the one for the command line. An adversary has one
-key, its own; its channels say who it is. Anything else it may try, and is refused.
+`behaviour` defines the base classes, `adversary` holds the state that Byzantine validators share, and `registry`
+assigns behaviours to them. Every other module is one behaviour, named as in `sequencer simulate --behaviours`.
 """

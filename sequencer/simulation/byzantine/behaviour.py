@@ -1,11 +1,19 @@
-"""Say what every behaviour may do: see events, replace effects, send at will, sign with its own key."""
+"""The base class of Byzantine behaviours, and the simulated node that applies them.
+
+A replica consumes events and returns effects. `ByzantineNode` passes both through its behaviours, which may drop events
+and replace effects. A behaviour *fires* when it affects a correct validator. The simulator counts this in order to
+detect behaviours that have stopped testing anything.
+"""
 
 from __future__ import annotations
 
 import random
 from collections.abc import Callable
-from typing import TYPE_CHECKING, TypeVar
+from typing import Any, TypeVar
 
+from sequencer.replica.config import ReplicaConfig
+from sequencer.simulation.byzantine.adversary import Adversary
+from sequencer.simulation.runtime.node import Environment, SimulatedNode
 from sequencer.types.batch import Batch, BatchHeader, compute_payload_hash
 from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.effects import Broadcast, Effect
@@ -15,107 +23,101 @@ from sequencer.types.primitives import Digest, Instant, Position, ValidatorIndex
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from sequencer.types.vote import Certificate, Vote, VoteKind
 
-if TYPE_CHECKING:
-    from sequencer.simulation.byzantine.node import ByzantineNode
-
-
 MessageT = TypeVar("MessageT", bound=PeerMessage)
 
 
 class Behaviour:
-    """Change nothing; subclasses replace one rule and keep all others."""
+    """Honest behaviour. Subclasses override the hooks in order to deviate from the protocol."""
 
-    name = "genuine"
+    name = "honest"
 
     def __init__(self, node: ByzantineNode, rng: random.Random) -> None:
         self.node = node
         self.rng = rng
-        """This behaviour's own stream, derived from the seed."""
         self.committee = node.config.genesis.committee
         self.peers: tuple[ValidatorIndex, ...] = tuple(
             index for index in range(self.committee.size) if index != node.index
         )
-        self._swapped: dict[Digest, Digest] = {}
+        self._substitutes: dict[Digest, Digest] = {}
+        """The digests of substituted blocks, keyed by the digest of the block that the replica proposed."""
 
-    # -- the border --------------------------------------------------------------------------
+    # Hooks
 
     def start(self) -> None:
-        """The run begins; called once, also if the replica crashes later."""
+        """Initialize the behaviour. This runs after the node's first boot, and not after restarts."""
 
-    def see(self, event: Event) -> bool:
-        """An event is about to reach the replica; return False to keep it from it."""
+    def on_event(self, event: Event) -> bool:
+        """Inspect an event and return whether the replica should receive it."""
         return True
 
-    def replace(self, effect: Effect) -> tuple[Effect, ...]:
-        """Return what is to be done instead of `effect`, which the replica asked for."""
+    def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
+        """Return the effects to perform in place of one that the replica produced."""
         return (effect,)
 
-    # -- what it can do ----------------------------------------------------------------------
+    # Helpers for subclasses
 
     @property
     def now(self) -> Instant:
-        """What the node's clocks show."""
+        """The time on this node's clocks."""
         return self.node.get_instant()
 
-    def hit(self) -> None:
-        """Count that a correct replica was really hit."""
-        self.node.conspiracy.fired[self.name] += 1
+    def record_fired(self) -> None:
+        """Count one occasion on which this behaviour affected a correct validator."""
+        self.node.adversary.fired[self.name] += 1
 
-    def mark(self, message: MessageT) -> MessageT:
-        """Return `message`; when a correct replica takes it in, that counts as a hit."""
-        self.node.conspiracy.mark(message, self.name)
+    def track(self, message: MessageT) -> MessageT:
+        """Return `message`, and count the behaviour as fired whenever a correct validator receives it."""
+        self.node.adversary.track(message, self.name)
         return message
 
     def send(self, peer: ValidatorIndex, message: PeerMessage, delay_us: int = 0) -> None:
-        """Send a message that the replica did not ask for, now or later."""
-        self.mark(message)
+        """Send a tracked message without involving the replica."""
+        self.track(message)
         self.node.call_later(delay_us, self.node.send, peer, message)
 
     def repeat(self, interval_us: int, action: Callable[[], None]) -> None:
-        """Call `action` for ever, whenever the node runs, about every `interval_us`."""
+        """Call `action` now and then at random intervals of at most `interval_us`, except while the node is down."""
         if self.node.is_running:
             action()
         self.node.call_later(self.rng.randint(interval_us // 2, interval_us), self.repeat, interval_us, action)
 
     def is_correct(self, index: ValidatorIndex) -> bool:
-        """Tell whether a validator is not of the conspiracy."""
-        return index not in self.node.conspiracy.members
-
-    # -- what it can make with its own key ---------------------------------------------------
+        """Return whether a validator is not Byzantine."""
+        return index not in self.node.adversary.members
 
     def sign(self, kind: SignatureKind, number: int, digest: Digest) -> bytes:
-        """Return the own signature over anything."""
+        """Sign a digest for the view, height or lane position `number` with this validator's key."""
         signer = self.node.config.signer
-        assert signer is not None  # a Byzantine node is a validator
+        assert signer is not None
         return signer.sign(
             compute_signing_bytes(self.node.config.genesis.chain_id, self.committee.epoch, kind, number, digest)
         )
 
     def make_vote(self, kind: VoteKind, view: View, digest: Digest, entry: Certificate | None = None) -> Vote:
-        """Return an own vote for anything."""
+        """Return a signed vote. `entry` is the certificate with which the voter claims to have entered the view."""
         signature = self.sign(SignatureKind(kind), view, digest)
         return Vote(kind, self.committee.epoch, view, digest, signature, entry_certificate=entry)
 
     def make_proposal(self, header: BlockHeader, justification: tuple[Certificate, ...]) -> Proposal:
-        """Return an own proposal of any header."""
+        """Return a signed proposal without validating the header."""
         return Proposal(header, justification, self.sign(SignatureKind.PROPOSAL, header.view, header.digest))
 
     def propose_instead(self, proposal: Proposal, header: BlockHeader) -> tuple[Effect, ...]:
-        """Propose `header` in place of the replica's own block; its notarize goes to it, too."""
+        """Broadcast a proposal of `header` in place of the replica's proposal."""
         if header == proposal.header:
             return (Broadcast(proposal),)
-        self._swapped[proposal.header.digest] = header.digest
-        return (Broadcast(self.mark(self.make_proposal(header, proposal.justification))),)
+        self._substitutes[proposal.header.digest] = header.digest
+        return (Broadcast(self.track(self.make_proposal(header, proposal.justification))),)
 
-    def follow_swap(self, effect: Effect) -> tuple[Effect, ...]:
-        """Let the own notarize name the block that was proposed instead."""
+    def redirect_vote(self, effect: Effect) -> tuple[Effect, ...]:
+        """Turn the replica's vote for its own block into a vote for the block passed to `propose_instead`."""
         vote = get_own_vote(effect)
-        if vote is None or vote.digest not in self._swapped:
+        if vote is None or vote.digest not in self._substitutes:
             return (effect,)
-        return (Broadcast(self.make_vote(vote.kind, vote.view, self._swapped[vote.digest])),)
+        return (Broadcast(self.make_vote(vote.kind, vote.view, self._substitutes[vote.digest])),)
 
     def make_batch(self, position: Position, parent: Digest, payload: bytes, item_count: int) -> Batch:
-        """Return an own batch with any place and payload."""
+        """Return a signed batch in this validator's lane without validating its contents."""
         header = BatchHeader(
             self.committee.epoch,
             self.node.index,
@@ -128,51 +130,102 @@ class Behaviour:
         return Batch(header, self.sign(SignatureKind.BATCH_HEADER, position, header.digest), payload)
 
     def draw_digest(self) -> Digest:
-        """Return a digest that names nothing."""
+        """Return a random digest, which matches no existing object."""
         return self.rng.randbytes(32)
 
 
 class RewritingLeader(Behaviour):
-    """Propose other blocks than the replica would; subclasses say which."""
+    """Base class of behaviours that alter each block that the replica proposes and vote for the altered block."""
 
     def start(self) -> None:
-        """Only the genesis block is known."""
         genesis = self.node.config.genesis.header
         self._headers: dict[Digest, BlockHeader] = {genesis.digest: genesis}
 
-    def see(self, event: Event) -> bool:
-        """Remember proposed blocks, for those that come after them."""
+    def on_event(self, event: Event) -> bool:
         if isinstance(event, MessageReceived) and isinstance(event.message, Proposal):
             self._headers[event.message.header.digest] = event.message.header
         return True
 
-    def replace(self, effect: Effect) -> tuple[Effect, ...]:
-        """Propose the other block, and vote for it."""
+    def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
         proposal = get_own_proposal(effect)
         if proposal is None:
-            return self.follow_swap(effect)
+            return self.redirect_vote(effect)
         header = self.rewrite(proposal.header, self._headers.get(proposal.header.parent_digest))
         self._headers[header.digest] = header
         return self.propose_instead(proposal, header)
 
     def get_header(self, digest: Digest) -> BlockHeader | None:
-        """Return a block that was proposed."""
+        """Return the header of a proposal that this validator has sent or received."""
         return self._headers.get(digest)
 
     def rewrite(self, header: BlockHeader, parent: BlockHeader | None) -> BlockHeader:
-        """Return what is proposed instead of `header`; its parent is None if it was never seen."""
+        """Return the header to propose instead of `header`. `parent` is None if its proposal was never received."""
         return header
 
 
 def get_own_proposal(effect: Effect) -> Proposal | None:
-    """Return the proposal that a leader sends to everybody, if this is one."""
+    """Return the proposal that the effect broadcasts, if any."""
     if isinstance(effect, Broadcast) and isinstance(effect.message, Proposal):
         return effect.message
     return None
 
 
 def get_own_vote(effect: Effect) -> Vote | None:
-    """Return the vote that a validator casts now, if this is one."""
+    """Return the vote that the effect broadcasts, if any. Retransmissions are ignored."""
     if isinstance(effect, Broadcast) and isinstance(effect.message, Vote) and not effect.message.is_resend:
         return effect.message
     return None
+
+
+class ByzantineNode(SimulatedNode):
+    """A validator whose events and effects pass through behaviours. It can crash and restart like any other node."""
+
+    def __init__(
+        self,
+        environment: Environment,
+        config: ReplicaConfig,
+        index: ValidatorIndex,
+        wall_offset_ms: int,
+        adversary: Adversary,
+    ) -> None:
+        super().__init__(environment, config, index, wall_offset_ms)
+        self.adversary = adversary
+        self.environment = environment
+        self.behaviours: tuple[Behaviour, ...] = ()
+        """The behaviours, in the order in which they are applied."""
+        self._is_started = False
+
+    def set_behaviours(self, behaviours: tuple[type[Behaviour], ...], seed: str) -> None:
+        """Instantiate the behaviours, each with its own random stream."""
+        self.behaviours = tuple(
+            make(self, random.Random(f"{seed}/{self.index}/{position}")) for position, make in enumerate(behaviours)
+        )
+
+    def boot(self) -> None:
+        super().boot()
+        if not self._is_started:
+            self._is_started = True
+            for behaviour in self.behaviours:
+                behaviour.start()
+
+    def handle(self, event: Event) -> None:
+        is_dropped = False
+        for behaviour in self.behaviours:
+            is_dropped |= not behaviour.on_event(event)
+        if not is_dropped:
+            super().handle(event)
+
+    def send(self, peer: ValidatorIndex, message: PeerMessage) -> None:
+        """Send a message without waiting for pending disk writes. Do nothing while the node is down."""
+        if self.is_running:
+            self.environment.observer.on_sent(self, peer, message)
+            self.environment.network.send(self.index, peer, message)
+
+    def call_later(self, delay_us: int, callback: Callable[..., None], *args: Any) -> None:
+        """Schedule a callback in virtual time."""
+        self.environment.scheduler.call_after(delay_us, callback, *args)
+
+    def _perform(self, effects: tuple[Effect, ...]) -> None:
+        for behaviour in self.behaviours:
+            effects = tuple(replacement for effect in effects for replacement in behaviour.on_effect(effect))
+        super()._perform(effects)

@@ -1,4 +1,8 @@
-"""Replace P2, the highest tips make the cut: the leader leaves a lane out, rolls it back, or jumps. # B18 B19 X7"""
+"""A leader that censors one validator's lane (its chain of batches).
+
+A block's cut names the last ordered batch of every lane. This leader never advances the victim's entry (P2). Sometimes
+it rewinds the entry or advances it too far instead, which makes the proposal provably invalid (V5, X7).
+"""
 
 from __future__ import annotations
 
@@ -8,28 +12,26 @@ from sequencer.simulation.byzantine.behaviour import RewritingLeader
 from sequencer.types.block import BlockHeader
 from sequencer.types.primitives import Tip
 
-ROLL_BACK_SHARE = 0.15
-"""Chance of a cut that breaks V5, instead of one that only leaves the victim out."""
+INVALID_CUT_SHARE = 0.15
+"""The probability of proposing an invalid cut."""
 
 
 class CensoringLeader(RewritingLeader):
-    """One lane is its victim for the whole run."""
+    """Censors the same random peer for the whole run."""
 
     name = "censoring_leader"
 
     def start(self) -> None:
-        """Choose the victim."""
         super().start()
         self._victim = self.rng.choice(self.peers)
 
     def rewrite(self, header: BlockHeader, parent: BlockHeader | None) -> BlockHeader:
-        """Return the same block with another cut."""
         if parent is None:
             return header
-        before = parent.cut[self._victim]
-        tip = before
-        if self.rng.random() < ROLL_BACK_SHARE:
-            leap = self.node.config.genesis.parameters.max_lane_advance + 1
-            position = self.rng.choice((max(0, before.position - 1), before.position + leap))
+        parent_tip = parent.cut[self._victim]
+        tip = parent_tip
+        if self.rng.random() < INVALID_CUT_SHARE:
+            excessive_advance = self.node.config.genesis.parameters.max_lane_advance + 1
+            position = self.rng.choice((max(0, parent_tip.position - 1), parent_tip.position + excessive_advance))
             tip = Tip(position, self.draw_digest())
         return replace(header, cut=(*header.cut[: self._victim], tip, *header.cut[self._victim + 1 :]))

@@ -1,8 +1,8 @@
-"""Replace V1, V11 and V12, one vote per view and kind: different peers hear different votes. # B4 B7 X1 X2 X3
+"""A validator that equivocates by sending different votes to different peers (X1-X3).
 
-Where a leader of the conspiracy has shown several blocks, each side hears notarize and finalize
-for its own block; elsewhere each peer hears at random the vote, one for a block that does not
-exist, nullify, or finalize.
+If a Byzantine leader has proposed several blocks in the view, each peer receives notarize and finalize votes for the
+block that it was sent. This forks the chain when a third or more of the voting power is Byzantine. In other views, each
+peer receives a random choice of conflicting votes.
 """
 
 from __future__ import annotations
@@ -10,38 +10,37 @@ from __future__ import annotations
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.simulation.byzantine.behaviour import Behaviour, get_own_vote
 from sequencer.types.effects import Effect, Send
-from sequencer.types.primitives import Digest, ValidatorIndex
+from sequencer.types.primitives import Digest
 from sequencer.types.vote import Vote, VoteKind
 
 
 class ConflictingVoter(Behaviour):
-    """Votes both ways in every view."""
+    """Replaces each broadcast vote with separate votes for each peer."""
 
     name = "conflicting_voter"
 
-    def replace(self, effect: Effect) -> tuple[Effect, ...]:
-        """Send each peer its own vote."""
+    def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
         vote = get_own_vote(effect)
         if vote is None:
             return (effect,)
-        sides = self.node.conspiracy.sides.get(vote.view, {})
+        recipients = self.node.adversary.proposal_recipients.get(vote.view, {})
         sends: list[Effect] = []
         for peer in self.peers:
-            shown = [digest for digest, peers in sides.items() if peer in peers]
-            votes = self._support(vote, shown) if shown else self._confuse(vote, peer)
-            sends.extend(Send(peer, self.mark(other)) for other in votes)
+            blocks = [digest for digest, peers in recipients.items() if peer in peers]
+            votes = self._support(vote, blocks) if blocks else self._draw_votes(vote)
+            sends.extend(Send(peer, self.track(other)) for other in votes)
         return tuple(sends)
 
-    def _support(self, vote: Vote, shown: list[Digest]) -> list[Vote]:
-        """Let each side believe that its block is notarized and about to be final."""
+    def _support(self, vote: Vote, blocks: list[Digest]) -> list[Vote]:
+        """Return a notarize vote and a finalize vote for each block."""
         return [
             self.make_vote(kind, vote.view, digest)
-            for digest in shown
+            for digest in blocks
             for kind in (VoteKind.NOTARIZE, VoteKind.FINALIZE)
         ]
 
-    def _confuse(self, vote: Vote, peer: ValidatorIndex) -> list[Vote]:
-        """Contradict the own vote, and what other peers hear, in one of several ways."""
+    def _draw_votes(self, vote: Vote) -> list[Vote]:
+        """Return the original vote or, more often, votes that conflict with it or with each other."""
         nullify = self.make_vote(VoteKind.NULLIFY, vote.view, ZERO_DIGEST, vote.entry_certificate)
         block = self.draw_digest() if vote.kind is VoteKind.NULLIFY else vote.digest
         return self.rng.choice(

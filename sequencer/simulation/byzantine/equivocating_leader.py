@@ -1,4 +1,4 @@
-"""Replace P5, one proposal per view: the leader shows two or three blocks to different peers. # B2 X4"""
+"""A leader that equivocates by proposing two or three different blocks in one view (P5, X4)."""
 
 from __future__ import annotations
 
@@ -10,41 +10,40 @@ from sequencer.types.effects import Effect, Send
 from sequencer.types.primitives import ValidatorIndex
 
 MAX_VARIANTS = 3
-"""Blocks shown in one view, at most."""
+"""The maximum number of blocks per view."""
 
 
 class EquivocatingLeader(Behaviour):
-    """Each peer is shown one block, sometimes two; the blocks differ in their time."""
+    """Sends each peer one of the blocks, or occasionally two."""
 
     name = "equivocating_leader"
 
-    def replace(self, effect: Effect) -> tuple[Effect, ...]:
-        """Send several proposals where the replica sends one."""
+    def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
         proposal = get_own_proposal(effect)
         if proposal is None:
             return (effect,)
         variants = [proposal, *self._make_variants(proposal)]
-        sides = self.node.conspiracy.sides.setdefault(proposal.header.view, {})
+        recipients = self.node.adversary.proposal_recipients.setdefault(proposal.header.view, {})
         sends: list[Effect] = []
-        for place, peer in enumerate(self._shuffle_peers()):
-            for variant in self._choose(variants, place, peer):
-                sides.setdefault(variant.header.digest, set()).add(peer)
-                sends.append(Send(peer, self.mark(variant)))
+        for turn, peer in enumerate(self._shuffle_peers()):
+            for variant in self._choose(variants, turn, peer):
+                recipients.setdefault(variant.header.digest, set()).add(peer)
+                sends.append(Send(peer, self.track(variant)))
         return tuple(sends)
 
     def _make_variants(self, proposal: Proposal) -> list[Proposal]:
-        """Return further blocks that obey every rule by themselves."""
+        """Return valid proposals that differ from the original only in their timestamp."""
         count = self.rng.randint(1, MAX_VARIANTS - 1)
         headers = [replace(proposal.header, time_ms=proposal.header.time_ms + step) for step in range(1, count + 1)]
         return [self.make_proposal(header, proposal.justification) for header in headers]
 
     def _shuffle_peers(self) -> list[ValidatorIndex]:
-        """Correct validators first, so that they never all see the same block."""
+        """Put the correct peers first, so that round-robin assignment gives them different blocks."""
         peers = self.rng.sample(self.peers, len(self.peers))
         return sorted(peers, key=lambda peer: not self.is_correct(peer))
 
-    def _choose(self, variants: list[Proposal], place: int, peer: ValidatorIndex) -> list[Proposal]:
-        first = variants[place % len(variants)]
+    def _choose(self, variants: list[Proposal], turn: int, peer: ValidatorIndex) -> list[Proposal]:
+        first = variants[turn % len(variants)]
         if self.rng.random() < 0.8 or not self.is_correct(peer):
             return [first]
         return [first, self.rng.choice([variant for variant in variants if variant is not first])]

@@ -1,4 +1,4 @@
-"""Replace C1 and L6, say and ask what is needed: it sends whatever costs others memory or work, without end. # B14"""
+"""A validator that continually sends useless messages to consume its peers' memory and CPU time (I11, I14)."""
 
 from __future__ import annotations
 
@@ -11,24 +11,23 @@ from sequencer.types.vote import VoteKind
 
 INTERVAL_US = 200 * MILLISECOND
 MAX_BURST = 4
-"""Messages to one peer at once, at most."""
+"""The maximum number of messages sent to one peer at once."""
 
 
 class FloodingPeer(Behaviour):
-    """Votes for views that nobody is in, asks for blocks that do not exist, claims tips that nobody has."""
+    """Votes in future views, requests nonexistent blocks and batches, and announces batches that it does not have."""
 
     name = "flooding_peer"
 
     def start(self) -> None:
-        """Begin to flood."""
         self.repeat(INTERVAL_US, self._flood)
 
     def _flood(self) -> None:
         peer = self.rng.choice(self.peers)
         for _ in range(self.rng.randint(1, MAX_BURST)):
-            self.send(peer, self._make())
+            self.send(peer, self._make_message())
 
-    def _make(self) -> PeerMessage:
+    def _make_message(self) -> PeerMessage:
         choice = self.rng.randrange(6)
         if choice == 0:
             return self._make_future_vote()
@@ -49,9 +48,9 @@ class FloodingPeer(Behaviour):
     def _make_future_vote(self) -> PeerMessage:
         replica = self.node.replica
         view = 1 if replica is None else replica.get_statistics().view
-        far = self.rng.choice((self.rng.randint(1, 16), self.rng.randint(17, 1_000), 2**60))
+        distance = self.rng.choice((self.rng.randint(1, 16), self.rng.randint(17, 1_000), 2**60))
         kind = self.rng.choice((VoteKind.NOTARIZE, VoteKind.FINALIZE))
-        return self.make_vote(kind, view + far, self.draw_digest())
+        return self.make_vote(kind, view + distance, self.draw_digest())
 
     def _make_commitment_vote(self) -> PeerMessage:
         height, digest = self.rng.choice((1, 100, 500, 2**40)), self.draw_digest()

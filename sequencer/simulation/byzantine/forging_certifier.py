@@ -1,4 +1,4 @@
-"""Replace C2, certificates are made of votes: it makes them of signatures over something else. # B11 B13 B20"""
+"""A validator that sends forged vote certificates and commitment certificates, which peers must reject (C2, E2)."""
 
 from __future__ import annotations
 
@@ -21,17 +21,16 @@ MAX_TEMPLATES = 32
 
 
 class ForgingCertifier(Behaviour):
-    """Sends certificates that are wrong in exactly one way, alone or with a nullify or a proposal."""
+    """Alters valid certificates and sends them alone or attached to a nullify vote."""
 
     name = "forging_certifier"
 
     def start(self) -> None:
-        """Begin to forge as soon as there is a genuine certificate to start from."""
         self._templates: deque[Certificate] = deque(maxlen=MAX_TEMPLATES)
         self.repeat(INTERVAL_US, self._forge)
 
-    def see(self, event: Event) -> bool:
-        """Collect genuine certificates."""
+    def on_event(self, event: Event) -> bool:
+        """Collect valid certificates as templates."""
         if isinstance(event, MessageReceived):
             message = event.message
             if isinstance(message, Certificate):
@@ -42,11 +41,11 @@ class ForgingCertifier(Behaviour):
                 self._templates.extend(message.certificates)
         return True
 
-    def replace(self, effect: Effect) -> tuple[Effect, ...]:
-        """Sign commitments wrongly, and claim that a height above the certified one is certified. # E2"""
+    def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
+        """Corrupt the signatures of commitment votes, and resend commitment certificates with a higher height."""
         if isinstance(effect, Broadcast) and isinstance(effect.message, CommitmentVote):
             vote = effect.message
-            return (Broadcast(self.mark(replace(vote, signature=self._flip(vote.signature)))),)
+            return (Broadcast(self.track(replace(vote, signature=self._flip_bit(vote.signature)))),)
         if isinstance(effect, StoreCommitmentCertificate):
             later = replace(effect.certificate, height=effect.certificate.height + self.rng.randint(1, 40))
             self.send(self.rng.choice(self.peers), later)
@@ -55,7 +54,7 @@ class ForgingCertifier(Behaviour):
     def _forge(self) -> None:
         if not self._templates:
             return
-        forged = self._spoil(self.rng.choice(self._templates))
+        forged = self._corrupt(self.rng.choice(self._templates))
         peer = self.rng.choice(self.peers)
         if self.rng.random() < 0.5:
             self.send(peer, forged)
@@ -63,28 +62,26 @@ class ForgingCertifier(Behaviour):
             nullify = self.make_vote(VoteKind.NULLIFY, forged.view + 1, ZERO_DIGEST, forged)
             self.send(peer, nullify)
 
-    def _spoil(self, genuine: Certificate) -> Certificate:
-        """Change one thing; whatever it is, the signatures are of something else then."""
-        later = replace(genuine, view=genuine.view + self.rng.randint(1, 40))
-        ways = (
+    def _corrupt(self, valid: Certificate) -> Certificate:
+        """Return a variant whose signatures do not match its contents."""
+        later = replace(valid, view=valid.view + self.rng.randint(1, 40))
+        variants = (
             later,
-            replace(genuine, epoch=genuine.epoch + 1),
-            replace(
-                later, signer_bitmap=encode_signers(genuine.signers[:1]), signatures=genuine.signatures[:1]
-            ),  # weak power
-            replace(genuine, kind=VoteKind.NULLIFY, digest=ZERO_DIGEST),
-            replace(genuine, kind=VoteKind.FINALIZE, digest=genuine.digest),
-            replace(later, signatures=(self._flip(genuine.signatures[0]), *genuine.signatures[1:])),
+            replace(valid, epoch=valid.epoch + 1),
+            replace(later, signer_bitmap=encode_signers(valid.signers[:1]), signatures=valid.signatures[:1]),
+            replace(valid, kind=VoteKind.NULLIFY, digest=ZERO_DIGEST),
+            replace(valid, kind=VoteKind.FINALIZE, digest=valid.digest),
+            replace(later, signatures=(self._flip_bit(valid.signatures[0]), *valid.signatures[1:])),
             self._sign_for_all(later),
         )
-        return self.rng.choice([way for way in ways if way != genuine])
+        return self.rng.choice([variant for variant in variants if variant != valid])
 
     def _sign_for_all(self, certificate: Certificate) -> Certificate:
-        """Put the own signature in everybody's place."""
+        """List every validator as a signer, using this validator's signature for all of them."""
         own = self.sign(SignatureKind(certificate.kind), certificate.view, certificate.digest)
         signers = tuple(range(self.committee.size))
         return replace(certificate, signer_bitmap=encode_signers(signers), signatures=(own,) * len(signers))
 
-    def _flip(self, signature: bytes) -> bytes:
-        place = self.rng.randrange(len(signature))
-        return signature[:place] + bytes((signature[place] ^ 1,)) + signature[place + 1 :]
+    def _flip_bit(self, signature: bytes) -> bytes:
+        offset = self.rng.randrange(len(signature))
+        return signature[:offset] + bytes((signature[offset] ^ 1,)) + signature[offset + 1 :]

@@ -1,4 +1,4 @@
-"""List the behaviours by name, and draw what each Byzantine validator of a seed does."""
+"""The catalogue of Byzantine behaviours, and their random assignment to the Byzantine validators of a run."""
 
 from __future__ import annotations
 
@@ -8,21 +8,21 @@ from sequencer.simulation.byzantine.behaviour import Behaviour
 from sequencer.simulation.byzantine.censoring_leader import CensoringLeader
 from sequencer.simulation.byzantine.conflicting_voter import ConflictingVoter
 from sequencer.simulation.byzantine.equivocating_leader import EquivocatingLeader
+from sequencer.simulation.byzantine.false_have import FalseHave
 from sequencer.simulation.byzantine.flooding_peer import FloodingPeer
 from sequencer.simulation.byzantine.forging_certifier import ForgingCertifier
 from sequencer.simulation.byzantine.forging_server import ForgingServer
 from sequencer.simulation.byzantine.forking_lane import ForkingLane
 from sequencer.simulation.byzantine.late_proposer import LateProposer
-from sequencer.simulation.byzantine.lying_have import LyingHave
-from sequencer.simulation.byzantine.misplacing_leader import MisplacingLeader
+from sequencer.simulation.byzantine.out_of_turn_proposer import OutOfTurnProposer
 from sequencer.simulation.byzantine.selective_finalizer import SelectiveFinalizer
 from sequencer.simulation.byzantine.silent_leader import SilentLeader
 from sequencer.simulation.byzantine.slow_reader import SlowReader
 from sequencer.simulation.byzantine.stale_replayer import StaleReplayer
-from sequencer.simulation.byzantine.time_pusher import TimePusher
+from sequencer.simulation.byzantine.timestamp_manipulator import TimestampManipulator
 from sequencer.simulation.byzantine.twins import Twins
-from sequencer.simulation.byzantine.usurping_leader import UsurpingLeader
 from sequencer.simulation.byzantine.withholding_lane import WithholdingLane
+from sequencer.simulation.byzantine.wrong_parent_leader import WrongParentLeader
 from sequencer.types.committee import Committee
 from sequencer.types.primitives import ValidatorIndex
 
@@ -36,38 +36,38 @@ BEHAVIOURS: dict[str, type[Behaviour]] = {
         SelectiveFinalizer,
         WithholdingLane,
         ForkingLane,
-        LyingHave,
+        FalseHave,
         StaleReplayer,
         ForgingCertifier,
         CensoringLeader,
         FloodingPeer,
         SlowReader,
         ForgingServer,
-        TimePusher,
+        TimestampManipulator,
         Twins,
-        MisplacingLeader,
-        UsurpingLeader,
+        WrongParentLeader,
+        OutOfTurnProposer,
     )
 }
-"""Every behaviour by the name that the command line takes, in the order of specs/threats.md."""
-MAX_AT_ONCE = 2
-"""Behaviours that one validator shows in one seed, at most, while they are drawn."""
+"""Every behaviour by its command-line name. Reordering the entries changes the behaviours that each seed draws."""
+MAX_BEHAVIOURS_PER_VALIDATOR = 2
+"""A small limit prevents behaviours from masking each other."""
 
 
 def draw_behaviours(
     rng: random.Random, committee: Committee, members: frozenset[ValidatorIndex], names: tuple[str, ...]
 ) -> dict[ValidatorIndex, tuple[str, ...]]:
-    """Draw what each Byzantine validator does; no `names` means every behaviour there is.
+    """Assign behaviours from `names`, or from all behaviours if it is empty, to each validator in `members`.
 
-    Within F, which the protocol promises to withstand, each shows one or two of `names`, so that
-    none hides another. More than F act together: each shows all of them.
+    Each validator normally gets one or two. If the members have more voting power than the protocol tolerates, each
+    gets all of them, so that they can collude to violate an invariant.
     """
-    known = names or tuple(BEHAVIOURS)
-    is_together = committee.get_power(members) > committee.fault_power
-    return {member: known if is_together else _draw_names(rng, known) for member in sorted(members)}
+    allowed = names or tuple(BEHAVIOURS)
+    exceeds_tolerance = committee.get_power(members) > committee.fault_power
+    return {member: allowed if exceeds_tolerance else _draw_names(rng, allowed) for member in sorted(members)}
 
 
 def _draw_names(rng: random.Random, names: tuple[str, ...]) -> tuple[str, ...]:
-    """Return one or two names, in the order of the table."""
-    drawn = rng.sample(names, rng.randint(1, min(MAX_AT_ONCE, len(names))))
+    """Return one or two of the names, in catalogue order."""
+    drawn = rng.sample(names, rng.randint(1, min(MAX_BEHAVIOURS_PER_VALIDATOR, len(names))))
     return tuple(name for name in BEHAVIOURS if name in drawn)

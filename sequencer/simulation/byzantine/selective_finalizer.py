@@ -1,4 +1,7 @@
-"""Replace V12, finalize goes to all: one peer alone hears it, so that perhaps one alone knows of finality. # B6"""
+"""A validator that sends its finalize votes and finalization certificates to only one peer per view (V12).
+
+That peer may be the only one to learn that a block is final, and the others must still catch up (C4, F4).
+"""
 
 from __future__ import annotations
 
@@ -12,16 +15,14 @@ from sequencer.types.vote import Certificate, Vote, VoteKind
 
 
 class SelectiveFinalizer(Behaviour):
-    """Tells one peer of each view what it finalizes, and nobody else, not even when asked."""
+    """Hides finality from all other peers in broadcasts, direct messages and handshakes."""
 
     name = "selective_finalizer"
 
     def start(self) -> None:
-        """Nobody was chosen yet."""
         self._chosen: dict[View, ValidatorIndex] = {}
 
-    def replace(self, effect: Effect) -> tuple[Effect, ...]:
-        """Narrow every finalize vote and finalization to the chosen peer; the others do without."""
+    def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
         if isinstance(effect, Send) and isinstance(effect.message, Hello):
             return (Send(effect.peer, self._strip(effect.message, effect.peer)),)
         if not isinstance(effect, Broadcast | Send) or not isinstance(effect.message, Vote | Certificate):
@@ -33,17 +34,17 @@ class SelectiveFinalizer(Behaviour):
         if isinstance(effect, Send):
             return (effect,) if effect.peer == chosen else ()
         if any(self.is_correct(peer) for peer in self.peers if peer != chosen):
-            self.hit()
+            self.record_fired()
         return (Send(chosen, message),)
 
     def _choose(self, message: Vote | Certificate) -> ValidatorIndex:
         return self._chosen.setdefault(message.view, self.rng.choice(self.peers))
 
     def _strip(self, hello: Hello, peer: ValidatorIndex) -> Hello:
-        """Return the greeting without what this peer is not to know."""
+        """Remove the finalize votes and certificates that are hidden from this peer."""
 
-        def may_know(message: Vote | Certificate) -> bool:
+        def is_visible(message: Vote | Certificate) -> bool:
             return message.kind is not VoteKind.FINALIZE or self._choose(message) == peer
 
-        certificates = tuple(certificate for certificate in hello.certificates if may_know(certificate))
-        return replace(hello, certificates=certificates, votes=tuple(vote for vote in hello.votes if may_know(vote)))
+        certificates = tuple(certificate for certificate in hello.certificates if is_visible(certificate))
+        return replace(hello, certificates=certificates, votes=tuple(vote for vote in hello.votes if is_visible(vote)))

@@ -1,4 +1,4 @@
-"""Replace P5, the proposal goes to all: the leader says nothing, or proposes to one peer and falls silent. # B1 B5"""
+"""A leader that withholds its proposal and its votes, so that peers must time out and nullify the view (T2)."""
 
 from __future__ import annotations
 
@@ -9,41 +9,40 @@ from sequencer.types.primitives import ValidatorIndex, View
 from sequencer.types.vote import Vote, VoteKind
 
 SILENT_SHARE = 0.7
-"""Chance of silence in each view that it leads; the others are led as they should be."""
-WHISPER_SHARE = 0.3
-"""Of the silent views, those in which one peer hears proposal and vote, and nobody else."""
+"""The probability of withholding a proposal."""
+SINGLE_RECIPIENT_SHARE = 0.3
+"""The probability that one peer still receives a withheld proposal and the leader's votes."""
 
 
 class SilentLeader(Behaviour):
-    """Lets views fail, some of them with one peer alone holding a proposal and a vote."""
+    """Sends its messages for a view to one peer or to none."""
 
     name = "silent_leader"
 
     def start(self) -> None:
-        """Nothing was kept back yet."""
-        self._confidants: dict[View, ValidatorIndex | None] = {}
+        self._recipients: dict[View, ValidatorIndex | None] = {}
+        """For each view with a withheld proposal, the only peer that receives messages, if any."""
 
-    def replace(self, effect: Effect) -> tuple[Effect, ...]:
-        """Keep back the proposal, and in a whispered view the votes too."""
+    def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
         proposal = get_own_proposal(effect)
         if proposal is not None and self.rng.random() < SILENT_SHARE:
-            is_whisper = self.rng.random() < WHISPER_SHARE
-            self._confidants[proposal.header.view] = self.rng.choice(self.peers) if is_whisper else None
-            return self._whisper(proposal.header.view, effect)
+            has_recipient = self.rng.random() < SINGLE_RECIPIENT_SHARE
+            self._recipients[proposal.header.view] = self.rng.choice(self.peers) if has_recipient else None
+            return self._restrict(proposal.header.view, effect)
         if isinstance(effect, Broadcast) and isinstance(effect.message, Vote):
-            return self._whisper(effect.message.view, effect)
+            return self._restrict(effect.message.view, effect)
         return (effect,)
 
-    def see(self, event: Event) -> bool:
-        """A correct validator gives up a view that was kept back: that is what it was hit by."""
+    def on_event(self, event: Event) -> bool:
+        """Count the behaviour as fired when a correct validator votes to nullify such a view."""
         if isinstance(event, MessageReceived) and isinstance(event.message, Vote):
             vote = event.message
-            if vote.kind is VoteKind.NULLIFY and vote.view in self._confidants and self.is_correct(event.peer):
-                self.hit()
+            if vote.kind is VoteKind.NULLIFY and vote.view in self._recipients and self.is_correct(event.peer):
+                self.record_fired()
         return True
 
-    def _whisper(self, view: View, effect: Effect) -> tuple[Effect, ...]:
-        if view not in self._confidants or not isinstance(effect, Broadcast):
+    def _restrict(self, view: View, effect: Effect) -> tuple[Effect, ...]:
+        if view not in self._recipients or not isinstance(effect, Broadcast):
             return (effect,)
-        confidant = self._confidants[view]
-        return () if confidant is None else (Send(confidant, effect.message),)
+        recipient = self._recipients[view]
+        return () if recipient is None else (Send(recipient, effect.message),)

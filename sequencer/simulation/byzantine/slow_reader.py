@@ -1,7 +1,7 @@
-"""Replace G4, what is sent is read: for seconds it reads nothing, and then all at once. # B15
+"""A validator that stops reading from its connections for several seconds and then processes the backlog.
 
-A peer whose send queue to it is full closes the connection, as a real node does; the queue is
-counted in messages here.
+A real node closes a connection when its send queue is full. This behaviour models that limit as a message count, and so
+exercises retransmission after a reconnection (F5, L2b).
 """
 
 from __future__ import annotations
@@ -12,27 +12,25 @@ from sequencer.types.events import Event, MessageReceived
 from sequencer.types.primitives import ValidatorIndex
 
 MAX_QUEUE_MESSAGES = 48
-"""Unread messages of one peer after which that peer gives the connection up."""
-SLEEP_SECONDS = (3, 12)
-"""Shortest and longest time without reading."""
-PAUSE_SECONDS = (1, 4)
-"""Shortest and longest time of ordinary reading between."""
+"""A peer disconnects when more of its messages than this are unread."""
+STALL_SECONDS = (3, 12)
+"""The range of the duration of a stall."""
+READ_SECONDS = (1, 4)
+"""The range of the time between stalls."""
 
 
 class SlowReader(Behaviour):
-    """Lets the others' send queues grow until they break the connection."""
+    """Alternates between reading normally and stalling."""
 
     name = "slow_reader"
 
     def start(self) -> None:
-        """Read for a while first."""
-        self._is_asleep = False
+        self._is_stalled = False
         self._unread: list[MessageReceived] = []
-        self.node.call_later(self.rng.randint(*PAUSE_SECONDS) * SECOND, self._sleep)
+        self.node.call_later(self.rng.randint(*READ_SECONDS) * SECOND, self._stall)
 
-    def see(self, event: Event) -> bool:
-        """Leave a message unread while asleep."""
-        if not self._is_asleep or not isinstance(event, MessageReceived):
+    def on_event(self, event: Event) -> bool:
+        if not self._is_stalled or not isinstance(event, MessageReceived):
             return True
         self._unread.append(event)
         if sum(unread.peer == event.peer for unread in self._unread) > MAX_QUEUE_MESSAGES:
@@ -40,19 +38,19 @@ class SlowReader(Behaviour):
         return False
 
     def _overflow(self, peer: ValidatorIndex) -> None:
-        """The peer's queue is full: it closes the connection, and what was queued is lost."""
+        """Close the connection on the peer's behalf and discard its queued messages."""
         self._unread = [unread for unread in self._unread if unread.peer != peer]
-        self.node.machine.network.break_connection(min(peer, self.node.index), max(peer, self.node.index))
+        self.node.environment.network.break_connection(min(peer, self.node.index), max(peer, self.node.index))
         if self.is_correct(peer):
-            self.hit()
+            self.record_fired()
 
-    def _sleep(self) -> None:
-        self._is_asleep = True
-        self.node.call_later(self.rng.randint(*SLEEP_SECONDS) * SECOND, self._wake)
+    def _stall(self) -> None:
+        self._is_stalled = True
+        self.node.call_later(self.rng.randint(*STALL_SECONDS) * SECOND, self._resume)
 
-    def _wake(self) -> None:
-        self._is_asleep = False
+    def _resume(self) -> None:
+        self._is_stalled = False
         unread, self._unread = self._unread, []
         for event in unread:
             self.node.handle(event)
-        self.node.call_later(self.rng.randint(*PAUSE_SECONDS) * SECOND, self._sleep)
+        self.node.call_later(self.rng.randint(*READ_SECONDS) * SECOND, self._stall)

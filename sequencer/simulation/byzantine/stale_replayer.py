@@ -1,4 +1,7 @@
-"""Replace G4, what is sent is one's own and new: old messages come again, others' too, and altered. # B12 B13"""
+"""A validator that replays old messages, including those of other validators (G4).
+
+Some replayed votes and handshakes are changed to another epoch or chain id, which tests domain separation (G2).
+"""
 
 from __future__ import annotations
 
@@ -13,40 +16,36 @@ from sequencer.types.peer_messages import Hello, PeerMessage
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from sequencer.types.vote import Vote
 
-MAX_REMEMBERED = 400
-"""Old messages kept to be sent again."""
+MAX_RECORDED_MESSAGES = 400
 INTERVAL_US = 400 * MILLISECOND
 
 
 class StaleReplayer(Behaviour):
-    """Remembers everything said by anybody, and says it again."""
+    """Records recent messages and periodically sends one to a random peer."""
 
     name = "stale_replayer"
 
     def start(self) -> None:
-        """Begin to replay."""
-        self._heard: deque[PeerMessage] = deque(maxlen=MAX_REMEMBERED)
+        self._recorded: deque[PeerMessage] = deque(maxlen=MAX_RECORDED_MESSAGES)
         self.repeat(INTERVAL_US, self._replay)
 
-    def see(self, event: Event) -> bool:
-        """Remember what others said."""
+    def on_event(self, event: Event) -> bool:
         if isinstance(event, MessageReceived):
-            self._heard.append(event.message)
+            self._recorded.append(event.message)
         return True
 
-    def replace(self, effect: Effect) -> tuple[Effect, ...]:
-        """Remember what was said here."""
+    def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
         if isinstance(effect, Broadcast | Send):
-            self._heard.append(effect.message)
+            self._recorded.append(effect.message)
         return (effect,)
 
     def _replay(self) -> None:
-        if self._heard:
-            message = self._heard[self.rng.randrange(len(self._heard))]
-            self.send(self.rng.choice(self.peers), self._transplant(message))
+        if self._recorded:
+            message = self._recorded[self.rng.randrange(len(self._recorded))]
+            self.send(self.rng.choice(self.peers), self._make_variant(message))
 
-    def _transplant(self, message: PeerMessage) -> PeerMessage:
-        """Return the message as it was, or moved to another epoch or network."""
+    def _make_variant(self, message: PeerMessage) -> PeerMessage:
+        """Return a copy of the message, sometimes for another epoch or chain."""
         choice = self.rng.random()
         if choice < 0.7 or not isinstance(message, Vote | Hello):
             return replace(message)
@@ -57,5 +56,5 @@ class StaleReplayer(Behaviour):
         kind = SignatureKind(message.kind)
         signed = compute_signing_bytes(self.draw_digest(), message.epoch, kind, message.view, message.digest)
         signer = self.node.config.signer
-        assert signer is not None  # a Byzantine node is a validator
+        assert signer is not None
         return replace(message, signature=signer.sign(signed))

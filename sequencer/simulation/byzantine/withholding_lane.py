@@ -1,4 +1,7 @@
-"""Replace L2, batches go to all: some peers never get the own batches, pushed or asked for. # B8"""
+"""A validator that withholds its own batches from some peers and ignores all requests for them (L2).
+
+The victims must fetch the batches from other validators before they can deliver the blocks that order them (L6).
+"""
 
 from __future__ import annotations
 
@@ -9,22 +12,20 @@ from sequencer.types.events import Event, MessageReceived
 from sequencer.types.peer_messages import Batches, Have
 from sequencer.types.primitives import Position, ValidatorIndex
 
-WHIM_BATCHES = 8
-"""After so many batches other peers are the victims."""
+ROTATION_BATCHES = 8
+"""The number of batches after which new victims are drawn."""
 
 
 class WithholdingLane(Behaviour):
-    """Keeps its batches from at most F peers, or from all but one."""
+    """Withholds batches from just under a third of the validators, or from all peers but one."""
 
     name = "withholding_lane"
 
     def start(self) -> None:
-        """Nothing was withheld yet."""
         self._victims: dict[int, frozenset[ValidatorIndex]] = {}
         self._withheld: dict[ValidatorIndex, Position] = {}
 
-    def replace(self, effect: Effect) -> tuple[Effect, ...]:
-        """Drop pushes to victims, and answers about the own lane to anybody."""
+    def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
         if isinstance(effect, LoadBatches) and effect.lane == self.node.index:
             return ()
         if not isinstance(effect, Send):
@@ -37,20 +38,20 @@ class WithholdingLane(Behaviour):
             return ()
         return (effect,)
 
-    def see(self, event: Event) -> bool:
-        """A victim's floor passes what it was never given: it had to get it elsewhere."""
+    def on_event(self, event: Event) -> bool:
+        """Count the behaviour as fired when a victim reports that it has delivered a withheld batch."""
         if isinstance(event, MessageReceived) and isinstance(event.message, Have):
             position = self._withheld.get(event.peer)
             if position is not None and event.message.delivered[self.node.index] >= position:
                 del self._withheld[event.peer]
                 if self.is_correct(event.peer):
-                    self.hit()
+                    self.record_fired()
         return True
 
     def _get_victims(self, position: Position) -> frozenset[ValidatorIndex]:
-        whim = position // WHIM_BATCHES
-        if whim not in self._victims:
-            few = max(1, (self.committee.size - 1) // 3)
-            count = self.rng.choice((few, len(self.peers) - 1))
-            self._victims[whim] = frozenset(self.rng.sample(self.peers, count))
-        return self._victims[whim]
+        rotation = position // ROTATION_BATCHES
+        if rotation not in self._victims:
+            minority = max(1, (self.committee.size - 1) // 3)
+            count = self.rng.choice((minority, len(self.peers) - 1))
+            self._victims[rotation] = frozenset(self.rng.sample(self.peers, count))
+        return self._victims[rotation]

@@ -7,16 +7,16 @@ the state.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from sequencer.simulation.allocation import GenesisAllocation
 from sequencer.simulation.checkers.history import RunHistory
-from sequencer.simulation.clients import Clients
 from sequencer.simulation.reference import ReferenceInterpreter
 from sequencer.simulation.runtime.node import Observer
 from sequencer.types.batch import decode_payload
 from sequencer.types.block import BlockHeader, FinalizedBlock
+from sequencer.types.bundle import Bundle
 from sequencer.types.commitment import Commitment, CommitmentCertificate
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.item import CheckedItem
@@ -127,11 +127,17 @@ class AtomicityChecker(Observer):
     """Checks that a bundle applies on all its rollups or none, and that assets and fees add up (A11, A17, A20)."""
 
     def __init__(
-        self, history: RunHistory, allocation: GenesisAllocation, clients: Clients, counts: Counter[str]
+        self,
+        history: RunHistory,
+        allocation: GenesisAllocation,
+        bundles: Mapping[Digest, Bundle],
+        get_marker: Callable[[Digest], str | None],
+        counts: Counter[str],
     ) -> None:
         self._history = history
         self._conserved = allocation.get_conserved()
-        self._clients = clients
+        self._bundles = bundles
+        self._get_marker = get_marker
         self._counts = counts
         self._height = 0
         self._initial_fee_total = sum(amount for _, amount in history.genesis.fee_balances)
@@ -150,17 +156,17 @@ class AtomicityChecker(Observer):
 
     def _count_bundles(self, block: ExecutedBlock) -> None:
         for result in block.results:
-            bundle = self._clients.bundles.get(result.item_id)
+            bundle = self._bundles.get(result.item_id)
             if result.status is not Status.INADMISSIBLE and bundle is not None and len(bundle.legs) > 1:
                 name = "bundles_committed" if result.status is Status.COMMIT else "bundles_aborted"
                 self._counts[name] += 1
 
     def _check_results(self, engine: ExecutionEngine, block: ExecutedBlock) -> None:
         for result in block.results:
-            marker = self._clients.get_marker(result.item_id)
+            marker = self._get_marker(result.item_id)
             if result.status is Status.INADMISSIBLE or marker is None:
                 continue
-            rollups = self._clients.bundles[result.item_id].rollups
+            rollups = self._bundles[result.item_id].rollups
             marked = [engine.get_state_value(rollup, marker) is not None for rollup in rollups]
             if marked != [result.status is Status.COMMIT] * len(marked):
                 self._history.report_shared("A11", engine.height, f"{result.status.name} with markers {marked}")

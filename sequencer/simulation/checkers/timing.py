@@ -12,8 +12,7 @@ from typing import TYPE_CHECKING
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.checkers.model import DecisionMonitor, ValidatorModel
-from sequencer.simulation.faults.fault import HEAL_US
-from sequencer.simulation.runtime.scheduler import MILLISECOND
+from sequencer.simulation.runtime.scheduler import HEAL_US, MILLISECOND
 from sequencer.types.primitives import View
 from sequencer.types.vote import Vote, VoteKind
 

@@ -1,1 +1,5 @@
-"""Hurt a simulated network on purpose; one module for each family of faults."""
+"""Process, disk, clock and network faults for the simulator.
+
+`fault` defines the types, `roles` chooses the faulty validators, `plan` draws the faults of a seed, and `injector`
+applies them during the run. Each other module defines one family of fault kinds.
+"""

@@ -1,99 +1,101 @@
-"""Make disks slow, full, forgetful and rotten."""
+"""Disk faults: slow syncs, a full disk, and the loss or corruption of data that was already synced.
+
+The protocol assumes that synced data is durable. Faults that break this assumption therefore affect only the validators
+that the plan designates as unreliable, which count towards the tolerated faulty voting power.
+"""
 
 from __future__ import annotations
 
 from functools import partial
 
-from sequencer.simulation.faults.fault import Fault, FaultKind, Ground, Site
+from sequencer.simulation.faults.fault import Fault, FaultContext, FaultFields, FaultKind, PlanContext
 from sequencer.simulation.runtime.crash_points import Survival
 from sequencer.simulation.runtime.node import SlowSync
 from sequencer.simulation.runtime.scheduler import MILLISECOND
 from sequencer.simulation.runtime.store import make_empty_disk
 
-Draw = tuple[int, int, tuple[int, ...], tuple[int, ...], int]
+
+def _draw_slow_fsync(context: PlanContext) -> FaultFields:
+    max_delay_us = context.rng.randint(100, 2_000) * MILLISECOND
+    return (*context.draw_span(300, 6_000), context.draw_group(), (), max_delay_us)
 
 
-def _draw_slow_fsync(ground: Ground) -> Draw:
-    size_us = ground.rng.randint(100, 2_000) * MILLISECOND
-    return (*ground.draw_span(300, 6_000), ground.draw_group(), (), size_us)
-
-
-def _inflict_slow_fsync(fault: Fault, site: Site) -> None:
-    """`size` is the longest duration of a sync in microseconds."""
+def _inject_slow_fsync(fault: Fault, context: FaultContext) -> None:
+    """Prolong each sync by up to `magnitude` microseconds."""
     for node in fault.nodes:
-        slow = SlowSync(site.rng, fault.size, partial(site.hit, node))
-        site.nodes[node].slow_syncs.append(slow)
-        site.scheduler.call_at(fault.end_us, site.nodes[node].slow_syncs.remove, slow)
+        slow = SlowSync(context.rng, fault.magnitude, partial(context.record_fired, node))
+        context.nodes[node].slow_syncs.append(slow)
+        context.scheduler.call_at(fault.end_us, context.nodes[node].slow_syncs.remove, slow)
 
 
-def _draw_full_disk(ground: Ground) -> Draw:
-    return (*ground.draw_span(500, 5_000), (ground.draw_node(),), (), 0)
+def _draw_full_disk(context: PlanContext) -> FaultFields:
+    return (*context.draw_span(500, 5_000), (context.draw_node(),), (), 0)
 
 
-def _inflict_full_disk(fault: Fault, site: Site) -> None:
-    """The first write stops the node; it starts again when there is space."""
+def _inject_full_disk(fault: Fault, context: FaultContext) -> None:
+    """Crash the node at its next write, and restart it when the fault ends."""
     for node in fault.nodes:
-        site.nodes[node].on_disk_full = partial(_stop_for_space, fault, site, node)
-        site.scheduler.call_at(fault.end_us, _free_space, site, node)
+        context.nodes[node].on_disk_full = partial(_on_disk_full, fault, context, node)
+        context.scheduler.call_at(fault.end_us, _free_space, context, node)
 
 
-def _stop_for_space(fault: Fault, site: Site, node: int) -> None:
-    if site.crash(node, Survival.TORN, fault.end_us):
-        site.hit(node)
+def _on_disk_full(fault: Fault, context: FaultContext, node: int) -> None:
+    if context.crash(node, Survival.TORN, fault.end_us):
+        context.record_fired(node)
 
 
-def _free_space(site: Site, node: int) -> None:
-    site.nodes[node].on_disk_full = None
+def _free_space(context: FaultContext, node: int) -> None:
+    context.nodes[node].on_disk_full = None
 
 
-def _draw_damage(ground: Ground) -> Draw:
-    return (*ground.draw_span(300, 3_000), ground.draw_fragile(), (), 0)
+def _draw_corruption(context: PlanContext) -> FaultFields:
+    return (*context.draw_span(300, 3_000), context.draw_unreliable(), (), 0)
 
 
-def _inflict_lost_fsync(fault: Fault, site: Site) -> None:
-    """The last sync of the vote log never reached the disk, though votes that relied on it are sent."""
+def _inject_lost_fsync(fault: Fault, context: FaultContext) -> None:
+    """Crash the node and undo its last vote log sync. It has already sent those votes, so it may equivocate."""
     for node in fault.nodes:
-        if site.nodes[node].is_running and site.nodes[node].store.lose_last_sync():
-            site.make_faulty(node)
-            site.crash(node, Survival.NOTHING, fault.end_us)
-            site.hit()
+        if context.nodes[node].is_running and context.nodes[node].store.lose_last_sync():
+            context.mark_faulty(node)
+            context.crash(node, Survival.NOTHING, fault.end_us)
+            context.record_fired()
 
 
-def _inflict_vote_log_rot(fault: Fault, site: Site) -> None:
-    """A bit of the vote log turns; whoever starts on it must notice and sign nothing."""
+def _inject_vote_log_corruption(fault: Fault, context: FaultContext) -> None:
+    """Crash the node and flip a bit in its vote log. The node becomes faulty if the corruption is undetectable."""
     for node in fault.nodes:
-        store = site.nodes[node].store
-        site.crash(node, Survival.PREFIX, fault.end_us)
-        if store.corrupt_vote_log(site.rng):
-            site.hit(node)
+        store = context.nodes[node].store
+        context.crash(node, Survival.PREFIX, fault.end_us)
+        if store.corrupt_vote_log(context.rng):
+            context.record_fired(node)
             if store.has_lost_votes:
-                site.make_faulty(node)
+                context.mark_faulty(node)
 
 
-def _inflict_bit_rot(fault: Fault, site: Site) -> None:
-    """A durable record of the block store can no longer be read; often the node starts again on what is left."""
+def _inject_bit_rot(fault: Fault, context: FaultContext) -> None:
+    """Make one stored block or batch unreadable, and restart the node half of the time."""
     for node in fault.nodes:
-        if site.nodes[node].store.corrupt_record(site.rng):
-            site.hit(node)
-            if site.rng.random() < 0.5:
-                site.crash(node, Survival.PREFIX, fault.end_us)
+        if context.nodes[node].store.corrupt_record(context.rng):
+            context.record_fired(node)
+            if context.rng.random() < 0.5:
+                context.crash(node, Survival.PREFIX, fault.end_us)
 
 
-def _inflict_empty_disk(fault: Fault, site: Site) -> None:
-    """The node comes back with a new disk: an observer that must fetch everything."""
+def _inject_empty_disk(fault: Fault, context: FaultContext) -> None:
+    """Restart the node on an empty disk. Without a vote log it must sync as a non-voting observer."""
     for node in fault.nodes:
-        site.crash(node, Survival.NOTHING, fault.end_us)
-        site.nodes[node].store = make_empty_disk()
-        site.hit(node)
+        context.crash(node, Survival.NOTHING, fault.end_us)
+        context.nodes[node].store = make_empty_disk()
+        context.record_fired(node)
 
 
 KINDS = (
-    FaultKind("slow_fsync", "each sync takes up to two seconds", (1, 3), _draw_slow_fsync, _inflict_slow_fsync),
-    FaultKind("full_disk", "a disk is full for a while", (1, 3), _draw_full_disk, _inflict_full_disk),
-    FaultKind("lost_fsync", "the last sync of the vote log was a lie", (1, 1), _draw_damage, _inflict_lost_fsync),
-    FaultKind("vote_log_rot", "a bit of the vote log turns", (1, 1), _draw_damage, _inflict_vote_log_rot),
-    FaultKind("empty_disk", "a node comes back with an empty disk", (1, 1), _draw_damage, _inflict_empty_disk),
-    FaultKind("bit_rot", "a record of the block store cannot be read any more", (1, 4), _draw_damage, _inflict_bit_rot),
+    FaultKind("slow_fsync", (1, 3), _draw_slow_fsync, _inject_slow_fsync),
+    FaultKind("full_disk", (1, 3), _draw_full_disk, _inject_full_disk),
+    FaultKind("lost_fsync", (1, 1), _draw_corruption, _inject_lost_fsync),
+    FaultKind("vote_log_corruption", (1, 1), _draw_corruption, _inject_vote_log_corruption),
+    FaultKind("empty_disk", (1, 1), _draw_corruption, _inject_empty_disk),
+    FaultKind("bit_rot", (1, 4), _draw_corruption, _inject_bit_rot),
 )
-DAMAGES = frozenset(kind.name for kind in KINDS if kind.draw is _draw_damage)
-"""Kinds that hit fragile validators only; where there is none they are never on."""
+CORRUPTING_FAULTS = frozenset(kind.name for kind in KINDS if kind.draw is _draw_corruption)
+"""The kinds that affect only unreliable validators. A run without such validators never has them."""

@@ -1,4 +1,4 @@
-"""Carry out a plan of faults on a running network, heal everything, and count what was really felt."""
+"""Inject a plan of faults into a running simulation, and restore every node at `HEAL_US`."""
 
 from __future__ import annotations
 
@@ -7,16 +7,20 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from sequencer.simulation.faults.fault import HEAL_US, Fault, Site
+from sequencer.simulation.faults.fault import Fault, FaultContext
 from sequencer.simulation.faults.plan import ALL_FAULTS, CATALOGUE
 from sequencer.simulation.runtime.crash_points import Survival
 from sequencer.simulation.runtime.network import SimulatedNetwork
 from sequencer.simulation.runtime.node import SimulatedNode
-from sequencer.simulation.runtime.scheduler import Scheduler
+from sequencer.simulation.runtime.scheduler import HEAL_US, Scheduler
 
 
 class FaultInjector:
-    """The hand that hurts and heals; `faulty` are those whom no rule holds, and it may add to them."""
+    """Schedules faults and counts how often they affect correct validators.
+
+    `faulty` is the set of validators that are exempt from the invariants. It is shared with the checkers, and a fault
+    adds a validator to it when that validator loses votes undetectably.
+    """
 
     def __init__(
         self,
@@ -27,7 +31,7 @@ class FaultInjector:
         faulty: set[int],
     ) -> None:
         self.fired: Counter[str] = Counter()
-        """How often each kind was felt by correct validators."""
+        """How often each kind of fault affected a correct validator."""
         self.restarts = 0
         self._seed = seed
         self._scheduler = scheduler
@@ -36,17 +40,19 @@ class FaultInjector:
         self._faulty = faulty
 
     def schedule(self, plan: Sequence[Fault]) -> None:
-        """Put every fault of `plan` on the scheduler, and the healing."""
+        """Schedule the start of each fault and the final recovery."""
         for fault in plan:
-            self._scheduler.call_at(fault.start_us, CATALOGUE[fault.kind].inflict, fault, self._make_site(fault))
+            self._scheduler.call_at(fault.start_us, CATALOGUE[fault.kind].inject, fault, self._make_context(fault))
         self._scheduler.call_at(HEAL_US, self._heal)
 
-    def _make_site(self, fault: Fault) -> Site:
+    def _make_context(self, fault: Fault) -> FaultContext:
         rng = random.Random(f"{self._seed}/fault/{ALL_FAULTS.index(fault.kind)}/{fault.number}")
-        hit: Callable[..., None] = partial(self._hit, fault.kind)
-        return Site(self._scheduler, rng, self._network, self._nodes, hit, partial(self._crash, rng), self._faulty.add)
+        record_fired: Callable[..., None] = partial(self._record_fired, fault.kind)
+        return FaultContext(
+            self._scheduler, rng, self._network, self._nodes, record_fired, partial(self._crash, rng), self._faulty.add
+        )
 
-    def _hit(self, kind: str, *nodes: int) -> None:
+    def _record_fired(self, kind: str, *nodes: int) -> None:
         if self._faulty.isdisjoint(nodes):
             self.fired[kind] += 1
 
@@ -66,7 +72,7 @@ class FaultInjector:
             self._network.reconnect_node(node.index)
 
     def _heal(self) -> None:
-        """All planned ends lie before this; what still is down starts now."""
+        """Cancel the crashes that are still pending, and restart every node that is down."""
         for node in self._nodes:
             node.heal()
             self._restart(node)

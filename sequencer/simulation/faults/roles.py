@@ -22,9 +22,7 @@ class Roles:
 
 
 def draw_roles(rng: random.Random, powers: tuple[int, ...], byzantine_count: int) -> Roles:
-    """Choose `byzantine_count` Byzantine validators, within F if possible, and fill the rest of F with unreliable
-    ones.
-    """
+    """Choose the Byzantine validators, within F if possible, and fill the rest of F with unreliable ones."""
     fault_power = (sum(powers) - 1) // 3
     order = rng.sample(range(len(powers)), len(powers))
     byzantine = _pick(order, powers, fault_power, byzantine_count)

@@ -1,10 +1,8 @@
-"""Fill each table of a replica as far as one peer, or its clients, can, and look how far that is. # B14 I11
+"""Memory exhaustion attacks that check the bounds on a replica's in-memory tables (I11).
 
-hall      four validators: a victim, an attacker that does what a flood tells it, two that go on
-votes     floods of votes, proposals, commitments and accusations
-data      floods of batches, claims and requests
-clients   floods of submissions and gossip
-registry  every flood with the tables that it fills; run them
+A flood tries to fill some tables of one validator. No table may exceed its bound. The targeted tables must also come
+close to their bounds, which shows that the bound is the reason that they stopped growing. Tables that a single peer or
+its clients cannot fill have no flood.
 
-What no single peer can fill is in no flood: its bound is never what stops an attack.
+`registry` lists and runs the floods, which are defined in `votes`, `data` and `clients`.
 """

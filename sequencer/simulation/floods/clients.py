@@ -1,58 +1,63 @@
-"""Flood with what clients and gossip bring: transactions that wait, in every way in which they can wait. # B14 A6"""
+"""Floods of client submissions and gossip that try to exhaust a validator's mempool and request queues (I11)."""
 
 from __future__ import annotations
 
-from sequencer.simulation.floods.hall import RICH_ACCOUNTS, Hall
+from sequencer.simulation.floods.harness import ACCOUNTS, FloodHarness
 
 CHANNELS = 16
-FAT_OPERATIONS = 60
-"""Operations with which a bundle nearly fills an item."""
+"""The number of independent sequences of transactions per account."""
+LARGE_BUNDLE_OPERATIONS = 60
+"""The number of operations that brings a bundle close to the item size limit."""
 
 
-def submit_at_once(hall: Hall) -> None:
-    """Two thousand requests within one moment."""
-    item = hall.make_item(0, 0, 5)
+def submit_burst(harness: FloodHarness) -> None:
+    """Submit 2,000 requests before any of them can be validated."""
+    item = harness.make_item(0, 0, 5)
     for request in range(1, 2_001):
-        hall.victim.submit(request, (item,))
-    hall.look()
+        harness.victim.submit(request, (item,))
+    harness.check_bounds()
 
 
-def submit_successors(hall: Hall) -> None:
-    """Twenty-five successors of a transaction that never comes, on each channel of many accounts, twice."""
+def submit_with_sequence_gaps(harness: FloodHarness) -> None:
+    """Submit sequence numbers 1 to 25 on many channels. They all wait for number 0, which never arrives."""
     request = 0
-    for account in range(RICH_ACCOUNTS):
+    for account in range(ACCOUNTS):
         for channel in range(CHANNELS):
             request += 1
-            items = tuple(hall.make_item(account, channel, sequence) for sequence in range(1, 26))
-            hall.victim.submit(request, items)
-        hall.advance(20)
+            items = tuple(harness.make_item(account, channel, sequence) for sequence in range(1, 26))
+            harness.victim.submit(request, items)
+        harness.advance(20)
 
 
-def submit_requests_that_wait(hall: Hall) -> None:
-    """Many requests a second, which are answered when their batch is durable, and batches take their time."""
+def submit_faster_than_batching(harness: FloodHarness) -> None:
+    """Submit requests faster than the victim seals batches. Each response waits until its batch is durable."""
     for request in range(9_000):
-        account, channel = request % RICH_ACCOUNTS, request // RICH_ACCOUNTS % CHANNELS
-        hall.victim.submit(request + 1, (hall.make_item(account, channel, request // (RICH_ACCOUNTS * CHANNELS)),))
+        account, channel = request % ACCOUNTS, request // ACCOUNTS % CHANNELS
+        harness.victim.submit(request + 1, (harness.make_item(account, channel, request // (ACCOUNTS * CHANNELS)),))
         if request % 500 == 0:
-            hall.advance(20)
+            harness.advance(20)
 
 
-def submit_fat_transactions(hall: Hall) -> None:
-    """Transactions of the largest size to a validator that hears nobody, so that nothing becomes final."""
-    victim = hall.victim.index
-    hall.simulation.network.partition([(min(victim, peer), max(victim, peer)) for peer in hall.lanes if peer != victim])
+def submit_large_transactions(harness: FloodHarness) -> None:
+    """Isolate the victim, so that it finalizes nothing, and submit transactions close to the size limit."""
+    victim = harness.victim.index
+    harness.simulation.network.partition(
+        [(min(victim, peer), max(victim, peer)) for peer in harness.lanes if peer != victim]
+    )
     request = 0
     for sequence in range(2):
-        for account in range(RICH_ACCOUNTS):
+        for account in range(ACCOUNTS):
             for channel in range(CHANNELS):
                 request += 1
-                hall.victim.submit(request, (hall.make_item(account, channel, sequence, FAT_OPERATIONS),))
-            hall.advance(40)
+                harness.victim.submit(
+                    request, (harness.make_item(account, channel, sequence, LARGE_BUNDLE_OPERATIONS),)
+                )
+            harness.advance(40)
 
 
-def gossip_at_once(hall: Hall) -> None:
-    """A thousand envelopes within one moment."""
-    item = hall.make_item(0, 0, 5)
+def gossip_burst(harness: FloodHarness) -> None:
+    """Deliver 1,000 gossip messages before any of them can be validated."""
+    item = harness.make_item(0, 0, 5)
     for _ in range(1_000):
-        hall.victim.on_gossip((item,))
-    hall.look()
+        harness.victim.on_gossip((item,))
+    harness.check_bounds()

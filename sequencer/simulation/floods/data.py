@@ -1,4 +1,8 @@
-"""Flood with what concerns the lanes: batches, claims, tips that nobody has, requests without end. # B14 L3 L6 R2"""
+"""Floods of batches, batch announcements and sync requests that try to exhaust a validator's memory (I11).
+
+Each validator pushes its own chain of batches, called a lane, to its peers. A proposal names the last batch, or tip, of
+every lane, and a voter fetches the batches that it lacks.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +10,7 @@ from dataclasses import replace
 
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.simulation.byzantine.behaviour import Behaviour, get_own_proposal
-from sequencer.simulation.floods.hall import Hall
+from sequencer.simulation.floods.harness import FloodHarness
 from sequencer.types.batch import Batch, encode_payload
 from sequencer.types.effects import Effect, Send
 from sequencer.types.events import Event, MessageReceived
@@ -21,94 +25,92 @@ from sequencer.types.peer_messages import (
 )
 from sequencer.types.primitives import Digest, Tip
 
-EMPTY = encode_payload(())
-FAT = encode_payload(tuple(bytes(60_000) for _ in range(4)))
-"""Close to B_MAX."""
+EMPTY_PAYLOAD = encode_payload(())
+LARGE_PAYLOAD = encode_payload(tuple(bytes(60_000) for _ in range(4)))
+"""A payload close to the batch size limit."""
 
 
-def push_a_long_lane(hall: Hall) -> None:
-    """Push three hundred linked batches at once."""
+def push_long_lane(harness: FloodHarness) -> None:
+    """Push a chain of 300 batches at once."""
     parent = ZERO_DIGEST
     for position in range(1, 301):
-        batch = hall.attacker.make_batch(position, parent, EMPTY, 0)
-        hall.receive(batch)
+        batch = harness.attacker.make_batch(position, parent, EMPTY_PAYLOAD, 0)
+        harness.receive(batch)
         parent = batch.digest
 
 
-def push_with_gaps(hall: Hall) -> None:
-    """Push batches whose parents never come."""
+def push_with_gaps(harness: FloodHarness) -> None:
+    """Push batches with unknown parents."""
     for position in range(2, 60):
-        hall.receive(hall.attacker.make_batch(position, hall.attacker.draw_digest(), EMPTY, 0))
+        harness.receive(harness.attacker.make_batch(position, harness.attacker.draw_digest(), EMPTY_PAYLOAD, 0))
 
 
-def push_fat_batches(hall: Hall) -> None:
-    """Push batches of the largest size, to everybody, for as long as the lane moves."""
-    _push_steadily(hall, FAT, 4)
+def push_large_batches(harness: FloodHarness) -> None:
+    """Push large batches to all validators, so that they are finalized and retained."""
+    _push_steadily(harness, LARGE_PAYLOAD, 4)
 
 
-def push_empty_batches(hall: Hall) -> None:
-    """Push batches without an item, to everybody: the lane moves as fast as any."""
-    _push_steadily(hall, EMPTY, 0)
+def push_empty_batches(harness: FloodHarness) -> None:
+    """Push empty batches to all validators, which advances the lane at almost no cost in bytes."""
+    _push_steadily(harness, EMPTY_PAYLOAD, 0)
 
 
-def _push_steadily(hall: Hall, payload: bytes, item_count: int) -> None:
+def _push_steadily(harness: FloodHarness, payload: bytes, item_count: int) -> None:
     parent, position = ZERO_DIGEST, 0
     for _ in range(80):
         for _ in range(4):
             position += 1
-            batch = hall.attacker.make_batch(position, parent, payload, item_count)
-            hall.receive(batch)
-            for node in hall.simulation.correct[1:]:
-                hall.give(node, batch)
+            batch = harness.attacker.make_batch(position, parent, payload, item_count)
+            harness.receive(batch)
+            for node in harness.simulation.correct[1:]:
+                harness.deliver(node, batch)
             parent = batch.digest
-        hall.advance(200)
+        harness.advance(200)
 
 
-def push_fat_batches_to_one(hall: Hall) -> None:
-    """Push batches of the largest size to the victim alone, so that none becomes final."""
+def push_large_batches_to_victim(harness: FloodHarness) -> None:
+    """Push large batches only to the victim, so that none is finalized."""
     parent = ZERO_DIGEST
     for position in range(1, 81):
-        batch = hall.attacker.make_batch(position, parent, FAT, 4)
-        hall.receive(batch)
+        batch = harness.attacker.make_batch(position, parent, LARGE_PAYLOAD, 4)
+        harness.receive(batch)
         parent = batch.digest
 
 
-def claim_everything(hall: Hall) -> None:
-    """Claim another tip of every lane with each HAVE."""
+def announce_unknown_batches(harness: FloodHarness) -> None:
+    """Send HAVE messages that each announce a new nonexistent batch in every lane."""
     for position in range(20, 220):
-        entries = tuple(HaveEntry(lane, position, hall.attacker.draw_digest()) for lane in hall.lanes)
-        hall.receive(Have(entries, (0,) * len(hall.lanes)))
+        entries = tuple(HaveEntry(lane, position, harness.attacker.draw_digest()) for lane in harness.lanes)
+        harness.receive(Have(entries, (0,) * len(harness.lanes)))
 
 
-def ask_without_end(hall: Hall) -> None:
-    """Every peer asks for blocks, old batches and snapshots, again before it is answered."""
+def send_sync_requests(harness: FloodHarness) -> None:
+    """Request blocks, batches and snapshots on behalf of every peer without waiting for the responses."""
     for _ in range(20):
-        for peer in (index for index in hall.lanes if index != hall.victim.index):
-            hall.receive(SyncRequest(1, 32), peer)
-            hall.receive(GetBatches(peer, hall.attacker.draw_digest(), 1, 16), peer)
-            hall.receive(GetSnapshot(0), peer)
-            hall.receive(GetSnapshotChunk(16, 0), peer)
+        for peer in (index for index in harness.lanes if index != harness.victim.index):
+            harness.receive(SyncRequest(1, 32), peer)
+            harness.receive(GetBatches(peer, harness.attacker.draw_digest(), 1, 16), peer)
+            harness.receive(GetSnapshot(0), peer)
+            harness.receive(GetSnapshotChunk(16, 0), peer)
 
 
-class FalseLeader(Behaviour):
-    """Leads with cuts of its own making, shown to one peer, and serves batches for its own lane's tips."""
+class UnknownTipsLeader(Behaviour):
+    """Sends the victim proposals with nonexistent tips, which the victim then tries to fetch."""
 
-    name = "false_leader"
-    is_serving = False
-    """Whether the tips of its own lane exist: four new batches for each view."""
+    name = "unknown_tips_leader"
+    serves_forks = False
+    """Whether to propose and serve a new fork of this validator's lane in each view instead."""
 
     def start(self) -> None:
-        """Know nobody."""
         self.victim: int | None = None
-        self._made: dict[Digest, Batch] = {}
+        self._forked_batches: dict[Digest, Batch] = {}
 
-    def replace(self, effect: Effect) -> tuple[Effect, ...]:
-        """Show the victim alone a block with other tips."""
+    def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
         proposal = get_own_proposal(effect)
         if proposal is None or self.victim is None:
             return (effect,)
         tips = tuple(Tip(tip.position + 1, self.draw_digest()) for tip in proposal.header.cut)
-        if self.is_serving:
+        if self.serves_forks:
             own = self.node.index
             tips = (
                 *proposal.header.cut[:own],
@@ -117,36 +119,36 @@ class FalseLeader(Behaviour):
             )
         return (Send(self.victim, self.make_proposal(replace(proposal.header, cut=tips), proposal.justification)),)
 
-    def see(self, event: Event) -> bool:
-        """Serve what it made up."""
+    def on_event(self, event: Event) -> bool:
+        """Respond to requests for the forked batches."""
         if isinstance(event, MessageReceived) and isinstance(event.message, GetBatches):
             found, digest = [], event.message.tip_digest
-            while digest in self._made:
-                found.append(self._made[digest])
+            while digest in self._forked_batches:
+                found.append(self._forked_batches[digest])
                 digest = found[-1].header.parent
             if found:
                 self.send(event.peer, Batches(self.node.index, tuple(found)))
         return True
 
     def _make_fork(self, floor: Tip) -> Tip:
-        """Return the tip of four new batches above `floor`."""
+        """Create four new batches that extend `floor`, and return their tip."""
         parent = floor.digest
         for step in range(1, 5):
             batch = self.make_batch(floor.position + step, parent, encode_payload((self.rng.randbytes(8),)), 1)
-            self._made[batch.digest] = batch
+            self._forked_batches[batch.digest] = batch
             parent = batch.digest
         return Tip(floor.position + 4, parent)
 
 
-class ForkingLeader(FalseLeader):
-    """Leads with forks of its own lane, and serves them."""
+class ForkingLeader(UnknownTipsLeader):
+    """Proposes forks of its own lane to the victim and serves their batches."""
 
     name = "forking_leader"
-    is_serving = True
+    serves_forks = True
 
 
-def name_tips_of_its_own(hall: Hall) -> None:
-    """Lead for a minute with tips that only the victim is told of."""
-    assert isinstance(hall.attacker, FalseLeader)
-    hall.attacker.victim = hall.victim.index
-    hall.advance(60_000)
+def propose_unknown_tips(harness: FloodHarness) -> None:
+    """Run for one minute while the attacker sends its altered proposals only to the victim."""
+    assert isinstance(harness.attacker, UnknownTipsLeader)
+    harness.attacker.victim = harness.victim.index
+    harness.advance(60_000)

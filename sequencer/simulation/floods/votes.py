@@ -1,4 +1,4 @@
-"""Flood with what concerns the agreement: votes, proposals, commitments, accusations. # B14 C1 X1-X7"""
+"""Floods of votes, proposals, evidence and executor attestations that try to exhaust a validator's memory (I11)."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from sequencer.crypto.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer.simulation.allocation import EXTERNAL_ROLLUP
-from sequencer.simulation.floods.hall import Hall
+from sequencer.simulation.floods.harness import FloodHarness
 from sequencer.types.attestation import Verdict, VerdictAttestation
 from sequencer.types.commitment import CommitmentVote
 from sequencer.types.evidence import SignedDigest, find_equivocation
@@ -15,9 +15,9 @@ from sequencer.types.primitives import Digest
 from sequencer.types.signing import SignatureKind
 from sequencer.types.vote import VoteKind
 
-FAR_VIEWS = 40
-"""Views ahead for which something is sent; most are beyond the window."""
-PAIRS = (
+FUTURE_VIEWS = 40
+"""The number of future views to flood. Most lie beyond the window for which a validator buffers messages."""
+EQUIVOCATIONS = (
     (SignatureKind.NOTARIZE, SignatureKind.NOTARIZE),
     (SignatureKind.FINALIZE, SignatureKind.FINALIZE),
     (SignatureKind.NULLIFY, SignatureKind.FINALIZE),
@@ -25,69 +25,71 @@ PAIRS = (
     (SignatureKind.BATCH_HEADER, SignatureKind.BATCH_HEADER),
     (SignatureKind.COMMITMENT, SignatureKind.COMMITMENT),
 )
-"""What contradicts what, one pair for each of X1 to X6."""
+"""The kinds of the two conflicting signatures in each type of equivocation (X1-X6)."""
 
 
-def vote_for_far_views(hall: Hall) -> None:
-    """Vote for five blocks, both ways, in each of the next views."""
-    for view in range(hall.view + 1, hall.view + 1 + FAR_VIEWS):
-        hall.receive(hall.attacker.make_vote(VoteKind.NULLIFY, view, ZERO_DIGEST))
+def vote_in_future_views(harness: FloodHarness) -> None:
+    """In each future view, send a nullify vote, and notarize and finalize votes for five different blocks."""
+    for view in range(harness.view + 1, harness.view + 1 + FUTURE_VIEWS):
+        harness.receive(harness.attacker.make_vote(VoteKind.NULLIFY, view, ZERO_DIGEST))
         for _ in range(5):
-            digest = hall.attacker.draw_digest()
+            digest = harness.attacker.draw_digest()
             for kind in (VoteKind.NOTARIZE, VoteKind.FINALIZE):
-                hall.receive(hall.attacker.make_vote(kind, view, digest))
+                harness.receive(harness.attacker.make_vote(kind, view, digest))
 
 
-def propose_in_far_views(hall: Hall) -> None:
-    """Propose two blocks in each of the next views that the attacker leads."""
-    for view in filter(hall.leads, range(hall.view + 1, hall.view + 1 + FAR_VIEWS)):
+def propose_in_future_views(harness: FloodHarness) -> None:
+    """Propose two blocks in each future view that the attacker leads."""
+    for view in filter(harness.attacker_leads, range(harness.view + 1, harness.view + 1 + FUTURE_VIEWS)):
         for step in (1, 2):
-            digest, time_ms = hall.attacker.draw_digest(), hall.head.time_ms + step
-            header = replace(hall.head, view=view, parent_view=view - 1, parent_digest=digest, time_ms=time_ms)
-            hall.receive(hall.attacker.make_proposal(header, ()))
+            digest, time_ms = harness.attacker.draw_digest(), harness.head.time_ms + step
+            header = replace(harness.head, view=view, parent_view=view - 1, parent_digest=digest, time_ms=time_ms)
+            harness.receive(harness.attacker.make_proposal(header, ()))
 
 
-def sign_every_commitment(hall: Hall) -> None:
-    """Sign commitments of heights that do not exist yet."""
+def sign_future_commitments(harness: FloodHarness) -> None:
+    """Send commitment votes for heights that have not been reached."""
     for ahead in range(1, 700):
-        height, digest = hall.head.height + ahead, hall.attacker.draw_digest()
-        signature = hall.attacker.sign(SignatureKind.COMMITMENT, height, digest)
-        hall.receive(CommitmentVote(hall.attacker.committee.epoch, height, digest, signature))
+        height, digest = harness.head.height + ahead, harness.attacker.draw_digest()
+        signature = harness.attacker.sign(SignatureKind.COMMITMENT, height, digest)
+        harness.receive(CommitmentVote(harness.attacker.committee.epoch, height, digest, signature))
 
 
-def accuse_without_end(hall: Hall) -> None:
-    """Prove itself faulty, thirty times for each kind of contradiction."""
-    for one, other in PAIRS:
+def send_evidence(harness: FloodHarness) -> None:
+    """Send 30 pieces of valid evidence against the attacker for each type of equivocation."""
+    for one, other in EQUIVOCATIONS:
         for number in range(1, 31):
-            found = find_equivocation(_state(hall, one, number), _state(hall, other, number))
-            assert found is not None  # PAIRS says so
-            hall.receive(EvidenceMessage(found))
+            evidence = find_equivocation(
+                _sign_random_digest(harness, one, number), _sign_random_digest(harness, other, number)
+            )
+            assert evidence is not None
+            harness.receive(EvidenceMessage(evidence))
 
 
-def _state(hall: Hall, kind: SignatureKind, number: int) -> SignedDigest:
-    digest: Digest = ZERO_DIGEST if kind is SignatureKind.NULLIFY else hall.attacker.draw_digest()
-    index, epoch = hall.attacker.node.index, hall.attacker.committee.epoch
-    return SignedDigest(kind, epoch, index, number, digest, hall.attacker.sign(kind, number, digest))
+def _sign_random_digest(harness: FloodHarness, kind: SignatureKind, number: int) -> SignedDigest:
+    digest: Digest = ZERO_DIGEST if kind is SignatureKind.NULLIFY else harness.attacker.draw_digest()
+    index, epoch = harness.attacker.node.index, harness.attacker.committee.epoch
+    return SignedDigest(kind, epoch, index, number, digest, harness.attacker.sign(kind, number, digest))
 
 
-def grow_old(hall: Hall) -> None:
-    """Run until what is remembered of old heights has been let go."""
-    while hall.head.height < 2_300:
-        hall.advance(5_000)
+def build_long_chain(harness: FloodHarness) -> None:
+    """Run until the tables with one entry per height have to evict their oldest entries."""
+    while harness.head.height < 2_300:
+        harness.advance(5_000)
 
 
-def vote_on_what_nobody_ordered(hall: Hall) -> None:
-    """One executor's votes on bundles that do not exist, and on every past that one bundle could have."""
+def attest_unknown_bundles(harness: FloodHarness) -> None:
+    """Send one executor's verdicts on one bundle under many assumptions, and then on many nonexistent bundles."""
     for number in range(20):
-        hall.hear(_make_verdict(0, number), 0)
+        harness.receive_attestation(_make_verdict(0, number), 0)
     for number in range(1, 8_500):
-        hall.hear(_make_verdict(number, 0), 0)
+        harness.receive_attestation(_make_verdict(number, 0), 0)
         if number % 500 == 0:
-            hall.look()
+            harness.check_bounds()
         if number % 1_000 == 0:
-            hall.advance(2_000)  # no more votes on unknown bundles are verified between two blocks
+            harness.advance(2_000)  # A node verifies only a limited number of these votes per block.
 
 
-def _make_verdict(bundle: int, past: int) -> VerdictAttestation:
-    bundle_id, assumption = (hash_tagged(Tag.ITEM, number.to_bytes(4, "big")) for number in (bundle, past))
+def _make_verdict(bundle: int, variant: int) -> VerdictAttestation:
+    bundle_id, assumption = (hash_tagged(Tag.ITEM, number.to_bytes(4, "big")) for number in (bundle, variant))
     return VerdictAttestation(EXTERNAL_ROLLUP, bundle_id, Verdict.YES, "", (), assumption)

@@ -12,6 +12,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import msgspec
+
 from sequencer.simulation import scenarios
 from sequencer.simulation.faults.fault import Fault
 from sequencer.simulation.mutants.edits import ALWAYS, DROP, NEVER, Edit
@@ -68,24 +70,24 @@ _AGREEMENT = (
     Mutant("pace_ignored", "P4", Edit("$_ + $_", "0")),
     Mutant("second_proposal", "R1", Edit("$_.PROPOSAL not in $_", "True"), seed=1, killed_by=("R1", "I9")),
     Mutant("block_time_ignores_clock", "P5", Edit("max($EARLIEST, $_)", "$EARLIEST")),
-    Mutant("non_leader_proposal", "V2", (NEVER, NEVER), seed=2, options=_byzantine("usurping_leader")),
+    Mutant("non_leader_proposal", "V2", (NEVER, NEVER), seed=2, options=_byzantine("out_of_turn_proposer")),
     Mutant("notarize_twice", "V1", Edit("$_.NOTARIZE not in $_", "True")),
     Mutant(
         "skipped_nullification",
         "V3",
         NEVER,
         seed=8,
-        options=_byzantine("misplacing_leader"),
+        options=_byzantine("wrong_parent_leader"),
         scenario=scenarios.skipped_view,
     ),
-    Mutant("unknown_flags", "V9", NEVER, options=_byzantine("misplacing_leader")),
+    Mutant("unknown_flags", "V9", NEVER, options=_byzantine("wrong_parent_leader")),
     Mutant("height_skipped", "V4", (NEVER, Edit("$HEIGHT + 1", "$HEIGHT + 2"))),
     Mutant(
         "lane_advance_unbounded", "V5", (Edit("$A + $LIMIT", "$A + 2 * $LIMIT"), Edit("$A <= $B <= $_", "$A <= $B"))
     ),
     Mutant("availability_unchecked", "V6", Edit("$_ if $_ else $ACCEPT", "$ACCEPT"), killed_by=("V6", "I8")),
     Mutant("weak_quorum_of_one", "V6", Edit("$_ + 1", "1"), killed_by=("V6", "I8")),
-    Mutant("early_block_accepted", "V7", NEVER, options=_byzantine("time_pusher")),
+    Mutant("early_block_accepted", "V7", NEVER, options=_byzantine("timestamp_manipulator")),
     Mutant("vote_before_persist", "V10", Edit("$EFFECTS.append($A)", "$EFFECTS.insert(-1, $A)")),
     Mutant("notarize_after_nullify", "V11", Edit("$_.NULLIFY not in $_", "True"), killed_by=("V11", "I9")),
     # The second edit drops the logged certificate, which would otherwise move the validator to the next view.
@@ -237,7 +239,7 @@ _LIVENESS = (
         (Edit("$A // $_", "$A"), NEVER, ALWAYS),
         seed=30,
         killed_by=("I12",),
-        options=replace(
+        options=msgspec.structs.replace(
             _byzantine("silent_leader"), parameters=replace(SIMULATION_PARAMETERS, max_view_timeout_ms=60_000)
         ),
     ),

@@ -11,6 +11,8 @@ from contextlib import AbstractContextManager
 from dataclasses import KW_ONLY, dataclass, field, replace
 from functools import cache
 
+import msgspec
+
 from sequencer.simulation.external.case import run_case
 from sequencer.simulation.external.checks import InvariantError
 from sequencer.simulation.mutants.edits import Edit, apply_edits
@@ -113,7 +115,7 @@ def run_mutant_scenario(mutant: Mutant) -> MutantResult:
 
 
 def _search(mutant: Mutant, validators: int, first_seed: int, max_seeds: int) -> MutantResult:
-    options = replace(mutant.options, validators=validators)
+    options = msgspec.structs.replace(mutant.options, validators=validators)
     for seed in dict.fromkeys((first_seed, *range(max_seeds))):
         with mutant.apply():
             rule, detail = _find_violation(seed, options, mutant.external)

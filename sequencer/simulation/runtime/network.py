@@ -14,8 +14,7 @@ from dataclasses import dataclass, field
 from math import log
 from typing import Protocol
 
-from sequencer.simulation.faults.fault import HEAL_US
-from sequencer.simulation.runtime.scheduler import MILLISECOND, Scheduler
+from sequencer.simulation.runtime.scheduler import HEAL_US, MILLISECOND, Scheduler
 from sequencer.types.peer_messages import Channel, PeerMessage, get_channel
 
 DIAL_DELAY_US = (200 * MILLISECOND, 1_200 * MILLISECOND)
@@ -23,7 +22,7 @@ DIAL_DELAY_US = (200 * MILLISECOND, 1_200 * MILLISECOND)
 DIAL_RETRY_US = 250 * MILLISECOND
 """The interval between failed dial attempts."""
 LOST = -1
-"""The value that `Network.intercept` returns to drop a message without breaking the connection."""
+"""The value that `SimulatedNetwork.intercept` returns to drop a message without breaking the connection."""
 MAX_DETECTION_DELAY_US = 1_000 * MILLISECOND
 """The longest time that a node needs to detect a broken connection."""
 MAX_REDELIVERED = 8
@@ -60,7 +59,7 @@ class Impairment:
     """An additional delay that a fault applies to messages on a link."""
 
     rng: random.Random
-    hit: FaultCallback
+    on_fired: FaultCallback
     max_extra_us: int
     """Largest additional delay."""
     channel: Channel | None = None
@@ -68,7 +67,7 @@ class Impairment:
     hold_until_us: int = 0
     """No message arrives before this virtual time."""
     counts_reordering_only: bool = False
-    """Count the fault as triggered only when a later message on the other channel arrives first."""
+    """Count the fault as fired only when a later message on the other channel arrives first."""
 
 
 @dataclass(eq=False, slots=True)
@@ -139,9 +138,7 @@ class SimulatedNetwork:
         ]
         self._partitions: list[Partition] = []
         self.intercept: Callable[[int, int, PeerMessage], int | None] | None = None
-        """An optional hook from (source, target, message) to a delay in microseconds, `LOST`, or None for the
-        default.
-        """
+        """A hook that maps (source, target, message) to a delay in microseconds, `LOST`, or None for the default."""
 
     def attach(self, endpoints: list[NetworkListener]) -> None:
         """Register the nodes and schedule the first dial of every connection."""
@@ -206,7 +203,7 @@ class SimulatedNetwork:
             link.newest_arrived = max(number, link.newest_arrived)
             for impairment in applied:
                 if is_overtaken or not impairment.counts_reordering_only:
-                    impairment.hit(link.source, link.target)
+                    impairment.on_fired(link.source, link.target)
         self._deliver(link, incarnation, message)
 
     def _deliver(self, link: Link, incarnation: int, message: PeerMessage) -> None:

@@ -127,7 +127,7 @@ class Observer:
     def on_evidence(self, node: SimulatedNode, evidence: Evidence) -> None:
         """The node stored evidence against a validator."""
 
-    def on_response(self, node: SimulatedNode, answer: RespondToSubmission) -> None:
+    def on_response(self, node: SimulatedNode, response: RespondToSubmission) -> None:
         """The node responded to a client."""
 
     def on_banned(self, node: SimulatedNode, peer: int, reason: str) -> None:
@@ -159,10 +159,10 @@ class Environment:
 
 @dataclass(eq=False, slots=True)
 class SlowSync:
-    """A disk that takes up to `size_us` more for each sync."""
+    """A disk that takes up to `max_extra_us` more for each sync."""
 
     rng: random.Random
-    size_us: int
+    max_extra_us: int
     on_slow: Callable[[], None]
 
 
@@ -386,7 +386,7 @@ class SimulatedNode:
         self._is_syncing = True
         duration_us = self._rng.randint(*self.sync_us)
         for slow in self.slow_syncs:
-            duration_us += int(slow.rng.random() * slow.size_us)
+            duration_us += int(slow.rng.random() * slow.max_extra_us)
             slow.on_slow()
         if self.scheduled_crash is not None and self.scheduled_crash.point is CrashPoint.SYNCING:
             self._scheduler.call_after(

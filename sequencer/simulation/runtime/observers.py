@@ -136,9 +136,9 @@ class Observers(Observer):
         for hook in self._evidence:
             hook(node, evidence)
 
-    def on_response(self, node: SimulatedNode, answer: RespondToSubmission) -> None:
+    def on_response(self, node: SimulatedNode, response: RespondToSubmission) -> None:
         for hook in self._response:
-            hook(node, answer)
+            hook(node, response)
 
     def on_banned(self, node: SimulatedNode, peer: int, reason: str) -> None:
         for hook in self._banned:

@@ -10,6 +10,8 @@ from typing import Any
 MILLISECOND = 1_000
 """Virtual time is counted in microseconds."""
 SECOND = 1_000_000
+HEAL_US = 30 * SECOND
+"""The time by which all injected faults have ended and every node is running."""
 
 
 class Scheduler:
@@ -37,9 +39,7 @@ class Scheduler:
         self._is_stopped = True
 
     def run_until(self, time_us: int, max_event_count: float = inf) -> None:
-        """Run all callbacks due up to `time_us`. Return early after `stop` or if the total event count exceeds the
-        limit.
-        """
+        """Run all callbacks due up to `time_us`, unless `stop` is called or the event count exceeds the limit."""
         heap, pop, self._is_stopped = self._heap, heapq.heappop, False
         while heap and heap[0][0] <= time_us:
             self.now_us, _, callback, args = pop(heap)

@@ -1,4 +1,8 @@
-"""Replace L4, HAVE says what is held: each peer hears a claim of all, of nothing, or of what does not exist. # B10"""
+"""A validator that sends false HAVE messages (L4).
+
+A HAVE lists the batches that its sender stores. Peers use it to decide which batches are available and where to fetch
+them (L5, L6).
+"""
 
 from __future__ import annotations
 
@@ -8,41 +12,39 @@ from sequencer.types.peer_messages import Have, HaveEntry
 from sequencer.types.primitives import ValidatorIndex
 
 MAX_POSITION_LEAD = 6
-"""How far above the truth a claim goes, at most."""
+"""The largest amount by which a lane position is overstated."""
 
 
-class LyingHave(Behaviour):
-    """Alternates digests for one position, and claims lanes that it never saw."""
+class FalseHave(Behaviour):
+    """Sends each peer a different false HAVE."""
 
-    name = "lying_have"
+    name = "false_have"
 
     def start(self) -> None:
-        """No true claim was made yet."""
         self._newest: dict[ValidatorIndex, HaveEntry] = {}
 
-    def replace(self, effect: Effect) -> tuple[Effect, ...]:
-        """Tell each peer something else."""
+    def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
         if not isinstance(effect, Broadcast) or not isinstance(effect.message, Have):
             return (effect,)
         have = effect.message
         self._newest.update((entry.lane, entry) for entry in have.entries)
-        return tuple(Send(peer, self.mark(self._make_claim(have))) for peer in self.peers)
+        return tuple(Send(peer, self.track(self._falsify(have))) for peer in self.peers)
 
-    def _make_claim(self, have: Have) -> Have:
+    def _falsify(self, have: Have) -> Have:
         choice = self.rng.randrange(4)
         if choice == 0:
             return Have((), have.delivered)
-        if choice == 1:  # everything that was ever true, and the same positions under other digests
-            return Have(tuple(self._newest.values()) + self._alternate(), have.delivered)
-        if choice == 2:  # lanes far above what anybody has
+        if choice == 1:  # Announce two digests for each position.
+            return Have(tuple(self._newest.values()) + self._make_conflicting_entries(), have.delivered)
+        if choice == 2:  # Announce nonexistent batches in every lane.
             lanes = range(self.committee.size)
             entries = tuple(
                 HaveEntry(lane, have.delivered[lane] + self._draw_lead(), self.draw_digest()) for lane in lanes
             )
             return Have(entries, tuple(position + self._draw_lead() for position in have.delivered))
-        return Have(self._alternate(), (0,) * self.committee.size)
+        return Have(self._make_conflicting_entries(), (0,) * self.committee.size)
 
-    def _alternate(self) -> tuple[HaveEntry, ...]:
+    def _make_conflicting_entries(self) -> tuple[HaveEntry, ...]:
         return tuple(HaveEntry(entry.lane, entry.position, self.draw_digest()) for entry in self._newest.values())
 
     def _draw_lead(self) -> int:

@@ -1,4 +1,4 @@
-"""The simulated disk loses exactly what was not synced."""
+"""The simulated disk preserves synced records and loses a suffix of the others in a crash."""
 
 import random
 
@@ -19,8 +19,7 @@ def make_batch(position: int) -> Batch:
     return Batch(header, bytes(64), b"")
 
 
-def test_store_crash_loses_a_suffix_of_what_was_not_synced() -> None:
-    """Synced records always survive; of the rest a prefix, of every length in some run."""
+def test_crash_loses_a_suffix_of_the_unsynced_records() -> None:
     survivors = set()
     for seed in range(50):
         store = SimulatedStore()
@@ -34,8 +33,7 @@ def test_store_crash_loses_a_suffix_of_what_was_not_synced() -> None:
     assert survivors == {1, 2, 3}
 
 
-def test_I5_store_crash_keeps_no_block_without_the_votes_beside_it() -> None:
-    """Batches become durable first, then votes, then blocks."""
+def test_I5_batches_become_durable_before_votes_and_votes_before_blocks() -> None:
     genesis = make_genesis_header(0, bytes(32), 1, 1)
     block = FinalizedBlock(BlockHeader(0, 1, 1, 0, genesis.digest, 2, 0, genesis.cut), None, ())
     kept = set()
@@ -49,8 +47,7 @@ def test_I5_store_crash_keeps_no_block_without_the_votes_beside_it() -> None:
     assert kept == {(0, 0, 0), (1, 0, 0), (1, 1, 0), (1, 1, 1)}
 
 
-def test_store_crash_counts_lost_records() -> None:
-    """What is lost and what survives adds up to what was written."""
+def test_crash_counts_lost_records() -> None:
     store = SimulatedStore()
     for view in range(1, 6):
         store.append_vote(PersistVote(make_record(view)))
@@ -58,15 +55,13 @@ def test_store_crash_counts_lost_records() -> None:
     assert len(votes) + lost == 5
 
 
-def test_store_new_loads_the_empty_recovery() -> None:
-    """A disk without records is a new node's."""
+def test_store_without_durable_records_loads_as_empty() -> None:
     store = SimulatedStore()
     store.append_vote(PersistVote(make_record(1)))
     assert store.load() == EMPTY_RECOVERY
 
 
-def test_store_load_returns_batches_above_the_last_cut_only() -> None:
-    """Batches of delivered blocks come with their blocks."""
+def test_load_returns_only_undelivered_batches() -> None:
     store = SimulatedStore()
     batches = [make_batch(1), make_batch(2)]
     for batch in batches:

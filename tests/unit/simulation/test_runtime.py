@@ -1,11 +1,14 @@
-"""Virtual time runs in order, and ties in the order in which they were scheduled."""
+"""The simulator's scheduler, trace and signature scheme."""
 
+from __future__ import annotations
+
+from sequencer.crypto.signatures import SIGNATURE_BYTES, is_valid_public_key
 from sequencer.simulation.runtime.scheduler import Scheduler
+from sequencer.simulation.runtime.signatures import SimulatedScheme
 from sequencer.simulation.trace import Action, Trace
 
 
-def test_scheduler_runs_by_time_then_by_sequence() -> None:
-    """Callbacks of one time run first come first served."""
+def test_scheduler_runs_callbacks_by_time_and_then_in_insertion_order() -> None:
     scheduler, seen = Scheduler(), list[str]()
     for name, time_us in (("late", 20), ("first", 10), ("second", 10)):
         scheduler.call_at(time_us, seen.append, name)
@@ -16,9 +19,8 @@ def test_scheduler_runs_by_time_then_by_sequence() -> None:
     assert seen == ["first", "second", "late"]
 
 
-def test_scheduler_stops_when_told_to_and_after_too_many_events() -> None:
-    """The callback that stops it is the last, and so is the first above the largest number of events."""
-    for stopped_by, expected in (("first", ["first"]), ("nobody", ["first", "second", "third"])):
+def test_scheduler_returns_early_on_stop_or_at_the_event_limit() -> None:
+    for stopped_by, expected in (("first", ["first"]), (None, ["first", "second", "third"])):
         scheduler, seen = Scheduler(), list[str]()
         for time_us, name in enumerate(("first", "second", "third", "fourth")):
             scheduler.call_at(time_us, seen.append, name)
@@ -26,11 +28,10 @@ def test_scheduler_stops_when_told_to_and_after_too_many_events() -> None:
                 scheduler.call_at(time_us, scheduler.stop)
         scheduler.run_until(10, 2)
         assert seen == expected
-        assert scheduler.now_us < 3  # not the end of the time that was asked for
+        assert scheduler.now_us < 3
 
 
-def test_trace_shows_its_last_actions_only() -> None:
-    """A failing run shows the newest actions, oldest first."""
+def test_trace_shows_only_its_latest_actions_in_order() -> None:
     trace = Trace(Scheduler(), last_actions=2)
     for view in range(5):
         trace.add(0, Action.SEND, view)
@@ -69,3 +70,21 @@ def test_I15_trace_hash_changes_with_every_number_and_digest() -> None:
 
 def test_I15_trace_hash_ignores_names_and_messages() -> None:
     assert hash_action(text="invalid vote") == hash_action(text="the vote is invalid")
+
+
+def test_signature_verifies_only_for_its_key_and_message() -> None:
+    scheme = SimulatedScheme()
+    signer, other = scheme.make_signer("val0"), scheme.make_signer("val1")
+    verify = scheme.make_verifier()
+    signature = signer.sign(b"message")
+    assert len(signature) == SIGNATURE_BYTES
+    assert verify(signer.public_key, b"message", signature)
+    assert not verify(signer.public_key, b"another", signature)
+    assert not verify(other.public_key, b"message", signature)
+    assert not verify(bytes(32), b"message", signature)
+
+
+def test_simulated_key_is_a_valid_ed25519_key_determined_by_its_name() -> None:
+    key = SimulatedScheme().make_signer("val0").public_key
+    assert is_valid_public_key(key)
+    assert key == SimulatedScheme().make_signer("val0").public_key

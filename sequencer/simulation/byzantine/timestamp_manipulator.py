@@ -1,4 +1,7 @@
-"""Replace P5, the block's time is the leader's clock: it runs ahead, within the limit and beyond, or stands. # B17"""
+"""A leader that proposes timestamps on both sides of the valid range.
+
+A timestamp must be later than the parent's and at most the allowed clock drift ahead of the voter's clock (V7).
+"""
 
 from __future__ import annotations
 
@@ -8,13 +11,12 @@ from sequencer.simulation.byzantine.behaviour import RewritingLeader
 from sequencer.types.block import BlockHeader
 
 
-class TimePusher(RewritingLeader):
-    """Pushes the chain's clock to its limits."""
+class TimestampManipulator(RewritingLeader):
+    """Chooses the earliest or latest valid timestamp, or an invalid one beyond either limit."""
 
-    name = "time_pusher"
+    name = "timestamp_manipulator"
 
     def rewrite(self, header: BlockHeader, parent: BlockHeader | None) -> BlockHeader:
-        """Return the same block at another time."""
         limit_ms = self.now.wall_ms + self.node.config.genesis.parameters.max_clock_drift_ms
         parent_ms = header.time_ms - 1 if parent is None else parent.time_ms
         choices = (limit_ms, limit_ms + self.rng.randint(1, 2_000), parent_ms + 1, parent_ms)

@@ -1,4 +1,4 @@
-"""Replace E7, each view has one leader: it proposes in views that others lead, before they do. # V2"""
+"""A validator that proposes blocks in views that it does not lead, which peers must reject (V2)."""
 
 from __future__ import annotations
 
@@ -9,33 +9,31 @@ from sequencer.simulation.runtime.scheduler import SECOND
 from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.events import Event, MessageReceived
 
-PAUSE_US = 8 * SECOND
-"""Between two attempts, at most; correct validators ban it for each."""
+INTERVAL_US = 8 * SECOND
+"""The longest time between attempts. Each attempt gets the validator banned."""
 
 
-class UsurpingLeader(Behaviour):
-    """Follows another's block with one of its own, as soon as it has seen it."""
+class OutOfTurnProposer(Behaviour):
+    """Extends a proposal as soon as it arrives, in order to preempt the next leader."""
 
-    name = "usurping_leader"
+    name = "out_of_turn_proposer"
 
     def start(self) -> None:
-        """Make an attempt from time to time."""
         self._is_due = False
-        self.repeat(PAUSE_US, self._begin)
+        self.repeat(INTERVAL_US, self._arm)
 
-    def _begin(self) -> None:
+    def _arm(self) -> None:
         self._is_due = True
 
-    def see(self, event: Event) -> bool:
-        """Propose the block after the one that comes."""
+    def on_event(self, event: Event) -> bool:
         if self._is_due and isinstance(event, MessageReceived) and isinstance(event.message, Proposal):
             header = event.message.header
             if self.committee.get_leader(header.view + 1) != self.node.index:
                 self._is_due = False
-                self._usurp(header)
+                self._propose_child(header)
         return True
 
-    def _usurp(self, parent: BlockHeader) -> None:
+    def _propose_child(self, parent: BlockHeader) -> None:
         header = replace(
             parent,
             view=parent.view + 1,

@@ -1,4 +1,4 @@
-"""The simulated network keeps the promises that the protocol relies on, and no more. # G4"""
+"""The simulated network provides the delivery guarantees of TCP and no stronger ones (G4)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from sequencer.types.peer_messages import GetBlockHeaders, PeerMessage, SyncRequ
 
 
 class RecordingEndpoint:
-    """A node that only remembers what happened to it."""
+    """A node that records its connection events and messages."""
 
     def __init__(self) -> None:
         self.is_running = True
@@ -48,8 +48,7 @@ def make_data_message(number: int) -> SyncRequest:
     return SyncRequest(number, 1)
 
 
-def test_network_living_connection_loses_and_reorders_nothing() -> None:
-    """Each channel delivers everything in order; neither waits for the other."""
+def test_open_connection_delivers_each_channel_in_order_and_independently() -> None:
     scheduler, network, endpoints = make_network(1)
     for number in range(40):
         network.send(0, 1, make_vote_message(number))
@@ -64,8 +63,7 @@ def test_network_living_connection_loses_and_reorders_nothing() -> None:
     assert messages != alternating
 
 
-def test_network_break_loses_a_suffix_per_channel() -> None:
-    """What arrives of a broken connection is a prefix; both sides notice and connect again."""
+def test_broken_connection_loses_a_suffix_and_reconnects() -> None:
     lengths = set()
     for seed in range(30):
         scheduler, network, endpoints = make_network(seed)
@@ -83,8 +81,7 @@ def test_network_break_loses_a_suffix_per_channel() -> None:
     assert len(lengths) > 5
 
 
-def test_network_death_of_a_process_loses_nothing_that_it_had_sent() -> None:
-    """All of it arrives, then the peer notices; what is sent to the dead is lost, also if it runs again by then."""
+def test_crash_loses_incoming_messages_but_not_those_already_sent() -> None:
     for seed in range(30):
         scheduler, network, endpoints = make_network(seed)
         for number in range(30):
@@ -101,8 +98,7 @@ def test_network_death_of_a_process_loses_nothing_that_it_had_sent() -> None:
         assert endpoints[0].seen == [("connected", 1)] * 2
 
 
-def test_network_process_that_dies_while_it_connects_is_connected_when_it_runs_again() -> None:
-    """Its peer knew of the connection already, itself did not: nobody takes it for open in the end."""
+def test_node_that_crashes_while_connecting_reconnects_after_its_restart() -> None:
     for seed in range(30):
         scheduler, network, endpoints = make_network(seed)
         network.break_connection(0, 1)
@@ -117,8 +113,7 @@ def test_network_process_that_dies_while_it_connects_is_connected_when_it_runs_a
         assert (network.is_connected(0, 1), network.is_connected(1, 0)) == (True, True), seed
 
 
-def test_network_break_after_a_death_loses_what_the_dead_had_sent() -> None:
-    """The network does not spare the last words of a process."""
+def test_break_after_a_crash_loses_the_messages_in_flight() -> None:
     scheduler, network, endpoints = make_network(5)
     network.send(0, 1, make_vote_message(1))
     endpoints[0].is_running = False
@@ -128,8 +123,7 @@ def test_network_break_after_a_death_loses_what_the_dead_had_sent() -> None:
     assert endpoints[1].seen == [("connected", 0), ("disconnected", 0)]
 
 
-def test_network_message_sent_before_the_break_is_noticed_is_lost_and_counted() -> None:
-    """A sender that has not noticed yet believes that it sends."""
+def test_message_sent_before_a_break_is_detected_is_lost_and_counted() -> None:
     scheduler, network, endpoints = make_network(3)
     lost = list[tuple[int, ...]]()
     network.break_connection(0, 1, lambda *nodes: lost.append(nodes))
@@ -139,8 +133,7 @@ def test_network_message_sent_before_the_break_is_noticed_is_lost_and_counted() 
     assert lost == [(0, 1)]
 
 
-def test_network_nothing_arrives_before_the_receiver_knows_of_the_connection() -> None:
-    """A message never overtakes the PeerConnected of its own connection."""
+def test_no_message_arrives_before_the_connection_event() -> None:
     for seed in range(30):
         scheduler, network, endpoints = make_network(seed)
         network.break_connection(0, 1)
@@ -148,20 +141,19 @@ def test_network_nothing_arrives_before_the_receiver_knows_of_the_connection() -
             network.send(0, 1, make_vote_message(number))
             run(scheduler, 0.01)
         run(scheduler, 1)
-        first = next(place for place, entry in enumerate(endpoints[1].seen) if not isinstance(entry, tuple))
+        first = next(index for index, entry in enumerate(endpoints[1].seen) if not isinstance(entry, tuple))
         assert endpoints[1].seen[first - 1] == ("connected", 0)
 
 
-def test_network_partition_stops_messages_until_it_heals() -> None:
-    """Across the cut nothing arrives, inside a group everything does, and afterwards all is well."""
+def test_partition_blocks_only_its_pairs_until_it_heals() -> None:
     scheduler, network, endpoints = make_network(4, size=3)
-    cut = network.partition([(0, 1), (0, 2)])
+    partition = network.partition([(0, 1), (0, 2)])
     run(scheduler, 5)
     network.send(0, 1, make_vote_message(1))
     network.send(2, 1, make_vote_message(2))
     run(scheduler, 2)
     assert endpoints[1].get_messages() == [make_vote_message(2)]
-    network.heal(cut)
+    network.heal(partition)
     run(scheduler, 5)
     network.send(0, 1, make_vote_message(3))
     run(scheduler, 1)

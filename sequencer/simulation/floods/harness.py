@@ -1,12 +1,14 @@
-"""Set the scene of a flood: it reaches one validator, whose tables are all looked at after each message."""
+"""The simulated network in which a flood (a memory exhaustion attack) runs.
+
+The harness delivers the attacker's messages directly to the victim, and checks the sizes of the victim's in-memory
+tables after each one (I11).
+"""
 
 from __future__ import annotations
 
-import random
 from dataclasses import replace
 
-from sequencer.simulation.byzantine.behaviour import Behaviour
-from sequencer.simulation.byzantine.node import ByzantineNode
+from sequencer.simulation.byzantine.behaviour import Behaviour, ByzantineNode
 from sequencer.simulation.checkers.bounds import BoundsChecker
 from sequencer.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
 from sequencer.simulation.runtime.node import SimulatedNode
@@ -24,81 +26,80 @@ from sequencer.types.primitives import ValidatorIndex, View
 
 STEP_US = 20 * MILLISECOND
 PARAMETERS = replace(SIMULATION_PARAMETERS, view_timeout_base_ms=200, pace_ms=100, idle_ms=300)
-RICH_ACCOUNTS = 80
-"""Accounts that pay for floods of transactions."""
+ACCOUNTS = 80
+"""The number of client accounts."""
 BLOB_BYTES = 1_000
-"""Bytes that each operation writes, if there are several."""
+"""The size of each value in a bundle with several operations."""
 
 
-class _RichSimulation(Simulation):
-    """A network in which many accounts have a deposit, with a split rollup that nobody attests for."""
+class _FloodSimulation(Simulation):
+    """A network with many accounts and an external rollup whose executors do not run."""
 
-    account_count = RICH_ACCOUNTS
+    account_count = ACCOUNTS
     executor_count = 3
 
 
-class Hall:
-    """Four validators, all correct but one, which sends what a flood tells it and is genuine otherwise."""
+class FloodHarness:
+    """Four validators: a victim, two bystanders, and an attacker that is honest apart from `behaviour`."""
 
     def __init__(self, behaviour: type[Behaviour] = Behaviour, parameters: Parameters = PARAMETERS) -> None:
         options = SimulationOptions(faults=(), parameters=parameters, byzantine=1, behaviours=("flooding_peer",))
-        self.simulation = _RichSimulation(1, options)
+        self.simulation = _FloodSimulation(1, options)
         self.checker = BoundsChecker(self.simulation.history)
         (index,) = self.simulation.roles.byzantine
         node = self.simulation.nodes[index]
-        assert isinstance(node, ByzantineNode)  # the cast says so
-        node.corrupt((behaviour,), "flood")
+        assert isinstance(node, ByzantineNode)
+        node.set_behaviours((behaviour,), "flood")
         self.attacker = node.behaviours[0]
         self.victim: SimulatedNode = self.simulation.correct[0]
         self.lanes = range(options.validators)
-        self.rng = random.Random("flood")
         self.simulation.start()
         self.advance(1_000)
 
     def receive(self, message: PeerMessage, peer: ValidatorIndex | None = None) -> None:
-        """Let the victim have a message of the attacker, or of another peer, and look at its tables."""
-        self.give(self.victim, message, peer)
-        self.look()
+        """Deliver a message to the victim and check its bounds. The sender defaults to the attacker."""
+        self.deliver(self.victim, message, peer)
+        self.check_bounds()
 
-    def give(self, node: SimulatedNode, message: PeerMessage, peer: ValidatorIndex | None = None) -> None:
-        """Let a validator have a message as the network would deliver it."""
+    def deliver(self, node: SimulatedNode, message: PeerMessage, peer: ValidatorIndex | None = None) -> None:
+        """Deliver a message to any node immediately. The sender defaults to the attacker."""
         self.simulation.history.record_headers(message)
         node.on_message(self.attacker.node.index if peer is None else peer, message)
 
-    def look(self) -> None:
-        """Compare the victim's tables with their bounds."""
+    def check_bounds(self) -> None:
+        """Record the sizes of the victim's tables, and report a violation if one exceeds its bound."""
         self.checker.check([self.victim])
 
     def advance(self, duration_ms: int) -> None:
-        """Let time pass, and look at the tables often."""
+        """Advance virtual time, checking the bounds every `STEP_US`."""
         for _ in range(duration_ms * MILLISECOND // STEP_US):
             self.simulation.advance(STEP_US)
-            self.look()
+            self.check_bounds()
 
-    def hear(self, statement: Attestation, executor: int) -> None:
-        """Let the victim have an executor's vote as gossip would bring it."""
-        message = compute_attestation_signing_bytes(self.simulation.genesis.chain_id, statement)
+    def receive_attestation(self, attestation: Attestation, executor: int) -> None:
+        """Sign an attestation as the given executor and deliver it to the victim."""
+        message = compute_attestation_signing_bytes(self.simulation.genesis.chain_id, attestation)
         signature = SimulatedScheme().make_signer(f"executor{executor}").sign(message)
-        self.victim.handle(ExecutorVotesReceived((ExecutorVote(statement, executor, signature),)))
+        self.victim.handle(ExecutorVotesReceived((ExecutorVote(attestation, executor, signature),)))
 
     @property
     def view(self) -> View:
-        """View of the victim."""
-        assert self.victim.replica is not None  # it never dies here
+        """The victim's current view."""
+        assert self.victim.replica is not None
         return self.victim.replica.get_statistics().view
 
     @property
     def head(self) -> BlockHeader:
-        """Newest block that the victim executed."""
-        assert self.victim.replica is not None  # it never dies here
+        """The header of the latest block that the victim has executed."""
+        assert self.victim.replica is not None
         return self.victim.replica.engine.header
 
-    def leads(self, view: View) -> bool:
-        """Tell whether the attacker leads a view."""
+    def attacker_leads(self, view: View) -> bool:
+        """Return whether the attacker leads the view."""
         return self.simulation.genesis.committee.get_leader(view) == self.attacker.node.index
 
     def make_item(self, account: int, channel: int, sequence: int, operations: int = 1) -> bytes:
-        """Return a transaction that writes `operations` values; 60 of them nearly fill an item."""
+        """Return an encoded, signed transaction that writes `operations` values."""
         signer = SimulatedScheme().make_signer(f"account{account}")
         blob = bytes(BLOB_BYTES if operations > 1 else 1)
         writes = tuple(Operation("set", (f"kv/{number}", blob)) for number in range(operations))

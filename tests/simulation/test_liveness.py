@@ -1,4 +1,4 @@
-"""What holds a network up, with the times that networks have by default, ends soon after its cause. # T1 F5 V7 P6"""
+"""With the default timeouts, a stalled network resumes soon after the cause of the stall ends."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ FAULTY = 3
 
 
 def start(validators: int = 4) -> Simulation:
-    """Return a network without planned faults that has run for 5 s."""
+    """Start a network with default parameters and no planned faults."""
     options = SimulationOptions(validators=validators, faults=(), parameters=Parameters())
     simulation = Simulation(1, options)
     simulation.start()
@@ -25,7 +25,7 @@ def start(validators: int = 4) -> Simulation:
 
 
 def count_blocks(simulation: Simulation, seconds: int) -> int:
-    """Return how many blocks validator 0 stores in the next seconds."""
+    """Run for `seconds` and return the number of blocks that validator 0 stored in that time."""
     before = len(simulation.nodes[0].store.durable.blocks)
     simulation.advance(seconds * SECOND)
     assert simulation.history.violations == []
@@ -33,13 +33,13 @@ def count_blocks(simulation: Simulation, seconds: int) -> int:
 
 
 def only_nullify(sender: int, receiver: int, message: PeerMessage) -> int | None:
-    """Let one validator take part in nullifications alone."""
+    """Drop the faulty validator's proposals, and all votes to or from it except nullify votes."""
     is_lost = isinstance(message, Vote) and message.kind is not VoteKind.NULLIFY and FAULTY in (sender, receiver)
     return LOST if is_lost or (sender == FAULTY and isinstance(message, Proposal)) else None
 
 
-def test_T1_F5_network_goes_on_when_a_validator_is_back_after_minutes() -> None:
-    """Views fail quickly meanwhile; what they grew to must not hold up those who are complete again."""
+def test_T1_F5_network_resumes_promptly_after_two_minutes_without_a_quorum() -> None:
+    """The timeout backoff from the failed views must not delay the recovery."""
     simulation = start()
     simulation.network.intercept = only_nullify
     simulation.advance(5 * SECOND)
@@ -51,8 +51,8 @@ def test_T1_F5_network_goes_on_when_a_validator_is_back_after_minutes() -> None:
     assert count_blocks(simulation, 10) >= 3
 
 
-def test_V7_network_goes_on_when_all_clocks_were_set_back() -> None:
-    """Block times go on by a millisecond each until the clocks show more again."""
+def test_V7_network_progresses_after_all_clocks_are_set_back() -> None:
+    """Block timestamps advance by one millisecond each until the clocks catch up."""
     simulation = start()
     simulation.advance(5 * SECOND)
     for node in simulation.nodes:
@@ -60,18 +60,17 @@ def test_V7_network_goes_on_when_all_clocks_were_set_back() -> None:
     assert count_blocks(simulation, 10) >= 10
 
 
-def test_P6_liars_take_no_view_from_the_leaders_after_them() -> None:
-    """They show their proposals to all others, and do not answer who asks for the header."""
-    simulation, liars = start(validators=7), (0, 1)
+def test_P6_hiding_a_proposal_from_the_next_leader_does_not_cost_it_its_view() -> None:
+    simulation, byzantine = start(validators=7), (0, 1)
     get_leader = simulation.genesis.committee.get_leader
 
     def hide(sender: int, receiver: int, message: PeerMessage) -> int | None:
-        if sender in liars and isinstance(message, Proposal):
-            return LOST if receiver not in liars and receiver == get_leader(message.header.view + 1) else None
-        return LOST if receiver in liars and isinstance(message, GetBlockHeaders) else None
+        if sender in byzantine and isinstance(message, Proposal):
+            return LOST if receiver not in byzantine and receiver == get_leader(message.header.view + 1) else None
+        return LOST if receiver in byzantine and isinstance(message, GetBlockHeaders) else None
 
     simulation.network.intercept = hide
     count_blocks(simulation, 60)
     led = Counter(get_leader(block.header.view) for block in simulation.nodes[3].store.durable.blocks.values())
-    honest = [led[index] for index in range(7) if index not in liars]
+    honest = [led[index] for index in range(7) if index not in byzantine]
     assert min(honest) >= max(honest) - 2

@@ -1,8 +1,8 @@
-"""Let simulated validators live on the files of production: `NodeStore` keeps what the simulated disk makes durable.
+"""Run simulated validators on the production `NodeStore`.
 
-The simulated disk still decides what a crash leaves, torn writes too, and tells the checkers what is durable; a
-replica is given only what the real store answers. Faults beyond the crash model do not reach the files, so plans must
-leave them out: lost_fsync, vote_log_rot, empty_disk and bit_rot.
+The simulated disk still decides which records survive a crash and reports them to the checkers. Those records are also
+written to real files, and the replica reads only from the files. Faults that corrupt synced data do not reach the
+files, so fault plans must exclude `CORRUPTING_FAULTS`.
 """
 
 from __future__ import annotations
@@ -45,28 +45,26 @@ from sequencer.types.genesis import Genesis
 from sequencer.types.primitives import Digest
 from sequencer.types.recovery import RecoveredState, VoteRecord
 
+# These limits are far below the defaults, so that a one-minute run rotates and prunes segments.
 MAX_VOTE_LOG_RECORDS = 64
-"""Instead of 4,096: the vote log goes on in a new segment several times a minute."""
 PRUNE_INTERVAL_HEIGHTS = 2
-"""Instead of 32."""
 MAX_SEGMENT_BYTES = 16 << 10
-"""Instead of 64 MiB: a block segment spans a few heights, so that whole ones go."""
 INDEX_LOSS_SHARE = 0.3
-"""Chance of a start to find no index."""
+"""The probability that the index is deleted before a restart."""
 
 
 class RealStore(SimulatedStore):
-    """The simulated disk of one node, and a home that holds the same."""
+    """A simulated disk that mirrors its durable records to a `NodeStore` in the directory `home`."""
 
     real: NodeStore
-    """What is open between a start and the next one."""
+    """The production store, which is reopened at every boot."""
 
     def __init__(self, home: Path, genesis: Genesis, rng: random.Random) -> None:
         super().__init__()
         self.installs: dict[Digest, InstallSnapshot] = {}
-        """By header: snapshots from peers that are written and not yet durable."""
+        """Snapshots from state sync that are not yet durable, by header digest."""
         self.executions: list[StoreExecution] = []
-        """Written since the last sync; a crash that loses anything loses them too."""
+        """Execution results since the last sync. A crash that loses any record also loses these."""
         self._home = home
         self._options = StoreOptions(genesis.parameters.retain_heights, MAX_SEGMENT_BYTES)
         self._rng = rng
@@ -75,7 +73,7 @@ class RealStore(SimulatedStore):
         initialize_store(home, genesis.header.digest, Disk(Durability.OS))
 
     def drop_unreadable(self) -> None:
-        """Open the home anew, as every start does, though its index may be gone."""
+        """Reopen the production store, sometimes without its index. The node calls this at every boot."""
         super().drop_unreadable()
         self.installs.clear()
         self.close()
@@ -86,11 +84,10 @@ class RealStore(SimulatedStore):
         self._opened.callback(self.real.close)
 
     def close(self) -> None:
-        """Let go of the home; idempotent."""
         self._opened.close()
 
     def _make_durable(self, count: int) -> tuple[list[VoteRecord], list[StoreRecord]]:
-        """Let the real store write what becomes durable, in one group as the driver does. # D1 I5"""
+        """Write the newly durable records in one group commit, as a real node does (D1, I5)."""
         written = self._unsynced_votes
         votes, records = super()._make_durable(count)
         effects = [*written[: len(votes)], *map(self._make_effect, records)]
@@ -118,7 +115,7 @@ class RealStore(SimulatedStore):
                 return StoreEvidence(record)
 
     def _leave_torn_frame(self) -> None:
-        """Write a part of the first frame that a crash loses where it would stand: the next start must cut it off."""
+        """Append part of the first frame that a crash loses. Recovery must truncate it."""
         if self._unsynced_batches:
             self._write_part("blocks", frame_record(self._unsynced_batches[0]))
         elif self._unsynced_votes:
@@ -126,44 +123,42 @@ class RealStore(SimulatedStore):
         elif self._unsynced_records and isinstance(self._unsynced_records[0], FinalizedBlock):
             self._write_part("blocks", frame_record(self._unsynced_records[0]))
 
-    def _write_part(self, folder: str, frame: bytes) -> None:
-        with max((self._home / folder).iterdir()).open("ab") as newest:
+    def _write_part(self, directory: str, frame: bytes) -> None:
+        with max((self._home / directory).iterdir()).open("ab") as newest:
             newest.write(frame[: self._rng.randrange(len(frame))])
 
     def load(self) -> RecoveredState:
-        """Return what the real store recovers. # R1 R2"""
-        super().load()  # so that the simulated one forgets what a snapshot from peers has replaced
+        super().load()  # This drops the simulated blocks that a snapshot has replaced.
         return self.real.load()
 
     def load_batches(self, effect: LoadBatches) -> tuple[Batch, ...]:
-        """Return what the real store answers."""
         return self.real.load_batches(effect).batches
 
     def load_snapshot(self, effect: LoadSnapshot) -> SnapshotLoaded:
-        """Return what the real store answers."""
         return self.real.load_snapshot(effect)
 
     def load_snapshot_chunk(self, effect: LoadSnapshotChunk) -> SnapshotChunkLoaded:
-        """Return what the real store answers."""
         return self.real.load_snapshot_chunk(effect)
 
 
 class NodeOnRealStore(SimulatedNode):
-    """A simulated machine with a real home; its store is given the effects that a simulated one does not need."""
+    """A simulated node that passes its `RealStore` the additional effects that the production store needs."""
 
     store: RealStore
 
     def __init__(
         self,
-        folder: Path,
+        directory: Path,
         homes: ExitStack,
-        machine: Environment,
+        environment: Environment,
         config: ReplicaConfig,
         index: int,
         wall_offset_ms: int,
     ) -> None:
-        super().__init__(machine, config, index, wall_offset_ms)
-        self.store = RealStore(folder / str(index), config.genesis, random.Random(f"{machine.seed}/home/{index}"))
+        super().__init__(environment, config, index, wall_offset_ms)
+        self.store = RealStore(
+            directory / str(index), config.genesis, random.Random(f"{environment.seed}/home/{index}")
+        )
         homes.callback(self.store.close)
 
     def _write(self, effect: Effect) -> None:
@@ -176,15 +171,15 @@ class NodeOnRealStore(SimulatedNode):
         super()._on_store_execution(effect)
 
     def _on_load_blocks(self, effect: LoadBlocks) -> None:
-        answer = self.store.real.load_blocks(effect.request, effect.from_height, effect.count)
-        self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, answer)
+        event = self.store.real.load_blocks(effect.request, effect.from_height, effect.count)
+        self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
 
 
 @contextmanager
-def real_stores(folder: Path) -> Iterator[None]:
-    """Give each correct validator of the one simulation that is made inside a home below `folder`."""
+def real_stores(directory: Path) -> Iterator[None]:
+    """Give each correct validator a store under `directory`. Create only one simulation inside the context."""
     with pytest.MonkeyPatch.context() as patch, ExitStack() as homes:
-        patch.setattr("sequencer.simulation.simulator.SimulatedNode", partial(NodeOnRealStore, folder, homes))
+        patch.setattr("sequencer.simulation.simulator.SimulatedNode", partial(NodeOnRealStore, directory, homes))
         patch.setattr("sequencer.store.vote_log.MAX_SEGMENT_RECORDS", MAX_VOTE_LOG_RECORDS)
         patch.setattr("sequencer.store.block_store.PRUNE_INTERVAL_HEIGHTS", PRUNE_INTERVAL_HEIGHTS)
         yield

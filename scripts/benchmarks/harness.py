@@ -1,0 +1,241 @@
+"""Drive the real execution engine and executors block by block, without consensus or a network.
+
+All rollups are external: their executors run the legs and vote on verdicts, and the validator decides each bundle from
+the resulting certificates. A block contains the certificates that are complete, followed by the caller's bundles. All
+votes are delivered before the next block. Signatures are simulated.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from sequencer.crypto.signatures import SCHEME
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.interop.attestation_pool import AttestationPool
+from sequencer.interop.attester import Attester, ExecutorIdentity
+from sequencer.interop.speculation import CertifiedVerdicts
+from sequencer.simulation.runtime.signatures import SimulatedScheme
+from sequencer.types.attestation import ExecutorVote, VerdictAttestation
+from sequencer.types.block import BlockHeader
+from sequencer.types.bundle import Bundle, Leg
+from sequencer.types.executed import Decision, ExecutedBlock
+from sequencer.types.genesis import Genesis, GenesisExecutor, GenesisValidator, HostAddress, Rollup, RollupKind
+from sequencer.types.item import CheckedItem, SignedBundle, check_item
+from sequencer.types.outcome import Status
+from sequencer.types.parameters import Parameters
+from sequencer.types.primitives import Digest, RollupId, StateValue
+
+ASSET = "USD"
+BALANCE = 1_000_000
+EXECUTORS = 3
+"""Executors per rollup."""
+VOTING_EXECUTORS = 2
+"""Only as many executors vote as a certificate requires."""
+BLOCK_MS = 100
+MAX_ROUNDS = 64
+"""The maximum number of rounds of vote exchange between two blocks."""
+
+Item = tuple[bytes, CheckedItem]
+KEYS = SimulatedScheme()
+VERIFY = KEYS.make_verifier()
+
+
+def name_account(number: int) -> str:
+    """Return the name of an account's key."""
+    return f"account {number}"
+
+
+def get_address(number: int) -> bytes:
+    """Return an account's address."""
+    return KEYS.make_signer(name_account(number)).public_key
+
+
+def make_balance_key(number: int) -> str:
+    """Return the key of an account's balance, the same on every rollup."""
+    return f"balance/{ASSET}/{get_address(number).hex()}"
+
+
+def make_genesis(rollups: int, accounts: int) -> Genesis:
+    """Return a genesis with external rollups numbered from 1, each with the same funded accounts."""
+    host = HostAddress("peer", "/ip4/127.0.0.1/tcp/1")
+    state: list[tuple[str, StateValue]] = sorted((make_balance_key(n), BALANCE) for n in range(accounts))
+    validators = [KEYS.make_signer(f"validator {index}").public_key for index in range(4)]
+    return Genesis(
+        name="external",
+        time_ms=1_000_000,
+        scheme=SCHEME,
+        validators=tuple(GenesisValidator(f"v{i}", key, 1, host, host, host) for i, key in enumerate(validators)),
+        rollups=tuple(
+            Rollup(rollup, f"r{rollup}", "transfer", RollupKind.EXTERNAL, tuple(state), _make_executors(rollup))
+            for rollup in range(1, rollups + 1)
+        ),
+        fee_balances=tuple(sorted((get_address(number), 10**9) for number in range(accounts))),
+        parameters=Parameters(),
+    )
+
+
+def _make_executors(rollup: RollupId) -> tuple[GenesisExecutor, ...]:
+    signers = [KEYS.make_signer(f"executor {rollup} {index}") for index in range(EXECUTORS)]
+    return tuple(GenesisExecutor(f"r{rollup}-{index}", signer.public_key) for index, signer in enumerate(signers))
+
+
+class NoVerdicts:
+    """An empty source of gossiped verdicts, so that executors learn other rollups' verdicts only from the log."""
+
+    def get_verdicts(self, bundle_id: Digest, rollup: RollupId) -> Sequence[VerdictAttestation]:
+        return ()
+
+
+@dataclass
+class ExecutorGroup:
+    """The executors of one rollup. They receive the same inputs, so they share an engine and a pool."""
+
+    engine: ExecutionEngine
+    attesters: list[Attester]
+    pool: AttestationPool
+    backlog: list[tuple[BlockHeader, Sequence[Item]]] = field(default_factory=list)
+    """Finalized blocks that these executors have not executed yet."""
+
+    def process(self, lag: int) -> None:
+        """Execute all but the newest `lag` blocks."""
+        while len(self.backlog) > lag:
+            header, items = self.backlog.pop(0)
+            executed = execute(self.engine, header, items)
+            self.pool.on_executed([decision.item_id for decision in executed.decisions])
+            for attester in self.attesters:
+                attester.on_executed(executed, [checked for _, checked in items], executed.header.time_ms)
+
+    def sign_votes(self, gossip_verdicts: bool) -> list[ExecutorVote]:
+        """Sign and return the votes that are due."""
+        verdicts: CertifiedVerdicts = self.pool if gossip_verdicts else NoVerdicts()
+        has_changed = self.pool.pop_prediction_changed()
+        return [vote for attester in self.attesters for vote in attester.sign_due_votes(verdicts, has_changed)]
+
+
+class ExecutionHarness:
+    """One validator's execution engine and a group of executors for each rollup.
+
+    Args:
+        rollups: The number of rollups.
+        accounts: The number of funded accounts.
+        lag: The number of blocks by which the executors trail the validator.
+        offline: The rollups whose executors never vote.
+        gossip_verdicts: Whether executors use other rollups' verdicts before those appear in the log (A14).
+    """
+
+    def __init__(
+        self, rollups: int, accounts: int, lag: int = 0, offline: Iterable[RollupId] = (), gossip_verdicts: bool = True
+    ) -> None:
+        self.genesis = make_genesis(rollups, accounts)
+        self.validator = ExecutionEngine(self.genesis)
+        self.pool = AttestationPool(self.genesis, VERIFY, self.validator, None, has_lane=True)
+        self.groups = {rollup.id: self._make_group(rollup.id, offline) for rollup in self.genesis.rollups}
+        self.decisions: dict[Digest, tuple[int, Decision]] = {}
+        """The (height, decision) of each decided bundle, by id."""
+        self._lag = lag
+        self._gossip_verdicts = gossip_verdicts
+        self._sequences: dict[int, int] = {}
+
+    def _make_group(self, rollup: RollupId, offline: Iterable[RollupId]) -> ExecutorGroup:
+        engine = ExecutionEngine(self.genesis, frozenset({rollup}))
+        signers = [KEYS.make_signer(f"executor {rollup} {index}") for index in range(VOTING_EXECUTORS)]
+        identities = [ExecutorIdentity(rollup, index, signer) for index, signer in enumerate(signers)]
+        attesters = [Attester(identity, self.genesis, engine) for identity in identities]
+        pool = AttestationPool(self.genesis, VERIFY, engine, rollup, has_lane=False)
+        return ExecutorGroup(engine, [] if rollup in offline else attesters, pool)
+
+    @property
+    def height(self) -> int:
+        return self.validator.height
+
+    def make_bundle(self, payer: int, legs: Iterable[Leg], decide_within: int) -> SignedBundle:
+        """Return a bundle with the payer's next sequence number. The payer must be the signer of every leg."""
+        sequence = self._sequences.get(payer, 0)
+        self._sequences[payer] = sequence + 1
+        address = get_address(payer)
+        bundle = Bundle(self.genesis.chain_id, address, 0, sequence, 0, 2**40, decide_within, (), tuple(legs))
+        signer = KEYS.make_signer(name_account(payer))
+        return SignedBundle(bundle, (signer.sign(bundle.signing_bytes),))
+
+    def run_block(self, bundles: Iterable[SignedBundle]) -> None:
+        """Execute a block of the complete certificates and `bundles`, and then exchange votes."""
+        items = [candidate.item for candidate in self.pool.get_candidates()] + [bundle.item_bytes for bundle in bundles]
+        checked = [(item, check_item(item, self.genesis.item_rules, VERIFY)) for item in items]
+        header = make_child(self.validator.header)
+        executed = execute(self.validator, header, checked)
+        for decision in executed.decisions:
+            self.decisions[decision.item_id] = (header.height, decision)
+        self.pool.on_executed([decision.item_id for decision in executed.decisions])
+        for group in self.groups.values():
+            group.backlog.append((header, checked))
+            group.process(self._lag)
+        self._exchange_votes()
+
+    def _exchange_votes(self) -> None:
+        """Deliver votes to all nodes until no executor has a new one."""
+        for _ in range(MAX_ROUNDS):
+            votes = [vote for group in self.groups.values() for vote in group.sign_votes(self._gossip_verdicts)]
+            if not votes:
+                return
+            self.pool.on_votes(votes)
+            for group in self.groups.values():
+                group.pool.on_votes(votes)
+
+    def run_empty(self, max_count: int) -> None:
+        """Run up to `max_count` blocks without new bundles until none is pending, and let the executors catch up."""
+        for _ in range(max_count):
+            if not self.validator.pending:
+                break
+            self.run_block(())
+        for group in self.groups.values():
+            group.process(0)
+
+    def get_state_value(self, rollup: RollupId, key: str) -> StateValue | None:
+        """Read a key from the state of a rollup's executors."""
+        return self.groups[rollup].engine.get_state_value(rollup, key)
+
+    def find_violations(self, markers: Mapping[Digest, tuple[str, Sequence[RollupId]]]) -> list[str]:
+        """Describe every violation of atomicity or of the conservation of balances.
+
+        `markers` maps a bundle id to (key, rollups). The key must be set on all those rollups if the bundle committed,
+        and on none of them if it aborted.
+        """
+        violations = []
+        for bundle_id, (key, rollups) in markers.items():
+            is_set = {self.get_state_value(rollup, key) is not None for rollup in rollups}
+            decided = self.decisions.get(bundle_id)
+            if decided is None:
+                violations.append(f"{key}: the bundle was never decided")
+            elif is_set != {decided[1].status is Status.COMMIT}:
+                violations.append(f"{key}: the rollup states do not match the bundle's outcome")
+        return violations + self._check_conservation()
+
+    def _check_conservation(self) -> list[str]:
+        violations = []
+        for rollup in self.genesis.rollups:
+            entries = self.groups[rollup.id].engine.get_state(rollup.id).get_entries()
+            total = sum(value for key, value in entries if key.startswith("balance/") and isinstance(value, int))
+            if total != BALANCE * len(rollup.state):
+                violations.append(f"{rollup.name}: balances add up to {total}")
+        system = dict(self.validator.get_state(0).get_entries())
+        fees = sum(v for k, v in system.items() if k.startswith(("deposit/", "burned", "held")) and isinstance(v, int))
+        if fees != sum(amount for _, amount in self.genesis.fee_balances):
+            violations.append(f"fee balances: the total, including held and burned fees, changed to {fees}")
+        return violations
+
+
+def make_child(parent: BlockHeader) -> BlockHeader:
+    """Return a header that follows `parent`."""
+    time_ms = parent.time_ms + BLOCK_MS
+    return BlockHeader(
+        parent.epoch, parent.view + 1, parent.height + 1, parent.view, parent.digest, time_ms, 0, parent.cut
+    )
+
+
+def execute(engine: ExecutionEngine, header: BlockHeader, items: Sequence[Item]) -> ExecutedBlock:
+    """Execute one block."""
+    engine.begin(header, items)
+    while not engine.step(max(1, len(items))):
+        pass
+    return engine.finish()
