@@ -66,9 +66,7 @@ class Topic:
         is_valid: Callable[[bytes], bool] | None,
         counters: Counter[str],
     ) -> None:
-        """Create a topic. `is_valid` checks content before it is delivered or forwarded, and None accepts
-        everything.
-        """
+        """`is_valid` checks content before it is delivered or forwarded. None accepts everything."""
         self.id = get_gossip_topic(name, network_id)
         """The gossipsub topic id."""
         self.publish_seconds = publish_seconds

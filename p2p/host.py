@@ -286,8 +286,8 @@ def _build_libp2p_host(seed: bytes) -> BasicHost:
     if isinstance(network, Swarm):
         network.set_resource_manager(None)
         for notifee in tuple(network.notifees):
-            # This notifee sends identify requests in a task whose failure ends the program. Noise makes them
-            # unnecessary.
+            # This notifee sends identify requests in a task whose failure ends the program.
+            # The Noise handshake makes them unnecessary.
             if type(notifee).__module__ == BasicHost.__module__:
                 network.remove_notifee(notifee)
     return host

@@ -166,9 +166,7 @@ class Libp2pNetwork:
         return session.was_usable
 
     async def _serve_gossip_peer(self, name: str, connection: Connection) -> bool:
-        """Serve the public connection between two validators. It exists for gossip, so its session only sends
-        heartbeats.
-        """
+        """Serve the gossip connection between two validators, whose session only sends heartbeats."""
         existing = self._open_sessions.get(name)
         if existing is not None:
             self._counters["duplicate_connection"] += 1

@@ -85,8 +85,9 @@ class NetworkConfig:
     is_gossip_enabled: bool = True
     """Whether to join the `items` topic, which carries transactions."""
     validate_verdicts: Callable[[bytes], bool] | None = None
-    """Checks messages on the `verdicts` topic before forwarding. Must be fast and not raise. None disables the
-    topic.
+    """Checks messages on the `verdicts` topic before they are forwarded.
+
+    It must be fast and must not raise. None disables the topic.
     """
     gossip_publish_seconds: float = GOSSIP_PUBLISH_SECONDS
     """The minimum interval between publications on the `items` topic."""

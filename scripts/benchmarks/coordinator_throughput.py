@@ -163,9 +163,7 @@ def run_reference(log: Sequence[tuple[BlockHeader, Items]]) -> str:
 
 @dataclass
 class LogGenerator:
-    """Generates blocks of random bundles, each preceded by the certificates that decide the previous block's
-    bundles.
-    """
+    """Generates blocks of random bundles. Each starts with the certificates that decide the previous block."""
 
     random: Random
 

@@ -22,8 +22,11 @@ MAX_WAIT_MS = 9_000
 """The longest wait for finality. It is below the server's request deadline of 10 s."""
 
 Transaction: TypeAlias = Any
-"""A `RawTransaction` or a `TransactionObject`. Handlers decode it separately, because the two forms have no tag and
-because one invalid transaction must not fail a bulk submission."""
+"""A `RawTransaction` or a `TransactionObject`.
+
+Handlers decode it separately, because the two forms have no tag and because one invalid transaction must not fail a
+bulk submission.
+"""
 
 ParamsT = TypeVar("ParamsT", bound=Struct)
 ResultT = TypeVar("ResultT")

@@ -48,7 +48,7 @@ def simulate(
     ] = None,
     tips: Annotated[
         Literal["optimistic", "supported"] | None,
-        Option(help="With --latency: propose batches on receipt (default), or once a weak quorum has them."),
+        Option(help="With --latency: propose batches on receipt (default), or once a quorum has them."),
     ] = None,
     seconds: Annotated[int | None, Option(metavar="N", help="With --latency: simulated time (default 30).")] = None,
     as_json: JsonFlag = False,

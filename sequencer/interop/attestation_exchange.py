@@ -3,6 +3,9 @@
 An executor vote is a signed attestation, such as a rollup's verdict on a bundle. Executors gossip their own votes and
 use those of other rollups to refine their predictions. Validators aggregate votes into certificates and put them in
 their lanes. Other full nodes ignore votes.
+
+An external rollup is run by dedicated nodes, its executors, instead of the validators. A lane is one validator's hash
+chain of batches.
 """
 
 from __future__ import annotations

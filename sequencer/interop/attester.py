@@ -8,6 +8,9 @@
 
 An attestation depends only on the log and on its stated assumption. Correct executors therefore sign the same bytes,
 and they need no vote log to restart safely.
+
+An external rollup is run by dedicated nodes, its executors, instead of the validators. A checkpoint is a height whose
+execution result the validators sign.
 """
 
 from __future__ import annotations

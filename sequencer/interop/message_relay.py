@@ -30,9 +30,7 @@ MAX_GOSSIPED_DELIVERIES = 1_024
 REGOSSIP_HEIGHTS = 16
 """An undelivered message is gossiped again after this many blocks."""
 DELIVERY_HEIGHTS_PER_RANK = 8
-"""The delay between successive validators' turns. Deliveries have no deadline, so it is long enough to avoid
-duplicates.
-"""
+"""Blocks between successive validators' turns. Deliveries have no deadline, so a long delay can avoid duplicates."""
 RETRY_HEIGHTS = 64
 """Inclusion restarts after this many blocks, in case the destination was full or a lane stalled."""
 RANKS_PER_ATTEMPT = RETRY_HEIGHTS // DELIVERY_HEIGHTS_PER_RANK

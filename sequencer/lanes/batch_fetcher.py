@@ -1,7 +1,8 @@
 """Fetching of missing batches (L6).
 
-`Lanes` starts a fetch when it lacks batches needed to vote on a proposal or to deliver a finalized block. A fetch
-covers one lane's chain from a tip down to, but excluding, a floor position.
+A lane is one validator's hash chain of batches, and a tip is the position and digest of one batch. `Lanes` starts a
+fetch when it lacks batches needed to vote on a proposal or to deliver a finalized block to execution. A fetch follows
+one lane from a tip down to its floor, the highest position that is not needed.
 """
 
 from __future__ import annotations

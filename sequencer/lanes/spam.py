@@ -1,8 +1,9 @@
 """Throttling of lanes that fill blocks with inadmissible items (L9).
 
-Inadmissible items pay no fee, so a validator could use its lane to waste every node's resources. `SpamWindow`
-classifies the items of recently executed blocks and limits an offending lane to one batch per block. The result depends
-only on finalized blocks, so all validators that have executed the window agree on it.
+A lane is one validator's hash chain of batches. Inadmissible items pay no fee, so a validator could use its lane to
+waste every node's resources. `SpamWindow` classifies the items of recently executed blocks and limits an offending lane
+to one batch per block. The result depends only on finalized blocks, so all validators that have executed the window
+agree on it.
 
 Relayed items are executor certificates and cross-rollup message deliveries. Any validator may submit them, so each lane
 is allowed some duplicates.

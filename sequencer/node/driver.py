@@ -2,8 +2,7 @@
 
 The replica is a pure state machine: it takes an event and the current time, and returns effects. The driver feeds it
 from one task, in short batches of events called turns. Signature checks and store reads run in worker threads, and
-their
-results return as events. Outgoing effects pass through `GroupCommit`, so they never overtake a preceding write.
+their results return as events. Outgoing effects pass through `GroupCommit`, so they never overtake a preceding write.
 """
 
 from __future__ import annotations

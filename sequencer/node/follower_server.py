@@ -47,8 +47,9 @@ MAX_EVIDENCE_PER_RESPONSE = 4
 ALLOWED_PEER_WEIGHT = 16
 """An allowed peer's share of the bandwidth, relative to an untrusted peer's."""
 ALLOWED_PEER_CREDIT_BYTES = 4 << 20
-"""An allowed peer's head start in the queue. It requests one block at a time, so a weight alone would not put it
-first.
+"""An allowed peer's head start in the queue.
+
+The peer requests one block at a time, so a weight alone would not put it first.
 """
 MIN_RESPONSE_COST_BYTES = 20 << 10
 """The minimum charge for a response, because even an empty one needs a store read."""

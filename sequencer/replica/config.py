@@ -28,7 +28,7 @@ class ReplicaConfig:
     is_gossip_enabled: bool = True
     """If false, the node neither publishes nor accepts gossiped transactions."""
     is_optimistic: bool = True
-    """If false, the leader proposes only batches that a weak quorum is known to hold (P2)."""
+    """If false, the leader proposes only batches that a quorum is known to hold (P2)."""
     cached_check: Callable[[bytes], CheckedItem] | None = None
     """A memoized replacement for the stateless item checks, used when replaying stored blocks."""
     executor: ExecutorIdentity | None = None

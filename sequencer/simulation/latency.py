@@ -87,7 +87,7 @@ class LatencyOptions:
     delay_ms: int | None = 100
     """The one-way delay of every message, from 1 to 10,000. None spreads the validators over `REGIONS`."""
     is_optimistic: bool = True
-    """Whether leaders propose batches before a weak quorum has acknowledged them (P2)."""
+    """Whether leaders propose batches before a quorum has acknowledged them (P2)."""
     seconds: int = 30
     """The length of the measured period in simulated seconds."""
     seed: int = 0

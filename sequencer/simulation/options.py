@@ -71,7 +71,7 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     """The allowed Byzantine behaviours. An empty tuple allows all of them."""
 
     plan: tuple[Fault, ...] | None = None
-    """Exactly these faults instead of drawn ones; None draws them per seed."""
+    """A fixed list of faults to inject. If None, each seed generates its own."""
 
     def get_powers(self) -> tuple[int, ...]:
         """Return the voting power of each validator."""

@@ -49,7 +49,7 @@ class TreeProof(WireStruct, frozen=True):
     entries: Annotated[tuple[tuple[StateKey, StoredValue], ...], Meta(max_length=MAX_ARRAY_LENGTH)]
     """All entries of the bucket, sorted by key."""
     levels: Annotated[tuple[TreeLevel, ...], Meta(max_length=MAX_DEPTH)]
-    """From the root down."""
+    """Ordered from the root towards the leaf."""
 
     def validate(self) -> None:
         if any(left[0] >= right[0] for left, right in pairwise(self.entries)):

@@ -15,8 +15,9 @@ from sequencer.types.peer_messages import MAX_SYNC_HEADERS
 from sequencer.types.primitives import Digest, Height
 
 MAX_PROVEN_DIGESTS = 4_096
-"""The digests are `MAX_SYNC_HEADERS` apart, so this covers two million blocks. Higher ones are evicted and proven
-again later.
+"""Limit on stored digests. They are `MAX_SYNC_HEADERS` apart, so this covers two million blocks.
+
+Higher digests are evicted and proven again later.
 """
 
 

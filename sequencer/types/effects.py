@@ -49,8 +49,9 @@ class PersistVote:
     header: BlockHeader | None = None
     """The proposed or notarized header. It is logged so that it survives a restart of all validators (R1)."""
     certificates: tuple[Certificate, ...] = ()
-    """The notarizations and nullifications that justify the vote and are not yet logged. After a restart of all
-    validators, the logged votes alone might not suffice to rebuild them (R1, F5).
+    """The notarizations and nullifications that justify the vote and are not yet logged.
+
+    After a restart of all validators, the logged votes alone might not suffice to rebuild them (R1, F5).
     """
 
 

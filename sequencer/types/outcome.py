@@ -94,8 +94,11 @@ class ItemResult(WireStruct, frozen=True):
     item_id: Digest
     status: Status
     reason: Annotated[str, Meta(max_length=MAX_STRING_BYTES)]
-    """Empty for COMMIT and PENDING, and a `Reason` for INADMISSIBLE. For ABORT it is `NO:<rollup>:<code>@<path>`,
-    `DEP:<id>`, `TIMEOUT:<rollup>[,<rollup>…]` or `SUSPENDED:<rollup>` (A8)."""
+    """Empty for COMMIT and PENDING, and a `Reason` for INADMISSIBLE.
+
+    For ABORT it is `NO:<rollup>:<code>@<path>`, `DEP:<id>`, `TIMEOUT:<rollup>[,<rollup>…]` or `SUSPENDED:<rollup>`
+    (A8).
+    """
     fee: U64
     """The amount burned from the payer's fee balance, or the amount reserved if the item is PENDING (A17)."""
 

@@ -146,8 +146,10 @@ class SyncResponse(WireStruct, frozen=True):
     """The response to `SyncRequest` (R2)."""
 
     blocks: Annotated[tuple[FinalizedBlock, ...], Meta(max_length=MAX_SYNC_HEADERS + 1)]
-    """Consecutive blocks, of which the last carries a finalization, or none if the sender has none. If the next
-    finalization is more than `MAX_SYNC_HEADERS` blocks away, its block comes last, after a gap."""
+    """Consecutive blocks, of which the last carries a finalization. Empty if the sender has no such blocks.
+
+    If the next finalization is more than `MAX_SYNC_HEADERS` blocks away, its block comes last, after a gap.
+    """
     commitment: CommitmentCertificate | None
     """The newest certificate at or below the last block, against which the receiver checks its own execution."""
     oldest: Height = 0

@@ -35,7 +35,7 @@ class CheckerHarness:
             GenesisValidator(f"val{index}", signer.public_key, 1, host, host, host)
             for index, signer in enumerate(signers)
         )
-        self.genesis = Genesis("scene", 1_000_000, SCHEME, validators, (), (), Parameters())
+        self.genesis = Genesis("checkers", 1_000_000, SCHEME, validators, (), (), Parameters())
         self.history = RunHistory(self.scheduler, self.genesis)
         self.observers.add(self.history)
         network = SimulatedNetwork(self.scheduler, "0", size, DelayProfile(1_000, 1_000, 10_000))

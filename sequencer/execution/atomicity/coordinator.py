@@ -10,6 +10,8 @@ table. It is re-evaluated when a certificate or decision affects it, and aborts 
 
 For each block, `BlockRun` calls `begin`, then `apply` for each item, then `time_out_next` until no bundle is due. It
 drains the queue with `process_queue` after each call. No item can cause an exception (A4).
+
+An item's work estimates its execution cost from its size. A simple transfer has a work of 1 (A3).
 """
 
 from __future__ import annotations

@@ -6,6 +6,8 @@ with its own. It is resolved once its item is decided and all its ancestors are 
 
 The executors of an external rollup vote before the ancestors are decided. Each verdict therefore carries an assumption,
 which is a hash of the ancestors' outcomes and the values received from other rollups.
+
+An item's work estimates its execution cost from its size. A simple transfer has a work of 1 (A3).
 """
 
 from __future__ import annotations

@@ -5,6 +5,8 @@ An item can wait for an external rollup's verdict, for a dep (an item that it ex
 ancestors are decided. Items only wait for earlier items, so they cannot deadlock.
 
 A new item passes through `make_*_item` and `check_capacity`, and then, if it has to wait, `find_ancestors` and `add`.
+
+An item's work estimates its execution cost from its size. A simple transfer has a work of 1 (A3).
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 A validator's entry certificate is the certificate of the previous view that moved it into its current view. A hello is
 the first message on a new connection.
+
+Each hook receives a `ValidatorModel`, the validator's knowledge as reconstructed from the messages that it received.
+Its `certain` fields leave out messages that the validator may have dropped.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 Each validator appends batches to its own chain, called its lane, and pushes them to every peer. A lane may extend at
 most `lane_window` positions above its floor, the highest finalized position.
+
+Each hook receives a `ValidatorModel`, the validator's knowledge as reconstructed from the messages that it received.
+Its `reported` table holds the positions in this validator's lane that each peer has reported as finalized and as
+stored. An event of None means that the validator has just started. A hello is the first message on a connection.
 """
 
 from __future__ import annotations

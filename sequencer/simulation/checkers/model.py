@@ -66,8 +66,9 @@ class ValidatorModel:
     certificates: dict[tuple[VoteKind, View], Digest] = field(default_factory=dict)
     """The certificates that it may hold."""
     certain: set[tuple[VoteKind, View]] = field(default_factory=set)
-    """The certificates that it certainly holds. Byzantine votes do not count, as an invalid one can mask a valid
-    one.
+    """The certificates that it certainly holds.
+
+    Byzantine votes do not count, because an invalid vote can mask a valid one.
     """
     fresh: set[tuple[VoteKind, View]] = field(default_factory=set)
     """Certificates learned during the current event."""

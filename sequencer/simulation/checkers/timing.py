@@ -3,6 +3,10 @@
 With a view timeout of T, a validator votes nullify after 3 T without a proposal, or after 5 T without a certificate. It
 then resends its vote every 5 T. The adaptive backoff of T is private to the replica, so this monitor checks lower and
 upper bounds only.
+
+Each hook receives a `ValidatorModel`, the validator's knowledge as reconstructed from the messages that it received.
+Its `view` is the highest view that the validator may have reached, and `certain_view` is the one that it must have
+reached. Injected faults end at the virtual time `HEAL_US`.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 An item's parents on a rollup are the earlier unresolved items whose access sets conflict with its own. The item is
 resolved on that rollup once it and all its ancestors there are decided. An assumption is a digest of the parents'
 outcomes and the item's inputs, which identifies the state on which a verdict was computed.
+
+A verdict is one rollup's YES or NO on a bundle. Inputs are the values that the bundle's legs on that rollup read from
+its legs on other rollups. Validators execute embedded rollups, and dedicated executors certify external ones.
 """
 
 from __future__ import annotations
@@ -35,7 +38,8 @@ class LogEntry:
     bundle: Bundle | None = None
     message: CrossRollupMessage | None = None
     status: Status = Status.PENDING
-    hold: int = 0
+    held_fee: int = 0
+    """The maximum fee, which is withheld from the payer until the item is decided (A17)."""
     parents: dict[RollupId, list[LogEntry]] = field(default_factory=dict)
     """Per rollup: the conflicting items that were unresolved when this one was admitted."""
     pending_deps: list[tuple[Digest, LogEntry]] = field(default_factory=list)

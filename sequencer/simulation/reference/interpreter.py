@@ -45,7 +45,7 @@ class FeeAccounts:
         self._per_operation = genesis.parameters.fee_per_operation
         self._per_rollup_height = genesis.parameters.fee_per_rollup_height
 
-    def compute_hold(self, bundle: Bundle) -> int:
+    def compute_max_fee(self, bundle: Bundle) -> int:
         """Return the bundle's maximum fee, which applies if it stays pending until its deadline."""
         return self._compute_fee(bundle, bundle.decide_within)
 
@@ -54,29 +54,29 @@ class FeeAccounts:
         rent = self._per_rollup_height * len(bundle.rollups) * heights
         return self._base + self._per_operation * operations + rent
 
-    def check_admission(self, bundle: Bundle, height: Height, hold: int) -> str:
+    def check_admission(self, bundle: Bundle, height: Height, held_fee: int) -> str:
         """Return the reason why the bundle is inadmissible, or an empty string (A3)."""
         expected = self.sequences.get((bundle.payer, bundle.channel), 0)
         if bundle.sequence != expected:
             return "SEQUENCE_USED" if bundle.sequence < expected else "SEQUENCE_GAP"
         if not bundle.valid_from <= height <= bundle.valid_until:
             return "NOT_YET_VALID" if height < bundle.valid_from else "EXPIRED"
-        return "" if self.fee_balances.get(bundle.payer, 0) >= hold else "UNFUNDED"
+        return "" if self.fee_balances.get(bundle.payer, 0) >= held_fee else "UNFUNDED"
 
-    def admit(self, bundle: Bundle, hold: int) -> None:
+    def admit(self, bundle: Bundle, held_fee: int) -> None:
         """Consume the sequence number and reserve the maximum fee (A6)."""
         self.sequences[bundle.payer, bundle.channel] = bundle.sequence + 1
-        self.fee_balances[bundle.payer] -= hold
-        self.held += hold
+        self.fee_balances[bundle.payer] -= held_fee
+        self.held += held_fee
 
-    def charge(self, bundle: Bundle, hold: int, reason: str, heights: int) -> int:
+    def charge(self, bundle: Bundle, held_fee: int, reason: str, heights: int) -> int:
         """Burn the fee of a bundle that was pending for `heights` blocks, refund the rest and return the fee."""
         fee = self._compute_fee(bundle, heights if bundle.decide_within else 0)
         if reason.startswith(("TIMEOUT:", "SUSPENDED:")):
             fee = self._base  # The payer is not charged for an executor outage.
-        self.held -= hold
+        self.held -= held_fee
         self.burned += fee
-        self.fee_balances[bundle.payer] += hold - fee
+        self.fee_balances[bundle.payer] += held_fee - fee
         return fee
 
 
@@ -188,15 +188,15 @@ class ReferenceInterpreter:
 
     def _apply_bundle(self, block: BlockPosition, index: int, bundle: Bundle) -> ItemResult:
         entry = LogEntry(bundle.id, index, block, read_access(bundle), bundle)
-        entry.hold = self.accounts.compute_hold(bundle)
-        rejection = self.accounts.check_admission(bundle, block.height, entry.hold)
+        entry.held_fee = self.accounts.compute_max_fee(bundle)
+        rejection = self.accounts.check_admission(bundle, block.height, entry.held_fee)
         suspended = [rollup for rollup in bundle.rollups if rollup in self.suspended]
         if not rejection and not suspended:
             self._link(entry)
             rejection = self._check_limits(entry) or self.messages.check_capacity(bundle, _must_wait(entry))
         if rejection:
             return self._get_result(entry, rejection)
-        self.accounts.admit(bundle, entry.hold)
+        self.accounts.admit(bundle, entry.held_fee)
         self.messages.reserve(bundle)
         if suspended:
             self._decide(entry, Status.ABORT, f"SUSPENDED:{self.rollups.names[suspended[0]]}")
@@ -211,7 +211,7 @@ class ReferenceInterpreter:
         if rejection:
             return ItemResult(entry.index, entry.item_id, Status.INADMISSIBLE, rejection, 0)
         if entry.is_undecided:
-            return ItemResult(entry.index, entry.item_id, Status.PENDING, "", entry.hold)
+            return ItemResult(entry.index, entry.item_id, Status.PENDING, "", entry.held_fee)
         decision = next(decision for decision in self.decisions if decision.item_id == entry.item_id)
         return ItemResult(entry.index, entry.item_id, decision.status, decision.reason, decision.fee)
 
@@ -387,7 +387,7 @@ class ReferenceInterpreter:
         entry.status = status
         fee = 0
         if entry.bundle is not None:
-            fee = self.accounts.charge(entry.bundle, entry.hold, reason, self.height - entry.block.height)
+            fee = self.accounts.charge(entry.bundle, entry.held_fee, reason, self.height - entry.block.height)
             if status is Status.ABORT:
                 self.messages.release(entry.bundle)
         if status is Status.COMMIT:

@@ -1,7 +1,7 @@
 """Run a bundle's legs on one rollup for the reference interpreter (A8, A15).
 
 A leg is a list of conditions and operations for one rollup. It exports named amounts, which later legs can use as
-arguments through a `Reference`.
+arguments through an `OutputReference`.
 """
 
 from __future__ import annotations

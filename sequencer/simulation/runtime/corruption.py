@@ -48,7 +48,7 @@ StoreRecord: TypeAlias = Batch | FinalizedBlock | CommitmentCertificate | Simula
 
 
 def frame_vote(effect: PersistVote) -> list[bytes]:
-    """Return the frames that the vote log writes for a record, the record last."""
+    """Return the frames that the vote log writes for a record, ending with the record itself."""
     header = [] if effect.header is None else [encode_header(effect.header)]
     return [*map(encode_certificate, effect.certificates), *header, encode_vote_record(effect.record)]
 

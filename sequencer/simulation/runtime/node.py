@@ -176,7 +176,7 @@ class SimulatedNode:
         self.is_running = False
         self.clock = NodeClock(environment.scheduler, environment.wall_base_ms + wall_offset_ms)
         self.sync_us = SYNC_US
-        """Duration of a sync without a fault, shortest and longest."""
+        """The minimum and maximum duration of a disk sync when no fault is active."""
         self.slow_syncs: list[SlowSync] = []
         """Faults that slow every sync."""
         self.on_disk_full: Callable[[], None] | None = None

@@ -29,8 +29,9 @@ async def start(directory: Path, nursery: trio.Nursery, **options: object) -> No
 
 
 async def send(cluster: NodeCluster, key: str, *, is_true: bool = True, channel: int = 0) -> VerifiedReceipt:
-    """Set `key` on both rollups in one bundle and return the receipt. `is_true=False` adds a failing condition on
-    gamma.
+    """Set `key` on both rollups in one bundle and return the receipt.
+
+    `is_true=False` adds a failing condition on gamma.
     """
     alice = cluster.accounts["alice"]
     conditions = () if is_true else (Equals(key, 7),)

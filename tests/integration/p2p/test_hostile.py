@@ -115,9 +115,7 @@ MALFORMED_PACKETS = {
 
 @asynccontextmanager
 async def run_target() -> AsyncIterator[RunningNetwork]:
-    """Yield a node to attack. Afterwards, check that its connection to an honest peer still works and was never
-    reset.
-    """
+    """Yield a node to attack, then check that its connection to an honest peer works and was never reset."""
     async with run_cluster(2) as (first, second):
         yield first
         assert second.network.send("node0", "votes", b"still here")
