@@ -19,7 +19,6 @@ from sequencer.types.proofs import (
     decode_certificate_file,
     encode_certificate_file,
 )
-from sequencer.types.signing import encode_signers
 
 
 class Alteration(NamedTuple):
@@ -103,9 +102,7 @@ def change_settled_height(data: bytes) -> bytes:
 def drop_signer(data: bytes) -> bytes:
     """Leave f_r executors."""
     certificate = decode_certificate_file(data)
-    fewer = replace(
-        certificate, signer_bitmap=encode_signers(certificate.signers[:-1]), signatures=certificate.signatures[:-1]
-    )
+    fewer = replace(certificate, signers=certificate.signers[:-1], signatures=certificate.signatures[:-1])
     return encode_certificate_file(fewer)
 
 
@@ -140,7 +137,7 @@ def raise_amount(data: bytes) -> bytes:
 
 
 FOREIGN_LEAF = encode_leg_leaf(b"x" * 32, 0, 1, b"y" * 32)
-NOT_THE_LIST = "do not give the row of namespace"
+NOT_THE_LIST = "list: is not under the batch root"
 
 ALTERATIONS = (
     Alteration("list", "the last item dropped", change_leaves(lambda leaves: leaves[:-1]), NOT_THE_LIST),
@@ -165,11 +162,9 @@ ALTERATIONS = (
     Alteration("state", "another value", change_value, "the bucket does not hold the claimed value"),
     Alteration("absent key", "a value where none is", change_value, "the bucket does not hold the claimed value"),
     Alteration("state", "more settled than certified", change_settled_height, "is not under the exec root"),
-    Alteration(
-        "verdict", "a verdict signed by f_r executors", drop_signer, "certificate: body.signers must be at least"
-    ),
-    Alteration("verdict", "one executor signing for two", stand_in_for_another, "is not of executor"),
-    Alteration("verdict", "a verdict turned round", turn_verdict, "is not of executor"),
+    Alteration("verdict", "a verdict signed by f_r executors", drop_signer, "certificate: signers: must be at least"),
+    Alteration("verdict", "one executor signing for two", stand_in_for_another, "is not valid for executor"),
+    Alteration("verdict", "a verdict turned round", turn_verdict, "is not valid for executor"),
     Alteration("message", "a larger amount", raise_amount, "message: is not under the exec root"),
 )
 """Every lie, in the order in which a script tells them."""

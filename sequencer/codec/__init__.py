@@ -184,7 +184,7 @@ def _compile(schema: Any) -> tuple[msgspec.msgpack.Decoder[Any], Type, Check | N
 
 
 def _reject_truncated(data: bytes) -> None:
-    """Scan the input without building objects, because a three-byte array header can make a decoder allocate 512 KiB."""
+    """Scan the input without building objects, since a three-byte array header can make a decoder allocate 512 KiB."""
     unpacker = msgpack.Unpacker(None, read_size=1, max_buffer_size=max(len(data), 1))
     unpacker.feed(data)
     unpacker.skip()

@@ -90,7 +90,7 @@ def verify_receipt(data: bytes, genesis: Genesis, verifier: Verifier) -> Verifie
 
 
 def _verify_positions(proof: InclusionProof | Receipt, item_id: Digest, commitment: Commitment) -> None:
-    """Check the envelope and legs against the batch root. Each leg's leaf holds the leg count, so none can be omitted."""
+    """Check the envelope and legs against the batch root. Leg leaves hold the leg count, so none can be omitted."""
     if (proof.kind in (ItemKind.BUNDLE, ItemKind.DELIVER)) != bool(proof.legs):
         raise VerificationError("legs: must be present for a bundle or delivery, and absent otherwise", check="legs")
     if proof.envelope.namespace != SYSTEM_NAMESPACE:

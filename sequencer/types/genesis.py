@@ -140,7 +140,7 @@ class ItemRules:
     executor_sets: Mapping[RollupId, ExecutorSet]
     """One entry per external rollup."""
     min_decide_within: int
-    """The shortest timeout, in blocks, of a bundle that touches an external rollup. It outlasts faulty leaders (A21)."""
+    """The shortest timeout, in blocks, of a bundle on an external rollup. It outlasts faulty leaders (A21)."""
 
 
 class Genesis(WireStruct, frozen=True, dict=True):

@@ -19,7 +19,7 @@ ReasonText: TypeAlias = Annotated[str, Meta(max_length=MAX_REASON_BYTES)]
 
 
 class Reason(str, enum.Enum):
-    """The reason why the mempool or the execution engine rejects an item. The codes are part of the protocol (A3, A4)."""
+    """Why the mempool or the execution engine rejects an item. The codes are part of the protocol (A3, A4)."""
 
     MALFORMED = "MALFORMED"
     """The item cannot be decoded."""

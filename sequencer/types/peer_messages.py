@@ -71,7 +71,7 @@ class Have(WireStruct, frozen=True):
 
 
 class Hello(WireStruct, frozen=True):
-    """The first message in each direction of the votes channel. It makes up for messages lost while disconnected (F5)."""
+    """The first message in each direction of the votes channel. It replaces messages lost while disconnected (F5)."""
 
     version: U16
     chain_id: Digest

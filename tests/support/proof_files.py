@@ -49,7 +49,7 @@ class ProofFixture:
     """
 
     def __init__(self) -> None:
-        harness = EngineHarness()
+        harness = self.harness = EngineHarness()
         self.committed = harness.make_bundle(LEG, make_leg(GAMMA, set_key("kv/m")), LEG)
         self.aborted = harness.make_bundle(LEG, FAILING_LEG)
         others = [harness.check(harness.make_bundle(LEG, payer=CAROL)) for _ in range(5)]

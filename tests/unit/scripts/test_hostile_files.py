@@ -23,7 +23,7 @@ from tests.support.proof_files import (
 
 def prove_key(key: str) -> bytes:
     """Return the proof of one of alpha's keys at the newest height."""
-    world = PROOF_FIXTURE.world
+    world = PROOF_FIXTURE.harness
     claim = world.engine.prove_state(world.engine.height, ALPHA, key)
     commitments = world.get_commitments(world.engine.height)
     return build_state_proof_file(claim, commitments, sign_certificate(commitments[-1]))
