@@ -91,7 +91,7 @@ def main() -> int:
 
 def measure(items_per_height: int, heights: int, repeats: int, seed: int) -> dict[str, Any]:
     """Generate a log, time its execution, and compare the outcomes with the reference interpreter's."""
-    log = LogGenerator(Random(seed)).generate(items_per_height, heights)
+    log = BlockGenerator(Random(seed)).generate(items_per_height, heights)
     seconds, digests, undecided = [], set[str](), 0
     for _ in range(repeats):
         engine, outcomes = ExecutionEngine(GENESIS), Outcomes()
@@ -162,7 +162,7 @@ def run_reference(log: Sequence[tuple[BlockHeader, Items]]) -> str:
 
 
 @dataclass
-class LogGenerator:
+class BlockGenerator:
     """Generates blocks of random bundles. Each starts with the certificates that decide the previous block."""
 
     random: Random

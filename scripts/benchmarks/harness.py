@@ -88,7 +88,7 @@ class NoVerdicts:
 
 
 @dataclass
-class ExecutorGroup:
+class BenchmarkExecutors:
     """The executors of one rollup. They receive the same inputs, so they share an engine and a pool."""
 
     engine: ExecutionEngine
@@ -137,13 +137,13 @@ class ExecutionHarness:
         self._gossip_verdicts = gossip_verdicts
         self._sequences: dict[int, int] = {}
 
-    def _make_group(self, rollup: RollupId, offline: Iterable[RollupId]) -> ExecutorGroup:
+    def _make_group(self, rollup: RollupId, offline: Iterable[RollupId]) -> BenchmarkExecutors:
         engine = ExecutionEngine(self.genesis, frozenset({rollup}))
         signers = [KEYS.make_signer(f"executor {rollup} {index}") for index in range(VOTING_EXECUTORS)]
         identities = [ExecutorIdentity(rollup, index, signer) for index, signer in enumerate(signers)]
         attesters = [Attester(identity, self.genesis, engine) for identity in identities]
         pool = AttestationPool(self.genesis, VERIFY, engine, rollup, has_lane=False)
-        return ExecutorGroup(engine, [] if rollup in offline else attesters, pool)
+        return BenchmarkExecutors(engine, [] if rollup in offline else attesters, pool)
 
     @property
     def height(self) -> int:

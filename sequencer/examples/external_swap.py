@@ -25,7 +25,7 @@ SILVER_MINIMUM = 1
 IMPOSSIBLE_MINIMUM = 10**15
 
 
-class Holdings(NamedTuple):
+class SwapBalances(NamedTuple):
     """Alice's balances on the pool's rollup, and her silver on the payout rollup if an executor is available."""
 
     gold: int
@@ -70,22 +70,22 @@ async def swap(session: ExampleSession, route: Route, minimum: int) -> BundleRes
     return await session.send(builder)
 
 
-async def get_holdings(session: ExampleSession, route: Route) -> Holdings:
+async def get_holdings(session: ExampleSession, route: Route) -> SwapBalances:
     """Read Alice's balances."""
     gold, silver = [await session.get_balance(route.pool, asset, session.alice) for asset in ("gold", "silver")]
     try:
-        return Holdings(gold, silver, await session.get_balance(route.payout, "silver", session.alice))
+        return SwapBalances(gold, silver, await session.get_balance(route.payout, "silver", session.alice))
     except ResponseError:
-        return Holdings(gold, silver, None)
+        return SwapBalances(gold, silver, None)
 
 
-def is_swapped(before: Holdings, after: Holdings) -> bool:
+def is_swapped(before: SwapBalances, after: SwapBalances) -> bool:
     """Return whether Alice paid the gold and received silver only on the payout rollup."""
     is_paid = before.payout_silver is None or after.payout_silver is None or after.payout_silver > before.payout_silver
     return after.gold == before.gold - GOLD and after.silver == before.silver and is_paid
 
 
-def describe(route: Route, before: Holdings, after: Holdings) -> str:
+def describe(route: Route, before: SwapBalances, after: SwapBalances) -> str:
     """Format the change in each known balance."""
     names = (f"gold on {route.pool}", f"silver on {route.pool}", f"silver on {route.payout}")
     pairs = zip(names, before, after, strict=True)

@@ -20,7 +20,7 @@ MAX_WAIT_MS = 1_000
 
 
 @dataclass(slots=True)
-class _PendingRequest:
+class _PendingSubmission:
     submissions: list[SubmissionResult]
     unbatched: dict[Digest, list[int]] = field(default_factory=dict)
     deadline_ms: int = 0
@@ -30,7 +30,7 @@ class PendingResponses:
     """Client requests whose items are waiting for a batch."""
 
     def __init__(self) -> None:
-        self._requests: OrderedDict[int, _PendingRequest] = OrderedDict()
+        self._requests: OrderedDict[int, _PendingSubmission] = OrderedDict()
         self._by_item: dict[Digest, list[int]] = {}
         self.ready: OutputQueue[RespondToSubmission] = OutputQueue()
 
@@ -44,7 +44,7 @@ class PendingResponses:
         if not pending:
             self.ready.append(RespondToSubmission(request, tuple(submissions)))
             return
-        self._requests[request] = _PendingRequest(submissions, pending, now_ms + MAX_WAIT_MS)
+        self._requests[request] = _PendingSubmission(submissions, pending, now_ms + MAX_WAIT_MS)
         for item_id in pending:
             self._by_item.setdefault(item_id, []).append(request)
         if len(self._requests) > MAX_PENDING_REQUESTS:

@@ -77,7 +77,7 @@ class ChainProgress(Protocol):
 
 
 @dataclass(slots=True)
-class _PendingRequest:
+class _QueuedRequest:
     request: FollowerRequest
     deadline: float
     seen_height: Height = 0
@@ -110,7 +110,7 @@ class FollowerServer:
         """The lowest block height that each connected follower has requested, for metrics."""
         self._cached_response: tuple[FollowerRequest, Height, bytes] | None = None
         """The latest request, chain height and payload. Followers at the head all send the same request."""
-        self._queue: OrderedDict[_RequestKey, _PendingRequest] = OrderedDict()
+        self._queue: OrderedDict[_RequestKey, _QueuedRequest] = OrderedDict()
         self._virtual_time = 0
         """The highest start tag served so far. Tags are measured in weighted bytes."""
         self._finish_tags: dict[str, int] = {}
@@ -134,7 +134,7 @@ class FollowerServer:
         if key not in self._queue and self._is_full(peer_id):
             self.counters["follower_requests_dropped"] += 1
             return
-        self._queue[key] = _PendingRequest(message, trio.current_time() + LONG_POLL_SECONDS)
+        self._queue[key] = _QueuedRequest(message, trio.current_time() + LONG_POLL_SECONDS)
         self._finish_tags.setdefault(peer_id, self._virtual_time - self._get_credit(peer_id))
         self._changed.unpark_all()
 
@@ -199,7 +199,7 @@ class FollowerServer:
             self._changed.unpark_all()
             seen = await progress.wait_for_update(seen)
 
-    async def _next_ready(self) -> tuple[_RequestKey, _PendingRequest]:
+    async def _next_ready(self) -> tuple[_RequestKey, _QueuedRequest]:
         while True:
             now = trio.current_time()
             ready = [key for key, pending in self._queue.items() if self._is_ready(pending, now)]
@@ -216,12 +216,12 @@ class FollowerServer:
     def _get_credit(self, peer_id: str) -> int:
         return ALLOWED_PEER_CREDIT_BYTES if peer_id in self._allowed else 0
 
-    def _is_ready(self, pending: _PendingRequest, now: float) -> bool:
+    def _is_ready(self, pending: _QueuedRequest, now: float) -> bool:
         if not isinstance(pending.request, SyncRequest) or now >= pending.deadline:
             return True
         return self._height >= pending.request.from_height and self._height > pending.seen_height
 
-    async def _build_response(self, pending: _PendingRequest) -> bytes | None:
+    async def _build_response(self, pending: _QueuedRequest) -> bytes | None:
         """Return the encoded response, or None if the request should keep waiting for its block."""
         seen_height = self._height
         if self._cached_response is not None and self._cached_response[:2] == (pending.request, seen_height):
@@ -250,7 +250,7 @@ class FollowerServer:
             case GetSnapshotChunk(height, index):
                 return make_chunk(store.load_snapshot_chunk(LoadSnapshotChunk(0, height, index)))
 
-    def _requeue(self, key: _RequestKey, pending: _PendingRequest) -> None:
+    def _requeue(self, key: _RequestKey, pending: _QueuedRequest) -> None:
         """Return a request to the queue, unless the follower has sent a newer one."""
         if key not in self._queue:
             self._queue[key] = pending

@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from sequencer.api.results import BundleStatus
-from sequencer.execution.engine.explanations import Wait
+from sequencer.execution.engine.explanations import AncestorWait
 from sequencer.execution.vm.interface import LegFailure
 from sequencer.mempool.tables import DroppedTx, DropReason
 from sequencer.types.attestation import ExecutorCertificate
@@ -53,7 +53,7 @@ class BundleTrace:
     """The roots of the bundle's rollups at `decided_height`."""
     certificates: tuple[OrderedCertificate, ...] = ()
     """In log order."""
-    waits: tuple[Wait, ...] = ()
+    waits: tuple[AncestorWait, ...] = ()
     """The earlier, unresolved items that the bundle had to wait for."""
     failures: tuple[LegFailure, ...] = ()
     """The failed conditions and operations on the rollups that this node executes."""

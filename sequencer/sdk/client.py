@@ -40,7 +40,7 @@ from sequencer.light import (
     verify_state_proof,
 )
 from sequencer.sdk.errors import NotFinalError, RejectedError, ResponseError, UnreachableError
-from sequencer.sdk.finality import FinalBlock, FinalityTracker
+from sequencer.sdk.finality import FinalBlock, FinalityVerifier
 from sequencer.sdk.transport import Endpoint, Params, RpcCaller
 from sequencer.types.bundle import Bundle
 from sequencer.types.genesis import Genesis
@@ -280,7 +280,7 @@ class BlockFollower:
 
     def __init__(self, client: Client, start: Height) -> None:
         self._client = client
-        self._tracker = FinalityTracker(client.genesis, verify_ed25519, start)
+        self._tracker = FinalityVerifier(client.genesis, verify_ed25519, start)
         self._failures = 0
         self._deadline = trio.current_time() + self._client.failover_seconds
 

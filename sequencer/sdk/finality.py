@@ -62,7 +62,7 @@ class _UncertifiedBlock:
     transactions: tuple[FinalTransaction, ...]
 
 
-class FinalityTracker:
+class FinalityVerifier:
     """Checks consecutive blocks from untrusted nodes, and releases them once a valid certificate covers them."""
 
     def __init__(self, genesis: Genesis, verifier: Verifier, next_height: Height = 1) -> None:

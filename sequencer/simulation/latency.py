@@ -167,7 +167,7 @@ class LatencyResult:
 def measure_latency(options: LatencyOptions) -> LatencyResult:
     """Run the measurement. Raise `LocalError` if the options are invalid or no block became final."""
     options.verify()
-    run = _Run(options)
+    run = _LatencyRun(options)
     run.run()
     return run.make_result()
 
@@ -206,7 +206,7 @@ class LatencyRecorder(Observer):
             done.append((started_us, self._scheduler.now_us - started_us))
 
 
-class _Run:
+class _LatencyRun:
     """One network and its clients."""
 
     def __init__(self, options: LatencyOptions) -> None:

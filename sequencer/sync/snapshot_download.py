@@ -27,7 +27,7 @@ DOWNLOAD_MS_PER_CHUNK = 500
 
 
 @dataclass(slots=True)
-class _Request:
+class _ChunkRequest:
     index: int
     until_ms: int
 
@@ -49,7 +49,7 @@ class SnapshotDownload:
         self._timeouts = dict.fromkeys(self.providers, 0)
         """The number of consecutive timeouts of each remaining provider."""
         self._idle: deque[ValidatorIndex] = deque(self.providers)
-        self._open: dict[ValidatorIndex, _Request] = {}
+        self._open: dict[ValidatorIndex, _ChunkRequest] = {}
         self._missing: deque[int] = deque(range(len(manifest.chunks)))
         self._chunks: dict[int, bytes] = {}
 
@@ -105,7 +105,7 @@ class SnapshotDownload:
         sends = []
         while self._missing and self._idle and len(self._open) < MAX_OPEN_REQUESTS:
             peer, index = self._idle.popleft(), self._missing.popleft()
-            self._open[peer] = _Request(index, now_ms + CHUNK_TIMEOUT_MS * self._timeout_factor)
+            self._open[peer] = _ChunkRequest(index, now_ms + CHUNK_TIMEOUT_MS * self._timeout_factor)
             sends.append(Send(peer, GetSnapshotChunk(self.manifest.height, index)))
         return sends
 

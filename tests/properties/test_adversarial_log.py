@@ -42,7 +42,7 @@ MAX_WITHIN = 9
 
 
 @dataclass
-class LogGenerator:
+class AdversarialLog:
     """Generates random blocks that target the engine's current pending items."""
 
     random: Random
@@ -176,7 +176,7 @@ def check_log(seed: int) -> Counter[str]:
         ExternalHarness(runs=frozenset(EXTERNAL[:1])),
         ExternalHarness(runs=frozenset(EXTERNAL[:1])),
     )
-    generator, seen = LogGenerator(Random(seed)), Counter[str]()
+    generator, seen = AdversarialLog(Random(seed)), Counter[str]()
     for _ in range(BLOCKS):
         items = [validator.make_item(item) for item in generator.write(validator)]
         restarted.restart()
@@ -225,7 +225,7 @@ def assert_nothing_is_left(chain: ExternalHarness) -> None:
         assert counts == (0, 0, 0, 0)
 
 
-def assert_all_or_nothing(chain: ExternalHarness, generator: LogGenerator) -> None:
+def assert_all_or_nothing(chain: ExternalHarness, generator: AdversarialLog) -> None:
     """Assert that a bundle's marker is on its embedded rollups exactly if it committed (A8)."""
     committed = {d.item_id for block in chain.blocks for d in block.decisions if d.status is Status.COMMIT}
     for number, bundle in enumerate(generator.bundles):

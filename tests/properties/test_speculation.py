@@ -35,7 +35,7 @@ class OracleVerdicts:
         return self._attestations[bundle_id, rollup]
 
 
-class Executors:
+class CheckedExecutors:
     """One executor per external rollup, whose predictions are compared with the oracle after every block."""
 
     def __init__(self, generator: LogGenerator) -> None:
@@ -86,7 +86,7 @@ class Executors:
 def run_case(seed: int) -> Counter[str]:
     """Check one log without compromised rollups, whose false certificates would contradict the oracle."""
     random, generator = Random(seed), LogGenerator(seed, replace(make_config(seed), compromised=frozenset()))
-    executors = Executors(generator)
+    executors = CheckedExecutors(generator)
     for _ in range(BLOCKS):
         generator.add_block(random.randint(0, 7), random.randint(0, 1))
     generator.drain()

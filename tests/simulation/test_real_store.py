@@ -24,21 +24,21 @@ FAULTS = tuple(kind for kind in ALL_FAULTS if kind not in CORRUPTING_FAULTS)
 """The faults that `RealStore` can apply to real files."""
 
 
-class Case(NamedTuple):
+class SeedCase(NamedTuple):
     """A seed and the number of Byzantine validators."""
 
     seed: int
     byzantine: int
 
 
-CASES = (Case(265, 1), Case(132, 0), Case(227, 0), Case(237, 0), Case(253, 1))
+CASES = (SeedCase(265, 1), SeedCase(132, 0), SeedCase(227, 0), SeedCase(237, 0), SeedCase(253, 1))
 """Runs in which a validator falls so far behind that it needs state sync."""
 
 RESTART_RULES = frozenset({"D1", "F5", "I9", "R1"})
 """The rules that a validator can violate if it restarts without some of its durable records."""
 
 
-def run(case: Case, homes: Path, *mutants: str) -> SeedResult:
+def run(case: SeedCase, homes: Path, *mutants: str) -> SeedResult:
     @contextmanager
     def mutate() -> Iterator[None]:
         with real_stores(homes), apply_edits({name: VOTE_LOG_EDITS[name] for name in mutants}):
@@ -52,7 +52,7 @@ class Run(NamedTuple):
     homes: Path
 
 
-GetRun = Callable[[Case], Run]
+GetRun = Callable[[SeedCase], Run]
 
 
 @pytest.fixture(scope="module")
@@ -60,7 +60,7 @@ def get_run(tmp_path_factory: pytest.TempPathFactory) -> GetRun:
     """Return a function that runs a case once and caches the result."""
 
     @cache
-    def get(case: Case) -> Run:
+    def get(case: SeedCase) -> Run:
         homes = tmp_path_factory.mktemp("homes")
         return Run(run(case, homes), homes)
 
@@ -72,7 +72,7 @@ def is_first_segment_deleted(segments: Path) -> bool:
 
 
 @pytest.mark.parametrize("case", CASES, ids=str)
-def test_faults_on_real_stores_cause_no_violation(case: Case, get_run: GetRun) -> None:
+def test_faults_on_real_stores_cause_no_violation(case: SeedCase, get_run: GetRun) -> None:
     assert get_run(case).result.violations == ()
 
 

@@ -35,7 +35,7 @@ Alter = Callable[[int, PeerMessage], PeerMessage | None]
 """Maps (sender, message) to the message that the lagging validator receives, or None to drop it."""
 
 
-class SyncHarness:
+class StateSyncScenario:
     """Four validators with clients. The lagging validator's traffic is recorded, and its input can be altered."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -96,8 +96,8 @@ class SyncHarness:
 
 
 @pytest.fixture
-def harness(monkeypatch: pytest.MonkeyPatch) -> SyncHarness:
-    return SyncHarness(monkeypatch)
+def harness(monkeypatch: pytest.MonkeyPatch) -> StateSyncScenario:
+    return StateSyncScenario(monkeypatch)
 
 
 def alter_chunk(message: PeerMessage) -> PeerMessage:
@@ -106,7 +106,7 @@ def alter_chunk(message: PeerMessage) -> PeerMessage:
     return message
 
 
-def test_R2_lagging_validator_installs_a_snapshot_and_resumes_voting(harness: SyncHarness) -> None:
+def test_R2_lagging_validator_installs_a_snapshot_and_resumes_voting(harness: StateSyncScenario) -> None:
     harness.fall_behind()
     harness.advance(10)
     votes = len(harness.node.store.vote_log)
@@ -117,7 +117,7 @@ def test_R2_lagging_validator_installs_a_snapshot_and_resumes_voting(harness: Sy
     assert (harness.get_faulty_peers(), harness.violations) == ({}, [])
 
 
-def test_L7_store_prunes_only_old_blocks_that_a_certified_snapshot_covers(harness: SyncHarness) -> None:
+def test_L7_store_prunes_only_old_blocks_that_a_certified_snapshot_covers(harness: StateSyncScenario) -> None:
     for _ in range(12):
         harness.advance(3)
         for node in harness.simulation.nodes:
@@ -129,7 +129,7 @@ def test_L7_store_prunes_only_old_blocks_that_a_certified_snapshot_covers(harnes
     assert harness.violations == []
 
 
-def test_R2_peer_with_a_corrupt_chunk_is_reported_and_sync_completes(harness: SyncHarness) -> None:
+def test_R2_peer_with_a_corrupt_chunk_is_reported_and_sync_completes(harness: StateSyncScenario) -> None:
     harness.fall_behind(lambda source, message: alter_chunk(message) if source == 1 else message, (1,))
     harness.advance(15)
     assert harness.heights[LAGGING] >= harness.heights[0] - 1
@@ -139,7 +139,7 @@ def test_R2_peer_with_a_corrupt_chunk_is_reported_and_sync_completes(harness: Sy
 
 
 @pytest.mark.parametrize("faulty", [0, 1, 2])
-def test_R2_peer_with_a_forged_manifest_is_reported_and_sync_completes(harness: SyncHarness, faulty: int) -> None:
+def test_R2_peer_with_a_forged_manifest_is_reported_and_sync_completes(harness: StateSyncScenario, faulty: int) -> None:
 
     def alter(source: int, message: PeerMessage) -> PeerMessage:
         if source == faulty and isinstance(message, SnapshotOffer) and message.manifest is not None:
@@ -158,7 +158,7 @@ def test_R2_peer_with_a_forged_manifest_is_reported_and_sync_completes(harness: 
     assert harness.violations == []
 
 
-def test_R2_no_snapshot_is_installed_while_all_peers_serve_corrupt_chunks(harness: SyncHarness) -> None:
+def test_R2_no_snapshot_is_installed_while_all_peers_serve_corrupt_chunks(harness: StateSyncScenario) -> None:
     harness.fall_behind(lambda source, message: alter_chunk(message), (0, 1, 2))
     before = harness.heights[LAGGING]
     harness.advance(25)
@@ -171,7 +171,7 @@ def test_R2_no_snapshot_is_installed_while_all_peers_serve_corrupt_chunks(harnes
     assert harness.heights[LAGGING] >= harness.heights[0] - 1
 
 
-def test_R2_crash_during_a_download_preserves_the_old_state_and_restarts_the_sync(harness: SyncHarness) -> None:
+def test_R2_crash_during_a_download_preserves_the_old_state_and_restarts_the_sync(harness: StateSyncScenario) -> None:
     harness.fall_behind(lambda source, message: None if isinstance(message, SnapshotChunk) else message)
     before = harness.heights[LAGGING]
     harness.advance(3)
@@ -185,7 +185,7 @@ def test_R2_crash_during_a_download_preserves_the_old_state_and_restarts_the_syn
     assert (harness.heights[LAGGING] >= harness.heights[0] - 1, harness.violations) == (True, [])
 
 
-def test_R2_restart_after_installing_a_snapshot_resumes_from_it(harness: SyncHarness) -> None:
+def test_R2_restart_after_installing_a_snapshot_resumes_from_it(harness: StateSyncScenario) -> None:
     harness.fall_behind()
     for _ in range(2_000):
         if harness.node.snapshots_installed:
@@ -201,7 +201,9 @@ def test_R2_restart_after_installing_a_snapshot_resumes_from_it(harness: SyncHar
     assert (harness.heights[LAGGING] >= harness.heights[0] - 1, harness.violations) == (True, [])
 
 
-def test_D1_R2_validator_with_only_a_vote_log_recovers_by_snapshot_without_equivocating(harness: SyncHarness) -> None:
+def test_D1_R2_validator_with_only_a_vote_log_recovers_by_snapshot_without_equivocating(
+    harness: StateSyncScenario,
+) -> None:
     harness.advance(20)
     harness.crash()
     log = harness.node.store.vote_log
@@ -235,7 +237,7 @@ def find_digests(node: SimulatedNode, kind: RecordKind) -> dict[int, set[Digest]
     return found
 
 
-def test_R2_pruned_blocks_are_not_requested_repeatedly_during_state_sync(harness: SyncHarness) -> None:
+def test_R2_pruned_blocks_are_not_requested_repeatedly_during_state_sync(harness: StateSyncScenario) -> None:
     harness.fall_behind()
     harness.advance(10)
     installed = max(find_offered_heights(harness.received))

@@ -59,7 +59,7 @@ class LoadTest:
             schedule = LoadSchedule(self.rate, self.seconds, self.bundle_share, len(traffic.senders))
             height = (await client.get_status()).height
             tracker = TxTracker(len(self.urls))
-            run = _Run(self, schedule, traffic, tracker, genesis, height)
+            run = _LoadRun(self, schedule, traffic, tracker, genesis, height)
             await run.run()
             tracker.close()
         await check_markers(self.urls, tracker)
@@ -93,7 +93,7 @@ async def make_traffic(client: Client, genesis: Genesis, endpoint_count: int) ->
     return TrafficGenerator(genesis, accounts, sequences, endpoint_count)
 
 
-class _Run:
+class _LoadRun:
     """The concurrent tasks of a load test: scheduling, submitting, health checks and following finality."""
 
     def __init__(

@@ -14,7 +14,7 @@ from sequencer.execution.atomicity import system_state
 from sequencer.execution.atomicity.decisions import MAX_REPORTED_WAITS, DecidedHeight, DecidedItem, OutcomeWindow
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_record import PendingRecord
-from sequencer.execution.engine.explanations import ExplanationTable, Wait
+from sequencer.execution.engine.explanations import AncestorWait, ExplanationTable
 from sequencer.execution.engine.history import StateListing, StateReading, StateVersion, VersionHistory
 from sequencer.execution.vm.interface import LegFailure
 from sequencer.state.state_tree import StateTree
@@ -166,13 +166,13 @@ class ExecutedState:
         """Return the leg failures of a recently aborted bundle."""
         return self._explanations.get(bundle_id)
 
-    def get_waits(self, bundle_id: Digest) -> tuple[Wait, ...]:
+    def get_waits(self, bundle_id: Digest) -> tuple[AncestorWait, ...]:
         """Return the first conflicting items that a pending or recently decided bundle had to wait for."""
         record = self.get_pending(bundle_id)
         if record is None:
             return self._explanations.get_waits(bundle_id)
         waits = (
-            Wait(participant.rollup, ancestor.id)
+            AncestorWait(participant.rollup, ancestor.id)
             for participant in record.participants
             for ancestor in participant.ancestors
         )

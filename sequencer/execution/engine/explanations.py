@@ -18,7 +18,7 @@ MAX_EXPLANATIONS = 4_096
 _T = TypeVar("_T")
 
 
-class Wait(NamedTuple):
+class AncestorWait(NamedTuple):
     """An earlier unresolved item that a bundle had to wait for because their keys on `rollup` conflict (A9)."""
 
     rollup: RollupId
@@ -30,16 +30,16 @@ class ExplanationTable:
 
     def __init__(self) -> None:
         self._failures: OrderedDict[Digest, tuple[LegFailure, ...]] = OrderedDict()
-        self._waits: OrderedDict[Digest, tuple[Wait, ...]] = OrderedDict()
+        self._waits: OrderedDict[Digest, tuple[AncestorWait, ...]] = OrderedDict()
 
     def add(self, decided: DecidedItem) -> None:
         """Store an item's failures and waits, if it has any."""
         if decided.failures or decided.waits:
             item_id = decided.decision.item_id
             _store(self._failures, item_id, decided.failures)
-            _store(self._waits, item_id, tuple([Wait(*wait) for wait in decided.waits]))
+            _store(self._waits, item_id, tuple([AncestorWait(*wait) for wait in decided.waits]))
 
-    def get_waits(self, bundle_id: Digest) -> tuple[Wait, ...]:
+    def get_waits(self, bundle_id: Digest) -> tuple[AncestorWait, ...]:
         """Return the items that the bundle waited for, or an empty tuple if none are stored."""
         return self._waits.get(bundle_id, ())
 

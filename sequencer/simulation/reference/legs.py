@@ -14,7 +14,7 @@ from sequencer.simulation.reference.vm import (
     BlockPosition,
     Exports,
     LegView,
-    Revert,
+    ReferenceRevert,
     State,
     check_arguments,
     check_condition,
@@ -105,7 +105,7 @@ def _run_leg(
             path = f"legs[{index}].operations[{number}]"
             view.operation = number
             _run_operation(operation, view, known)
-    except Revert as revert:
+    except ReferenceRevert as revert:
         return f"{revert}@{path}"
     run.exports[index] = view.exports
     return ""

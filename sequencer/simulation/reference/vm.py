@@ -1,6 +1,6 @@
 """The reference interpreter's version of the built-in VMs: conditions and operations on a plain dict.
 
-It follows the tables in `specs/atomicity.md` (A5, A7, A10, A19, A20). A failure raises `Revert` with its code.
+It follows the tables in `specs/atomicity.md` (A5, A7, A10, A19, A20). A failure raises `ReferenceRevert` with its code.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class BlockPosition(NamedTuple):
     time_ms: int
 
 
-class Revert(Exception):
+class ReferenceRevert(Exception):
     """A condition or operation failed. The message is the revert code."""
 
 
@@ -65,20 +65,20 @@ class LegView:
 
     def read(self, key: str) -> StateValue:
         if key.startswith(OUTBOX) or (self._declared is not None and key not in self._declared):
-            raise Revert("ACCESS")
+            raise ReferenceRevert("ACCESS")
         return self.state.get(key, 0)
 
     def amount(self, key: str) -> int:
         value = self.read(key)
         if isinstance(value, bytes):
-            raise Revert("NOT_AN_AMOUNT")
+            raise ReferenceRevert("NOT_AN_AMOUNT")
         return value
 
     def write(self, key: str, value: StateValue) -> None:
         if key.startswith(OUTBOX) or (self._declared is not None and self._declared.get(key) != AccessMode.WRITE):
-            raise Revert("ACCESS")
+            raise ReferenceRevert("ACCESS")
         if isinstance(value, int) and value > U64_MAX:
-            raise Revert("OVERFLOW")
+            raise ReferenceRevert("OVERFLOW")
         if value:
             self.state[key] = value
         else:
@@ -94,7 +94,7 @@ class LegView:
 
 
 def check_condition(condition: Condition, view: LegView, block: BlockPosition) -> None:
-    """Raise `Revert` unless the condition holds. A nonce condition also increments the nonce (A5, A10)."""
+    """Raise `ReferenceRevert` unless the condition holds. A nonce condition also increments the nonce (A5, A10)."""
     if isinstance(condition, Equals):
         require((view.read(condition.key) or None) == condition.value, "NOT_EQUAL")
     elif isinstance(condition, AtLeast):
@@ -113,13 +113,13 @@ def check_condition(condition: Condition, view: LegView, block: BlockPosition) -
 
 
 def require(holds: bool, code: str) -> None:
-    """Raise `Revert(code)` unless `holds` is true."""
+    """Raise `ReferenceRevert(code)` unless `holds` is true."""
     if not holds:
-        raise Revert(code)
+        raise ReferenceRevert(code)
 
 
 def check_arguments(view: LegView, arguments: Sequence[object], pattern: str) -> None:
-    """Raise `Revert` unless the arguments match `pattern`, which has one letter per argument.
+    """Raise `ReferenceRevert` unless the arguments match `pattern`, which has one letter per argument.
 
     The letters are b (bytes), i (integer), v (either), p (positive integer), a (asset), r (any key), k (key under
     `kv/`) and d (another rollup with balances). A trailing + allows the last letter to repeat.

@@ -57,7 +57,7 @@ def test_non_canonical_amount_is_rejected(value: object) -> None:
         read_amount(value, "$")
 
 
-class Sample(StrictStruct, frozen=True):
+class JsonSample(StrictStruct, frozen=True):
     digest: Hex32
     height: U64
     fee: Amount
@@ -67,8 +67,8 @@ SAMPLE = {"digest": "0x" + "ab" * 32, "height": 2**64 - 1, "fee": "7"}
 
 
 def test_scalars_round_trip_and_decode_to_plain_builtins() -> None:
-    sample = from_json(SAMPLE, Sample)
-    assert sample == Sample(b"\xab" * 32, 2**64 - 1, Amount(7))
+    sample = from_json(SAMPLE, JsonSample)
+    assert sample == JsonSample(b"\xab" * 32, 2**64 - 1, Amount(7))
     assert (type(sample.digest), type(sample.height)) == (bytes, int)
     assert to_json(sample) == SAMPLE
 
@@ -87,11 +87,11 @@ def test_scalars_round_trip_and_decode_to_plain_builtins() -> None:
 )
 def test_invalid_field_is_reported_with_its_path(value: object, path: str) -> None:
     with pytest.raises(DecodeError) as caught:
-        from_json([value], list[Sample], "samples")
+        from_json([value], list[JsonSample], "samples")
     assert caught.value.path == path
 
 
 def test_error_truncates_a_long_unknown_field_name() -> None:
     with pytest.raises(DecodeError) as caught:
-        from_json({"x" * 100_000: 1}, Sample)
+        from_json({"x" * 100_000: 1}, JsonSample)
     assert len(str(caught.value)) < 500

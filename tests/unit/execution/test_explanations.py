@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from sequencer.errors import LocalError
-from sequencer.execution.engine.explanations import Wait
+from sequencer.execution.engine.explanations import AncestorWait
 from sequencer.types.bundle import AtLeast
 from sequencer.types.outcome import Status
 from tests.support.execution import ALPHA, BALANCE, BOB, make_child, make_leg, transfer
@@ -67,7 +67,7 @@ def test_waits_are_reported_before_and_after_the_decision() -> None:
     chain.run(no_verdict(first))
     while chain.engine.get_pending(second.id) is not None:
         chain.run()
-    assert before == chain.engine.get_waits(second.id) == (Wait(DELTA, first.id),)
+    assert before == chain.engine.get_waits(second.id) == (AncestorWait(DELTA, first.id),)
     assert (chain.engine.get_waits(first.id), chain.engine.get_waits(bytes(32))) == ((), ())
 
 
@@ -76,7 +76,7 @@ def test_only_the_first_64_waits_are_reported() -> None:
     readers = [chain.bundle(write_leg(DELTA, f"own{number}", read=["k"])) for number in range(70)]
     writer = chain.bundle(write_leg(DELTA, "k"))
     chain.run(*readers, writer)
-    reported = tuple([Wait(DELTA, reader.id) for reader in readers[:64]])
+    reported = tuple([AncestorWait(DELTA, reader.id) for reader in readers[:64]])
     assert chain.engine.get_waits(writer.id) == reported
     chain.run_until(11)
     assert (chain.engine.pending, chain.engine.get_waits(writer.id)) == ((), reported)

@@ -107,7 +107,7 @@ def test_A19_external_outbox_root_is_empty_after_the_delivery() -> None:
     assert pair.attest_roots().outbox_root == EMPTY_ROOT
 
 
-class NoVerdicts:
+class EmptyVerdictSource:
     """A verdict source that has received no votes."""
 
     def get_verdicts(self, bundle_id: Digest, rollup: int) -> tuple[VerdictAttestation, ...]:
@@ -118,7 +118,7 @@ def test_A19_speculation_accepts_a_send_to_another_rollup() -> None:
     pair = NodePair()
     bundle = pair.bundle(ALPHA, DELTA)
     pair.run(bundle)
-    predicted = Speculation(EXTERNAL_GENESIS, pair.executor.engine, DELTA).predict(NoVerdicts())
+    predicted = Speculation(EXTERNAL_GENESIS, pair.executor.engine, DELTA).predict(EmptyVerdictSource())
     assert predicted == [yes_verdict(bundle)]
 
 

@@ -16,7 +16,7 @@ from p2p.protocols import MAX_GOSSIP_BYTES, MAX_GOSSIP_PEER_QUEUE_BYTES
 UNTRUSTED = ID(b"untrusted")
 
 
-class RouterHarness:
+class GossipHarness:
     """A router with one topic, and the send queue of one untrusted peer."""
 
     def __init__(self) -> None:
@@ -39,7 +39,7 @@ def make_message(number: int) -> rpc_pb2.Message:
 
 
 async def test_iwant_with_repeated_ids_sends_the_message_once() -> None:
-    harness = RouterHarness()
+    harness = GossipHarness()
     harness.router.mcache.put(make_message(1))
     await harness.router.handle_iwant(rpc_pb2.ControlIWant(messageIDs=[b"origin1"] * 1_000), UNTRUSTED)
     assert sum(len(packet.publish) for packet in await harness.drain()) == 1
@@ -47,7 +47,7 @@ async def test_iwant_with_repeated_ids_sends_the_message_once() -> None:
 
 async def test_iwant_responses_are_rate_limited() -> None:
     """The 2 MiB burst covers 28 messages at a cost of 64 + 8 KiB each."""
-    harness = RouterHarness()
+    harness = GossipHarness()
     for number in range(100):
         harness.router.mcache.put(make_message(number))
     wanted = [b"origin%d" % number for number in range(100)]
@@ -56,7 +56,7 @@ async def test_iwant_responses_are_rate_limited() -> None:
 
 
 async def test_control_messages_for_unknown_topics_are_ignored() -> None:
-    harness = RouterHarness()
+    harness = GossipHarness()
     names = [f"unknown {number}" for number in range(100)]
     control = rpc_pb2.ControlMessage(
         graft=[rpc_pb2.ControlGraft(topicID=name) for name in names],
@@ -69,7 +69,7 @@ async def test_control_messages_for_unknown_topics_are_ignored() -> None:
 
 
 async def test_large_ihave_causes_one_bounded_iwant() -> None:
-    harness = RouterHarness()
+    harness = GossipHarness()
     ids = [b"id %d" % number for number in range(MAX_IHAVE_IDS + 1)]
     control = rpc_pb2.ControlMessage(ihave=[rpc_pb2.ControlIHave(topicID="topic", messageIDs=ids)] * 2)
     await harness.router.handle_rpc(rpc_pb2.RPC(control=control), UNTRUSTED)
@@ -79,7 +79,7 @@ async def test_large_ihave_causes_one_bounded_iwant() -> None:
 
 async def test_heartbeat_does_not_slow_down_with_few_peers(nursery: trio.Nursery) -> None:
     """Messages are cached for five heartbeats, so a slow heartbeat would fill memory."""
-    harness = RouterHarness()
+    harness = GossipHarness()
     harness.router.last_health_update = 0
     nursery.start_soon(harness.router.heartbeat)
     while not harness.router.last_health_update:

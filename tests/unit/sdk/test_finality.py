@@ -13,7 +13,7 @@ from sequencer.codec import encode
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import DecodeError, VerificationError
 from sequencer.rpc.methods.blocks import make_block_response
-from sequencer.sdk.finality import FinalityTracker
+from sequencer.sdk.finality import FinalityVerifier
 from sequencer.types.bundle import AtLeast
 from sequencer.types.genesis import Genesis
 from sequencer.types.outcome import Status
@@ -47,8 +47,8 @@ def certify(
     return encode(sign_commitment(genesis, node.records[height - 1].block.commitment, signers))
 
 
-def make_tracker() -> FinalityTracker:
-    return FinalityTracker(GENESIS, verify_ed25519)
+def make_tracker() -> FinalityVerifier:
+    return FinalityVerifier(GENESIS, verify_ed25519)
 
 
 async def test_one_certificate_finalizes_all_earlier_blocks() -> None:
@@ -157,7 +157,7 @@ async def test_block_with_the_wrong_height_or_chain_id_is_rejected() -> None:
         tracker.add_block(third)
     assert caught.value.check == "chain.height"
     with pytest.raises(VerificationError) as caught:
-        FinalityTracker(make_genesis(name="other"), verify_ed25519).add_block(first)
+        FinalityVerifier(make_genesis(name="other"), verify_ed25519).add_block(first)
     assert caught.value.check == "chain.chain_id"
 
 

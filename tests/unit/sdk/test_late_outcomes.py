@@ -8,7 +8,7 @@ from sequencer.codec import encode
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.rpc.backend import BlockRecord
 from sequencer.rpc.methods.blocks import make_block_response
-from sequencer.sdk.finality import FinalityTracker
+from sequencer.sdk.finality import FinalityVerifier
 from sequencer.types.attestation import (
     ExecutorVote,
     RootAttestation,
@@ -58,7 +58,7 @@ async def make_chain() -> tuple[InMemoryBackend, bytes]:
 
 async def test_bundle_is_pending_when_ordered_and_aborted_when_it_times_out() -> None:
     node, waiting_id = await make_chain()
-    tracker = FinalityTracker(GENESIS, verify_ed25519)
+    tracker = FinalityVerifier(GENESIS, verify_ed25519)
     for block in list_blocks(node):
         tracker.add_block(block)
     final = tracker.add_certificate(certify_last_block(node))
@@ -73,7 +73,7 @@ async def test_late_outcome_is_accepted_after_a_false_inadmissible_status() -> N
     """An unproven status from a Byzantine node must not invalidate later blocks from honest nodes."""
     node, waiting_id = await make_chain()
     blocks = list_blocks(node)
-    tracker = FinalityTracker(GENESIS, verify_ed25519)
+    tracker = FinalityVerifier(GENESIS, verify_ed25519)
     for block in (replace_first(blocks[0], "results", status="inadmissible"), *blocks[1:]):
         tracker.add_block(block)
     final = tracker.add_certificate(certify_last_block(node))
@@ -86,7 +86,7 @@ def test_bundle_decided_by_a_later_item_of_its_own_block_is_final() -> None:
     second = chain.bundle(write_leg(ALPHA, "x", value=2))
     chain.run(first)
     chain.run(second, yes_verdict(first))
-    tracker = FinalityTracker(EXTERNAL_GENESIS, verify_ed25519)
+    tracker = FinalityVerifier(EXTERNAL_GENESIS, verify_ed25519)
     for block in chain.blocks:
         tracker.add_block(make_block_response(BlockRecord(block, None), EXTERNAL_GENESIS))
     certificate = sign_certificate(chain.blocks[-1].commitment, genesis=EXTERNAL_GENESIS)
@@ -97,7 +97,7 @@ def test_bundle_decided_by_a_later_item_of_its_own_block_is_final() -> None:
 
 async def test_late_outcome_is_reported_after_a_reset() -> None:
     node, waiting_id = await make_chain()
-    tracker = FinalityTracker(GENESIS, verify_ed25519)
+    tracker = FinalityVerifier(GENESIS, verify_ed25519)
     for _ in range(2):
         for block in list_blocks(node)[tracker.next_height - 1 :]:
             tracker.add_block(block)
