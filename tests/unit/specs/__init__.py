@@ -1,1 +1,1 @@
-"""Keep the documents true: what they state in tables, examples and ids equals the code."""
+"""Check that the tables, examples and references in the documents match the code."""

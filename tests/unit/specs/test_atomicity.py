@@ -1,4 +1,4 @@
-"""specs/atomicity.md names the conditions, machines, operations and codes that the code has."""
+"""The conditions, VMs, operations and reason codes in specs/atomicity.md match the code."""
 
 from __future__ import annotations
 
@@ -24,35 +24,30 @@ def find_codes(*modules: object) -> set[str]:
     return {code for source in sources for code in _CODE.findall(source)}
 
 
-def test_condition_codes_are_those_of_the_code() -> None:
-    """What a condition fails with is stated."""
+def test_condition_codes_match_the_code() -> None:
     assert {row[1] for row in read_rows("Conditions")} == find_codes(conditions)
 
 
-def test_operations_are_those_of_the_machines() -> None:
-    """Every operation of every machine has its row; the machines share what they share."""
-    stated = {(row[0], row[1]) for row in read_rows("Built-in VMs")}
+def test_operations_match_the_built_in_vms() -> None:
+    documented = {(row[0], row[1]) for row in read_rows("Built-in VMs")}
     own = {"key_value": (key_value,), "transfer": (transfer,), "amm": (amm,)}
     operations = {name: [name for module in modules for name in module.OPERATIONS] for name, modules in own.items()}
-    assert stated == {(name, operation) for name, there in operations.items() for operation in there}
+    assert documented == {(name, operation) for name, names in operations.items() for operation in names}
     assert set(own) == set(OPERATION_TABLES)
 
 
-def test_revert_codes_are_those_of_the_code() -> None:
-    """What an operation reverts with is stated."""
-    stated = {row[0] for row in read_rows("Built-in VMs", 1)}
-    assert stated == find_codes(context, context, amm, key_value, transfer, interpreter)
+def test_revert_codes_match_the_code() -> None:
+    documented = {row[0] for row in read_rows("Built-in VMs", 1)}
+    assert documented == find_codes(context, amm, key_value, transfer, interpreter)
 
 
-def test_admission_reasons_are_reasons_of_the_protocol() -> None:
-    """The table of A3 names members of `Reason`, in the order of the checks."""
-    stated = [row[1] for row in read_rows("A3 · Admission checks")]
-    assert stated == [Reason(reason).value for reason in stated]
+def test_admission_reasons_are_listed_in_the_order_of_the_checks() -> None:
+    documented = [row[1] for row in read_rows("A3 · Admission checks")]
+    assert documented == [Reason(reason).value for reason in documented]
     sequence = ["SEQUENCE_USED", "SEQUENCE_GAP", "NOT_YET_VALID", "EXPIRED", "UNFUNDED"]
-    assert stated == [*sequence, "PENDING_FULL", "OUTBOX_FULL"]
+    assert documented == [*sequence, "PENDING_FULL", "OUTBOX_FULL"]
 
 
-def test_delivery_reasons_are_reasons_of_the_protocol() -> None:
-    """The table of A19 names members of `Reason`, in the order of the checks."""
-    stated = [row[1] for row in read_rows("A19 · Messages are delivered exactly once")]
-    assert stated == [Reason.DELIVERED, Reason.NO_PROOF, Reason.DELIVERED, Reason.PENDING_FULL]
+def test_delivery_reasons_are_listed_in_the_order_of_the_checks() -> None:
+    documented = [row[1] for row in read_rows("A19 · Messages are delivered exactly once")]
+    assert documented == [Reason.DELIVERED, Reason.NO_PROOF, Reason.DELIVERED, Reason.PENDING_FULL]

@@ -1,4 +1,4 @@
-"""Every reason, revert code, machine and operation that the code knows is stated, and no other."""
+"""The specifications list exactly the reasons, error codes and operations that the code defines."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _CODE = re.compile(r"[A-Z]{3,}(?:_[A-Z]+)*\Z")
 
 
 def find_raised_codes(source: str) -> set[str]:
-    """Return the texts in capitals that are the first argument of a call: what `Revert` and its helpers are given."""
+    """Return the upper-case strings passed as the first argument of any call, such as `Revert`."""
     return {
         node.args[0].value
         for node in ast.walk(ast.parse(source))
@@ -26,37 +26,32 @@ def find_raised_codes(source: str) -> set[str]:
 
 
 def read_codes(section: Section) -> set[str]:
-    """Return the codes that the tables of a section list, in whatever column."""
+    """Return the codes that the tables of a section list, in their first two columns."""
     cells = [strip_code(cell) for table in read_tables(section) for row in table for cell in row[:2]]
     return {cell for cell in cells if _CODE.match(cell)}
 
 
-def test_reasons_in_objects_equal_the_code() -> None:
-    """Every reason is listed, in the order of the code."""
+def test_reasons_in_objects_match_the_code() -> None:
     (rows,) = read_tables(get_section(read_document("specs/objects.md"), "Reason"))
     assert [strip_code(row[0]) for row in rows] == [reason.value for reason in Reason]
 
 
-def test_revert_codes_in_atomicity_equal_the_code() -> None:
-    """Every code by which a condition or operation fails is listed, and no other."""
+def test_revert_codes_in_atomicity_match_the_code() -> None:
     raised = {code for path in get_sources("sequencer/execution") for code in find_raised_codes(path.read_text())}
-    stated = read_codes(get_section(ATOMICITY, "Conditions")) | read_codes(get_section(ATOMICITY, "Built-in VMs"))
-    assert stated == raised
+    documented = read_codes(get_section(ATOMICITY, "Conditions")) | read_codes(get_section(ATOMICITY, "Built-in VMs"))
+    assert documented == raised
 
 
-def test_planted_code_is_found() -> None:
-    """Control: a code that only the code knows is seen."""
+def test_scanner_finds_a_new_revert_code() -> None:
     assert find_raised_codes("raise Revert('NEW_CODE', 'a', 'b')\nx = Reason('x')\nf('lower')") == {"NEW_CODE"}
 
 
-def test_operations_in_atomicity_equal_the_code() -> None:
-    """Every operation of every machine is listed with the machine that brings it."""
-    (machines, _) = read_tables(next(s for s in split_sections(ATOMICITY) if s.title == "Built-in VMs"))
-    stated = {strip_code(row[1]) for row in machines}
-    assert stated == {operation for operations in OPERATION_TABLES.values() for operation in operations}
+def test_operations_in_atomicity_match_the_code() -> None:
+    (rows, _) = read_tables(next(s for s in split_sections(ATOMICITY) if s.title == "Built-in VMs"))
+    documented = {strip_code(row[1]) for row in rows}
+    assert documented == {operation for operations in OPERATION_TABLES.values() for operation in operations}
 
 
-def test_error_codes_in_rpc_equal_the_code() -> None:
-    """Every JSON-RPC code is listed with its name."""
+def test_error_codes_in_rpc_match_the_code() -> None:
     (rows,) = read_tables(get_section(read_document("specs/rpc.md"), "Errors"))
     assert {(int(row[0]), strip_code(row[1])) for row in rows} == {(int(code), code.name) for code in ErrorCode}

@@ -1,4 +1,4 @@
-"""Every table of the specifications that lists what the code defines lists exactly that."""
+"""The tables of fields, parameters and limits in the specifications match the code."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ CONDITIONS = (
 
 
 def get_field_names(kind: type) -> list[str]:
-    """Return the names of a record's fields, in the order of its bytes."""
+    """Return the names of a record's fields, in encoding order."""
     return list(inspect.signature(kind).parameters)
 
 
@@ -104,91 +104,78 @@ def read_parameters(text: str) -> list[tuple[str, int]]:
 DEFAULTS = [(field.name, field.default) for field in structs.fields(Parameters)]
 
 
-def test_parameters_in_ordering_equal_the_code() -> None:
-    """Names, order and defaults of the parameters are those that the genesis hashes."""
+def test_parameters_in_ordering_match_the_code() -> None:
     assert read_parameters(read_document("specs/ordering.md")) == DEFAULTS
 
 
 @pytest.mark.parametrize(
-    ("true", "planted"), [("| 100 | 1..60,000 |", "| 101 | 1..60,000 |"), ("`pace_ms` |", "`pace_s` |")]
+    ("original", "altered"), [("| 100 | 1..60,000 |", "| 101 | 1..60,000 |"), ("`pace_ms` |", "`pace_s` |")]
 )
-def test_planted_wrong_parameter_is_found(true: str, planted: str) -> None:
-    """Control: a wrong default and a wrong name are seen."""
+def test_wrong_parameter_name_or_default_is_detected(original: str, altered: str) -> None:
     text = read_document("specs/ordering.md")
-    assert true in text
-    assert read_parameters(text.replace(true, planted, 1)) != DEFAULTS
+    assert original in text
+    assert read_parameters(text.replace(original, altered, 1)) != DEFAULTS
 
 
 def test_bounds_in_ordering_name_the_tables_of_a_replica() -> None:
-    """Each table that others can fill stands in the specification, and no other."""
     (table,) = read_tables(get_section(read_document("specs/ordering.md"), "Bounds"))
     named = [strip_code(row[0]) for row in table]
     assert named == list(ReplicaCluster().replicas[0].get_bounds(at(0)))
 
 
-def test_tags_in_objects_equal_the_code() -> None:
-    """Every domain tag is listed with its bytes."""
+def test_tags_in_objects_match_the_code() -> None:
     (rows,) = read_tables(get_section(read_document("specs/objects.md"), "Hashes"))
     assert [(row[0], strip_code(row[1]).encode()) for row in rows] == [(tag.name, tag.value) for tag in Tag]
 
 
-def test_signature_kinds_in_objects_equal_the_code() -> None:
-    """Every kind of protocol signature is listed with its number."""
+def test_signature_kinds_in_objects_match_the_code() -> None:
     _, rows = read_tables(get_section(read_document("specs/objects.md"), "Protocol signatures: 85 bytes (G2)"))
     assert [(int(row[0]), row[1]) for row in rows] == [(int(kind), kind.name) for kind in SignatureKind]
 
 
-def test_item_kinds_in_objects_equal_the_code() -> None:
-    """Every kind of item is listed with its number."""
+def test_item_kinds_in_objects_match_the_code() -> None:
     (rows,) = read_tables(get_section(read_document("specs/objects.md"), "Item"))
     assert [(int(row[0]), row[1]) for row in rows] == [(int(kind), kind.name) for kind in ItemKind]
 
 
-def test_conditions_in_objects_equal_the_code() -> None:
-    """Every condition is listed with its number and its fields in order."""
+def test_conditions_in_objects_match_the_code() -> None:
     (rows,) = read_tables(get_section(read_document("specs/objects.md"), "Condition"))
-    stated = [(int(row[0]), row[1], row[2].replace("?", "").split(", ")) for row in rows]
-    assert stated == [(kind.__struct_config__.tag, kind.__name__, get_field_names(kind)) for kind in CONDITIONS]
+    documented = [(int(row[0]), row[1], row[2].replace("?", "").split(", ")) for row in rows]
+    assert documented == [(kind.__struct_config__.tag, kind.__name__, get_field_names(kind)) for kind in CONDITIONS]
 
 
 @pytest.mark.parametrize("document", ["specs/objects.md", "specs/messages.md"])
-def test_fields_of_objects_equal_the_code(document: str) -> None:
-    """Each object's table names its fields in the order of its bytes."""
+def test_fields_of_objects_match_the_code(document: str) -> None:
     tables = read_field_tables(document)
     assert tables == {title: get_field_names(OBJECTS[title]) for title in tables}
 
 
 def test_every_object_has_a_table_of_fields() -> None:
-    """No object of the protocol is left without its layout."""
     assert {*read_field_tables("specs/objects.md"), *read_field_tables("specs/messages.md")} == set(OBJECTS)
 
 
-def test_messages_equal_the_code() -> None:
-    """Numbers, names, channels and fields of all messages are those that the decoder knows."""
+def test_messages_match_the_code() -> None:
     _, rows = read_tables(split_sections(read_document("specs/messages.md"))[1])
-    stated = [(int(row[0]), row[1], row[2], row[3].split(", ")) for row in rows]
-    assert stated == [
+    documented = [(int(row[0]), row[1], row[2], row[3].split(", ")) for row in rows]
+    assert documented == [
         (number, kind.__name__, channel.value, get_field_names(kind))
         for number, kind, channel in peer_messages.MESSAGE_TYPES
     ]
 
 
-def test_message_limits_per_channel_equal_the_code() -> None:
-    """The largest message of each channel is the decoder's."""
+def test_message_limits_per_channel_match_the_code() -> None:
     rows, _ = read_tables(split_sections(read_document("specs/messages.md"))[1])
-    stated = {row[0]: int(row[2].removesuffix(" bytes").replace(",", "")) for row in rows}
-    assert stated == {"votes": peer_messages.MAX_VOTES_MESSAGE_BYTES, "data": peer_messages.MAX_MESSAGE_BYTES}
+    documented = {row[0]: int(row[2].removesuffix(" bytes").replace(",", "")) for row in rows}
+    assert documented == {"votes": peer_messages.MAX_VOTES_MESSAGE_BYTES, "data": peer_messages.MAX_MESSAGE_BYTES}
 
 
 @pytest.mark.parametrize("document", ["specs/objects.md", "specs/messages.md"])
-def test_limits_equal_the_code(document: str) -> None:
-    """Every limit is the value of the constant that it names."""
+def test_limits_match_the_code(document: str) -> None:
     (rows,) = read_tables(get_section(read_document(document), "Limits"))
-    stated = {(strip_code(row[1]), strip_code(row[0])): int(row[2]) for row in rows}
-    assert stated == {place: getattr(importlib.import_module(place[0]), place[1]) for place in stated}
+    documented = {(strip_code(row[1]), strip_code(row[0])): int(row[2]) for row in rows}
+    assert documented == {key: getattr(importlib.import_module(key[0]), key[1]) for key in documented}
 
 
-def test_frames_in_store_equal_the_code() -> None:
-    """Every kind of frame on disk is listed with its number."""
+def test_frames_in_store_match_the_code() -> None:
     (rows,) = read_tables(get_section(read_document("specs/store.md"), "Frames (D1)"))
     assert [(int(row[0]), row[1]) for row in rows] == [(int(kind), kind.name) for kind in (*RecordKind, *FrameKind)]

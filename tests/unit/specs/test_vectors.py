@@ -1,4 +1,4 @@
-"""The worked examples of `specs/objects.md` are what the code computes."""
+"""The code reproduces the test vectors in specs/objects.md. Changing a vector changes the protocol."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ OBJECTS = read_document("specs/objects.md")
 
 
 def fill(byte: int) -> bytes:
-    """Return 32 times one byte."""
+    """Return the byte repeated 32 times."""
     return bytes([byte]) * 32
 
 
@@ -60,19 +60,16 @@ BUNDLE = Bundle(
 )
 
 
-def test_signing_bytes_are_those_of_the_worked_example() -> None:
-    """G2: the 85 bytes are pinned; a change of any is a change of the protocol."""
+def test_G2_signing_bytes_match_the_worked_example() -> None:
     signed = compute_signing_bytes(fill(0x11), 0, SignatureKind.NOTARIZE, 7, fill(0x22))
     assert (len(signed), signed) == (SIGNING_BYTES, read_hex(OBJECTS, "signing-bytes"))
 
 
-def test_client_signing_bytes_are_those_of_the_worked_example() -> None:
-    """A1: what a client signs can never be what a validator signs."""
+def test_A1_client_signing_bytes_match_the_worked_example() -> None:
     assert compute_client_signing_bytes(fill(0x33)) == read_hex(OBJECTS, "client-signing-bytes")
 
 
-def test_bundle_body_leg_digest_and_id_are_those_of_the_worked_example() -> None:
-    """A1: a client in another language can check its encoding and its id."""
+def test_A1_bundle_body_leg_digest_and_id_match_the_worked_example() -> None:
     assert [encode(BUNDLE), BUNDLE.legs[0].digest, BUNDLE.id] == [
         read_hex(OBJECTS, "bundle-body"),
         read_hex(OBJECTS, "leg-digest"),
@@ -80,8 +77,7 @@ def test_bundle_body_leg_digest_and_id_are_those_of_the_worked_example() -> None
     ]
 
 
-def test_block_header_and_digest_are_those_of_the_worked_example() -> None:
-    """G2: the digest that every vote names is the hash of these bytes."""
+def test_G2_block_header_and_digest_match_the_worked_example() -> None:
     tips = (Tip(1, fill(0x22)), Tip(0, fill(0)))
     header = BlockHeader(0, 1, 1, 0, fill(0x11), 1_700_000_000_000, 0, tips)
     assert [encode(header), header.digest] == [
@@ -90,24 +86,21 @@ def test_block_header_and_digest_are_those_of_the_worked_example() -> None:
     ]
 
 
-def test_merkle_roots_are_those_of_the_table() -> None:
-    """The roots of lists of none to three elements are as stated."""
+def test_merkle_roots_match_the_table() -> None:
     (rows,) = read_tables(get_section(OBJECTS, "Merkle lists"))
-    stated = {tuple(re.findall(r"`(.)`", row[0])): bytes.fromhex(row[1].strip("`")) for row in rows}
-    assert stated == {
+    documented = {tuple(re.findall(r"`(.)`", row[0])): bytes.fromhex(row[1].strip("`")) for row in rows}
+    assert documented == {
         elements: compute_root([element.encode() for element in elements])
         for elements in ((), ("a",), ("a", "b"), ("a", "b", "c"))
     }
 
 
-def test_merkle_path_is_that_of_the_worked_example() -> None:
-    """Levels where a node has no sibling are left out of its path."""
+def test_merkle_path_matches_the_worked_example() -> None:
     path = MerklePath.build((b"a", b"b", b"c"), 2)
     assert encode(path) == read_hex(OBJECTS, "merkle-path")
 
 
-def test_signed_item_is_that_of_the_worked_example() -> None:
-    """A client in another language can check its signature and the whole item that it sends."""
+def test_signed_item_matches_the_worked_example() -> None:
     signer = Ed25519Signer(fill(0x66))
     leg = replace(BUNDLE.legs[0], signer=signer.public_key)
     bundle = replace(BUNDLE, payer=signer.public_key, legs=(leg,))
@@ -119,22 +112,20 @@ def test_signed_item_is_that_of_the_worked_example() -> None:
     ]
 
 
-def test_commitment_digest_is_that_of_the_worked_example() -> None:
-    """E2: what a certificate signs is the hash of these eleven fields."""
+def test_E2_commitment_digest_matches_the_worked_example() -> None:
     roots = tuple(fill(byte) for byte in (0x33, 0x44, 0x55, 0x66, 0x77, 0x88))
     commitment = Commitment(fill(0x11), 0, 5, fill(0x22), 1_700_000_000_000, *roots)
     assert commitment.digest == read_hex(OBJECTS, "commitment-digest")
 
 
-def test_statement_of_executors_is_that_of_the_worked_example() -> None:
-    """A9: an executor in another language can check what it signs."""
+def test_A9_attestation_matches_the_worked_example() -> None:
     assumption = compute_assumption([(fill(0x33), Status.COMMIT, compute_assumption((), ()))], [(0, "amount", 5)])
-    statement = VerdictAttestation(3, fill(0x22), Verdict.NO, "TOO_LOW@legs[1].conditions[0]", (), assumption)
+    attestation = VerdictAttestation(3, fill(0x22), Verdict.NO, "TOO_LOW@legs[1].conditions[0]", (), assumption)
     assert [
         assumption,
-        encode(statement),
-        statement.digest,
-        compute_attestation_signing_bytes(fill(0x11), statement),
+        encode(attestation),
+        attestation.digest,
+        compute_attestation_signing_bytes(fill(0x11), attestation),
     ] == [
         read_hex(OBJECTS, "assumption"),
         read_hex(OBJECTS, "attestation"),
@@ -143,8 +134,7 @@ def test_statement_of_executors_is_that_of_the_worked_example() -> None:
     ]
 
 
-def test_state_root_of_one_bucket_is_that_of_the_worked_example() -> None:
-    """A small state is one bucket: text keys ascending, amounts as integers, bytes as bytes."""
+def test_state_root_of_one_bucket_matches_the_worked_example() -> None:
     entries = (("kv/color", b"blue"), ("kv/n", 7))
     assert [encode(entries), build_tree(entries).root] == [
         read_hex(OBJECTS, "state-bucket"),
@@ -152,8 +142,7 @@ def test_state_root_of_one_bucket_is_that_of_the_worked_example() -> None:
     ]
 
 
-def test_tree_proof_is_that_of_the_worked_example() -> None:
-    """Nine entries make a branch; the proof names the siblings that are not empty."""
+def test_tree_proof_matches_the_worked_example() -> None:
     tree = build_tree([(f"kv/{number}", number + 1) for number in range(9)])
     assert [encode(prove(tree, "kv/0")), tree.root] == [
         read_hex(OBJECTS, "tree-proof"),
@@ -161,6 +150,5 @@ def test_tree_proof_is_that_of_the_worked_example() -> None:
     ]
 
 
-def test_signer_bitmap_is_that_of_the_example() -> None:
-    """Signers 0, 1 and 3 are one byte, least significant bit first."""
+def test_signer_bitmap_matches_the_example() -> None:
     assert encode_signers((0, 1, 3)) == b"\x0b"
