@@ -77,18 +77,21 @@ def run_process(
 async def _run(
     run: Callable[..., Awaitable[None]], announce: Callable[[NodeAddresses], None], is_stdin_watched: bool
 ) -> None:
-    async with trio.open_nursery() as nursery:
-        await nursery.start(_stop_on_signal, nursery.cancel_scope)
-        if is_stdin_watched:
-            nursery.start_soon(_stop_on_closed_stdin, nursery.cancel_scope)
-        addresses = await nursery.start(run)
-        gc.collect()
-        gc.freeze()
-        announce(addresses)
+    # The signal handler runs in the outer nursery so that it stays active while the node shuts down.
+    async with trio.open_nursery() as signals:
+        async with trio.open_nursery() as nursery:
+            await signals.start(_stop_on_signal, nursery.cancel_scope)
+            if is_stdin_watched:
+                nursery.start_soon(_stop_on_closed_stdin, nursery.cancel_scope)
+            addresses = await nursery.start(run)
+            gc.collect()
+            gc.freeze()
+            announce(addresses)
+        signals.cancel_scope.cancel()
 
 
 async def _stop_on_signal(scope: trio.CancelScope, task_status: trio.TaskStatus = trio.TASK_STATUS_IGNORED) -> None:  # type: ignore[name-defined]  # libp2p installs outdated trio stubs.
-    """Cancel `scope` at the first stop signal."""
+    """Cancel `scope` at the first stop signal, and exit immediately at the second."""
     with trio.open_signal_receiver(*STOP_SIGNALS) as signals:
         task_status.started()
         await anext(signals)

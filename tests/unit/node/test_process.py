@@ -5,12 +5,14 @@ from __future__ import annotations
 import os
 import resource
 import signal
+from typing import Any
 
 import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from sequencer.node.process import DESCRIPTOR_LIMIT, _stop_on_signal, raise_descriptor_limit
+from sequencer.node.process import DESCRIPTOR_LIMIT, _run, raise_descriptor_limit
+from tests.support.waiting import wait_until
 
 
 def test_low_descriptor_limit_is_raised() -> None:
@@ -31,7 +33,7 @@ async def test_first_signal_after_stdin_closes_does_not_force_an_exit(
     exits: list[int] = []
     monkeypatch.setattr(os, "_exit", exits.append)
     scope = trio.CancelScope()
-    await nursery.start(_stop_on_signal, scope)
+    await nursery.start(_run, scope)
     scope.cancel()
     os.kill(os.getpid(), signal.SIGTERM)
     await wait_all_tasks_blocked(0.05)
@@ -42,3 +44,22 @@ async def test_first_signal_after_stdin_closes_does_not_force_an_exit(
             await wait_all_tasks_blocked(0.01)
     assert exits == [1]
     nursery.cancel_scope.cancel()
+
+
+async def test_second_signal_forces_an_exit_while_shutdown_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
+    exits: list[int] = []
+    monkeypatch.setattr(os, "_exit", exits.append)
+
+    async def hang_on_shutdown(task_status: Any) -> None:
+        os.kill(os.getpid(), signal.SIGTERM)
+        try:
+            await trio.Event().wait()
+        finally:
+            with trio.CancelScope(shield=True):
+                await wait_all_tasks_blocked()
+                assert exits == []
+                assert signal.getsignal(signal.SIGTERM) != signal.SIG_DFL
+                os.kill(os.getpid(), signal.SIGTERM)
+                await wait_until(lambda: exits == [1])
+
+    await _run(hang_on_shutdown, print, is_stdin_watched=False)
