@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import trio
 
-from scripts.fault_injection.bit_rot import BitRot
+from sequencer.devnet.chaos.bit_rot import BitRot
 from sequencer.store import block_store
 from tests.support.node_cluster import NAMES, NodeCluster
 
