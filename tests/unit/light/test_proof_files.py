@@ -85,6 +85,7 @@ def test_late_receipt_shows_the_ordered_decided_and_certified_heights() -> None:
             lambda receipt: replace(receipt, outcome=receipt.outcome._replace(status=Status.COMMIT, reason="")),
             "outcome",
         ),
+        (lambda receipt: replace(receipt, outcome=receipt.outcome._replace(reason="TIMEOUT:alpha")), "outcome"),
         (lambda receipt: replace(receipt, decided_after=2), "outcome"),
         (lambda receipt: replace(receipt, decided_after=5), "proof.decided_after"),
         (lambda receipt: replace(receipt, legs=receipt.legs[:1]), "legs[0]"),
@@ -303,6 +304,12 @@ def test_A9_verdict_from_two_of_three_executors_verifies() -> None:
 def test_A9_verdict_from_one_of_three_executors_is_rejected() -> None:
     with raises(VerificationError, "certificate.signers"):
         verify(make_verdict((1,)))
+
+
+def test_A9_one_executor_cannot_sign_for_two() -> None:
+    certificate = decode_certificate_file(make_verdict())
+    with raises(VerificationError, "certificate.signatures[1]"):
+        verify(encode_certificate_file(replace(certificate, signatures=certificate.signatures[:1] * 2)))
 
 
 def test_A9_inverted_verdict_is_rejected() -> None:

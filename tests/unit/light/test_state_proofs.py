@@ -87,6 +87,18 @@ def test_proof_that_hides_a_present_key_is_rejected() -> None:
         verify(replace(proof, key_proof=key_proof).to_bytes())
 
 
+def test_forged_value_of_an_absent_key_is_rejected() -> None:
+    proof = StateProof.from_bytes(make_file(HARNESS.engine.prove_state(1, GAMMA, "kv/none")))
+    with raises(VerificationError, "state.value"):
+        verify(replace(proof, key_proof=replace(proof.key_proof, value=1)).to_bytes())
+
+
+def test_forged_resolved_height_is_rejected() -> None:
+    proof = StateProof.from_bytes(BALANCE_PROOF)
+    with raises(VerificationError, "state"):
+        verify(replace(proof, key_proof=replace(proof.key_proof, resolved_height=2)).to_bytes())
+
+
 def test_proof_presented_for_another_rollup_is_rejected() -> None:
     proof = StateProof.from_bytes(BALANCE_PROOF)
     with raises(VerificationError, "state"):
