@@ -121,9 +121,10 @@ def _get_kind(leaf: bytes) -> int:
 def _read_item(block: FinalizedBlock, index: int, genesis: Genesis) -> CheckedItem | None:
     """Decode the item at `index`. Its signatures are not verified again."""
     for batch in block.batches:
-        if index < batch.header.item_count:
-            return check_item(decode_payload(batch.payload)[index], genesis.item_rules, _accept_any_signature)
-        index -= batch.header.item_count
+        items = decode_payload(batch.payload)  # A Byzantine lane owner can misstate the header's item count.
+        if index < len(items):
+            return check_item(items[index], genesis.item_rules, _accept_any_signature)
+        index -= len(items)
     return None
 
 

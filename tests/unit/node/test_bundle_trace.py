@@ -30,12 +30,12 @@ from tests.support.external_rollups import (
 from tests.support.store import make_home, open_store
 
 
-def run_stored(chain: ExternalHarness, store: NodeStore, *items: Item) -> None:
+def run_stored(chain: ExternalHarness, store: NodeStore, *items: Item, count_error: int = 0) -> None:
     """Execute one block and store it with its items in one batch."""
     executed = chain.run(*items)
     payload = encode_payload([chain.make_item(item)[0] for item in items])
     header = BatchHeader(
-        0, 0, executed.header.height, ZERO_DIGEST, compute_payload_hash(payload), len(payload), len(items)
+        0, 0, executed.header.height, ZERO_DIGEST, compute_payload_hash(payload), len(payload), len(items) + count_error
     )
     block = FinalizedBlock(executed.header, None, (Batch(header, bytes(64), payload),) if items else ())
     store.perform([PersistBlock(block), StoreExecution(executed)])
@@ -108,3 +108,13 @@ def test_executor_certificate_has_no_receipt(tmp_path: Path) -> None:
 
 def test_unknown_bundle_has_no_trace(tmp_path: Path) -> None:
     assert read_bundle_trace(open_store(make_home(tmp_path)).reader, EXTERNAL_GENESIS, bytes(32)) is None
+
+
+def test_trace_finds_the_bundle_when_its_batch_header_misstates_the_item_count(tmp_path: Path) -> None:
+    chain, store = ExternalHarness(), open_store(make_home(tmp_path))
+    bundle = chain.bundle(write_leg(ALPHA, "m"))
+    run_stored(chain, store, bundle, count_error=-1)
+    trace = read_bundle_trace(store.reader, EXTERNAL_GENESIS, bundle.id)
+    store.close()
+    assert trace is not None
+    assert trace.bundle == bundle

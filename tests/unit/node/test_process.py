@@ -11,7 +11,7 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from sequencer.node.process import DESCRIPTOR_LIMIT, _run, raise_descriptor_limit
+from sequencer.node.process import DESCRIPTOR_LIMIT, _run, _stop_on_signal, raise_descriptor_limit
 from tests.support.waiting import wait_until
 
 
@@ -33,7 +33,7 @@ async def test_first_signal_after_stdin_closes_does_not_force_an_exit(
     exits: list[int] = []
     monkeypatch.setattr(os, "_exit", exits.append)
     scope = trio.CancelScope()
-    await nursery.start(_run, scope)
+    await nursery.start(_stop_on_signal, scope)
     scope.cancel()
     os.kill(os.getpid(), signal.SIGTERM)
     await wait_all_tasks_blocked(0.05)
