@@ -3,6 +3,8 @@
 A `FaultKind` draws `Fault` values before the run and injects them during it. Each kind and each fault has its own
 random stream, so the minimiser can remove one fault without changing the others. A fault *fires* when it affects a
 correct validator.
+
+All faults end by the virtual time `HEAL_US`, after which the network must make progress.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Inject a plan of faults into a running simulation, and restore every node at `HEAL_US`."""
+"""Inject a plan of faults into a running simulation.
+
+The plan is a list of timed faults, such as crashes and partitions, that the simulator draws from the seed. All faults
+end by the virtual time `HEAL_US`. The injector then restarts every crashed node, so that the checkers can require
+progress. A crash's `Survival` mode selects which unsynced disk writes survive it.
+"""
 
 from __future__ import annotations
 
