@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable
 from functools import partial
 from typing import Any
 
@@ -38,35 +38,42 @@ TIMEOUT_SECONDS = 30
 EXPECTED_EVIDENCE = [("X1", BYZANTINE), ("X3", BYZANTINE), ("X5", BYZANTINE)]
 """Two notarize votes (X1), a nullify and a finalize vote (X3), and two batches at one position (X5)."""
 
+Messages = list[tuple[str, PeerMessage]]
+
 
 def scenario(report: Report) -> None:
     with Cluster("--full-nodes", "1") as cluster:
         cluster.kill(BYZANTINE)
         home = read_home(cluster.get_home(BYZANTINE))
-        view = cluster.call("val0", "seq_status")["view"] + VIEWS_AHEAD
-        trio.run(impersonate, home, make_conflicting_messages(home, view))
+        trio.run(impersonate, home, partial(make_conflicting_messages, cluster, home))
         nodes = [*HONEST, *cluster.full_nodes]
-        wait_until(
-            lambda: all(has_evidence(cluster, name) for name in nodes), TIMEOUT_SECONDS, "the evidence to spread"
-        )
-        report.info(f"{', '.join(nodes)} serve evidence of all three offences")
+        try:
+            wait_until(
+                lambda: all(get_evidence(cluster, name) == EXPECTED_EVIDENCE for name in nodes),
+                TIMEOUT_SECONDS,
+                "the evidence to spread",
+            )
+        finally:
+            for name in nodes:
+                report.info(f"{name} serves evidence of {get_evidence(cluster, name)}")
         verify_evidence(cluster, report)
         send_forged_evidence(cluster, home, report)
 
         cluster.kill("val0")
         cluster.restart("val0")
         cluster.wait_until_synced("val0", HONEST)
-        report.check(has_evidence(cluster, "val0"), "val0 still serves the evidence after a crash")
+        report.check(get_evidence(cluster, "val0") == EXPECTED_EVIDENCE, "val0 still serves the evidence after a crash")
 
 
-def has_evidence(cluster: Cluster, name: str) -> bool:
-    """Return whether a node serves exactly the expected evidence."""
+def get_evidence(cluster: Cluster, name: str) -> list[tuple[str, str]]:
+    """Return the rule and the offender of each piece of evidence that a node serves."""
     entries = cluster.call(name, "seq_getEvidence")
-    return sorted((entry["rule"], entry["validator"]) for entry in entries) == EXPECTED_EVIDENCE
+    return sorted((entry["rule"], entry["validator"]) for entry in entries)
 
 
-def make_conflicting_messages(home: Home, view: int) -> list[tuple[str, PeerMessage]]:
+def make_conflicting_messages(cluster: Cluster, home: Home) -> Messages:
     """Return (recipient, message) pairs. No validator receives both batches, so they must find the fork together."""
+    view = cluster.call("val0", "seq_status")["view"] + VIEWS_AHEAD
     a, b = bytes(31) + b"a", bytes(31) + b"b"
     votes = [(VoteKind.NOTARIZE, a), (VoteKind.NOTARIZE, b), (VoteKind.NULLIFY, ZERO_DIGEST), (VoteKind.FINALIZE, a)]
     return [
@@ -92,7 +99,7 @@ def make_first_batch(home: Home, item: bytes) -> Batch:
     return Batch(header, sign(home, SignatureKind.BATCH_HEADER, 1, header.digest), payload)
 
 
-async def impersonate(home: Home, messages: Sequence[tuple[str, PeerMessage]], *, expect_ban: bool = False) -> None:
+async def impersonate(home: Home, make_messages: Callable[[], Messages], *, expect_ban: bool = False) -> None:
     """Connect with the validator's keys and send the messages. With `expect_ban`, wait until val0 disconnects."""
     network = make_libp2p_network(make_network_config(home, BYZANTINE_INDEX))
     connected, banned = trio.Event(), trio.Event()
@@ -112,7 +119,8 @@ async def impersonate(home: Home, messages: Sequence[tuple[str, PeerMessage]], *
             await nursery.start(network.run)
             nursery.start_soon(watch_peers)
             await connected.wait()
-            for recipient, message in messages:
+            # Connecting can take many views, so the messages are built afterwards.
+            for recipient, message in await trio.to_thread.run_sync(make_messages):
                 network.send(recipient, get_channel(message).value, encode_message(message))
             if expect_ban:
                 await banned.wait()
@@ -151,9 +159,12 @@ def send_forged_evidence(cluster: Cluster, home: Home, report: Report) -> None:
     ]
     forged = find_equivocation(*votes)
     assert forged is not None
-    trio.run(partial(impersonate, home, [("val0", EvidenceMessage(forged))], expect_ban=True))
+    trio.run(partial(impersonate, home, lambda: [("val0", EvidenceMessage(forged))], expect_ban=True))
     report.check("evidence" in cluster.read_bans("val0").get(BYZANTINE, ""), "val0 bans the sender of forged evidence")
-    report.check(all(has_evidence(cluster, name) for name in HONEST), "no validator stores the forged evidence")
+    report.check(
+        all(get_evidence(cluster, name) == EXPECTED_EVIDENCE for name in HONEST),
+        "no validator stores the forged evidence",
+    )
 
 
 if __name__ == "__main__":
