@@ -7,31 +7,36 @@ finality check those signatures against the genesis, so a faulty node cannot for
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Sequence
 from typing import Any
 
 import trio
 
 from sequencer.api import methods
-from sequencer.api.encoding import from_json
+from sequencer.api.encoding import to_json
 from sequencer.api.errors import ErrorCode
 from sequencer.api.results import (
     AccountResponse,
     BlocksResponse,
     DevAccount,
-    ProofResponse,
     ReceiptResponse,
     SimulationResponse,
     StatusResponse,
     SubmissionResponse,
     TransactionStatus,
 )
-from sequencer.api.transactions import RawTransaction, make_transaction_object
+from sequencer.api.transactions import RawTransaction, make_transaction_object, read_rollup
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import DecodeError, LocalError, VerificationError
+from sequencer.execution.atomicity.system_state import make_fee_balance_key, make_sequence_key
 from sequencer.light import (
     EvidenceSummary,
+    VerifiedAbsence,
+    VerifiedCertificate,
     VerifiedFile,
+    VerifiedInclusion,
+    VerifiedList,
+    VerifiedMessage,
     VerifiedReceipt,
     VerifiedState,
     verify_evidence,
@@ -41,11 +46,12 @@ from sequencer.light import (
 )
 from sequencer.sdk.errors import NotFinalError, RejectedError, ResponseError, UnreachableError
 from sequencer.sdk.finality import FinalBlock, FinalityVerifier
-from sequencer.sdk.transport import Endpoint, Params, RpcCaller
+from sequencer.sdk.transport import MAX_RESPONSE_BYTES, Endpoint, Params, RpcCaller
+from sequencer.types.attestation import VerdictAttestation
 from sequencer.types.bundle import Bundle
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import SignedBundle
-from sequencer.types.primitives import Address, Digest, Height
+from sequencer.types.primitives import SYSTEM_NAMESPACE, Address, Digest, Height
 
 DEFAULT_FAILOVER_SECONDS = 3.0
 POLL_SECONDS = 0.05
@@ -63,6 +69,7 @@ class Client(RpcCaller):
         genesis: Genesis | None = None,
         *,
         failover_seconds: float = DEFAULT_FAILOVER_SECONDS,
+        max_response_bytes: int = MAX_RESPONSE_BYTES,
     ) -> None:
         """Create a client without connecting.
 
@@ -70,9 +77,10 @@ class Client(RpcCaller):
             urls: The RPC URLs, in order of preference.
             genesis: The trust root for proofs. If it is omitted, call `fetch_genesis` before verifying anything.
             failover_seconds: How long to wait for finality on one node before trying the next.
+            max_response_bytes: A node that sends a larger response is treated as unreachable.
         """
         self.failover_seconds = failover_seconds
-        self._endpoints = [Endpoint(url) for url in ([urls] if isinstance(urls, str) else urls)]
+        self._endpoints = [Endpoint(url, max_response_bytes) for url in ([urls] if isinstance(urls, str) else urls)]
         if not self._endpoints:
             raise LocalError("a client needs at least one URL")
         self._current = 0
@@ -166,21 +174,28 @@ class Client(RpcCaller):
         return receipt
 
     async def get_state_proof(self, kind: str, **parameters: object) -> VerifiedState:
-        """Fetch and verify a `state`, `sequence` or `fee_balance` proof, or raise `VerificationError`.
-
-        The caller must check the namespace, key and height, because a node could return a valid proof of another value.
-        """
-        return verify_state_proof(await self._fetch_proof(kind, parameters), self.genesis, verify_ed25519)
+        """Like `get_proof_file`, but only for the kinds `state`, `sequence` and `fee_balance`."""
+        request = methods.GET_PROOF.read_params(to_json({"kind": kind, **parameters}))
+        if not isinstance(request, methods.ValueProofParams):
+            raise DecodeError("$.kind", "must be state, sequence or fee_balance; use get_proof_file for other kinds")
+        state = verify_state_proof((await self.request(methods.GET_PROOF, request)).proof, self.genesis, verify_ed25519)
+        _check_matches_request(state, request, self.genesis)
+        return state
 
     async def get_proof_file(self, kind: str, **parameters: object) -> VerifiedFile:
-        """Fetch and verify a proof of any kind that `seq_getProof` offers, or raise `VerificationError`.
+        """Fetch a proof with `seq_getProof`, verify it, and check that it matches the request.
 
-        The caller must check that the result is about the requested subject.
+        A proof cannot show that it is the latest. Without a `height` parameter the node may choose any certified
+        height, and a verdict may have been superseded.
+
+        Raises:
+            DecodeError: A parameter or the response is malformed.
+            VerificationError: The proof is invalid or proves something else.
         """
-        return verify_file(await self._fetch_proof(kind, parameters), self.genesis, verify_ed25519)
-
-    async def _fetch_proof(self, kind: str, parameters: Mapping[str, object]) -> bytes:
-        return from_json(await self.call(methods.GET_PROOF.name, {"kind": kind, **parameters}), ProofResponse).proof
+        request = methods.GET_PROOF.read_params(to_json({"kind": kind, **parameters}))
+        proven = verify_file((await self.request(methods.GET_PROOF, request)).proof, self.genesis, verify_ed25519)
+        _check_matches_request(proven, request, self.genesis)
+        return proven
 
     async def get_evidence(self, start: int = 0) -> tuple[EvidenceSummary, ...]:
         """Fetch and verify a page of evidence against validators, from index `start`. An empty page marks the end.
@@ -273,6 +288,37 @@ class Client(RpcCaller):
                 yield block
             if not final:
                 await trio.sleep(poll_seconds)
+
+
+def _check_matches_request(proven: VerifiedFile, request: methods.ProofParams, genesis: Genesis) -> None:
+    """Raise `VerificationError` if a valid proof differs from the request in its kind, rollup, key, id or height."""
+    rollup = read_rollup(request.rollup, genesis, allow_system=True) if hasattr(request, "rollup") else SYSTEM_NAMESPACE
+    match request, proven:
+        case methods.StateProofParams(key=key), VerifiedState() as state:
+            matches = {"rollup": state.namespace == rollup, "key": state.key == key}
+        case methods.SequenceProofParams(address, channel), VerifiedState() as state:
+            matches = {"rollup": state.namespace == rollup, "key": state.key == make_sequence_key(address, channel)}
+        case methods.FeeBalanceProofParams(address), VerifiedState() as state:
+            matches = {"rollup": state.namespace == rollup, "key": state.key == make_fee_balance_key(address)}
+        case methods.OutcomeProofParams(item_id), VerifiedReceipt() as receipt:
+            matches = {"id": receipt.bundle_id == item_id}
+        case methods.InclusionProofParams(item_id), VerifiedInclusion() as inclusion:
+            matches = {"id": inclusion.item_id == item_id}
+        case methods.ListProofParams(), VerifiedList(namespace=namespace):
+            matches = {"rollup": namespace == rollup}
+        case methods.ListProofParams(), VerifiedAbsence(namespaces=namespaces):
+            matches = {"rollup": rollup in namespaces}
+        case methods.MessageProofParams(id=item_id), VerifiedMessage(message=message):
+            matches = {"rollup": message.source == rollup, "id": message.id == item_id}
+        case methods.VerdictProofParams(id=item_id), VerifiedCertificate(VerdictAttestation() as verdict):
+            matches = {"rollup": verdict.rollup == rollup, "id": verdict.bundle_id == item_id}
+        case _:
+            matches = {"kind": False}
+    if (height := getattr(request, "height", None)) is not None:
+        matches["height"] = getattr(proven, "height", None) == height
+    for field, is_match in matches.items():
+        if not is_match:
+            raise VerificationError(f"the proof is not for the requested {field}", check=f"request.{field}")
 
 
 class BlockFollower:

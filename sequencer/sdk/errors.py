@@ -13,7 +13,7 @@ class ClientError(SequencerError):
 
 
 class UnreachableError(ClientError):
-    """The connection failed or timed out, or the response was not JSON-RPC."""
+    """The connection failed or timed out, or the response was too large or not JSON-RPC."""
 
 
 class ResponseError(ClientError):

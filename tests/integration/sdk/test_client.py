@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
-from contextlib import aclosing, asynccontextmanager
+import gzip
+from collections.abc import AsyncIterator, Iterable, Sequence
+from contextlib import aclosing, asynccontextmanager, suppress
 from hashlib import sha256
+from itertools import repeat
 
 import pytest
 import trio
@@ -295,3 +297,44 @@ async def test_simulate_predicts_the_outcome_of_an_unsigned_bundle(server: Runni
         ]
     assert [check.predicted_status for check in checks] == ["commit", "abort"]
     assert [(entry.code, entry.expected, entry.actual) for entry in checks[1].failures] == [("NOT_EQUAL", "1", "1000")]
+
+
+RESPONSE = b'{"jsonrpc":"2.0","id":1,"result":7}'
+
+
+async def serve_body(nursery: trio.Nursery, chunks: Iterable[bytes], headers: bytes = b"") -> str:
+    """Start an HTTP server that responds with `chunks` without declaring their length, and return its URL."""
+
+    async def respond(stream: trio.SocketStream) -> None:
+        with suppress(trio.BrokenResourceError):
+            await stream.receive_some()
+            await stream.send_all(b"HTTP/1.1 200 OK\r\n" + headers + b"\r\n")
+            for chunk in chunks:
+                await stream.send_all(chunk)
+            await stream.send_eof()
+            async for _ in stream:  # Closing with unread input would reset the connection.
+                pass
+
+    listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
+    nursery.start_soon(trio.serve_listeners, respond, listeners)
+    return f"http://127.0.0.1:{listeners[0].socket.getsockname()[1]}"
+
+
+@pytest.mark.parametrize("chunks", [[RESPONSE + b" "], repeat(b" " * 4_096)], ids=["one byte over", "endless"])
+async def test_oversized_response_is_rejected(nursery: trio.Nursery, chunks: Iterable[bytes]) -> None:
+    async with Client(await serve_body(nursery, chunks), max_response_bytes=len(RESPONSE)) as client:
+        with pytest.raises(UnreachableError) as caught:
+            await client.call("any", {})
+    assert caught.value.check == "response.size"
+
+
+async def test_response_at_the_size_limit_is_accepted(nursery: trio.Nursery) -> None:
+    async with Client(await serve_body(nursery, [RESPONSE]), max_response_bytes=len(RESPONSE)) as client:
+        assert await client.call("any", {}) == 7
+
+
+async def test_compressed_response_is_not_decompressed(nursery: trio.Nursery) -> None:
+    """A small compressed body could expand far beyond the size limit."""
+    async with Client(await serve_body(nursery, [gzip.compress(RESPONSE)], b"content-encoding: gzip\r\n")) as client:
+        with pytest.raises(UnreachableError):
+            await client.call("any", {})

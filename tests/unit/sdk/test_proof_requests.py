@@ -1,0 +1,100 @@
+"""Tests that the client rejects a valid proof of something that it did not request."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from sequencer.api.encoding import to_hex
+from sequencer.errors import DecodeError, VerificationError
+from sequencer.execution.proofs import build_state_proof_file
+from sequencer.sdk.client import Client
+from sequencer.sdk.transport import Params
+from sequencer.types.attestation import RootAttestation
+from sequencer.types.proofs import encode_certificate_file
+from tests.support.execution import ALICE, ALPHA, BOB, GENESIS, EngineHarness, sign_certificate
+from tests.support.external_rollups import DELTA, EXTERNAL_GENESIS, sign_attestation
+from tests.support.proof_files import MESSAGES, PROOF_FIXTURE, make_message_proof, make_verdict, verify
+
+
+class FixedProofClient(Client):
+    """Receives the same proof in response to every call."""
+
+    def __init__(self, proof: bytes) -> None:
+        super().__init__("http://unused", EXTERNAL_GENESIS if b"ssq-certificate" in proof else GENESIS)
+        self._proof = proof
+
+    async def call(self, method: str, parameters: Params) -> Any:
+        return {"proof": to_hex(self._proof)}
+
+
+def make_cases() -> dict[str, tuple[bytes, dict[str, Any]]]:
+    """Return a proof of each format with the request that it answers."""
+    harness = EngineHarness()
+    commitment, engine, bundle_id = harness.execute().commitment, harness.engine, PROOF_FIXTURE.committed.id
+    key_proofs = (
+        engine.prove_state(1, ALPHA, "a"),
+        engine.prove_sequence(1, ALICE, 0),
+        engine.prove_fee_balance(1, ALICE),
+    )
+    state, sequence, balance = (
+        build_state_proof_file(proof, (commitment,), sign_certificate(commitment)) for proof in key_proofs
+    )
+    return {
+        "state": (state, {"kind": "state", "rollup": "alpha", "key": "a", "height": 1}),
+        "sequence": (sequence, {"kind": "sequence", "address": ALICE, "channel": 0, "height": 1}),
+        "fee_balance": (balance, {"kind": "fee_balance", "address": to_hex(ALICE), "height": 1}),
+        "outcome": (PROOF_FIXTURE.receipt(bundle_id), {"kind": "outcome", "id": bundle_id}),
+        "inclusion": (PROOF_FIXTURE.inclusion(6), {"kind": "inclusion", "id": bundle_id}),
+        "list": (PROOF_FIXTURE.list(0), {"kind": "list", "rollup": "system", "height": 1}),
+        "absence": (PROOF_FIXTURE.list(2), {"kind": "list", "rollup": "beta", "height": 1}),
+        "message": (make_message_proof(2), {"kind": "message", "rollup": "alpha", "id": MESSAGES[2].id}),
+        "verdict": (make_verdict(), {"kind": "verdict", "rollup": "delta", "id": b"b" * 32}),
+    }
+
+
+CASES = make_cases()
+OTHER_VALUES = {"rollup": "gamma", "key": "b", "height": 3, "address": BOB, "channel": 1, "id": bytes(32)}
+
+
+async def get_failed_check(proof: bytes, request: dict[str, Any]) -> str:
+    async with FixedProofClient(proof) as client:
+        is_state = request["kind"] in ("state", "sequence", "fee_balance")
+        with pytest.raises(VerificationError) as caught:
+            await (client.get_state_proof if is_state else client.get_proof_file)(**request)
+    return caught.value.check
+
+
+@pytest.mark.parametrize("name", CASES)
+async def test_requested_proof_is_accepted(name: str) -> None:
+    proof, request = CASES[name]
+    async with FixedProofClient(proof) as client:
+        assert await client.get_proof_file(**request) == verify(proof)
+
+
+@pytest.mark.parametrize(
+    ("name", "field"), [(name, field) for name in CASES for field in CASES[name][1] if field != "kind"]
+)
+async def test_proof_that_differs_in_one_parameter_is_rejected(name: str, field: str) -> None:
+    proof, request = CASES[name]
+    expected = "request.key" if field in ("address", "channel") else f"request.{field}"
+    assert await get_failed_check(proof, request | {field: OTHER_VALUES[field]}) == expected
+
+
+async def test_proof_of_another_kind_is_rejected() -> None:
+    assert await get_failed_check(CASES["inclusion"][0], CASES["outcome"][1]) == "request.kind"
+
+
+async def test_root_attestation_is_rejected_as_a_verdict() -> None:
+    attestation = RootAttestation(DELTA, 1, 1, bytes(32), bytes(32), bytes(32))
+    proof = encode_certificate_file(sign_attestation(attestation, (0, 1)))
+    assert await get_failed_check(proof, CASES["verdict"][1]) == "request.kind"
+
+
+async def test_state_proof_getter_rejects_other_kinds_of_request() -> None:
+    proof, request = CASES["outcome"]
+    async with FixedProofClient(proof) as client:
+        with pytest.raises(DecodeError) as caught:
+            await client.get_state_proof(**request)
+    assert caught.value.path == "$.kind"
