@@ -1,15 +1,14 @@
-"""Keep what a node must not forget: vote log, blocks, snapshots; one lock per home.
+"""Durable storage for a node, as specified in specs/store.md. `NodeStore` is the entry point.
 
-interface        what a store promises
-encoding         records as bytes
-disk             write, sync and rename, with every failure named
-vote_log         what this validator signed, durable before it is sent
-segments         append-only files of checked frames
-index            sqlite over the segments; can always be rebuilt from them
-block_store      write batches, blocks, executions and certificates
-block_reader     look them up, from any thread
-snapshots        execution states to start from, and to serve chunk by chunk
-snapshot_claims  prove a snapshot to strangers
-evidence_log     what proves validators faulty
-node_store       all of it under one home
+interface      The `Store` protocol, which the node's driver uses.
+node_store     Its implementation, which orders writes and recovers after a restart.
+vote_log       The write-ahead log of everything that a validator signs.
+block_store    Writing and pruning of batches, blocks, execution results and certificates.
+block_reader   Thread-safe queries of that data.
+segments       The append-only files that hold it.
+index          The SQLite index of those files.
+snapshots      Execution states for restarts and state sync.
+evidence_log   Evidence against Byzantine validators.
+encoding       The checksummed record format.
+disk           File operations and fsync.
 """

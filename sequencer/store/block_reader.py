@@ -1,8 +1,8 @@
-"""Look up what the block store holds; from any thread, one at a time, beside the writer.
+"""Read-only queries of the block store, used for recovery, RPC and serving peers.
 
-Promises: every value returned is whole and undamaged; what is pruned, damaged or not yet
-written is None. A transaction's row is its first COMMIT or ABORT, else its first
-inadmissible occurrence.
+A query finds a record in the SQLite index, reads it from a segment file and verifies its checksum. Getters return None
+for a record that is pruned, corrupt or not yet written. A block's *finalization* is its certificate of FINALIZE votes.
+A block without one is final because a descendant has one.
 """
 
 from __future__ import annotations
@@ -35,17 +35,16 @@ MAX_SQLITE_INTEGER = 2**63 - 1
 
 
 class TransactionRow(NamedTuple):
-    """Where an item was ordered and what it came to."""
+    """The height that ordered an item, and the item's current result."""
 
     height: Height
     result: ItemResult
-    """That of its decision, once there is one."""
     decided_height: Height | None
-    """None while it waits for a verdict."""
+    """None while the item is pending."""
 
 
 class BlockReader:
-    """The reading side. Locks itself, so any thread may ask."""
+    """A thread-safe reader that can run concurrently with the `BlockStore` that writes the files."""
 
     def __init__(self, directory: Path, index_path: Path) -> None:
         self._directory = directory
@@ -66,32 +65,33 @@ class BlockReader:
         return None if frame is None else decode_stored_block(frame.body)
 
     def get_block(self, height: Height) -> FinalizedBlock | None:
-        """Return the block at `height`; None also if one of its batches is not readable."""
+        """Return the block at `height` with its batches, or None if any part is unreadable."""
         stored = self.get_stored_block(height)
         if stored is None:
             return None
         batches = tuple(self.get_batch(digest) for digest in stored.batches)
-        whole = tuple(batch for batch in batches if batch is not None)
-        if len(whole) < len(batches):
+        readable = tuple(batch for batch in batches if batch is not None)
+        if len(readable) < len(batches):
             self._record_unreadable(stored.batches)
             return None
-        return FinalizedBlock(stored.header, stored.finalization, whole)
+        return FinalizedBlock(stored.header, stored.finalization, readable)
 
     def _record_unreadable(self, digests: tuple[Digest, ...]) -> None:
         with self._lock:
             self._unreadable = digests
 
     def drain_unreadable(self) -> tuple[Digest, ...]:
-        """Return the batches of the block that was last found incomplete, once; the writer looks at them again."""
+        """Return and clear the batch digests of the last incomplete block, so that the writer can check them."""
         with self._lock:
             unreadable, self._unreadable = self._unreadable, ()
         return unreadable
 
     def get_blocks(self, from_height: Height, count: int, max_bytes: int) -> tuple[FinalizedBlock, ...]:
-        """Return up to `count` consecutive blocks.
+        """Return consecutive blocks for a peer that is catching up (R2).
 
-        Stops before one that would exceed `max_bytes` of payload, once there is a block that carries its finalization.
-        If none of `count` does, those of `list_header_only_heights` follow without their batches. # R2
+        The peer can verify blocks only up to a finalization. The payload limit `max_bytes` therefore applies only once
+        the result contains one. If none of the `count` blocks has one, header-only blocks that lead to the next
+        finalization are appended.
         """
         blocks: list[FinalizedBlock] = []
         size = 0
@@ -105,7 +105,7 @@ class BlockReader:
         return tuple(blocks)
 
     def _get_header_only_blocks(self, from_height: Height, count: int) -> list[FinalizedBlock]:
-        """Return, without batches, what proves the blocks before; none if their finalization is not stored."""
+        """Return header-only blocks from the end of the range to the next finalization, or [] if any is missing."""
         rows = self._query(
             "SELECT height FROM blocks WHERE has_finalization AND height >= ? ORDER BY height LIMIT 1",
             from_height + count,
@@ -113,11 +113,11 @@ class BlockReader:
         if not rows:
             return []
         stored = [self.get_stored_block(height) for height in list_header_only_heights(from_height, count, rows[0][0])]
-        whole = [FinalizedBlock(block.header, block.finalization, ()) for block in stored if block is not None]
-        return whole if len(whole) == len(stored) else []
+        readable = [FinalizedBlock(block.header, block.finalization, ()) for block in stored if block is not None]
+        return readable if len(readable) == len(stored) else []
 
     def iterate_blocks(self, from_height: Height, until_height: Height) -> Iterator[FinalizedBlock]:
-        """Yield consecutive blocks of from ≤ height < until, each read when it is asked for."""
+        """Lazily yield the blocks in `range(from_height, until_height)`, stopping at the first unreadable one."""
         for height in range(from_height, until_height):
             block = self.get_block(height)
             if block is None:
@@ -125,12 +125,12 @@ class BlockReader:
             yield block
 
     def get_executed(self, height: Height) -> ExecutedBlock | None:
-        """Return what executing the block at `height` gave."""
+        """Return the result of executing the block at `height`."""
         frame = self._find("SELECT segment, offset, length FROM executed WHERE height = ?", height)
         return None if frame is None else decode_executed_block(frame.body)
 
     def get_certificate(self, height: Height) -> CommitmentCertificate | None:
-        """Return the certificate of the commitment of exactly `height`."""
+        """Return the commitment certificate for exactly `height`."""
         return self._find_certificate("= ?", height)
 
     def get_certificate_covering(self, height: Height) -> CommitmentCertificate | None:
@@ -146,30 +146,30 @@ class BlockReader:
         return None if frame is None else decode_commitment_certificate(frame.body)
 
     def get_transaction(self, item_id: Digest) -> TransactionRow | None:
-        """Return where the item with this id was ordered, and its result."""
+        """Return an item's result. If the item was ordered repeatedly, an admitted copy takes precedence."""
         rows = self._query(
-            "SELECT height, place, status, reason, fee, decided_height FROM transactions WHERE id = ?", item_id
+            "SELECT height, item_index, status, reason, fee, decided_height FROM transactions WHERE id = ?", item_id
         )
         if not rows:
             return None
-        height, place, status, reason, fee, decided_height = rows[0]
-        return TransactionRow(height, ItemResult(place, item_id, Status(status), reason, fee), decided_height)
+        height, index, status, reason, fee, decided_height = rows[0]
+        return TransactionRow(height, ItemResult(index, item_id, Status(status), reason, fee), decided_height)
 
     def get_block_heights(self) -> tuple[Height, Height]:
-        """Return the lowest and the highest height of a stored block; (1, 0) if there is none."""
+        """Return the lowest and highest stored block heights, or the empty range (1, 0)."""
         return self._get_range("blocks")
 
     def get_executed_heights(self) -> tuple[Height, Height]:
-        """Return the lowest and the highest executed height that is kept; (1, 0) if there is none."""
+        """Return the lowest and highest heights with an execution result, or the empty range (1, 0)."""
         return self._get_range("executed")
 
     def get_finalized_heights(self) -> list[Height]:
-        """Return the heights of stored blocks that carry their own finalization, newest first, at most 64."""
+        """Return the heights of the newest 64 blocks that have a finalization, newest first."""
         rows = self._query("SELECT height FROM blocks WHERE has_finalization ORDER BY height DESC LIMIT ?", 64)
         return [height for (height,) in rows]
 
     def get_unordered_batches(self) -> tuple[Batch, ...]:
-        """Return the batches that no stored block contains, by lane and position, then in the order of writing."""
+        """Return the batches that are in no stored block, sorted by lane, position and write order."""
         rows = self._query(
             "SELECT segment, offset, length FROM batches WHERE height IS NULL AND lane >= ? "
             "ORDER BY lane, position, segment, offset",
@@ -193,15 +193,15 @@ class BlockReader:
         return self._read(FrameLocation(*rows[0])) if rows else None
 
     def _query(self, query: str, key: int | bytes) -> list[tuple[Any, ...]]:
-        """Return the rows; a number beyond what SQLite holds, which any peer may ask for, is beyond every row too."""
+        """Run a query with one parameter. Integers are clamped, because a peer's u64 can overflow SQLite's i64."""
         if isinstance(key, int):
             key = min(key, MAX_SQLITE_INTEGER)
         with self._lock, wrap_sqlite_errors("read"):
             return self._db.execute(query, (key,)).fetchall()
 
-    def _read(self, place: FrameLocation) -> Frame | None:
+    def _read(self, location: FrameLocation) -> Frame | None:
         with self._lock:
-            return self._segments.read(place)
+            return self._segments.read(location)
 
     def close_removed_segments(self) -> None:
         """Close segment files that the writer has removed."""

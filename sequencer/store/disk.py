@@ -1,7 +1,7 @@
-"""Write, sync and rename files, and turn every failure of the disk into `StoreError`.
+"""File operations for the store. Tests inject a sync function into `Disk` to simulate failures.
 
-Promises: after a failed sync nothing is retried (the kernel may have dropped the dirty
-pages, so a second sync would lie); the caller stops. Counts the syncs that really ran.
+A failed sync must never be retried. The kernel may have discarded the dirty pages, so a second sync could succeed
+without storing them. The resulting `StoreError` stops the node instead (D2).
 """
 
 from __future__ import annotations
@@ -17,10 +17,10 @@ from pathlib import Path
 
 from sequencer.errors import StoreError
 
-READ_BYTES = 4_096
-"""What is read at once where a sector may be damaged: what stands before it in the same piece would be lost too."""
+PAGE_BYTES = 4_096
+"""Recovery reads one page at a time, because a bad sector fails the whole read that includes it."""
 SyncFile = Callable[[int], None]
-"""Makes the data of an open file durable; raises OSError."""
+"""A function that syncs a file descriptor's data or raises `OSError`."""
 
 if sys.platform == "darwin":
     sync_data: SyncFile = os.fsync
@@ -29,30 +29,30 @@ else:
 
 
 class Durability(enum.Enum):
-    """What a record survives once `sync` has returned. # D2"""
+    """The failures that synced data survives (D2)."""
 
     FSYNC = "fsync"
-    """A crash of the process and a loss of power."""
+    """Data survives a process crash and a power loss."""
     OS = "os"
-    """A crash of the process only."""
+    """Syncs are skipped, so data survives only a process crash."""
 
 
 @contextmanager
 def wrap_os_errors(action: str, path: Path) -> Iterator[None]:
-    """Turn an OSError inside into a `StoreError` that says what failed and where."""
+    """Convert `OSError` to a `StoreError` that names the action and the path."""
     try:
         yield
     except OSError as error:
-        raise StoreError(f"cannot {action} {path}: {error.strerror or error}") from error
+        raise StoreError(f"cannot {action} {path}: {error.strerror or error}", check=f"disk.{action}") from error
 
 
 class Disk:
-    """Opens files and syncs them as the chosen durability demands."""
+    """Syncs and replaces files with the configured durability."""
 
     def __init__(self, durability: Durability = Durability.FSYNC, sync_file: SyncFile = sync_data) -> None:
         self.durability = durability
         self.sync_count = 0
-        """Syncs of file data since the start."""
+        """The number of successful file syncs, excluding directories."""
         self._sync_file = sync_file
 
     def sync(self, descriptor: int) -> None:
@@ -62,10 +62,10 @@ class Disk:
             self.sync_count += 1
 
     def sync_directory(self, directory: Path) -> None:
-        """Make the names in a directory durable."""
+        """Make file creations and renames in a directory durable."""
         if self.durability is Durability.OS:
             return
-        with wrap_os_errors("sync directory", directory):
+        with wrap_os_errors("sync", directory):
             descriptor = os.open(directory, os.O_RDONLY)
             try:
                 os.fsync(descriptor)
@@ -73,14 +73,14 @@ class Disk:
                 os.close(descriptor)
 
     def rewrite(self, path: Path) -> None:
-        """Write what can be read of a file once more, in its place, and sync it; nothing if it is not there.
+        """Rewrite a file in place and sync it. Do nothing if it is missing or has a bad sector.
 
-        After a failed sync, or a kill before one, the kernel may still show what never reached the disk. A file with a
-        sector that does not read stays as it is.
+        After a failed sync, the page cache can hold data that is marked clean but never reached the disk. Writing the
+        data again ensures that everything that recovery reads is durable.
         """
         if self.durability is Durability.OS or not path.exists():
             return
-        with wrap_os_errors("renew", path), path.open("r+b", buffering=0) as file:
+        with wrap_os_errors("rewrite", path), path.open("r+b", buffering=0) as file:
             data = try_read(file.readall)
             if data is None:
                 return
@@ -89,7 +89,7 @@ class Disk:
             self.sync(file.fileno())
 
     def replace(self, path: Path, data: bytes) -> None:
-        """Put a file with exactly `data` at `path`: whoever reads it later sees all of it or the file before."""
+        """Atomically and durably create or replace the file at `path`."""
         temporary = path.with_name(path.name + ".tmp")
         with wrap_os_errors("write", temporary):
             descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
@@ -103,7 +103,7 @@ class Disk:
 
 
 class AppendFile:
-    """A file that only grows; `write` reaches the kernel, `sync` the disk."""
+    """An append-only file, which is created if necessary. I/O failures raise `StoreError`."""
 
     def __init__(self, path: Path, disk: Disk) -> None:
         self.path = path
@@ -116,32 +116,32 @@ class AppendFile:
             disk.sync_directory(path.parent)
 
     def write(self, data: bytes) -> None:
-        """Append `data`."""
+        """Append `data` without syncing it."""
         with wrap_os_errors("write", self.path):
             write_all(self._descriptor, data)
         self.size += len(data)
 
     def sync(self) -> None:
-        """Make all that was appended durable."""
+        """Make all appended data durable."""
         with wrap_os_errors("sync", self.path):
             self._disk.sync(self._descriptor)
 
     def truncate(self, size: int) -> None:
-        """Drop everything from `size` on, durably."""
+        """Durably truncate the file to `size` bytes."""
         with wrap_os_errors("truncate", self.path):
             os.ftruncate(self._descriptor, size)
             self._disk.sync(self._descriptor)
         self.size = size
 
     def close(self) -> None:
-        """Give the descriptor back; idempotent."""
+        """Close the file if it is still open."""
         if self._descriptor >= 0:
             os.close(self._descriptor)
             self._descriptor = -1
 
 
 def try_read(read: Callable[[], bytes]) -> bytes | None:
-    """Return what `read` gives, or None if a sector cannot be read: that is damage, as a turned bit is."""
+    """Return `read()`, or None on a bad sector (EIO), which callers treat as corruption. Other errors propagate."""
     try:
         return read()
     except OSError as error:
@@ -151,22 +151,22 @@ def try_read(read: Callable[[], bytes]) -> bytes | None:
 
 
 def read_until_bad_sector(descriptor: int, offset: int) -> bytes:
-    """Return a file from `offset` to its end, or to the first sector that cannot be read; raises OSError else."""
-    pieces: list[bytes] = []
-    while piece := try_read(partial(os.pread, descriptor, READ_BYTES - offset % READ_BYTES, offset)):
-        pieces.append(piece)
-        offset += len(piece)
-    return b"".join(pieces)
+    """Read from `offset` to the end of the file or the first bad sector."""
+    pages: list[bytes] = []
+    while page := try_read(partial(os.pread, descriptor, PAGE_BYTES - offset % PAGE_BYTES, offset)):
+        pages.append(page)
+        offset += len(page)
+    return b"".join(pages)
 
 
 def write_all(descriptor: int, data: bytes) -> None:
-    """Write all of `data`; raises OSError."""
+    """Write all of `data`, continuing after short writes, or raise `OSError`."""
     view = memoryview(data)
     while view:
         view = view[os.write(descriptor, view) :]
 
 
 def remove_file(path: Path) -> None:
-    """Remove a file if it is there."""
+    """Delete a file if it exists."""
     with wrap_os_errors("remove", path):
         path.unlink(missing_ok=True)

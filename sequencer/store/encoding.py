@@ -1,9 +1,11 @@
-"""Turn what executing a block gave into bytes and back; pure, as all that the store writes.
+"""The on-disk record formats (D1). This module does no I/O, so the simulator uses it too.
 
-Turn records into bytes and back; pure, so that a simulated store writes the same bytes.
+Every record is stored in a *frame*, with big-endian integers:
 
-A frame is len u32 ‖ kind u8 ‖ body ‖ crc32 u32, big endian; `len` counts kind and body, the
-checksum covers all before it. A vote record's body is epoch u64 ‖ number u64 ‖ digest. # D1
+    length u32 ‖ kind u8 ‖ body ‖ CRC-32 u32
+
+The length counts the kind and the body, and the checksum covers all preceding bytes. Vote records and write markers
+have fixed-width bodies. All other bodies are canonical MessagePack. The `decode_*` functions raise `DecodeError`.
 """
 
 from __future__ import annotations
@@ -38,7 +40,7 @@ from sequencer.types.recovery import FinalizedMark, RecordKind, VoteRecord
 from sequencer.types.vote import Certificate
 
 MAX_FRAME_BODY_BYTES = 256 << 20
-"""Largest body of a frame; a longer length field is damage."""
+"""A larger length field is treated as corruption."""
 
 _FRAME_HEADER = struct.Struct(">IB")
 _CHECKSUM = struct.Struct(">I")
@@ -46,15 +48,11 @@ _VOTE = struct.Struct(">QQ32s")
 _OFFSET = struct.Struct(">Q")
 FRAME_OVERHEAD_BYTES = _FRAME_HEADER.size + _CHECKSUM.size
 VOTE_FRAME_BYTES = FRAME_OVERHEAD_BYTES + _VOTE.size
-"""57."""
-
-
-_MAX_BATCHES = 4_096
-"""Batches that a stored block may name."""
+_MAX_BATCHES_PER_BLOCK = 4_096
 
 
 class FrameKind(enum.IntEnum):
-    """What a frame holds; 1..7 are `RecordKind`."""
+    """The type of a frame's body. Kinds 1 to 7 are vote records and are defined by `RecordKind`."""
 
     MARK = 16
     HEADER = 17
@@ -65,11 +63,11 @@ class FrameKind(enum.IntEnum):
     EXECUTED = 34
     COMMITMENT_CERTIFICATE = 35
     EVIDENCE = 36
-    SNAPSHOT_HEAD = 48
+    SNAPSHOT_METADATA = 48
 
 
 class Frame(NamedTuple):
-    """One record found in a byte string."""
+    """A frame with a valid checksum, and its offset in the data from which it was read."""
 
     offset: int
     kind: int
@@ -77,18 +75,18 @@ class Frame(NamedTuple):
 
     @property
     def length(self) -> int:
-        """Bytes from the first of the length field to the last of the checksum."""
+        """The size of the whole frame in bytes, including the header and checksum."""
         return FRAME_OVERHEAD_BYTES + len(self.body)
 
 
 def encode_frame(kind: int, body: bytes) -> bytes:
-    """Return the frame around `body`."""
+    """Wrap `body` in a frame."""
     covered = _FRAME_HEADER.pack(1 + len(body), kind) + body
     return covered + _CHECKSUM.pack(crc32(covered))
 
 
 def read_frame(data: bytes, offset: int) -> Frame | None:
-    """Return the frame at `offset`, or None if none stands there whole and undamaged."""
+    """Return the frame at `offset`, or None if it is truncated or corrupt."""
     if offset + FRAME_OVERHEAD_BYTES > len(data):
         return None
     length, kind = _FRAME_HEADER.unpack_from(data, offset)
@@ -101,51 +99,51 @@ def read_frame(data: bytes, offset: int) -> Frame | None:
 
 
 def scan_frames(data: bytes, offset: int = 0) -> Iterator[Frame]:
-    """Yield the frames that follow each other from `offset` on, up to the first damage."""
+    """Yield consecutive frames from `offset`, stopping at the first invalid one."""
     while (frame := read_frame(data, offset)) is not None:
         yield frame
         offset += frame.length
 
 
 def encode_write_marker(offset: int) -> bytes:
-    """Return the frame that opens each write at `offset` of a vote log: all before it is durable. # D1"""
+    """Return the frame that starts a vote log write at `offset`. It shows that all earlier bytes were synced."""
     return encode_frame(FrameKind.WRITE, _OFFSET.pack(offset))
 
 
 def has_write_marker_after(data: bytes, offset: int) -> bool:
-    """Tell whether a write began anywhere beyond `offset`: then damage there is no torn tail. # D1
+    """Return whether a later write exists, which proves that corruption at `offset` is not a torn write (D1).
 
-    Within one write a loss of power may take any part and leave what follows.
+    Other valid frames prove nothing, because a power loss can destroy the middle of a write and spare its end.
     """
-    head = _FRAME_HEADER.pack(1 + _OFFSET.size, FrameKind.WRITE)
-    found = data.find(head, offset + 1)
+    marker_header = _FRAME_HEADER.pack(1 + _OFFSET.size, FrameKind.WRITE)
+    found = data.find(marker_header, offset + 1)
     while found >= 0:
         if data.startswith(encode_write_marker(found), found):
             return True
-        found = data.find(head, found + 1)
+        found = data.find(marker_header, found + 1)
     return False
 
 
 def encode_vote_record(record: VoteRecord) -> bytes:
-    """Return the frame of a vote record. # D1"""
+    """Return a frame with the body epoch u64 ‖ number u64 ‖ digest."""
     return encode_frame(record.kind, _VOTE.pack(record.epoch, record.number, record.digest))
 
 
 def decode_vote_record(frame: Frame) -> VoteRecord:
-    """Read a vote record; raises `DecodeError`."""
+    """Decode a frame whose kind is a `RecordKind`."""
     if len(frame.body) != _VOTE.size or frame.kind not in RecordKind._value2member_map_:
-        raise DecodeError("vote_record", f"has kind {frame.kind} and {len(frame.body)} bytes")
+        raise DecodeError("vote_record", f"has an invalid kind ({frame.kind}) or size ({len(frame.body)} bytes)")
     epoch, number, digest = _VOTE.unpack(frame.body)
     return VoteRecord(RecordKind(frame.kind), epoch, number, digest)
 
 
 def encode_mark(mark: FinalizedMark) -> bytes:
-    """Return the frame that opens a segment of the vote log."""
+    """Return the first frame of a vote log segment, which records the latest finalized block."""
     return encode_frame(FrameKind.MARK, encode(mark))
 
 
 def decode_mark(frame: Frame) -> FinalizedMark:
-    """Read the head of a segment; raises `DecodeError`."""
+    """Decode a MARK frame."""
     if frame.kind != FrameKind.MARK:
         raise DecodeError("mark", f"has kind {frame.kind}, not {FrameKind.MARK}")
     return decode(frame.body, FinalizedMark, "mark")
@@ -157,7 +155,7 @@ def encode_header(header: BlockHeader) -> bytes:
 
 
 def decode_header(frame: Frame) -> BlockHeader:
-    """Read a header; raises `DecodeError`."""
+    """Decode a HEADER frame."""
     return decode(frame.body, BlockHeader, "header")
 
 
@@ -167,25 +165,25 @@ def encode_certificate(certificate: Certificate) -> bytes:
 
 
 def decode_certificate(frame: Frame) -> Certificate:
-    """Read a certificate; raises `DecodeError`."""
+    """Decode a CERTIFICATE frame."""
     return decode(frame.body, Certificate, "certificate")
 
 
 class LogPosition(NamedTuple):
-    """How far the vote log was durable at some moment; later positions compare greater."""
+    """A position in the vote log, as a segment number and a byte count. Later positions compare greater."""
 
     segment: U64
     size: U64
 
 
-class StoredBlock(NamedTuple):
-    """A block as it is written: batches by digest, for they stand in the store themselves."""
+class StoredBlock(WireStruct, frozen=True):
+    """The body of a BLOCK frame. Batches have their own frames and are referenced by digest."""
 
     position: LogPosition
-    """The vote log was durable at least this far: a shorter log is an old copy. # D1"""
+    """The durable end of the vote log when the block was written. A shorter log has lost records (D1)."""
     header: BlockHeader
     finalization: Certificate | None
-    batches: Annotated[tuple[Digest, ...], Meta(max_length=_MAX_BATCHES)]
+    batches: Annotated[tuple[Digest, ...], Meta(max_length=_MAX_BATCHES_PER_BLOCK)]
 
 
 def encode_stored_block(block: FinalizedBlock, position: LogPosition) -> bytes:
@@ -195,17 +193,17 @@ def encode_stored_block(block: FinalizedBlock, position: LogPosition) -> bytes:
 
 
 def decode_stored_block(body: bytes) -> StoredBlock:
-    """Read the body of a BLOCK frame; raises `DecodeError`."""
+    """Decode the body of a BLOCK frame."""
     return decode(body, StoredBlock, "block")
 
 
 def decode_batch(body: bytes) -> Batch:
-    """Read the body of a BATCH frame; raises `DecodeError`."""
+    """Decode the body of a BATCH frame."""
     return decode(body, Batch, "batch")
 
 
 def decode_commitment_certificate(body: bytes) -> CommitmentCertificate:
-    """Read the body of a COMMITMENT_CERTIFICATE frame; raises `DecodeError`."""
+    """Decode the body of a COMMITMENT_CERTIFICATE frame."""
     return decode(body, CommitmentCertificate, "certificate")
 
 
@@ -243,7 +241,7 @@ def encode_executed_block(block: ExecutedBlock) -> bytes:
 
 
 def decode_executed_block(body: bytes) -> ExecutedBlock:
-    """Decode the body of an EXECUTED frame, or raise `DecodeError`."""
+    """Decode the body of an EXECUTED frame."""
     stored = decode(body, _StoredExecution, "executed")
     return ExecutedBlock(
         stored.header,

@@ -1,7 +1,7 @@
-"""Keep the evidence that a node holds in one small append-only file.
+"""An append-only file of evidence against Byzantine validators, owned by `NodeStore`.
 
-Promises: what was flushed is there after a restart; a torn or damaged end is cut off and counted, for
-peers hold the same evidence. The replica bounds what is appended, and verifies again what is read.
+A corrupt tail is truncated at startup, which is safe because peers hold the same evidence. The replica limits how much
+evidence is appended, and verifies it again after loading.
 """
 
 from __future__ import annotations
@@ -16,15 +16,15 @@ from sequencer.types.evidence import Evidence, decode_evidence, encode_evidence
 
 
 class EvidenceLog:
-    """The evidence of one home; used from one thread at a time."""
+    """Loads the file when it is opened and buffers new evidence until `flush`. This class is not thread-safe."""
 
     def __init__(self, path: Path, disk: Disk) -> None:
         self.counters: Counter[str] = Counter()
-        """Damage that was met, by name."""
+        """The number of corruptions found, by kind."""
         self.stored: tuple[Evidence, ...] = ()
-        """What the file held when it was opened, in the order of writing."""
+        """The evidence that was in the file at startup, oldest first."""
         self._file = AppendFile(path, disk)
-        self._waiting: list[bytes] = []
+        self._buffer: list[bytes] = []
         self._read(path)
 
     def _read(self, path: Path) -> None:
@@ -48,17 +48,17 @@ class EvidenceLog:
         self.stored = tuple(found)
 
     def append(self, evidence: Evidence) -> None:
-        """Take in a piece; it is durable after the next `flush`."""
-        self._waiting.append(encode_frame(FrameKind.EVIDENCE, encode_evidence(evidence)))
+        """Buffer evidence until the next `flush`."""
+        self._buffer.append(encode_frame(FrameKind.EVIDENCE, encode_evidence(evidence)))
 
     def flush(self) -> None:
-        """Write and sync what waits; nothing happens if nothing does."""
-        if not self._waiting:
+        """Write and sync any buffered evidence."""
+        if not self._buffer:
             return
-        self._file.write(b"".join(self._waiting))
-        self._waiting.clear()
+        self._file.write(b"".join(self._buffer))
+        self._buffer.clear()
         self._file.sync()
 
     def close(self) -> None:
-        """Close the file; what was not flushed is lost."""
+        """Close the file and discard any buffered evidence."""
         self._file.close()

@@ -1,8 +1,11 @@
-"""Find frames by digest, height and id: sqlite over the block segments, never the only copy.
+"""The SQLite index of the block store. `BlockStore` updates it and `BlockReader` queries it.
 
-Promises: everything here follows from the frames, in their order, so the file may be deleted
-and rebuilt; one `commit` is one transaction together with the place up to which the segments
-are indexed. WAL with synchronous NORMAL: after a loss of power it may be behind, never wrong.
+It maps digests and heights to *frames* (records) in the append-only *segment* files, and item ids to results. It can be
+deleted and rebuilt from the segments, so commits are not synced. Each commit records how far the segments are indexed,
+which lets startup replay any updates lost in a power failure.
+
+In `batches`, a NULL height means that no stored block contains the batch. Segment -1 marks a placeholder for a batch
+whose frame is corrupt or not yet indexed.
 """
 
 from __future__ import annotations
@@ -20,7 +23,7 @@ from sequencer.types.executed import ExecutedBlock
 from sequencer.types.outcome import Status
 from sequencer.types.primitives import Cut, Digest, Height
 
-SCHEMA_VERSION = 2
+SCHEMA_VERSION = 3
 
 _SCHEMA = """
 CREATE TABLE meta (name TEXT PRIMARY KEY, first INTEGER NOT NULL, second INTEGER NOT NULL) WITHOUT ROWID;
@@ -37,19 +40,19 @@ CREATE TABLE executed (
 CREATE TABLE certificates (
     height INTEGER PRIMARY KEY, segment INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL);
 CREATE TABLE transactions (
-    id BLOB PRIMARY KEY, height INTEGER NOT NULL, place INTEGER NOT NULL, status INTEGER NOT NULL,
+    id BLOB PRIMARY KEY, height INTEGER NOT NULL, item_index INTEGER NOT NULL, status INTEGER NOT NULL,
     reason TEXT NOT NULL, fee INTEGER NOT NULL, decided_height INTEGER) WITHOUT ROWID;
 CREATE INDEX transactions_by_height ON transactions (height);
 """
 
 _PUT_TRANSACTION = f"""
 INSERT INTO transactions VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT (id) DO UPDATE SET
-    height = excluded.height, place = excluded.place, status = excluded.status,
+    height = excluded.height, item_index = excluded.item_index, status = excluded.status,
     reason = excluded.reason, fee = excluded.fee, decided_height = excluded.decided_height
 WHERE (transactions.status = {Status.INADMISSIBLE:d} AND excluded.status != {Status.INADMISSIBLE:d})
    OR (transactions.status = {Status.PENDING:d} AND excluded.status IN ({Status.COMMIT:d}, {Status.ABORT:d}))
 """
-"""The first COMMIT or ABORT stays for good; without one the first pending copy, else the first inadmissible one."""
+"""A row only advances from INADMISSIBLE to PENDING to COMMIT or ABORT. Within each stage the first copy wins."""
 
 
 _PUT_BATCH = """
@@ -61,7 +64,7 @@ WHERE batches.segment < 0
 _SET_BATCH_HEIGHT = """
 INSERT INTO batches VALUES (?, -1, -1, ?, -1, -1, 0) ON CONFLICT (digest) DO UPDATE SET height = excluded.height
 """
-"""When the index is rebuilt, a batch that was copied to a later segment follows its block: the row waits for it."""
+"""Inserts a placeholder if needed, because pruning can copy a batch to a later segment than its block."""
 
 
 _ENVIRONMENT_ERRORS = frozenset(
@@ -75,23 +78,23 @@ _ENVIRONMENT_ERRORS = frozenset(
         sqlite3.SQLITE_NOMEM,
     }
 )
-"""Errors that say nothing against the file; so does one of input and output, unless a sector does not read."""
+"""Errors that do not indicate a corrupt file, so rebuilding would not help."""
 _READ_ERRORS = (sqlite3.SQLITE_IOERR_READ, sqlite3.SQLITE_IOERR_SHORT_READ, 8458)
-"""The last is SQLITE_IOERR_CORRUPTFS, for which Python has no name above an old SQLite."""
+"""The I/O errors that count as corruption. 8458 is SQLITE_IOERR_CORRUPTFS, which older builds do not name."""
 
 
 class CorruptIndexError(StoreError):
-    """The file can not be used and must be made anew from the segments."""
+    """The index is unusable and must be rebuilt from the segments."""
 
 
 @contextmanager
 def wrap_sqlite_errors(action: str) -> Iterator[None]:
-    """Turn an error of sqlite inside into a `StoreError`."""
+    """Convert a SQLite error to `CorruptIndexError` if it indicates corruption, and otherwise to `StoreError`."""
     try:
         yield
     except sqlite3.Error as error:
         kind = CorruptIndexError if _is_corruption(error) else StoreError
-        raise kind(f"cannot {action} the block index: {error}") from error
+        raise kind(f"cannot {action} the block index: {error}", check=f"index.{action}") from error
 
 
 def _is_corruption(error: sqlite3.Error) -> bool:
@@ -102,10 +105,10 @@ def _is_corruption(error: sqlite3.Error) -> bool:
 
 
 class BlockIndex:
-    """The writing side; used from one thread at a time. Changes are visible to readers after `commit`."""
+    """The index's only writer. This class is not thread-safe."""
 
     def __init__(self, path: Path) -> None:
-        """Open or create the file; raises `CorruptIndexError` if it is of another version or damaged anywhere."""
+        """Open or create the index. Raise `CorruptIndexError` if it is corrupt or has another schema version."""
         with wrap_sqlite_errors("open"):
             self._db = sqlite3.connect(path, isolation_level=None, check_same_thread=False, cached_statements=64)
             self._db.execute("PRAGMA journal_mode = WAL")
@@ -114,18 +117,19 @@ class BlockIndex:
             if version == 0:
                 self._db.executescript(f"BEGIN; {_SCHEMA} PRAGMA user_version = {SCHEMA_VERSION}; COMMIT;")
             elif version != SCHEMA_VERSION:
-                raise CorruptIndexError(f"block index has version {version}, this program reads {SCHEMA_VERSION}")
-            (damage,) = self._db.execute("PRAGMA quick_check(1)").fetchone()  # half a second for a million transactions
-            if damage != "ok":
-                raise CorruptIndexError(f"block index is damaged: {damage}")
+                raise CorruptIndexError(f"block index has version {version}, expected {SCHEMA_VERSION}")
+            # This takes about 0.5 s per million transactions.
+            (result,) = self._db.execute("PRAGMA quick_check(1)").fetchone()
+            if result != "ok":
+                raise CorruptIndexError(f"block index is corrupt: {result}")
 
     def begin(self) -> None:
-        """Open the transaction of one group of frames."""
+        """Start a transaction. Readers see its changes after `commit`."""
         with wrap_sqlite_errors("write"):
             self._db.execute("BEGIN IMMEDIATE")
 
     def commit(self, end: FrameLocation, top_height: Height) -> None:
-        """Close the transaction; all frames before `end` are indexed now."""
+        """Commit, recording that all frames before `end` are indexed and that their segment reaches `top_height`."""
         with wrap_sqlite_errors("write"):
             self._put_meta("indexed", end.segment, end.offset)
             self._db.execute(
@@ -134,58 +138,55 @@ class BlockIndex:
             )
             self._db.execute("COMMIT")
 
-    def put_batch(self, header: BatchHeader, place: FrameLocation) -> None:
-        """Note where a batch stands; a known one stays there."""
+    def put_batch(self, header: BatchHeader, location: FrameLocation) -> None:
+        """Record a batch's location unless it already has one."""
         with wrap_sqlite_errors("write"):
-            self._db.execute(_PUT_BATCH, (header.digest, header.lane, header.position, *place))
+            self._db.execute(_PUT_BATCH, (header.digest, header.lane, header.position, *location))
 
-    def put_block(self, block: StoredBlock, place: FrameLocation) -> None:
-        """Note a block, give its batches its height and forget the batches that lost against them."""
+    def put_block(self, block: StoredBlock, location: FrameLocation) -> None:
+        """Index a block, assign its height to its batches, and delete the batches that conflict with them."""
         header = block.header
         with wrap_sqlite_errors("write"):
             self._db.execute(
                 "INSERT OR REPLACE INTO blocks VALUES (?, ?, ?, ?, ?, ?)",
-                (header.height, header.view, block.finalization is not None, *place),
+                (header.height, header.view, block.finalization is not None, *location),
             )
             self._db.executemany(_SET_BATCH_HEIGHT, [(digest, header.height) for digest in block.batches])
-            self._delete_orphan_batches(header.cut)
+            self.delete_orphan_batches(header.cut)
             known = self.get_log_position()
             if block.position > known:
                 self._put_meta("vote_log", *block.position)
 
-    def _delete_orphan_batches(self, cut: Cut) -> None:
-        """Drop batches at or below a finalized tip that the chain does not contain. # O2"""
-        unplaced = self._db.execute("SELECT digest, lane, position FROM batches WHERE height IS NULL").fetchall()
-        losers = [(digest,) for digest, lane, position in unplaced if position <= _get_tip(cut, lane)]
-        self._db.executemany("DELETE FROM batches WHERE digest = ?", losers)
+    def delete_orphan_batches(self, cut: Cut) -> None:
+        """Delete unordered batches at or below the finalized lane tips in `cut`. No block can include them (O2)."""
+        with wrap_sqlite_errors("write"):
+            unordered = self._db.execute("SELECT digest, lane, position FROM batches WHERE height IS NULL").fetchall()
+            orphans = [(digest,) for digest, lane, position in unordered if position <= _get_tip(cut, lane)]
+            self._db.executemany("DELETE FROM batches WHERE digest = ?", orphans)
 
-    def put_executed(self, block: ExecutedBlock, place: FrameLocation) -> None:
-        """Note an executed block, what became of its items, and what it decided of earlier ones."""
+    def put_executed(self, block: ExecutedBlock, location: FrameLocation) -> None:
+        """Index an executed block, the results of its items, and its decisions on pending items."""
         height = block.header.height
         with wrap_sqlite_errors("write"):
-            self._db.execute("INSERT OR REPLACE INTO executed VALUES (?, ?, ?, ?)", (height, *place))
+            self._db.execute("INSERT OR REPLACE INTO executed VALUES (?, ?, ?, ?)", (height, *location))
             self._db.executemany(_PUT_TRANSACTION, [*_list_results(block), *_list_late_decisions(block)])
 
-    def put_certificate(self, height: Height, place: FrameLocation) -> None:
-        """Note the certificate of the commitment of a height; the last one stays, for an earlier one may be damaged."""
+    def put_certificate(self, height: Height, location: FrameLocation) -> None:
+        """Index a commitment certificate. It replaces any earlier copy, which may be corrupt."""
         with wrap_sqlite_errors("write"):
-            self._db.execute("INSERT OR REPLACE INTO certificates VALUES (?, ?, ?, ?)", (height, *place))
+            self._db.execute("INSERT OR REPLACE INTO certificates VALUES (?, ?, ?, ?)", (height, *location))
 
     def has_block(self, height: Height) -> bool:
-        """Tell whether a block of this height is indexed, damaged or not."""
+        """Return whether a block is indexed at this height, even if its frame is corrupt."""
         with wrap_sqlite_errors("read"):
             return self._db.execute("SELECT 1 FROM blocks WHERE height = ?", (height,)).fetchone() is not None
 
     def has_batch(self, digest: Digest) -> bool:
-        """Tell whether the batch is indexed."""
-        with wrap_sqlite_errors("read"):
-            return (
-                self._db.execute("SELECT 1 FROM batches WHERE digest = ? AND segment >= 0", (digest,)).fetchone()
-                is not None
-            )
+        """Return whether the batch has a location."""
+        return self.get_batch_location(digest) is not None
 
     def get_batch_location(self, digest: Digest) -> FrameLocation | None:
-        """Return where the batch stands, None if it is not indexed."""
+        """Return the batch's location, or None if it is unknown or a placeholder."""
         with wrap_sqlite_errors("read"):
             row = self._db.execute(
                 "SELECT segment, offset, length FROM batches WHERE digest = ? AND segment >= 0", (digest,)
@@ -199,12 +200,12 @@ class BlockIndex:
         return tuple(digest for (digest,) in rows)
 
     def clear_batch_location(self, digest: Digest) -> None:
-        """Note that the batch is not where it stood; its row waits for it, as in a rebuilt index."""
+        """Turn the batch's row into a placeholder, which the next `put_batch` fills."""
         with wrap_sqlite_errors("write"):
             self._db.execute("UPDATE batches SET segment = -1, offset = -1, length = 0 WHERE digest = ?", (digest,))
 
     def get_contiguous_height(self, base: Height) -> Height:
-        """Return the highest h such that every block of base < height ≤ h is indexed; `base` if there is none."""
+        """Return the end of the unbroken run of indexed blocks above `base`, or `base` if the run is empty."""
         with wrap_sqlite_errors("read"):
             rows = self._db.execute("SELECT height FROM blocks WHERE height > ? ORDER BY height", (base,))
             for expected, (height,) in enumerate(rows, base + 1):
@@ -214,16 +215,19 @@ class BlockIndex:
         return max(int(top), base)
 
     def get_indexed_end(self) -> FrameLocation | None:
-        """Return the place up to which the segments are indexed; None for an empty index."""
+        """Return the location up to which the segments are indexed, or None for a new index."""
         found = self._get_meta("indexed")
         return None if found is None else FrameLocation(*found, 0)
 
     def get_log_position(self) -> LogPosition:
-        """Return the position that the vote log had reached when the newest block was written. # D1"""
+        """Return the highest vote log position that any indexed block has recorded (D1)."""
         return LogPosition(*(self._get_meta("vote_log") or (0, 0)))
 
     def prune(self, query_floor: Height, block_floor: Height) -> None:
-        """Forget executions and transactions below one height, blocks and their batches below the other."""
+        """Delete results and certificates below `query_floor`, and blocks and batches below `block_floor`.
+
+        The newest certificate is always retained.
+        """
         with wrap_sqlite_errors("write"):
             for table in ("executed", "transactions"):
                 self._db.execute(f"DELETE FROM {table} WHERE height < ?", (query_floor,))
@@ -234,12 +238,12 @@ class BlockIndex:
             )
 
     def get_segment_numbers(self) -> list[int]:
-        """Return the segments in which the index knows frames."""
+        """Return the numbers of the indexed segments in ascending order."""
         with wrap_sqlite_errors("read"):
             return [number for (number,) in self._db.execute("SELECT number FROM segments ORDER BY number")]
 
     def get_segments_below(self, floor: Height, current: int) -> list[int]:
-        """Return the closed segments in which no frame belongs to `floor` or above."""
+        """Return the segments before number `current` that contain only heights below `floor`."""
         with wrap_sqlite_errors("read"):
             rows = self._db.execute(
                 "SELECT number FROM segments WHERE top_height < ? AND number < ? ORDER BY number", (floor, current)
@@ -247,7 +251,7 @@ class BlockIndex:
         return [number for (number,) in rows]
 
     def get_live_frames(self, segment: int) -> list[tuple[str, FrameLocation]]:
-        """Return table and place of each frame in a segment that is still needed: copy it before the segment goes."""
+        """Return the table name and location of every frame in the segment that is still indexed."""
         found: list[tuple[str, FrameLocation]] = []
         with wrap_sqlite_errors("read"):
             for table in ("batches", "blocks", "executed", "certificates"):
@@ -256,7 +260,7 @@ class BlockIndex:
         return found
 
     def move(self, table: str, old: FrameLocation, new: FrameLocation) -> None:
-        """Note that a frame was copied."""
+        """Point a row at the new copy of its frame."""
         with wrap_sqlite_errors("write"):
             self._db.execute(
                 f"UPDATE {table} SET segment = ?, offset = ?, length = ? WHERE segment = ? AND offset = ?",
@@ -264,26 +268,21 @@ class BlockIndex:
             )
 
     def delete_segment(self, number: int) -> None:
-        """Forget a segment that is about to go."""
+        """Delete a segment's row. The caller deletes the file after committing."""
         with wrap_sqlite_errors("write"):
             self._db.execute("DELETE FROM segments WHERE number = ?", (number,))
 
     def delete_above(self, height: Height) -> None:
-        """Forget blocks above `height`; their batches wait for a block again."""
+        """Delete the blocks above `height` and mark their batches as unordered."""
         with wrap_sqlite_errors("write"):
             self._db.execute("DELETE FROM blocks WHERE height > ?", (height,))
             self._db.execute("UPDATE batches SET height = NULL WHERE height > ?", (height,))
 
     def delete_below(self, height: Height) -> None:
-        """Forget blocks, their batches and executions below `height`: a snapshot has taken their place. # R2"""
+        """Delete the blocks, batches and results below `height`, after a snapshot has replaced them (R2)."""
         with wrap_sqlite_errors("write"):
             for table in ("blocks", "batches", "executed", "transactions"):
                 self._db.execute(f"DELETE FROM {table} WHERE height < ?", (height,))
-
-    def delete_orphan_batches(self, cut: Cut) -> None:
-        """Drop unplaced batches at or below a finalized cut. # O2"""
-        with wrap_sqlite_errors("write"):
-            self._delete_orphan_batches(cut)
 
     def close(self) -> None:
         """Close the database."""
@@ -301,19 +300,27 @@ class BlockIndex:
 
 
 def _list_results(block: ExecutedBlock) -> Iterator[tuple[object, ...]]:
-    """Yield a row per item; one that waits has no height of decision."""
+    """Yield a `transactions` row for each item of the block."""
     height = block.header.height
-    for r in block.results:
-        decided_height = None if r.status is Status.PENDING else height
-        yield r.item_id, height, r.index, r.status, r.reason, r.fee, decided_height
+    for result in block.results:
+        decided_height = None if result.status is Status.PENDING else height
+        yield result.item_id, height, result.index, result.status, result.reason, result.fee, decided_height
 
 
 def _list_late_decisions(block: ExecutedBlock) -> Iterator[tuple[object, ...]]:
-    """Yield the row of each item that had to wait, in this block or since an earlier one."""
+    """Yield a `transactions` row for each previously pending item that this block decided."""
     height = block.header.height
-    for d in block.decisions:
-        if d.ordered_height != height or block.results[d.ordered_index].status is Status.PENDING:
-            yield d.item_id, d.ordered_height, d.ordered_index, d.status, d.reason, d.fee, height
+    for decision in block.decisions:
+        if decision.ordered_height != height or block.results[decision.ordered_index].status is Status.PENDING:
+            yield (
+                decision.item_id,
+                decision.ordered_height,
+                decision.ordered_index,
+                decision.status,
+                decision.reason,
+                decision.fee,
+                height,
+            )
 
 
 def _get_tip(cut: Cut, lane: int) -> int:

@@ -1,4 +1,7 @@
-"""State what a store promises to the caller of a replica. # D1 D2 R1"""
+"""The storage interface of the node's driver (D1, D2, R1).
+
+The replica does no I/O. It returns *effects* that request reads and writes, and the driver passes them to a `Store`.
+"""
 
 from __future__ import annotations
 
@@ -24,57 +27,58 @@ from sequencer.types.primitives import Height
 from sequencer.types.recovery import RecoveredState
 
 PersistEffect: TypeAlias = PersistVote | PersistBatch | PersistBlock | InstallSnapshot
-"""Gates every effect behind it until it is durable."""
+"""A write that must be durable before any later effect, such as sending a vote, is performed."""
 
 StoreEffect: TypeAlias = PersistEffect | StoreExecution | StoreCommitmentCertificate | StoreEvidence
-"""Written in order; the last three gate nothing: what is lost with the power can be recomputed or had from peers."""
+"""Any write. The last three need not be durable, because their data can be recomputed or fetched from peers."""
 
 
 class Store(Protocol):
-    """What was performed is there after a restart; what failed stops the node.
+    """A node's persistent state.
 
-    Not re-entrant: one thread at a time calls `perform`, another may call `save_snapshot`.
+    Calls to `perform` must not overlap, but another thread may call `save_snapshot` at the same time.
     """
 
     def load(self) -> RecoveredState:
-        """Return what a replica starts from; before the first `perform`, and after an `InstallSnapshot`. # R1 R2
+        """Return the state from which a replica starts, omitting votes in finalized views (R1, R2).
 
-        Whatever `perform` returned from is in it, a record at or below the finalized view aside.
+        Call this before the first `perform`, and again after an `InstallSnapshot`.
         """
 
     def perform(self, effects: Sequence[StoreEffect]) -> None:
-        """Write all effects; returns when every Persist among them is durable.
+        """Write the effects as one group, and return once every `PersistEffect` among them is durable.
 
-        At most one sync of the vote log and two of the block segment. Raises `StoreError` on any
-        failure of the disk, and ever after: nothing that depended on the effects may be sent.
+        Raises:
+            StoreError: This or an earlier write failed. Messages that depend on the effects must not be sent.
         """
 
     def save_snapshot(self, effect: SaveSnapshot) -> None:
-        """Keep a snapshot; the blocks up to it are durable already. Raises `StoreError`."""
+        """Durably save a snapshot, or raise `StoreError`. The blocks up to its height must already be durable."""
 
     def load_blocks(self, request: int, from_height: Height, count: int) -> BlocksLoaded:
-        """Return stored blocks from a height on, and the newest commitment certificate that they reach.
+        """Return up to `count` blocks, and the newest commitment certificate at or below the last one (R2).
 
-        If none of `count` carries its finalization, those of `list_header_only_heights` follow without batches. # R2
+        If none has a finalization certificate, the blocks at `list_header_only_heights` follow without their batches.
+        `request` is an id that is echoed in the result.
         """
 
     def load_batches(self, effect: LoadBatches) -> BatchesLoaded:
-        """Return stored batches from the tip downwards by parent digest, as far as they are there. # L6"""
+        """Return a lane's batches from the requested tip backwards, stopping at the first missing one (L6)."""
 
     def load_snapshot(self, effect: LoadSnapshot) -> SnapshotLoaded:
-        """Return the newest snapshot above a height that a stored certificate covers, and which blocks are stored."""
+        """Return the manifest of the newest certified snapshot above a height, and the range of stored blocks."""
 
     def load_snapshot_chunk(self, effect: LoadSnapshotChunk) -> SnapshotChunkLoaded:
-        """Return a chunk of a stored snapshot as it stands on disk."""
+        """Return a snapshot chunk without verifying it. Its data is empty if the chunk does not exist."""
 
     def close(self) -> None:
-        """Release everything; what was not performed is not there."""
+        """Close all files and release the directory lock."""
 
 
 def list_header_only_heights(from_height: Height, count: int, proven_height: Height) -> tuple[Height, ...]:
-    """Return which blocks prove `count` ones from `from_height` on, the next finalization being at `proven_height`.
+    """Return the heights whose headers link `count` blocks to the next finalization, at `proven_height` (R2).
 
-    Those between, as far as one answer holds them, and the one that carries it. # R2
+    The intermediate heights are truncated to fit one response, but `proven_height` is always included.
     """
     until_height = min(proven_height, from_height + MAX_SYNC_HEADERS)
     return (*range(from_height + count, until_height), proven_height)

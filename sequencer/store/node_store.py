@@ -1,8 +1,10 @@
-"""Open one home, alone; recover a replica from it and make durable what the replica asks for.
+"""The file-backed `Store`, which combines the vote log, blocks, snapshots and evidence in a node's home directory.
 
-Promises: see `interface.Store`. Batches are synced before votes, so a logged batch is never without its
-payload; and votes before blocks, which may be final only by a vote that is written with them. A missing,
-damaged or outdated vote log makes an observer with a reason, never a guess. # D1 I5
+Each group of writes is synced in the order batches, votes, blocks. A logged batch therefore always has its payload on
+disk, and a block is never stored without the validator's own vote that finalized it (I5).
+
+If the vote log is missing, corrupt or outdated, the validator cannot know what it has signed. It then starts as an
+*observer*, which follows the chain without signing (D1).
 """
 
 from __future__ import annotations
@@ -26,8 +28,8 @@ from sequencer.store.segments import MAX_SEGMENT_BYTES
 from sequencer.store.snapshots import SnapshotStore, find_provable_snapshot
 from sequencer.store.vote_log import (
     VIEW_KINDS,
+    UnusableVoteLogError,
     VoteLog,
-    VoteLogUnusable,
     create_vote_log,
     make_genesis_mark,
     open_vote_log,
@@ -54,9 +56,9 @@ from sequencer.types.recovery import FinalizedMark, RecoveredState, VoteRecord
 from sequencer.types.vote import Certificate
 
 MAX_LOAD_BYTES = 3 << 20
-"""Payload bytes of one answer to `load_blocks`, so that the reply fits a message; one block always fits."""
+"""A soft limit on the batch payloads that one `load_blocks` call returns."""
 MIN_SEGMENT_HEIGHTS = 32
-"""A block segment spans a quarter of the heights retained, and at least so many, so that disk use follows them."""
+"""A block segment is rotated after a quarter of `retain_heights` or after this many heights, whichever is more."""
 VOTE_LOG_DIRECTORY = "votes"
 EVIDENCE_FILE = "evidence.log"
 LOCK_FILE = "lock"
@@ -64,29 +66,28 @@ LOCK_FILE = "lock"
 
 @dataclass(frozen=True, slots=True)
 class StoreOptions:
-    """What may differ between the homes of one network."""
+    """Local storage settings, which may differ between nodes."""
 
     retain_heights: int = 10_000
-    """Heights below the newest for which blocks and executions are kept, ≥ 1."""
+    """The number of recent heights whose blocks and execution results are retained. It must be at least 1."""
     max_segment_bytes: int = MAX_SEGMENT_BYTES
-    """Bytes after which a block segment is closed."""
+    """The size at which a block segment is rotated."""
 
 
 @dataclass(frozen=True, slots=True)
 class StoreStatistics:
-    """How the store is doing; counters only grow."""
+    """Storage metrics. Counts start at 0 when the store is opened."""
 
     sync_count: int
-    """Syncs of file data since the start."""
     log_position: LogPosition | None
-    """How far the vote log is durable; None if there is none."""
+    """The durable end of the vote log, or None if the node has no usable log."""
     block_segments: int
     counters: dict[str, int]
-    """Damage that was met, by name, sorted; absent means 0."""
+    """The number of corruptions and repairs, by kind. Zero counts are omitted."""
 
 
 class NodeStore:
-    """The store of one node. Keeps the promises of `interface.Store`."""
+    """Implements `Store`. The home directory stays locked until `close`."""
 
     def __init__(
         self, home: Path, disk: Disk, *, is_validator: bool = True, options: StoreOptions | None = None
@@ -102,14 +103,13 @@ class NodeStore:
         self._snapshot_lock = threading.Lock()
         self._evidence = EvidenceLog(home / EVIDENCE_FILE, disk)
         self.reader = BlockReader(self._blocks.directory, self._blocks.index_path)
-        """Look-ups, from any thread."""
         self._vote_log: VoteLog | None = None
         self._observer_reason: str | None = None
         if is_validator:
             self._open_vote_log()
         self._newest_mark: FinalizedMark | None = None
         self._proven_height: Height | None = next(iter(self.reader.get_finalized_heights()), None)
-        """Of the newest stored block that carries its own finalization; None if there is none."""
+        """The height of the newest stored block that has its own finalization certificate."""
         self._top_height: Height = self.reader.get_block_heights()[1]
         newest = self.reader.get_newest_certificate(2**62)
         self._certified_height: Height = 0 if newest is None else newest.height
@@ -117,7 +117,7 @@ class NodeStore:
     def _open_vote_log(self) -> None:
         try:
             log = open_vote_log(self.home / VOTE_LOG_DIRECTORY, self._disk)
-        except VoteLogUnusable as error:
+        except UnusableVoteLogError as error:
             self._observer_reason = str(error)
             return
         if log.position < self._blocks.index.get_log_position():
@@ -128,19 +128,17 @@ class NodeStore:
         self._vote_log = log
 
     def load(self) -> RecoveredState:
-        """Return what a replica starts from. # R1"""
+        """Return the newest valid snapshot, the unbroken run of blocks above it, and the logged votes (R1)."""
         snapshot = self._snapshots.load_newest()
         base = 0 if snapshot is None else snapshot.metadata.header.height
-        is_foreign = snapshot is not None and not self._blocks.index.has_block(base)
-        if snapshot is not None and is_foreign:
+        is_from_peers = snapshot is not None and not self._blocks.index.has_block(base)
+        if snapshot is not None and is_from_peers:
             self._prune_below_snapshot(snapshot.metadata.header)
         top = self._drop_blocks_after_gap(base)
-        self._blocks.unindex_corrupt_batches(
-            self._blocks.index.get_unordered_batches()
-        )  # or they would not be taken in again
+        self._blocks.unindex_corrupt_batches(self._blocks.index.get_unordered_batches())
         finalization, header = self._find_finalization()
-        if snapshot is not None and is_foreign and (header is None or header.view < snapshot.metadata.header.view):
-            # What came from peers is final by its certificate alone; F of its block or a later one will come. # R2
+        if snapshot is not None and is_from_peers and (header is None or header.view < snapshot.metadata.header.view):
+            # A snapshot from peers has a commitment certificate, but no finalization certificate (R2).
             finalization, header = None, snapshot.metadata.header
         finalized_view = 0 if header is None else header.view
         return RecoveredState(
@@ -159,28 +157,28 @@ class NodeStore:
         )
 
     def _prune_below_snapshot(self, header: BlockHeader) -> None:
-        """Forget blocks and batches below a snapshot whose own block is not stored: they lead nowhere. # R2"""
+        """Prune the history up to a snapshot from peers, because it does not connect to later blocks (R2)."""
         self._blocks.index.begin()
         self._blocks.index.delete_below(header.height + 1)
         self._blocks.index.delete_orphan_batches(header.cut)
         self._blocks.index.commit(self._blocks.end, 0)
 
     def _drop_blocks_after_gap(self, base: Height) -> Height:
-        """Forget stored blocks that do not follow each other from `base` on, whole; returns the highest that does.
+        """Unindex all blocks from the first missing or corrupt one above `base`, and return the height before it.
 
-        The batches of the others wait for a block again: a validator that missed its own would sign no more. # L1
+        Their batches are retained, because a validator that has lost its own batches cannot extend its lane (L1).
         """
         top = self._blocks.index.get_contiguous_height(base)
-        damaged = (height for height in range(base + 1, top + 1) if self.reader.get_block(height) is None)
-        top = next(damaged, top + 1) - 1
+        corrupt = (height for height in range(base + 1, top + 1) if self.reader.get_block(height) is None)
+        top = next(corrupt, top + 1) - 1
         if top < self.reader.get_block_heights()[1]:
-            self._blocks.counters["blocks_unconnected"] += 1
+            self._blocks.counters["block_gaps"] += 1
             self._blocks.index.delete_above(max(top, base))
         self._top_height = top
         return top
 
     def _find_finalization(self) -> tuple[Certificate | None, BlockHeader | None]:
-        """Return the newest F certificate of block store and vote log, with its header."""
+        """Return the newest finalization certificate in the block store or vote log, and its block's header."""
         found: tuple[Certificate | None, BlockHeader | None] = (None, None)
         for height in self.reader.get_finalized_heights():
             stored = self.reader.get_stored_block(height)
@@ -207,9 +205,9 @@ class NodeStore:
         return tuple(certificate for certificate in certificates if certificate.view > finalized_view)
 
     def perform(self, effects: Sequence[StoreEffect]) -> None:
-        """Write all effects; returns when every Persist among them is durable."""
+        """Write the effects as one group. After any failure, all later calls raise `StoreError`."""
         if self._has_failed:
-            raise StoreError("the store stopped after an earlier failure")
+            raise StoreError("the store stopped after an earlier failure", check="store.stopped")
         try:
             if any(isinstance(effect, PersistVote) for effect in effects):
                 self._write([effect for effect in effects if isinstance(effect, PersistBatch)])
@@ -217,7 +215,7 @@ class NodeStore:
                 effects = [effect for effect in effects if not isinstance(effect, PersistBatch | PersistVote)]
             self._write(effects)
             if self._vote_log is not None and self._newest_mark is not None:
-                self._vote_log.roll_if_full(self._newest_mark)
+                self._vote_log.rotate_if_full(self._newest_mark)
             self._evidence.flush()
             self._prune()
         except (StoreError, InvariantViolation):
@@ -227,16 +225,16 @@ class NodeStore:
     def _write_votes(self, effects: Sequence[PersistVote]) -> None:
         if self._vote_log is None:
             kind, number = effects[0].record.kind, effects[0].record.number
-            raise InvariantViolation(f"{kind.name} {number} without a vote log: this node must not sign")
+            raise InvariantViolation(f"cannot sign {kind.name} {number} without a vote log", check="vote_log.missing")
         for effect in effects:
             self._vote_log.append(effect.record, effect.header, effect.certificates)
         self._vote_log.sync()
 
     def _write(self, effects: Sequence[StoreEffect]) -> None:
-        """Write what belongs to the block store, synced if anything is gated by it."""
+        """Write effects other than votes, syncing the block segment only if one of them must be durable."""
         for effect in effects:
             self._append(effect)
-        self._blocks.flush(is_synced=any(isinstance(e, PersistBatch | PersistBlock | InstallSnapshot) for e in effects))
+        self._blocks.flush(sync=any(isinstance(e, PersistBatch | PersistBlock | InstallSnapshot) for e in effects))
         self._install([effect for effect in effects if isinstance(effect, InstallSnapshot)])
 
     def _append(self, effect: StoreEffect) -> None:
@@ -259,7 +257,7 @@ class NodeStore:
         self._certified_height = max(self._certified_height, certificate.height)
 
     def _install(self, effects: Sequence[InstallSnapshot]) -> None:
-        """Put snapshots that came from peers under their names, whole. # R2"""
+        """Save snapshots from peers. Their certificates must already be durable (R2)."""
         for effect in effects:
             self._save(effect.manifest.header, effect.manifest.commitment, effect.snapshot)
 
@@ -279,13 +277,14 @@ class NodeStore:
         query_floor = self._top_height - self._options.retain_heights + 1
         query_floor = min(query_floor, self._snapshots.get_proof_floor(self._certified_height) or query_floor)
         block_floor = self._snapshots.get_block_floor(self._certified_height)
-        if self._proven_height is not None:  # who holds no finalization cannot lead after a restart # P1
+        # A leader needs a finalization certificate to propose after a restart (P1).
+        if self._proven_height is not None:
             block_floor = min(block_floor, self._proven_height)
         if query_floor > 1 and self._blocks.prune(query_floor, min(query_floor, block_floor)):
             self.reader.close_removed_segments()
 
     def save_snapshot(self, effect: SaveSnapshot) -> None:
-        """Keep a snapshot durably."""
+        """Durably save a snapshot of the node's own state."""
         self._save(effect.header, effect.commitment, effect.snapshot)
 
     def _save(self, header: BlockHeader, commitment: Commitment, state: bytes) -> None:
@@ -293,28 +292,28 @@ class NodeStore:
             self._snapshots.save(header, commitment, state, self._certified_height)
 
     def load_blocks(self, request: int, from_height: Height, count: int) -> BlocksLoaded:
-        """Return stored blocks from a height on, and the newest commitment certificate that they reach."""
+        """Return blocks from `from_height`, and the newest commitment certificate at or below the last one."""
         blocks = self.reader.get_blocks(from_height, count, MAX_LOAD_BYTES)
         until = blocks[-1].header.height if blocks else 0
         return BlocksLoaded(request, blocks, self.reader.get_newest_certificate(until), *self._get_stored_heights())
 
     def _get_stored_heights(self) -> tuple[Height, Height]:
-        """Return the lowest and the highest height of a stored block; (0, 0) if there is none."""
+        """Return the lowest and highest stored block heights, or (0, 0) if there are no blocks."""
         oldest, newest = self.reader.get_block_heights()
         return (oldest, newest) if newest else (0, 0)
 
     def load_snapshot(self, effect: LoadSnapshot) -> SnapshotLoaded:
-        """Return the newest snapshot above a height that a stored certificate covers. # R2"""
-        claim = find_provable_snapshot(self._snapshots, self.reader, effect.above)
-        return SnapshotLoaded(effect.request, *self._get_stored_heights(), claim)
+        """Return the manifest of the newest certified snapshot above `effect.above`, if there is one (R2)."""
+        manifest = find_provable_snapshot(self._snapshots, self.reader, effect.above)
+        return SnapshotLoaded(effect.request, *self._get_stored_heights(), manifest)
 
     def load_snapshot_chunk(self, effect: LoadSnapshotChunk) -> SnapshotChunkLoaded:
-        """Return a chunk of a stored snapshot as it stands on disk; empty if it is not there any more."""
+        """Return a snapshot chunk without verifying it. Its data is empty if the chunk does not exist."""
         data = self._snapshots.read_chunk(effect.height, effect.index)
         return SnapshotChunkLoaded(effect.request, effect.height, effect.index, data)
 
     def load_batches(self, effect: LoadBatches) -> BatchesLoaded:
-        """Return stored batches from the tip downwards, as far as they are there."""
+        """Return a lane's batches from the requested tip backwards, stopping at the first missing one."""
         batches: list[Batch] = []
         digest = effect.tip_digest
         for position in range(effect.high, effect.low - 1, -1):
@@ -326,7 +325,7 @@ class NodeStore:
         return BatchesLoaded(effect.request, tuple(batches))
 
     def get_statistics(self) -> StoreStatistics:
-        """Return a snapshot of the counters; from any thread."""
+        """Return the current metrics. Any thread may call this."""
         counters: Counter[str] = self._blocks.counters + self._snapshots.counters + self._evidence.counters
         return StoreStatistics(
             self._disk.sync_count,
@@ -336,7 +335,7 @@ class NodeStore:
         )
 
     def close(self) -> None:
-        """Release files and lock."""
+        """Close all files and unlock the home directory."""
         self.reader.close()
         self._blocks.close()
         self._evidence.close()
@@ -346,12 +345,12 @@ class NodeStore:
 
 
 def initialize_store(home: Path, genesis_digest: Digest, disk: Disk) -> None:
-    """Write a validator's first vote-log record; raises `StoreError` if there is a log already."""
+    """Create a new validator's vote log, or raise `StoreError` if one exists."""
     create_vote_log(home / VOTE_LOG_DIRECTORY, make_genesis_mark(genesis_digest), disk)
 
 
 def lock_home(home: Path) -> int:
-    """Take the home for this process; raises `LocalError` if another holds it. Returns the lock's descriptor."""
+    """Lock the home directory and return the lock's descriptor. Raise `LocalError` if it is already locked."""
     path = home / LOCK_FILE
     with wrap_os_errors("open", path):
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
@@ -360,7 +359,8 @@ def lock_home(home: Path) -> int:
     except OSError:
         holder = os.pread(descriptor, 32, 0).decode(errors="replace").strip()
         os.close(descriptor)
-        raise LocalError(f"home {home} is in use by process {holder or 'unknown'}") from None
+        message = f"home {home} is in use by process {holder or 'unknown'}; stop that process first"
+        raise LocalError(message, check="home.locked") from None
     with wrap_os_errors("write", path):
         os.ftruncate(descriptor, 0)
         os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)

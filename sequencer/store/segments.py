@@ -1,7 +1,6 @@
-"""Keep frames in append-only files that are read by place: segment, offset, length.
+"""The block store's *segments*, which are numbered append-only files of checksummed records (*frames*).
 
-Promises: a frame that is returned is undamaged; a segment is closed once it holds
-`max_segment_bytes`, and goes as a whole. Reading never disturbs writing.
+Only the newest segment, the active one, is written. Older segments are immutable until pruning deletes them.
 """
 
 from __future__ import annotations
@@ -15,11 +14,11 @@ from sequencer.store.disk import AppendFile, Disk, read_until_bad_sector, remove
 from sequencer.store.encoding import Frame, read_frame, scan_frames
 
 MAX_SEGMENT_BYTES = 64 << 20
-"""Bytes after which a segment is closed; the last frame may reach beyond."""
+"""The size at which a segment is rotated. The last write may exceed it."""
 
 
 class FrameLocation(NamedTuple):
-    """Where one frame stands."""
+    """A frame's segment number and its byte range in that segment."""
 
     segment: int
     offset: int
@@ -27,7 +26,7 @@ class FrameLocation(NamedTuple):
 
 
 class SegmentWriter:
-    """Appends frames; used from one thread."""
+    """Appends frames to the active segment. This class is not thread-safe."""
 
     def __init__(self, directory: Path, disk: Disk, max_segment_bytes: int = MAX_SEGMENT_BYTES) -> None:
         self._directory = directory
@@ -36,35 +35,39 @@ class SegmentWriter:
         with wrap_os_errors("create", directory):
             directory.mkdir(parents=True, exist_ok=True)
         self.number = max(list_segments(directory), default=1)
-        """The segment that is written now."""
-        disk.rewrite(get_segment_path(directory, self.number))  # the node will speak by what it holds # D2 L4
+        """The number of the active segment."""
+        # The node will acknowledge the batches in this file, so they must be durable (D2, L4).
+        disk.rewrite(get_segment_path(directory, self.number))
         self._file = AppendFile(get_segment_path(directory, self.number), disk)
         self._buffer: list[bytes] = []
         self._end = self._file.size
 
     def append(self, frame: bytes) -> FrameLocation:
-        """Take in a frame and say where it will stand after the next `write`."""
-        place = FrameLocation(self.number, self._end, len(frame))
+        """Buffer a frame and return the location that it will have after `write`."""
+        location = FrameLocation(self.number, self._end, len(frame))
         self._buffer.append(frame)
         self._end += len(frame)
-        return place
+        return location
 
     @property
     def end(self) -> FrameLocation:
-        """Where the next frame will stand."""
+        """The location of the next frame."""
         return FrameLocation(self.number, self._end, 0)
 
-    def write(self, is_synced: bool) -> None:
-        """Hand all that was appended to the kernel, and to the disk if `is_synced`."""
+    def write(self, sync: bool) -> None:
+        """Write the buffered frames, and make the segment durable if `sync` is set."""
         if self._buffer:
             self._file.write(b"".join(self._buffer))
             self._buffer.clear()
-        if is_synced:
+        if sync:
             self._file.sync()
 
-    def roll_if_full(self, is_forced: bool = False) -> bool:
-        """Close a full segment, synced, and begin the next; tells whether it did. Call with nothing unwritten."""
-        if self._end < self._max_segment_bytes and not (is_forced and self._end):
+    def rotate_if_full(self, force: bool = False) -> bool:
+        """Start a new segment if this one is full or `force` is set, and return whether that happened.
+
+        The buffer must be empty. The old segment is synced, and an empty segment is never rotated.
+        """
+        if self._end < self._max_segment_bytes and not (force and self._end):
             return False
         self._file.sync()
         self._file.close()
@@ -74,35 +77,35 @@ class SegmentWriter:
         return True
 
     def truncate(self, size: int) -> None:
-        """Drop the current segment's bytes from `size` on."""
+        """Truncate the active segment to `size` bytes."""
         self._file.truncate(size)
         self._end = size
 
     def remove(self, number: int) -> None:
-        """Remove a closed segment."""
+        """Delete a segment other than the active one."""
         remove_file(get_segment_path(self._directory, number))
 
     def close(self) -> None:
-        """Close the file; what was not written is lost."""
+        """Close the file and discard any buffered frames."""
         self._file.close()
 
 
 class SegmentReader:
-    """Reads frames by place; used from one thread at a time."""
+    """Reads frames by location and caches file descriptors. This class is not thread-safe."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
         self._descriptors: dict[int, int] = {}
 
-    def read(self, place: FrameLocation) -> Frame | None:
-        """Return the frame, or None if it is gone or damaged."""
-        descriptor = self._open(place.segment)
+    def read(self, location: FrameLocation) -> Frame | None:
+        """Return the frame, or None if it is corrupt or its segment was deleted."""
+        descriptor = self._open(location.segment)
         if descriptor is None:
             return None
-        with wrap_os_errors("read", get_segment_path(self._directory, place.segment)):
-            data = try_read(lambda: os.pread(descriptor, place.length, place.offset))
+        with wrap_os_errors("read", get_segment_path(self._directory, location.segment)):
+            data = try_read(lambda: os.pread(descriptor, location.length, location.offset))
         frame = None if data is None else read_frame(data, 0)
-        return frame if frame is not None and frame.length == place.length else None
+        return frame if frame is not None and frame.length == location.length else None
 
     def _open(self, number: int) -> int | None:
         if number not in self._descriptors:
@@ -115,7 +118,7 @@ class SegmentReader:
         return self._descriptors[number]
 
     def close_except(self, numbers: set[int]) -> None:
-        """Close the segments that are not among `numbers`, so that their room on disk is free."""
+        """Close all other segments, because a deleted file occupies disk space while it is open."""
         for number in sorted(set(self._descriptors) - numbers):
             os.close(self._descriptors.pop(number))
 
@@ -125,7 +128,7 @@ class SegmentReader:
 
 
 def read_segment_from(directory: Path, number: int, offset: int) -> tuple[list[Frame], int]:
-    """Return the undamaged frames of a segment from `offset` on, and the size of the file."""
+    """Return a segment's frames from `offset` up to the first corruption, and the file's size."""
     path = get_segment_path(directory, number)
     with wrap_os_errors("read", path), path.open("rb") as file:
         size = os.fstat(file.fileno()).st_size
@@ -134,7 +137,7 @@ def read_segment_from(directory: Path, number: int, offset: int) -> tuple[list[F
 
 
 def list_segments(directory: Path) -> list[int]:
-    """Return the numbers of the segments there are, ascending."""
+    """Return the numbers of the segments on disk in ascending order."""
     return sorted(int(path.stem) for path in directory.glob("[0-9]" * 8 + ".seg"))
 
 

@@ -1,17 +1,18 @@
-"""Prove a stored snapshot to strangers with what the block store holds. # R2
+"""Snapshots of the execution state, which `NodeStore` loads at startup and serves to peers for state sync (R2).
 
-Keep the newest execution states, each whole or not at all, and read them chunk by chunk.
+A snapshot file contains a checksummed metadata frame followed by the state, and is written atomically. Peers first
+fetch a *manifest*, which lists the digests of the state's chunks and proves the commitment (the Merkle roots) at its
+height. A snapshot is *certified* once a quorum has signed a commitment at or above that height.
 
-Promises: a snapshot appears under its name only when all of it is durable; one whose chunks do
-not hash to what its head says is passed over for the older one at a start, and counted. A file is a frame
-[header, commitment, size, digest of each chunk] followed by the state. What is served is what stands
-in the file, and so is its manifest: who fetches it checks it, and a damaged byte names its server.
+Manifests and chunks reflect the file's current bytes. The downloading peer verifies the state against the commitment,
+and so detects a server with a corrupt file.
 """
 
 from __future__ import annotations
 
 import os
 from collections import Counter
+from dataclasses import replace
 from functools import partial
 from io import BufferedReader
 from pathlib import Path
@@ -19,7 +20,7 @@ from typing import Annotated, NamedTuple
 
 from msgspec import Meta
 
-from sequencer.codec import U64, decode, encode
+from sequencer.codec import U64, WireStruct, decode, encode
 from sequencer.crypto.hashing import DIGEST_BYTES
 from sequencer.errors import DecodeError
 from sequencer.store.block_reader import BlockReader
@@ -38,35 +39,38 @@ from sequencer.types.snapshot import (
 )
 
 RETAINED_SNAPSHOTS = 2
-"""The newest and, should it be damaged, the one before; beside them the newest that is certified."""
+"""The newest snapshot and a fallback in case it is corrupt."""
 RETAINED_WHILE_FETCHED = 2
-"""Older ones that stay as long as peers fetch them; else nobody could join who needs longer than two take to come."""
+"""The number of older snapshots retained while peers download them, so that a slow download can finish."""
 _LENGTH_BYTES = 4
 
 
-class SnapshotMetadata(NamedTuple):
-    """What a snapshot is of, and what its bytes hash to."""
+class SnapshotMetadata(WireStruct, frozen=True):
+    """The block after which a snapshot was taken, and the size in bytes and chunk digests of its state."""
 
     header: BlockHeader
     commitment: Commitment
-    """Of the header's height: under its roots lies the state."""
     size: U64
     chunks: Annotated[ChunkDigests, Meta(min_length=1, max_length=MAX_FRAME_BODY_BYTES // DIGEST_BYTES)]
 
+    def validate(self) -> None:
+        if len(self.chunks) != count_chunks(self.size):
+            raise DecodeError("chunks", "must have one digest per chunk")
+
 
 class StoredSnapshot(NamedTuple):
-    """An execution state with its head."""
+    """A decoded snapshot file."""
 
     metadata: SnapshotMetadata
     state: bytes
 
 
 class SnapshotStore:
-    """The snapshots of one home; one thread at a time writes, any thread reads."""
+    """A directory of snapshots. Any thread may read, but calls to `save` must not overlap."""
 
     def __init__(self, directory: Path, disk: Disk) -> None:
         self.counters: Counter[str] = Counter()
-        """Damage that was met, by name."""
+        """The number of corruptions found, by kind."""
         self._directory = directory
         self._disk = disk
         with wrap_os_errors("create", directory):
@@ -74,38 +78,40 @@ class SnapshotStore:
         for leftover in directory.glob("*.tmp"):
             remove_file(leftover)
         self._metadata = {height: self._read_metadata(height) for height in self._list_heights()}
-        self._hashed: dict[Height, tuple[int, SnapshotMetadata | None]] = {}
-        self._fetched: Counter[Height] = Counter()
-        """Chunks read of each since the last was saved."""
+        self._hash_cache: dict[Height, tuple[int, SnapshotMetadata | None]] = {}
+        """The results of `get_metadata`, each with the file's modification time."""
+        self._chunk_reads: Counter[Height] = Counter()
+        """The number of chunks read from each snapshot since the last `save`."""
 
     @property
     def heights(self) -> tuple[Height, ...]:
         """Heights of the snapshots on disk, ascending."""
         return tuple(sorted(self._metadata))
 
-    def save(self, header: BlockHeader, commitment: Commitment, state: bytes, certified: Height) -> None:
-        """Keep a snapshot durably, then remove all but the newest two, the newest at or below `certified`, and what is
-        being fetched.
+    def save(self, header: BlockHeader, commitment: Commitment, state: bytes, certified_height: Height) -> None:
+        """Durably save a snapshot and prune the others.
+
+        The newest two, the newest certified one, and up to two that peers are downloading are retained.
         """
-        head = SnapshotMetadata(header, commitment, len(state), compute_chunk_digests(state))
-        body = encode((header, commitment, head.size, head.chunks))
-        self._disk.replace(self._get_path(header.height), encode_frame(FrameKind.SNAPSHOT_HEAD, body) + state)
-        heads: dict[Height, SnapshotMetadata | None] = {**self._metadata, header.height: head}
-        heights = sorted(heads)
-        provable = [height for height in heights if height <= certified]
-        kept = {*heights[-RETAINED_SNAPSHOTS:], *provable[-1:]}
-        fetched, self._fetched = self._fetched, Counter()
-        older = [height for height, _ in fetched.most_common() if height in heads and height not in kept]
-        kept.update(older[:RETAINED_WHILE_FETCHED])
-        self._metadata = {height: heads[height] for height in heights if height in kept}
-        known = self._hashed.copy()  # a reader may add to it meanwhile
-        self._hashed = {height: known[height] for height in known if height in kept}
+        metadata = SnapshotMetadata(header, commitment, len(state), compute_chunk_digests(state))
+        body = encode(metadata)
+        self._disk.replace(self._get_path(header.height), encode_frame(FrameKind.SNAPSHOT_METADATA, body) + state)
+        by_height: dict[Height, SnapshotMetadata | None] = {**self._metadata, header.height: metadata}
+        heights = sorted(by_height)
+        provable = [height for height in heights if height <= certified_height]
+        retained = {*heights[-RETAINED_SNAPSHOTS:], *provable[-1:]}
+        chunk_reads, self._chunk_reads = self._chunk_reads, Counter()
+        older = [height for height, _ in chunk_reads.most_common() if height in by_height and height not in retained]
+        retained.update(older[:RETAINED_WHILE_FETCHED])
+        self._metadata = {height: by_height[height] for height in heights if height in retained}
+        cached = self._hash_cache.copy()  # Another thread may insert entries during the iteration.
+        self._hash_cache = {height: cached[height] for height in cached if height in retained}
         for height in self._list_heights():
-            if height not in kept:
+            if height not in retained:
                 remove_file(self._get_path(height))
 
     def load_newest(self) -> StoredSnapshot | None:
-        """Return the newest undamaged snapshot; None means genesis."""
+        """Return the newest valid snapshot, or None if the node must start from genesis."""
         for height in reversed(self.heights):
             path = self._get_path(height)
             with wrap_os_errors("read", path):
@@ -113,48 +119,48 @@ class SnapshotStore:
             try:
                 return decode_snapshot(data or b"")
             except DecodeError:
-                self.counters["snapshots_damaged"] += 1
+                self.counters["snapshots_corrupt"] += 1
         return None
 
     def get_metadata(self, height: Height) -> SnapshotMetadata | None:
-        """Return the head of the snapshot of `height` with the manifest of the bytes that now stand in the file.
+        """Return a snapshot's metadata, with the size and digests recomputed from the file's current bytes.
 
-        None if there is none, or its head is damaged. A file is hashed again only when it was touched.
+        Return None if the file is missing or its metadata is corrupt. The result is cached until the file changes.
         """
         path = self._get_path(height)
         with wrap_os_errors("read", path):
             try:
-                touched_ns = path.stat().st_mtime_ns
-                known = self._hashed.get(height)
-                if known is None or known[0] != touched_ns:
-                    known = self._hashed[height] = (touched_ns, _hash_file(path))
-            except FileNotFoundError:  # a newer one took its place meanwhile
+                mtime_ns = path.stat().st_mtime_ns
+                cached = self._hash_cache.get(height)
+                if cached is None or cached[0] != mtime_ns:
+                    cached = self._hash_cache[height] = (mtime_ns, _hash_file(path))
+            except FileNotFoundError:  # The snapshot was pruned concurrently.
                 return None
-        return known[1]
+        return cached[1]
 
     def read_chunk(self, height: Height, index: int) -> bytes:
-        """Return a chunk as it stands on disk, unchecked; empty if there is no such snapshot or chunk."""
-        head, path = self._metadata.get(height), self._get_path(height)
-        if head is None or index >= len(head.chunks):
+        """Return a chunk without verifying it, or empty bytes if it is missing or unreadable."""
+        metadata, path = self._metadata.get(height), self._get_path(height)
+        if metadata is None or index >= len(metadata.chunks):
             return b""
         with wrap_os_errors("read", path):
             try:
-                self._fetched[height] += 1
+                self._chunk_reads[height] += 1
                 with path.open("rb") as file:
                     return try_read(partial(_read_chunk, file, index)) or b""
-            except FileNotFoundError:  # a newer one took its place meanwhile
+            except FileNotFoundError:  # The snapshot was pruned concurrently.
                 return b""
 
-    def get_block_floor(self, certified: Height) -> Height:
-        """Return the lowest height whose block is needed by a restart from the older snapshot, or by peers. # L7"""
+    def get_block_floor(self, certified_height: Height) -> Height:
+        """Return the lowest block height to retain, which follows the fallback snapshot once that is certified (L7)."""
         heights = self.heights
-        if len(heights) < RETAINED_SNAPSHOTS or heights[-RETAINED_SNAPSHOTS] > certified:
+        if len(heights) < RETAINED_SNAPSHOTS or heights[-RETAINED_SNAPSHOTS] > certified_height:
             return 1
         return heights[-RETAINED_SNAPSHOTS] + 1
 
-    def get_proof_floor(self, certified: Height) -> Height | None:
-        """Return the lowest height whose commitment may be needed to prove the newest provable snapshot. # R2"""
-        newest = max((height for height in self._metadata if height <= certified), default=None)
+    def get_proof_floor(self, certified_height: Height) -> Height | None:
+        """Return the lowest height whose commitment is needed to prove the newest certified snapshot, if any (R2)."""
+        newest = max((height for height in self._metadata if height <= certified_height), default=None)
         return None if newest is None else newest + 1
 
     def _read_metadata(self, height: Height) -> SnapshotMetadata | None:
@@ -174,12 +180,12 @@ class SnapshotStore:
 
 
 def decode_snapshot(data: bytes) -> StoredSnapshot:
-    """Read a snapshot file; raises `DecodeError` if any byte is not what was written."""
-    head, length = decode_metadata(data)
+    """Decode a snapshot file, or raise `DecodeError` if it is corrupt."""
+    metadata, length = decode_metadata(data)
     state = data[length:]
-    if len(state) != head.size or compute_chunk_digests(state) != head.chunks:
-        raise DecodeError("snapshot.state", "does not hash to what its head says")
-    return StoredSnapshot(head, state)
+    if len(state) != metadata.size or compute_chunk_digests(state) != metadata.chunks:
+        raise DecodeError("snapshot.state", "does not match the size and digests in the metadata")
+    return StoredSnapshot(metadata, state)
 
 
 def _read_metadata_bytes(file: BufferedReader) -> bytes:
@@ -190,6 +196,7 @@ def _read_metadata_bytes(file: BufferedReader) -> bytes:
 
 def _read_chunk(file: BufferedReader, index: int) -> bytes:
     length = int.from_bytes(file.read(_LENGTH_BYTES), "big")
+    # Both `length` and the overhead count the kind byte.
     file.seek(length + FRAME_OVERHEAD_BYTES - 1 + index * SNAPSHOT_CHUNK_BYTES)
     return file.read(SNAPSHOT_CHUNK_BYTES)
 
@@ -197,35 +204,34 @@ def _read_chunk(file: BufferedReader, index: int) -> bytes:
 def _hash_file(path: Path) -> SnapshotMetadata | None:
     data = try_read(path.read_bytes) or b""
     try:
-        head, length = decode_metadata(data)
+        metadata, length = decode_metadata(data)
     except DecodeError:
         return None
     state = data[length:]
-    return head._replace(size=len(state), chunks=compute_chunk_digests(state))
+    return replace(metadata, size=len(state), chunks=compute_chunk_digests(state))
 
 
 def decode_metadata(data: bytes) -> tuple[SnapshotMetadata, int]:
-    """Read the head of a snapshot file, and how long it is; raises `DecodeError`."""
+    """Return a snapshot file's metadata and the offset of its state, or raise `DecodeError`."""
     frame = read_frame(data, 0)
-    if frame is None or frame.kind != FrameKind.SNAPSHOT_HEAD:
-        raise DecodeError("snapshot.head", "is damaged")
-    head = decode(frame.body, SnapshotMetadata, "snapshot.head")
-    if len(head.chunks) != count_chunks(head.size):
-        raise DecodeError("snapshot.head.chunks", "must be one per chunk")
-    return head, frame.length
+    if frame is None or frame.kind != FrameKind.SNAPSHOT_METADATA:
+        raise DecodeError("snapshot.metadata", "is corrupt")
+    return decode(frame.body, SnapshotMetadata, "snapshot.metadata"), frame.length
 
 
 def find_provable_snapshot(snapshots: SnapshotStore, reader: BlockReader, above: Height) -> SnapshotManifest | None:
-    """Return the newest snapshot above a height that a stored certificate covers, with its proof."""
+    """Return the manifest of the newest snapshot above a height that can be proven to peers."""
     heights = [height for height in snapshots.heights if height > above]
-    claims = (prove_snapshot(snapshots, reader, height) for height in reversed(heights))
-    return next((claim for claim in claims if claim is not None), None)
+    manifests = (prove_snapshot(snapshots, reader, height) for height in reversed(heights))
+    return next((manifest for manifest in manifests if manifest is not None), None)
 
 
 def prove_snapshot(snapshots: SnapshotStore, reader: BlockReader, height: Height) -> SnapshotManifest | None:
-    """Join head, commitments and certificate; None if the height is not certified, or commitments are missing."""
-    head, certificate = snapshots.get_metadata(height), reader.get_certificate_covering(height)
-    if head is None or len(head.chunks) > MAX_SNAPSHOT_CHUNKS:  # more than a claim may name: who made it starts from it
+    """Build a manifest with the commitments from `height` to the next certificate, or None if that is impossible."""
+    metadata, certificate = snapshots.get_metadata(height), reader.get_certificate_covering(height)
+    if (
+        metadata is None or len(metadata.chunks) > MAX_SNAPSHOT_CHUNKS
+    ):  # An oversized snapshot can only be used locally.
         return None
     if certificate is None or certificate.height - height >= MAX_CHAIN_LENGTH:
         return None
@@ -233,5 +239,5 @@ def prove_snapshot(snapshots: SnapshotStore, reader: BlockReader, height: Height
     commitments = tuple(block.commitment for block in blocks if block is not None)
     if len(commitments) < len(blocks):
         return None
-    chain = CertifiedChain((head.commitment, *commitments), certificate)
-    return SnapshotManifest(head.header, head.size, head.chunks, chain)
+    chain = CertifiedChain((metadata.commitment, *commitments), certificate)
+    return SnapshotManifest(metadata.header, metadata.size, metadata.chunks, chain)

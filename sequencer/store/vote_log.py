@@ -1,10 +1,13 @@
-"""Remember what this validator signed, so that no restart makes it contradict itself. # D1 R1
+"""The write-ahead log of everything that a validator signs, which prevents equivocation after a restart (D1, R1).
 
-Promises: a record is durable once `sync` has returned; a record at or below the mark's view,
-or one that contradicts another, is refused as a broken invariant before it is written. A
-segment appears under its name only when it is whole, and the one before goes only after
-that, so a crash at any moment leaves all that still matters. Entries per segment ≤ 4,096 plus
-those carried over.
+`NodeStore` syncs each record before the signed message is sent. As a last defence against consensus bugs, the log
+rejects a record that conflicts with an earlier one.
+
+The log is a numbered file, or *segment*, that starts with a *mark*: the latest finalized block when it was created. A
+full segment is atomically replaced by one with a newer mark and only the records that are still needed.
+
+A crash can leave the last write incomplete. This *torn tail* is truncated, because its messages were never sent.
+Corruption anywhere else makes the log unusable.
 """
 
 from __future__ import annotations
@@ -36,88 +39,90 @@ from sequencer.types.recovery import FinalizedMark, RecordKind, VoteRecord, spli
 from sequencer.types.vote import Certificate, VoteKind
 
 MAX_SEGMENT_RECORDS = 4_096
-"""New records after which the log goes on in the next segment."""
+"""The number of records, headers and certificates appended before a segment is rotated."""
 MAX_CARRIED_PER_KIND = 256
-"""Newest own batches, and newest commitments, that move to the next segment; no lane window may be larger."""
+"""The number of OWN_BATCH records, and of COMMITMENT records, that survive rotation. It must cover a lane window."""
 VIEW_KINDS = frozenset({RecordKind.PROPOSAL, RecordKind.NOTARIZE, RecordKind.NULLIFY, RecordKind.FINALIZE})
-"""Kinds whose number is a view; those at or below the finalized view no longer matter."""
+"""The record kinds whose `number` is a view."""
 
 
-_OTHER_KINDS = (FrameKind.HEADER, FrameKind.CERTIFICATE, FrameKind.WRITE)
+_NON_RECORD_KINDS = (FrameKind.HEADER, FrameKind.CERTIFICATE, FrameKind.WRITE)
 
 
-class VoteLogUnusable(StoreError):
-    """The log is missing or damaged where it was durable: this node must not sign. # D1"""
+class UnusableVoteLogError(StoreError):
+    """The log is missing or its durable part is corrupt, so the validator must not sign (D1)."""
 
 
 class SegmentContent(NamedTuple):
-    """What one segment file says."""
+    """A parsed segment."""
 
     mark: FinalizedMark
     records: tuple[VoteRecord, ...]
     headers: tuple[BlockHeader, ...]
     certificates: tuple[Certificate, ...]
     valid_bytes: int
-    """Bytes up to the torn tail, or all of them."""
+    """The size of the segment without its torn tail."""
 
 
 class VoteLog:
-    """The open log of one epoch; used from one thread."""
+    """A log that `open_vote_log` has opened for appending. This class is not thread-safe."""
 
     def __init__(self, directory: Path, number: int, content: SegmentContent, disk: Disk) -> None:
         self.mark = content.mark
         self.position = LogPosition(number, content.valid_bytes)
-        """How far the log is durable."""
+        """The durable end of the log."""
         self._directory = directory
         self._disk = disk
-        self._known = {_get_key(record): record for record in content.records}
+        self._records = {_get_key(record): record for record in content.records}
         self._headers = {header.digest: header for header in content.headers}
         self._certificates = {_get_certificate_key(certificate): certificate for certificate in content.certificates}
         self._buffer: list[bytes] = []
-        self._fresh_count = 0
+        self._appended_count = 0
         self._file = AppendFile(get_segment_path(directory, number), disk)
         if self._file.size > content.valid_bytes:
             # mutant: torn_tail_not_truncated
             self._file.truncate(content.valid_bytes)
 
     def seal_tail(self) -> None:
-        """The node will speak by all that stands here: from now on damage in it is no torn tail. # D1
+        """Append a write marker, so that later corruption of the recovered records is not taken for a torn tail (D1).
 
-        Only for a log that is not outdated: it would grow with each start until it seemed to be new.
+        Do not call this on an outdated log, which would grow with each restart until it appeared to be current.
         """
         self._write(b"")
 
     def _write(self, frames: bytes) -> None:
-        """Append one write, durably."""
+        """Append a write marker and the frames, and sync them."""
         self._file.write(encode_write_marker(self._file.size) + frames)
         self._file.sync()
         self.position = LogPosition(self.position.segment, self._file.size)
 
     @property
     def records(self) -> tuple[VoteRecord, ...]:
-        """All records that the log holds, in the order of their writing."""
-        return tuple(self._known.values())
+        """The records in write order."""
+        return tuple(self._records.values())
 
     @property
     def headers(self) -> tuple[BlockHeader, ...]:
-        """All headers that were logged with records, in the order of their writing."""
+        """The headers of the blocks that the records refer to, in write order."""
         return tuple(self._headers.values())
 
     @property
     def certificates(self) -> tuple[Certificate, ...]:
-        """All certificates that were logged with records, in the order of their writing."""
+        """The certificates that justify the records, in write order."""
         return tuple(self._certificates.values())
 
     def append(
         self, record: VoteRecord, header: BlockHeader | None = None, certificates: Iterable[Certificate] = ()
     ) -> None:
-        """Take in a record, the header that it names and the certificates that it rests on.
+        """Buffer a record, its block's header and its justifying certificates until `sync`. Duplicates are skipped.
 
-        They are durable after the next `sync`; what is known already is not written again.
+        Raises:
+            InvariantViolation: The record conflicts with an earlier one, or its view is at or below the mark.
         """
         if record.kind in VIEW_KINDS and record.number <= self.mark.view:
-            raise InvariantViolation(f"{record.kind.name} of view {record.number} at or below {self.mark.view}")
-        if self._known.get(_get_key(record)) == record:
+            message = f"{record.kind.name} in view {record.number} is not above the finalized view {self.mark.view}"
+            raise InvariantViolation(message, check="vote_log.finalized_view")
+        if self._records.get(_get_key(record)) == record:
             return
         self._reject_equivocation(record)
         for certificate in certificates:
@@ -125,30 +130,31 @@ class VoteLog:
                 self._buffer.append(encode_certificate(certificate))
         if header is not None and self._headers.setdefault(header.digest, header) is header:
             self._buffer.append(encode_header(header))
-        self._known[_get_key(record)] = record
+        self._records[_get_key(record)] = record
         self._buffer.append(encode_vote_record(record))
 
     def _reject_equivocation(self, record: VoteRecord) -> None:
-        known = self._known.get(_get_key(record))
+        """Reject a second digest (X1, X2, X4 to X6), or both NULLIFY and FINALIZE in one view (X3)."""
+        known = self._records.get(_get_key(record))
         if known is not None:
-            raise InvariantViolation(f"second {record.kind.name} {record.number} with another digest")  # X1 X2 X4 X5 X6
-        rival = {RecordKind.NULLIFY: RecordKind.FINALIZE, RecordKind.FINALIZE: RecordKind.NULLIFY}.get(record.kind)
-        if rival is not None and (rival, record.epoch, record.number) in self._known:
-            raise InvariantViolation(f"{record.kind.name} and {rival.name} in view {record.number}")  # X3
+            raise InvariantViolation(f"equivocation: {record.kind.name} {record.number} is logged with another digest")
+        opposite = {RecordKind.NULLIFY: RecordKind.FINALIZE, RecordKind.FINALIZE: RecordKind.NULLIFY}.get(record.kind)
+        if opposite is not None and (opposite, record.epoch, record.number) in self._records:
+            raise InvariantViolation(f"equivocation: {record.kind.name} and {opposite.name} in view {record.number}")
 
     def sync(self) -> None:
-        """Write and sync what was appended; nothing if there is nothing."""
+        """Write and sync any buffered records."""
         if not self._buffer:
             return
         self._write(b"".join(self._buffer))
-        self._fresh_count += len(self._buffer)
+        self._appended_count += len(self._buffer)
         self._buffer.clear()
 
-    def roll_if_full(self, mark: FinalizedMark) -> None:
-        """Go on in a new segment that opens with `mark`, if this one is full and nothing is unsynced."""
-        if self._fresh_count < MAX_SEGMENT_RECORDS or self._buffer or mark.view <= self.mark.view:
+    def rotate_if_full(self, mark: FinalizedMark) -> None:
+        """Replace a full segment with one that starts at `mark`, provided that the mark is newer and all is synced."""
+        if self._appended_count < MAX_SEGMENT_RECORDS or self._buffer or mark.view <= self.mark.view:
             return
-        carried = select_live_records(self._known.values(), mark)
+        carried = select_live_records(self._records.values(), mark)
         headers = [header for header in self._headers.values() if header.view >= mark.view]
         certificates = [certificate for certificate in self._certificates.values() if certificate.view >= mark.view]
         number = self.position.segment + 1
@@ -158,33 +164,34 @@ class VoteLog:
         self._file = AppendFile(get_segment_path(self._directory, number), self._disk)
         old.close()
         remove_file(old.path)
-        self.mark, self.position, self._fresh_count = mark, LogPosition(number, len(data)), 0
-        self._known = {_get_key(record): record for record in carried}
+        self.mark, self.position, self._appended_count = mark, LogPosition(number, len(data)), 0
+        self._records = {_get_key(record): record for record in carried}
         self._headers = {header.digest: header for header in headers}
         self._certificates = {_get_certificate_key(certificate): certificate for certificate in certificates}
 
     def close(self) -> None:
-        """Close the file; what was not synced is lost."""
+        """Close the file and discard any buffered records."""
         self._file.close()
 
 
 def create_vote_log(directory: Path, mark: FinalizedMark, disk: Disk) -> None:
-    """Write the first segment, so that "missing" differs from "new"; raises `StoreError` if a log is there."""
+    """Write the first segment, which distinguishes a new log from a lost one. Raise `StoreError` if a log exists."""
     with wrap_os_errors("create", directory):
         directory.mkdir(parents=True, exist_ok=True)
     if _list_segments(directory):
-        raise StoreError(f"{directory} already holds a vote log")
+        raise StoreError(f"{directory} already contains a vote log", check="vote_log.exists")
     disk.replace(get_segment_path(directory, 1), encode_segment(mark, (), (), ()))
 
 
 def open_vote_log(directory: Path, disk: Disk) -> VoteLog:
-    """Open the newest segment and drop a torn tail; raises `VoteLogUnusable` with the reason. # D1
+    """Open the newest segment, make it durable, truncate its torn tail and delete older segments (D1).
 
-    All that it holds is durable then: the node will speak by it.
+    Raises:
+        UnusableVoteLogError: The log is missing or corrupt.
     """
     segments = _list_segments(directory)
     if not segments:
-        raise VoteLogUnusable(f"vote log is missing: no segment in {directory.name}/")
+        raise UnusableVoteLogError(f"vote log is missing: no segment in {directory.name}/", check="vote_log.missing")
     number, path = segments[-1]
     disk.rewrite(path)
     content = read_segment(path)
@@ -194,55 +201,61 @@ def open_vote_log(directory: Path, disk: Disk) -> VoteLog:
 
 
 def read_records(path: Path) -> tuple[FinalizedMark, tuple[VoteRecord, ...]]:
-    """Read a log without opening it for writing: `path` is a segment, or the directory of the newest one."""
+    """Return a log's mark and records without modifying it. `path` is a segment or the log's directory."""
     if path.is_dir():
         segments = _list_segments(path)
         if not segments:
-            raise VoteLogUnusable(f"vote log is missing: no segment in {path.name}/")
+            raise UnusableVoteLogError(f"vote log is missing: no segment in {path.name}/", check="vote_log.missing")
         path = segments[-1][1]
     content = read_segment(path)
     return content.mark, content.records
 
 
 def read_segment(path: Path) -> SegmentContent:
-    """Read one segment; raises `VoteLogUnusable` if it is damaged before its tail. # D1"""
+    """Read and parse a segment file, or raise `UnusableVoteLogError`."""
     with wrap_os_errors("read", path):
         data = try_read(path.read_bytes)
     if data is None:
-        raise VoteLogUnusable(f"vote log {path.name} has a sector that cannot be read")
+        raise UnusableVoteLogError(f"vote log {path.name} has an unreadable sector", check="vote_log.corrupt")
     return parse_segment(data, path.name)
 
 
 def parse_segment(data: bytes, name: str) -> SegmentContent:
-    """Read the bytes of a segment; raises `VoteLogUnusable` if they are damaged before their tail. # D1"""
+    """Parse the segment called `name`, ignoring a torn tail. Other corruption raises `UnusableVoteLogError` (D1)."""
     frames = list(scan_frames(data))
-    good_bytes = frames[-1].offset + frames[-1].length if frames else 0
+    valid_bytes = frames[-1].offset + frames[-1].length if frames else 0
     if not frames:
-        raise VoteLogUnusable(f"vote log {name} is damaged at its first record")
+        raise UnusableVoteLogError(f"vote log {name} is corrupt at byte 0", check="vote_log.corrupt")
     # mutant: torn_write_as_corruption
-    if good_bytes < len(data) and has_write_marker_after(data, good_bytes):
-        raise VoteLogUnusable(f"vote log {name} is damaged at byte {good_bytes}, before its tail")
+    if valid_bytes < len(data) and has_write_marker_after(data, valid_bytes):
+        raise UnusableVoteLogError(f"vote log {name} is corrupt at byte {valid_bytes}", check="vote_log.corrupt")
     try:
         headers = tuple(decode_header(frame) for frame in frames[1:] if frame.kind == FrameKind.HEADER)
         certificates = tuple(decode_certificate(frame) for frame in frames[1:] if frame.kind == FrameKind.CERTIFICATE)
-        records = tuple(decode_vote_record(frame) for frame in frames[1:] if frame.kind not in _OTHER_KINDS)
+        records = tuple(decode_vote_record(frame) for frame in frames[1:] if frame.kind not in _NON_RECORD_KINDS)
         # mutant: newest_records_dropped
-        return SegmentContent(decode_mark(frames[0]), records, headers, certificates, good_bytes)
+        return SegmentContent(decode_mark(frames[0]), records, headers, certificates, valid_bytes)
     except DecodeError as error:
-        raise VoteLogUnusable(f"vote log {name} holds what it must not: {error}") from error
+        raise UnusableVoteLogError(
+            f"vote log {name} has an invalid record: {error}", check="vote_log.corrupt"
+        ) from error
 
 
 def select_live_records(records: Iterable[VoteRecord], mark: FinalizedMark) -> tuple[VoteRecord, ...]:
-    """Return what the next segment must repeat: views and HAVEs above the mark, newest own batches and commitments."""
-    kept = list(records)
+    """Return the records that rotation must copy to the next segment.
+
+    These are the proposals and votes from the mark's view onwards (C4), the batch acknowledgements (HAVE) for
+    unfinalized lane positions (L4), and the newest own batches and commitments.
+    """
+    logged = list(records)
     # mutant: rotation_drops_votes
-    views = [record for record in kept if record.kind in VIEW_KINDS and record.number >= mark.view]  # C4
-    choices = [record for record in kept if record.kind is RecordKind.HAVE and _is_undecided(record, mark)]  # L4
-    return (*views, *choices, *_newest(kept, RecordKind.OWN_BATCH), *_newest(kept, RecordKind.COMMITMENT))
+    views = [record for record in logged if record.kind in VIEW_KINDS and record.number >= mark.view]
+    haves = [record for record in logged if record.kind is RecordKind.HAVE and _is_unfinalized(record, mark)]
+    return (*views, *haves, *_newest(logged, RecordKind.OWN_BATCH), *_newest(logged, RecordKind.COMMITMENT))
 
 
-def _is_undecided(record: VoteRecord, mark: FinalizedMark) -> bool:
-    """Tell whether a HAVE record is about a position that the marked block has not finalized."""
+def _is_unfinalized(record: VoteRecord, mark: FinalizedMark) -> bool:
+    """Return whether a HAVE record's lane position is above the tip that the marked block finalized."""
     lane, position = split_have_number(record.number)
     return mark.header is None or lane >= len(mark.header.cut) or position > mark.header.cut[lane].position
 
@@ -270,9 +283,9 @@ def encode_segment(
     headers: Sequence[BlockHeader],
     certificates: Sequence[Certificate],
 ) -> bytes:
-    """Return a whole segment: its mark, what its records rest on, and the records; none of it can be a torn tail."""
-    grounds = [*map(encode_certificate, certificates), *map(encode_header, headers)]
-    data = b"".join([encode_mark(mark), *grounds, *map(encode_vote_record, records)])
+    """Return a new segment's bytes. They end with a write marker, so corruption in them is never a torn tail."""
+    justification = [*map(encode_certificate, certificates), *map(encode_header, headers)]
+    data = b"".join([encode_mark(mark), *justification, *map(encode_vote_record, records)])
     return data + encode_write_marker(len(data))
 
 
@@ -281,5 +294,5 @@ def _list_segments(directory: Path) -> list[tuple[int, Path]]:
 
 
 def make_genesis_mark(digest: Digest) -> FinalizedMark:
-    """Return the mark of a validator that has signed nothing: the genesis block at view 0."""
+    """Return the mark of a new log, which is the genesis block at view 0."""
     return FinalizedMark(0, 0, 0, digest, None)

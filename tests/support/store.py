@@ -1,14 +1,17 @@
-"""Build a chain of blocks with batches, executions and certificates to store; nothing is signed."""
+"""Fixtures for storage tests. Signatures are dummies, because the store does not verify them."""
 
 from __future__ import annotations
 
 import os
+import sqlite3
+from contextlib import closing
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.store.disk import Disk, Durability, sync_data
 from sequencer.store.node_store import NodeStore, StoreOptions, initialize_store
+from sequencer.store.segments import FrameLocation, get_segment_path
 from sequencer.types.batch import Batch, BatchHeader, compute_payload_hash, encode_payload
 from sequencer.types.block import BlockHeader, FinalizedBlock, make_genesis_header
 from sequencer.types.commitment import Commitment, CommitmentCertificate
@@ -93,7 +96,7 @@ def make_commitment_certificate(height: int) -> CommitmentCertificate:
 
 
 class FlakySync:
-    """Syncs files really, until it is told to fail with an error number; remembers how often."""
+    """A sync function that counts its calls, and fails while `failure` is set to an errno."""
 
     def __init__(self) -> None:
         self.calls = 0
@@ -106,10 +109,10 @@ class FlakySync:
         sync_data(descriptor)
 
 
-def make_home(tmp_path: Path) -> Path:
+def make_home(tmp_path: Path, disk: Disk | None = None) -> Path:
     home = tmp_path / "home"
     home.mkdir(exist_ok=True)
-    initialize_store(home, GENESIS.digest, Disk())
+    initialize_store(home, GENESIS.digest, disk or Disk())
     return home
 
 
@@ -118,8 +121,24 @@ def open_store(home: Path, **options: int) -> NodeStore:
 
 
 def open_flaky_store(home: Path) -> tuple[NodeStore, FlakySync]:
-    """Return the store and what counts its syncs from now on."""
+    """Open a store with a `FlakySync` whose count excludes the syncs at startup."""
     sync = FlakySync()
     store = NodeStore(home, Disk(Durability.FSYNC, sync))
     sync.calls = 0
     return store, sync
+
+
+def find_frame(home: Path, table: str, height: int) -> FrameLocation:
+    """Look up a height in one of the index's tables."""
+    with closing(sqlite3.connect(home / "index.sqlite")) as index:
+        query = f"SELECT segment, offset, length FROM {table} WHERE height = ?"
+        return FrameLocation(*index.execute(query, (height,)).fetchone())
+
+
+def corrupt_frame(home: Path, table: str, height: int) -> None:
+    """Flip one bit in the body of an indexed frame."""
+    location = find_frame(home, table, height)
+    path = get_segment_path(home / "blocks", location.segment)
+    data = bytearray(path.read_bytes())
+    data[location.offset + 20] ^= 1
+    path.write_bytes(data)

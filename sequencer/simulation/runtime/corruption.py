@@ -63,7 +63,7 @@ def frame_record(record: StoreRecord) -> bytes:
         case CommitmentCertificate():
             return encode_frame(FrameKind.COMMITMENT_CERTIFICATE, encode(record))
         case SimulatedSnapshot():
-            return encode_frame(FrameKind.SNAPSHOT_HEAD, record.state)
+            return encode_frame(FrameKind.SNAPSHOT_METADATA, record.state)
         case _:
             return encode_frame(FrameKind.EVIDENCE, encode_evidence(record))
 

@@ -23,7 +23,7 @@ from sequencer.simulation.runtime.corruption import (
 from sequencer.simulation.runtime.crash_points import Survival
 from sequencer.store.encoding import encode_certificate, encode_header, encode_vote_record, read_frame
 from sequencer.store.interface import list_header_only_heights
-from sequencer.store.vote_log import VoteLogUnusable, parse_segment
+from sequencer.store.vote_log import UnusableVoteLogError, parse_segment
 from sequencer.types.batch import Batch
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.commitment import CertifiedChain, Commitment, CommitmentCertificate
@@ -145,7 +145,7 @@ class SimulatedStore:
         log = encode_vote_log([write])
         try:
             parse_segment(lose_sector(log, len(log) - len(write) + offset, rng), "1")
-        except VoteLogUnusable as error:
+        except UnusableVoteLogError as error:
             self._observer_reason = str(error)
 
     def lose_last_sync(self) -> int:
@@ -175,7 +175,7 @@ class SimulatedStore:
         data = encode_vote_log([b"".join([*justification, *records[:newest]]), b"".join(records[newest:])])
         try:
             content = parse_segment(flip_bit(data, rng), "1")
-        except VoteLogUnusable as error:
+        except UnusableVoteLogError as error:
             self.lose_vote_log(str(error))
         else:
             self.is_corrupted = self.has_lost_votes = True

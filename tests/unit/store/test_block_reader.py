@@ -1,4 +1,4 @@
-"""Look-ups find what was stored, and the first effective occurrence of a transaction."""
+"""Tests of block store queries, including items that are ordered repeatedly or decided in a later block."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ ID = make_digest(42)
 COMMIT = ItemResult(0, ID, Status.COMMIT, "", 7)
 ABORT = ItemResult(1, ID, Status.ABORT, "NO:alpha:1@x", 7)
 USED = ItemResult(2, ID, Status.INADMISSIBLE, "SEQUENCE_USED", 0)
-WAITS = ItemResult(4, ID, Status.PENDING, "", 70)
+PENDING = ItemResult(4, ID, Status.PENDING, "", 70)
 GAP = ItemResult(3, ID, Status.INADMISSIBLE, "SEQUENCE_GAP", 0)
 
 
@@ -43,26 +43,24 @@ GAP = ItemResult(3, ID, Status.INADMISSIBLE, "SEQUENCE_GAP", 0)
         ([USED, ABORT, GAP], (2, ABORT)),
     ],
 )
-def test_transaction_ordered_more_than_once_shows_its_first_effect(
+def test_duplicated_transaction_reports_its_first_admitted_copy(
     tmp_path: Path, occurrences: list[ItemResult], expected: tuple[int, ItemResult]
 ) -> None:
-    """COMMIT or ABORT wins over inadmissible copies, before and after it; executing again changes nothing."""
     store, chain = open_store(make_home(tmp_path)), ChainBuilder()
     effects: list[StoreEffect] = []
     for block, result in zip(chain.grow(len(occurrences)), occurrences, strict=True):
         effects += [PersistBlock(block), StoreExecution(make_executed(block, result))]
     store.perform(effects)
-    store.perform(effects)
+    store.perform(effects)  # Re-execution after a restart must not change the row.
     assert store.reader.get_transaction(ID) == (*expected, expected[0])
 
 
 @pytest.mark.parametrize("is_backwards", [False, True])
-def test_decision_of_a_later_block_takes_over_the_row_of_what_waited(tmp_path: Path, is_backwards: bool) -> None:
-    """Place of the order, result and height of the decision; in whichever order the frames are indexed."""
+def test_later_decision_replaces_pending_result_in_either_indexing_order(tmp_path: Path, is_backwards: bool) -> None:
     store, chain = open_store(make_home(tmp_path)), ChainBuilder()
     first, second = chain.grow(2)
     decision = Decision(ID, 1, 4, Status.ABORT, "TIMEOUT:gamma", 5, ())
-    ordered = make_executed(first, replace(WAITS, index=4), USED)
+    ordered = make_executed(first, replace(PENDING, index=4), USED)
     decided = replace(make_executed(second), decisions=(decision,))
     executions = [StoreExecution(ordered), StoreExecution(decided)]
     store.perform([PersistBlock(first), PersistBlock(second), *(executions[::-1] if is_backwards else executions)])
@@ -70,27 +68,24 @@ def test_decision_of_a_later_block_takes_over_the_row_of_what_waited(tmp_path: P
     assert store.reader.get_transaction(ID) == (1, expected, 2)
 
 
-def test_what_waits_has_no_height_of_decision_and_hides_inadmissible_copies(tmp_path: Path) -> None:
-    """Control of the test before."""
+def test_pending_result_hides_inadmissible_copies_and_has_no_decided_height(tmp_path: Path) -> None:
     store, chain = open_store(make_home(tmp_path)), ChainBuilder()
     first, second = chain.grow(2)
-    executions = [StoreExecution(make_executed(first, GAP)), StoreExecution(make_executed(second, WAITS, USED))]
+    executions = [StoreExecution(make_executed(first, GAP)), StoreExecution(make_executed(second, PENDING, USED))]
     store.perform([PersistBlock(first), PersistBlock(second), *executions])
-    assert store.reader.get_transaction(ID) == (2, WAITS, None)
+    assert store.reader.get_transaction(ID) == (2, PENDING, None)
 
 
-def test_decision_in_the_block_that_ordered_it_is_found(tmp_path: Path) -> None:
-    """It waited for a later item of the same block."""
+def test_decision_in_the_same_block_replaces_pending_result(tmp_path: Path) -> None:
     store, chain = open_store(make_home(tmp_path)), ChainBuilder()
     (first,) = chain.grow(1)
-    decided = make_executed(first, replace(WAITS, index=0))
+    decided = make_executed(first, replace(PENDING, index=0))
     decision = Decision(ID, 1, 0, Status.COMMIT, "", 9, ())
     store.perform([PersistBlock(first), StoreExecution(replace(decided, decisions=(decision,)))])
     assert store.reader.get_transaction(ID) == (1, ItemResult(0, ID, Status.COMMIT, "", 9), 1)
 
 
-def test_lookups_find_what_was_stored_and_nothing_else(tmp_path: Path) -> None:
-    """Batch by digest, block and execution by height, certificate exact, covering and newest."""
+def test_queries_return_stored_values_and_none_for_missing_ones(tmp_path: Path) -> None:
     store, chain = open_store(make_home(tmp_path)), ChainBuilder()
     first, second = chain.grow(2)
     certificates = [make_commitment_certificate(height) for height in (3, 6)]
@@ -113,8 +108,7 @@ def test_lookups_find_what_was_stored_and_nothing_else(tmp_path: Path) -> None:
     assert reader.get_transaction(make_digest(1)) is None
 
 
-def test_range_of_large_blocks_reaches_to_the_first_finalization(tmp_path: Path) -> None:
-    """Who catches up can prove nothing with blocks that end before it. # R2"""
+def test_R2_block_range_exceeds_the_size_limit_to_reach_a_finalization(tmp_path: Path) -> None:
     store, chain = open_store(make_home(tmp_path)), ChainBuilder()
     chain.grow(3, is_finalized=False)
     chain.grow(2)
@@ -122,20 +116,18 @@ def test_range_of_large_blocks_reaches_to_the_first_finalization(tmp_path: Path)
     assert [block.header.height for block in store.reader.get_blocks(1, 32, 1)] == [1, 2, 3, 4]
 
 
-def test_R2_run_of_blocks_without_finalization_is_served_up_to_the_one_that_proves_it(tmp_path: Path) -> None:
-    """One validator is away and a faulty one finalizes nothing: more blocks than an answer has pile up unproven."""
+def test_R2_long_run_without_finalization_is_served_as_headers_up_to_the_next_one(tmp_path: Path) -> None:
     store, chain = open_store(make_home(tmp_path)), ChainBuilder()
     chain.grow(3 * MAX_SYNC_BLOCKS, is_finalized=False)
     chain.grow(2)
     store.perform([PersistBlock(block) for block in chain.blocks])
-    answer = make_blocks_response(store.load_blocks(1, 2, MAX_SYNC_BLOCKS))
+    response = make_blocks_response(store.load_blocks(1, 2, MAX_SYNC_BLOCKS))
     proven = chain.blocks[1 : 3 * MAX_SYNC_BLOCKS + 1]
-    assert answer.blocks == tuple(replace(block, batches=()) for block in proven)
-    assert decode_message(encode_message(answer), Channel.DATA) == answer
+    assert response.blocks == tuple(replace(block, batches=()) for block in proven)
+    assert decode_message(encode_message(response), Channel.DATA) == response
 
 
-def test_executed_block_has_one_encoding() -> None:
-    """Encoding and decoding are inverse, and bytes that are not canonical are refused."""
+def test_executed_block_round_trips_and_rejects_trailing_bytes() -> None:
     verdicts = (
         RollupVerdict(1, Verdict.YES, "", VerdictSource.EMBEDDED),
         RollupVerdict(2, Verdict.NO, "TOO_LOW@legs[1].conditions[0]", VerdictSource.CERTIFICATE),

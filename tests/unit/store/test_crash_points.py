@@ -1,7 +1,7 @@
-"""Whatever moment a node dies at, its store gives back all that was performed. # D1 R1
+"""Tests that completed writes survive a process crash or power loss.
 
-A plan of votes, own batches, blocks and snapshots, long enough to roll, prune and snapshot, is
-performed again and again; each time the process, or the power, goes at another step of the disk.
+A workload that includes rotation, pruning and snapshots is run repeatedly and interrupted at a different disk operation
+each time.
 """
 
 from __future__ import annotations
@@ -42,28 +42,28 @@ from tests.support.store import (
 )
 
 HEIGHTS = 40
-STEPS_APART = 43
-"""Every 43rd step of the disk: about 20 deaths of each kind."""
+CRASH_STRIDE = 43
+"""The number of steps between crash points, which gives about 20 crashes of each kind."""
 OPTIONS = {"retain_heights": 15, "max_segment_bytes": 2_000}
 
 
 class Killed(BaseException):
-    """The process is gone."""
+    """Simulates the end of the process."""
 
 
-class Grave:
-    """Counts the steps of the disk; at the chosen one it keeps what the disk holds and kills."""
+class CrashInjector:
+    """Counts steps before and after disk operations. At `crash_step`, it copies the home and raises `Killed`."""
 
     def __init__(self, home: Path, copy: Path, *, is_power_lost: bool) -> None:
         self.home, self.copy = home, copy
-        self.deadline = 0
+        self.crash_step = 0
         self.steps = 0
         self._is_power_lost = is_power_lost
         self._synced: dict[Path, int] = {}
 
     def step(self) -> None:
         self.steps += 1
-        if self.steps == self.deadline:
+        if self.steps == self.crash_step:
             shutil.copytree(self.home, self.copy)
             if self._is_power_lost:
                 self._lose_unsynced()
@@ -80,36 +80,36 @@ class Grave:
 
 
 @pytest.fixture(params=[False, True], ids=["process", "power"])
-def grave(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Grave:
-    grave = Grave(make_home(tmp_path), tmp_path / "copy", is_power_lost=request.param)
+def injector(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> CrashInjector:
+    injector = CrashInjector(make_home(tmp_path), tmp_path / "copy", is_power_lost=request.param)
 
-    def surround(owner: type, name: str, after: Callable[..., None] = lambda *arguments: None) -> None:
+    def instrument(owner: type, name: str, after: Callable[..., None] = lambda *arguments: None) -> None:
         original = getattr(owner, name)
 
         def perform(self: Any, *arguments: Any, **options: Any) -> Any:
-            grave.step()
+            injector.step()
             result = original(self, *arguments, **options)
             after(self, *arguments)
-            grave.step()
+            injector.step()
             return result
 
         monkeypatch.setattr(owner, name, perform)
 
-    surround(AppendFile, "write")
-    surround(AppendFile, "sync", lambda file: grave.on_synced(file.path))
-    surround(Disk, "replace", lambda disk, path, data: grave.on_synced(path))
-    surround(BlockIndex, "commit")
-    surround(SegmentWriter, "remove")
-    surround(BlockStore, "prune")
-    # What a sync achieves is simulated here, so the real one may be left out.
+    instrument(AppendFile, "write")
+    instrument(AppendFile, "sync", lambda file: injector.on_synced(file.path))
+    instrument(Disk, "replace", lambda disk, path, data: injector.on_synced(path))
+    instrument(BlockIndex, "commit")
+    instrument(SegmentWriter, "remove")
+    instrument(BlockStore, "prune")
+    # The injector models durability, so real syncs would only slow the test down.
     monkeypatch.setattr(os, "fsync", lambda descriptor: None)
     monkeypatch.setattr(vote_log, "MAX_SEGMENT_RECORDS", 12)
     monkeypatch.setattr(block_store, "PRUNE_INTERVAL_HEIGHTS", 4)
-    return grave
+    return injector
 
 
-def plan(chain: ChainBuilder) -> Iterator[list[StoreEffect] | SaveSnapshot]:
-    """Yield groups as a driver would perform them."""
+def make_workload(chain: ChainBuilder) -> Iterator[list[StoreEffect] | SaveSnapshot]:
+    """Yield groups of writes like those of a running validator."""
     for block in chain.blocks:
         header = block.header
         yield [PersistVote(make_vote(RecordKind.NOTARIZE, header.view, header.height), header)]
@@ -131,13 +131,13 @@ def open_store_unsynced(home: Path) -> NodeStore:
     return NodeStore(home, disk, options=StoreOptions(**OPTIONS))
 
 
-def perform_until_killed(grave: Grave, chain: ChainBuilder) -> tuple[list[StoreEffect | SaveSnapshot], bool]:
-    """Return what was performed, and whether the deadline came."""
+def perform_until_killed(injector: CrashInjector, chain: ChainBuilder) -> tuple[list[StoreEffect | SaveSnapshot], bool]:
+    """Run the workload, and return the completed effects and whether it crashed."""
     performed: list[StoreEffect | SaveSnapshot] = []
     try:
-        store = open_store_unsynced(grave.home)
+        store = open_store_unsynced(injector.home)
         store.load()
-        for group in plan(chain):
+        for group in make_workload(chain):
             if isinstance(group, SaveSnapshot):
                 store.save_snapshot(group)
                 performed.append(group)
@@ -153,12 +153,12 @@ def perform_until_killed(grave: Grave, chain: ChainBuilder) -> tuple[list[StoreE
 def find_lost(
     performed: Sequence[StoreEffect | SaveSnapshot], recovery: RecoveredState
 ) -> list[StoreEffect | SaveSnapshot]:
-    """Return what was performed and still matters, but is not recovered."""
+    """Return the completed effects that are neither recovered nor obsolete."""
     base = 0 if recovery.snapshot_header is None else recovery.snapshot_header.height
     blocks = {base + offset: block for offset, block in enumerate(recovery.blocks, 1)}
     view = 0 if recovery.finalization is None else recovery.finalization.view
 
-    def is_kept(effect: StoreEffect | SaveSnapshot) -> bool:
+    def is_recovered(effect: StoreEffect | SaveSnapshot) -> bool:
         match effect:
             case PersistVote(record):
                 return record in recovery.votes or (record.kind in VIEW_KINDS and record.number <= view)
@@ -170,36 +170,34 @@ def find_lost(
                 return header.height <= base
         return True
 
-    return [effect for effect in performed if not is_kept(effect)]
+    return [effect for effect in performed if not is_recovered(effect)]
 
 
-def test_death_at_any_step_of_the_disk_loses_nothing_performed(grave: Grave) -> None:
-    """Neither a kill nor a loss of power takes anything that `perform` returned from, nor makes an observer."""
+def test_D1_R1_crash_loses_no_completed_write_and_leaves_the_vote_log_usable(injector: CrashInjector) -> None:
     chain = ChainBuilder()
     chain.grow(HEIGHTS)
-    deaths, is_killed = 0, True
+    crashes, is_killed = 0, True
     while is_killed:
-        shutil.rmtree(grave.home)
-        make_home(grave.home.parent)
-        grave.steps, grave.deadline = 0, 1 + deaths * STEPS_APART
-        performed, is_killed = perform_until_killed(grave, chain)
-        grave.deadline = 0
+        shutil.rmtree(injector.home)
+        make_home(injector.home.parent)
+        injector.steps, injector.crash_step = 0, 1 + crashes * CRASH_STRIDE
+        performed, is_killed = perform_until_killed(injector, chain)
+        injector.crash_step = 0
         if not is_killed:
             break
-        deaths += 1
-        store = open_store_unsynced(grave.copy)
+        crashes += 1
+        store = open_store_unsynced(injector.copy)
         recovery = store.load()
         assert recovery.observer_reason is None
-        assert find_lost(performed, recovery) == [], f"killed at step {grave.steps}"
+        assert find_lost(performed, recovery) == [], f"killed at step {injector.steps}"
         store.close()
-        shutil.rmtree(grave.copy)
-    assert deaths > 15
+        shutil.rmtree(injector.copy)
+    assert crashes > 15
 
 
-def test_checker_notices_a_lost_vote_and_a_lost_block() -> None:
-    """Control: a store that recovers nothing is found out."""
+def test_checker_detects_lost_votes_and_blocks() -> None:
     chain = ChainBuilder()
     chain.grow(1)
-    performed = [effect for group in plan(chain) if not isinstance(group, SaveSnapshot) for effect in group]
+    performed = [effect for group in make_workload(chain) if not isinstance(group, SaveSnapshot) for effect in group]
     empty = RecoveredState(None, None, (), None, None, (), (), None, None, (), ())
     assert [type(effect) for effect in find_lost(performed, empty)] == [PersistVote, PersistBlock, PersistVote]

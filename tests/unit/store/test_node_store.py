@@ -1,4 +1,4 @@
-"""A node that starts again finds what it made durable, and signs only if its vote log is in order. # R1 D1"""
+"""Tests of `NodeStore`'s write order, recovery and pruning."""
 
 from __future__ import annotations
 
@@ -28,6 +28,7 @@ from sequencer.types.recovery import RecordKind
 from sequencer.types.signing import SignatureKind
 from tests.support.store import (
     ChainBuilder,
+    corrupt_frame,
     make_batch,
     make_commitment_certificate,
     make_digest,
@@ -43,32 +44,30 @@ VOTE = PersistVote(make_vote(RecordKind.NOTARIZE, 1))
 
 
 def perform_chain(store: NodeStore, chain: ChainBuilder) -> None:
-    """Perform each block as a driver would: a vote, then the block, then its execution."""
+    """Write a vote, the block and its execution result for each block of the chain."""
     for block in chain.blocks:
         store.perform([PersistVote(make_vote(RecordKind.NOTARIZE, block.header.view))])
         store.perform([PersistBlock(block), StoreExecution(make_executed(block))])
 
 
-def test_new_store_recovers_nothing(tmp_path: Path) -> None:
-    """A validator that starts for the first time starts from genesis and may sign."""
+def test_new_store_is_empty_and_allows_signing(tmp_path: Path) -> None:
     recovery = open_store(make_home(tmp_path)).load()
     assert (recovery.snapshot, tuple(recovery.blocks), recovery.votes, recovery.batches) == (None, (), (), ())
     assert recovery.observer_reason is None
 
 
-def test_store_after_restart_recovers_all_that_was_performed(tmp_path: Path) -> None:
-    """Blocks, undelivered batches, votes above the finalized view, own batches, certificate: nothing is lost."""
+def test_R1_restart_recovers_blocks_votes_batches_and_certificates(tmp_path: Path) -> None:
     home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(3)
     store = open_store(home)
     perform_chain(store, chain)
-    waiting = make_batch(1, 1)
+    unordered = make_batch(1, 1)
     late = [
         make_vote(RecordKind.NULLIFY, 7, 0),
         make_vote(RecordKind.OWN_BATCH, 2),
         make_vote(RecordKind.COMMITMENT, 3),
     ]
-    store.perform([*map(PersistVote, late), PersistBatch(waiting)])
+    store.perform([*map(PersistVote, late), PersistBatch(unordered)])
     store.perform([StoreCommitmentCertificate(make_commitment_certificate(2))])
     store.close()
 
@@ -78,12 +77,11 @@ def test_store_after_restart_recovers_all_that_was_performed(tmp_path: Path) -> 
     assert recovery.finalized_header == chain.header
     assert recovery.finalization == chain.blocks[-1].finalization
     assert recovery.votes == tuple(late)
-    assert recovery.batches == (waiting,)
+    assert recovery.batches == (unordered,)
     assert recovery.commitment == make_commitment_certificate(2)
 
 
-def test_block_that_overtakes_a_fork_drops_the_losing_batch(tmp_path: Path) -> None:
-    """A batch at a finalized position that lost is not handed to a restarted replica. # O2"""
+def test_O2_finalized_block_discards_a_conflicting_batch(tmp_path: Path) -> None:
     home, chain = make_home(tmp_path), ChainBuilder()
     store = open_store(home)
     store.perform([PersistBatch(make_batch(0, 1, text=b"fork"))])
@@ -92,38 +90,38 @@ def test_block_that_overtakes_a_fork_drops_the_losing_batch(tmp_path: Path) -> N
     assert store.load().batches == ()
 
 
-def test_I5_death_before_the_votes_are_durable_leaves_no_block_of_their_turn(
+def test_I5_block_is_not_stored_if_the_votes_in_its_group_fail_to_sync(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The block may be final only by the finalize vote beside it, which nobody has then."""
+    """The block's finalization may depend on the lost vote, which no peer has received."""
     home, chain = make_home(tmp_path), ChainBuilder()
     (block,) = chain.grow(is_finalized=False)
     store = open_store(home)
 
-    def die(_: VoteLog) -> None:
-        raise StoreError("power is lost")
+    def fail(_: VoteLog) -> None:
+        raise StoreError("power loss", check="injected")
 
     vote = PersistVote(make_vote(RecordKind.FINALIZE, block.header.view))
     with monkeypatch.context() as patch:
-        patch.setattr(VoteLog, "sync", die)
-        with pytest.raises(StoreError, match="power"):
+        patch.setattr(VoteLog, "sync", fail)
+        with pytest.raises(StoreError) as caught:
             store.perform([PersistBlock(block), vote])
+        assert caught.value.check == "injected"
     store.close()
     assert tuple(open_store(home).load().blocks) == ()
 
 
-def test_second_process_on_one_home_is_refused(tmp_path: Path) -> None:
-    """Two processes with one vote log would contradict each other; the second is told who holds the home."""
+def test_locked_home_cannot_be_opened_until_it_is_closed(tmp_path: Path) -> None:
     home = make_home(tmp_path)
     store = open_store(home)
-    with pytest.raises(LocalError, match="in use by process"):
+    with pytest.raises(LocalError) as caught:
         open_store(home)
+    assert caught.value.check == "home.locked"
     store.close()
     open_store(home).close()
 
 
-def test_deleted_vote_log_makes_an_observer(tmp_path: Path) -> None:
-    """The node still has its blocks and serves them, but can sign nothing. # D1"""
+def test_D1_deleted_vote_log_makes_the_validator_an_observer(tmp_path: Path) -> None:
     home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(2)
     store = open_store(home)
@@ -137,12 +135,12 @@ def test_deleted_vote_log_makes_an_observer(tmp_path: Path) -> None:
     assert recovery.observer_reason is not None
     assert "missing" in recovery.observer_reason
     assert len(tuple(recovery.blocks)) == 2
-    with pytest.raises(InvariantViolation, match="must not sign"):
+    with pytest.raises(InvariantViolation) as caught:
         store.perform([VOTE])
+    assert caught.value.check == "vote_log.missing"
 
 
-def test_vote_log_from_a_backup_makes_an_observer(tmp_path: Path) -> None:
-    """A log that is shorter than it was when the newest block was written has lost votes. # D1"""
+def test_D1_vote_log_from_a_backup_makes_the_validator_an_observer(tmp_path: Path) -> None:
     home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(3)
     old = (home / "votes" / "00000001.log").read_bytes()
@@ -155,25 +153,24 @@ def test_vote_log_from_a_backup_makes_an_observer(tmp_path: Path) -> None:
 
 
 def test_full_node_needs_no_vote_log(tmp_path: Path) -> None:
-    """Who never signs has nothing to lose."""
     store = NodeStore(tmp_path, Disk(), is_validator=False)
     assert store.load().observer_reason is None
 
 
 @pytest.mark.parametrize("failure", [errno.EIO, errno.ENOSPC])
-def test_store_after_failed_sync_performs_nothing_more(tmp_path: Path, failure: int) -> None:
-    """A failed sync is never retried: the kernel may have dropped the pages. # D2"""
+def test_D2_failed_sync_rejects_all_later_writes(tmp_path: Path, failure: int) -> None:
     store, sync = open_flaky_store(make_home(tmp_path))
     sync.failure = failure
-    with pytest.raises(StoreError, match="cannot sync"):
+    with pytest.raises(StoreError) as caught:
         store.perform([VOTE])
+    assert caught.value.check == "disk.sync"
     sync.failure = None
-    with pytest.raises(StoreError, match="earlier failure"):
+    with pytest.raises(StoreError) as caught:
         store.perform([PersistVote(make_vote(RecordKind.NOTARIZE, 2))])
+    assert caught.value.check == "store.stopped"
 
 
-def test_turn_of_many_effects_costs_one_sync_per_dirty_file(tmp_path: Path) -> None:
-    """Group commit: votes share one sync, batches and blocks another."""
+def test_group_of_writes_syncs_each_file_once(tmp_path: Path) -> None:
     chain = ChainBuilder()
     chain.grow(4)
     store, sync = open_flaky_store(make_home(tmp_path))
@@ -184,8 +181,7 @@ def test_turn_of_many_effects_costs_one_sync_per_dirty_file(tmp_path: Path) -> N
     assert sync.calls == 2
 
 
-def test_execution_and_certificate_cost_no_sync(tmp_path: Path) -> None:
-    """What can be recomputed or fetched gates nothing."""
+def test_execution_results_and_certificates_are_not_synced(tmp_path: Path) -> None:
     chain = ChainBuilder()
     chain.grow()
     store, sync = open_flaky_store(make_home(tmp_path))
@@ -196,8 +192,7 @@ def test_execution_and_certificate_cost_no_sync(tmp_path: Path) -> None:
     assert store.reader.get_executed(1) is not None
 
 
-def test_store_with_durability_os_never_syncs(tmp_path: Path) -> None:
-    """`os` survives a killed process without waiting for the disk. # D2"""
+def test_D2_os_durability_never_syncs(tmp_path: Path) -> None:
     home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(2)
     store = NodeStore(home, Disk(Durability.OS))
@@ -207,8 +202,7 @@ def test_store_with_durability_os_never_syncs(tmp_path: Path) -> None:
     assert len(tuple(open_store(home).load().blocks)) == 2
 
 
-def test_snapshot_shortens_what_is_replayed(tmp_path: Path) -> None:
-    """Only blocks above the newest snapshot are handed over."""
+def test_only_blocks_above_the_snapshot_are_replayed(tmp_path: Path) -> None:
     home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(5)
     store = open_store(home)
@@ -222,8 +216,7 @@ def test_snapshot_shortens_what_is_replayed(tmp_path: Path) -> None:
     assert [block.header.height for block in recovery.blocks] == [4, 5]
 
 
-def test_damaged_snapshot_falls_back_to_the_older_one(tmp_path: Path) -> None:
-    """A flipped byte anywhere in a snapshot costs replay time, never correctness."""
+def test_corrupt_snapshot_falls_back_to_the_older_one(tmp_path: Path) -> None:
     home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(4)
     store = open_store(home)
@@ -239,12 +232,11 @@ def test_damaged_snapshot_falls_back_to_the_older_one(tmp_path: Path) -> None:
 
     assert recovery.snapshot == b"state1"
     assert [block.header.height for block in recovery.blocks] == [3, 4]
-    assert store.get_statistics().counters == {"snapshots_damaged": 1}
+    assert store.get_statistics().counters == {"snapshots_corrupt": 1}
     assert len(list((home / "snapshots").iterdir())) == 2
 
 
 def test_deleted_index_is_rebuilt_from_the_segments(tmp_path: Path) -> None:
-    """sqlite is never the only copy."""
     home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(3)
     result = ItemResult(0, make_digest(77), Status.COMMIT, "", 5)
@@ -263,9 +255,9 @@ def test_deleted_index_is_rebuilt_from_the_segments(tmp_path: Path) -> None:
     assert store.reader.get_transaction(make_digest(77)) == (2, result, 2)
 
 
-@pytest.mark.parametrize("intact_bytes", [0, 3 * 4_096], ids=["everywhere", "behind three pages"])
-def test_damaged_index_is_rebuilt_from_the_segments(tmp_path: Path, intact_bytes: int) -> None:
-    """It is replaced, and counted, also if sqlite would open it and only fail later: at each start again."""
+@pytest.mark.parametrize("intact_bytes", [0, 3 * 4_096], ids=["everywhere", "after three pages"])
+def test_corrupt_index_is_rebuilt_from_the_segments(tmp_path: Path, intact_bytes: int) -> None:
+    """SQLite opens a file whose first pages are intact, so only an integrity check detects the second case."""
     home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(2)
     store = open_store(home)
@@ -280,8 +272,7 @@ def test_damaged_index_is_rebuilt_from_the_segments(tmp_path: Path, intact_bytes
     assert store.get_statistics().counters == {"index_unreadable": 1}
 
 
-def test_torn_block_segment_keeps_the_blocks_before_and_goes_on(tmp_path: Path) -> None:
-    """A loss of power may cut the last frame and leave the index ahead: the block is fetched again."""
+def test_torn_segment_retains_earlier_blocks_and_accepts_new_ones(tmp_path: Path) -> None:
     home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(3)
     store = open_store(home)
@@ -300,31 +291,26 @@ def test_torn_block_segment_keeps_the_blocks_before_and_goes_on(tmp_path: Path) 
     assert tuple(open_store(home).load().blocks) == tuple(chain.blocks)
 
 
-def make_damaged_home(directory: Path, count: int, height: int) -> tuple[Path, ChainBuilder]:
-    """Return a home with a chain of `count` blocks, one byte of the block at `height` altered on the disk."""
+def make_corrupt_home(directory: Path, count: int, height: int) -> tuple[Path, ChainBuilder]:
+    """Return a home with `count` blocks, of which the one at `height` is corrupt."""
     home, chain = make_home(directory), ChainBuilder()
     chain.grow(count)
     store = open_store(home)
     perform_chain(store, chain)
-    place = store.reader._query("SELECT offset FROM blocks WHERE height = ?", height)[0][0]
     store.close()
-    path = get_segment_path(home / "blocks", 1)
-    data = bytearray(path.read_bytes())
-    data[place + 20] ^= 1
-    path.write_bytes(data)
+    corrupt_frame(home, "blocks", height)
     return home, chain
 
 
-def test_damage_inside_a_block_segment_ends_what_is_replayed(tmp_path: Path) -> None:
-    """A block that cannot be read is never handed over, nor is one above it; the rest is fetched again."""
-    home, _ = make_damaged_home(tmp_path, 4, 3)
+def test_replay_stops_before_a_corrupt_block(tmp_path: Path) -> None:
+    home, _ = make_corrupt_home(tmp_path, 4, 3)
 
     assert [block.header.height for block in open_store(home).load().blocks] == [1, 2]
 
 
-def test_L1_batches_above_a_damaged_block_are_recovered(tmp_path: Path) -> None:
-    """They are whole. Without them a validator takes its own signed batches for lost and signs nothing more."""
-    home, chain = make_damaged_home(tmp_path, 3, 2)
+def test_L1_batches_above_a_corrupt_block_are_recovered(tmp_path: Path) -> None:
+    """A validator that has lost its own batches cannot extend its lane."""
+    home, chain = make_corrupt_home(tmp_path, 3, 2)
 
     recovery = open_store(home).load()
 
@@ -332,8 +318,7 @@ def test_L1_batches_above_a_damaged_block_are_recovered(tmp_path: Path) -> None:
     assert recovery.batches == (*chain.blocks[1].batches, *chain.blocks[2].batches)
 
 
-def test_recovered_blocks_are_read_when_they_are_asked_for(tmp_path: Path) -> None:
-    """A restart does not hold all blocks in memory at once."""
+def test_recovered_blocks_are_read_lazily(tmp_path: Path) -> None:
     home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(2)
     store = open_store(home)
@@ -345,12 +330,11 @@ def test_recovered_blocks_are_read_when_they_are_asked_for(tmp_path: Path) -> No
         next(blocks)
 
 
-def test_pruning_removes_old_heights_and_segments_and_keeps_waiting_batches(tmp_path: Path) -> None:
-    """Disk use is bounded by the heights retained; a batch that waits for a block survives its segment."""
+def test_pruning_deletes_old_segments_but_retains_unordered_batches(tmp_path: Path) -> None:
     home, chain = make_home(tmp_path), ChainBuilder()
     store = open_store(home, retain_heights=40, max_segment_bytes=20_000)
-    waiting = make_batch(1, 1)
-    store.perform([PersistBatch(waiting)])
+    unordered = make_batch(1, 1)
+    store.perform([PersistBatch(unordered)])
     for _ in range(200):
         block = chain.grow(payload=b"x" * 500)[0]
         store.perform([PersistBlock(block), StoreExecution(make_executed(block))])
@@ -365,14 +349,13 @@ def test_pruning_removes_old_heights_and_segments_and_keeps_waiting_batches(tmp_
 
     store = open_store(home, retain_heights=40, max_segment_bytes=20_000)
 
-    assert store.load().batches == (waiting,)
+    assert store.load().batches == (unordered,)
     assert not get_segment_path(home / "blocks", 1).exists()
     assert len(list((home / "blocks").iterdir())) <= 10
     assert store.reader.get_block_heights()[1] == 200
 
 
-def test_index_that_forgot_a_pruning_is_rebuilt(tmp_path: Path) -> None:
-    """After a loss of power the index may name a segment that is gone; then it is not believed in anything."""
+def test_index_that_references_a_deleted_segment_is_rebuilt(tmp_path: Path) -> None:
     home, chain = make_home(tmp_path), ChainBuilder()
     store = open_store(home, max_segment_bytes=2_000)
     chain.grow(20)
@@ -387,8 +370,7 @@ def test_index_that_forgot_a_pruning_is_rebuilt(tmp_path: Path) -> None:
     assert [block.header.height for block in store.load().blocks] == list(range(11, 21))
 
 
-def test_segment_whose_removal_a_crash_prevented_goes_at_the_next_start(tmp_path: Path) -> None:
-    """The index forgets a segment before the file goes; a kill between the two must not keep the file for ever."""
+def test_segment_orphaned_by_a_crash_is_deleted_at_startup(tmp_path: Path) -> None:
     home, chain = make_home(tmp_path), ChainBuilder()
     store = open_store(home, max_segment_bytes=2_000)
     chain.grow(20)
@@ -400,11 +382,10 @@ def test_segment_whose_removal_a_crash_prevented_goes_at_the_next_start(tmp_path
     store = open_store(home, max_segment_bytes=2_000)
 
     assert not get_segment_path(home / "blocks", 1).exists()
-    assert store.get_statistics().counters == {"segments_leftover": 1}
+    assert store.get_statistics().counters == {"segments_orphaned": 1}
 
 
-def test_block_with_a_damaged_batch_is_whole_again_once_it_is_stored_again(tmp_path: Path) -> None:
-    """What peers give back must take the place of what the disk lost, although the index knows the batch."""
+def test_storing_a_block_again_repairs_its_corrupt_batch(tmp_path: Path) -> None:
     home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(3, payload=b"fragile")
     store = open_store(home)
@@ -424,8 +405,7 @@ def test_block_with_a_damaged_batch_is_whole_again_once_it_is_stored_again(tmp_p
     assert tuple(store.load().blocks) == tuple(chain.blocks)
 
 
-def test_pruning_keeps_the_blocks_that_a_restart_needs(tmp_path: Path) -> None:
-    """Without a snapshot every block stays, whatever was asked for; look-ups are pruned all the same."""
+def test_pruning_without_a_snapshot_deletes_results_but_retains_blocks(tmp_path: Path) -> None:
     home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(100)
     store = open_store(home, retain_heights=10)
@@ -435,8 +415,7 @@ def test_pruning_keeps_the_blocks_that_a_restart_needs(tmp_path: Path) -> None:
     assert len(tuple(open_store(home).load().blocks)) == 100
 
 
-def test_load_blocks_reaches_to_the_newest_certificate_of_its_range(tmp_path: Path) -> None:
-    """A peer that catches up gets the certificate that it can check its execution against. # R2"""
+def test_R2_loaded_blocks_come_with_the_newest_certificate_in_their_range(tmp_path: Path) -> None:
     home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(5)
     store = open_store(home)
@@ -450,7 +429,7 @@ def test_load_blocks_reaches_to_the_newest_certificate_of_its_range(tmp_path: Pa
 
 
 def make_evidence(view: int) -> Evidence:
-    """Return evidence that is well formed; its signatures are nobody's."""
+    """Return well-formed evidence with dummy signatures."""
     digests = (make_digest(1), make_digest(2))
     one, other = (SignedDigest(SignatureKind.NOTARIZE, 0, 1, view, digest, bytes(64)) for digest in digests)
     found = find_equivocation(one, other)
@@ -458,8 +437,7 @@ def make_evidence(view: int) -> Evidence:
     return found
 
 
-def test_evidence_is_there_after_a_restart_in_its_order(tmp_path: Path) -> None:
-    """What was performed is found again, also by a store that was opened in between."""
+def test_evidence_survives_restarts_in_write_order(tmp_path: Path) -> None:
     home = make_home(tmp_path)
     for view in (5, 3):
         store = open_store(home)
@@ -470,8 +448,7 @@ def test_evidence_is_there_after_a_restart_in_its_order(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("lost", [1, 30, 200])
-def test_torn_evidence_is_cut_off_and_the_log_goes_on(tmp_path: Path, lost: int) -> None:
-    """Evidence is soft: the last piece goes, the others stay, and the next one is written behind them."""
+def test_torn_evidence_log_is_truncated_and_accepts_new_evidence(tmp_path: Path, lost: int) -> None:
     home = make_home(tmp_path)
     store = open_store(home)
     store.perform([StoreEvidence(make_evidence(1)), StoreEvidence(make_evidence(2))])
@@ -487,8 +464,7 @@ def test_torn_evidence_is_cut_off_and_the_log_goes_on(tmp_path: Path, lost: int)
 
 
 @pytest.mark.parametrize("texts", [(b"a", b"b"), (b"b", b"a")])
-def test_L4_batches_of_one_position_come_back_in_the_order_of_writing(tmp_path: Path, texts: tuple[bytes, ...]) -> None:
-    """What was chosen first was written first, whatever the digests are."""
+def test_L4_conflicting_batches_are_recovered_in_write_order(tmp_path: Path, texts: tuple[bytes, ...]) -> None:
     home = make_home(tmp_path)
     batches = tuple(make_batch(1, 1, text=text) for text in texts)
     store = open_store(home)

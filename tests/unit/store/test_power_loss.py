@@ -1,4 +1,4 @@
-"""What a node has spoken by survives the loss of power, also if an earlier sync of it had failed. # D1 D2 L4"""
+"""Tests of power loss, using a model of which writes have reached the disk."""
 
 from __future__ import annotations
 
@@ -17,54 +17,54 @@ from sequencer.store.node_store import NodeStore
 from sequencer.types.effects import InstallSnapshot, PersistBatch, PersistVote
 from sequencer.types.recovery import RecordKind
 from tests.support.store import ChainBuilder, make_batch, make_commitment_certificate, make_home, make_vote
-from tests.unit.store.test_snapshots import STATE, make_foreign_claim
+from tests.unit.store.test_snapshots import STATE, make_peer_manifest
 
 
-class Platter:
-    """What the disk itself holds of each file, beside what the kernel shows: a failed sync drops what was written."""
+class DiskModel:
+    """Tracks the durable content of each file. As on Linux, data from a failed sync stays readable but is not
+    durable.
+    """
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.is_broken = False
-        self._written: dict[int, list[tuple[int, bytes]]] = defaultdict(list)
+        self._unsynced: dict[int, list[tuple[int, bytes]]] = defaultdict(list)
         self._durable: dict[int, bytearray] = defaultdict(bytearray)
         self._write_all = disk.write_all
         monkeypatch.setattr(disk, "write_all", self.write)
 
     def write(self, descriptor: int, data: bytes) -> None:
-        """Remember what the next sync makes durable."""
+        """Write the data and record it as unsynced."""
         self._write_all(descriptor, data)
         end = os.lseek(descriptor, 0, os.SEEK_CUR)
-        self._written[os.fstat(descriptor).st_ino].append((end - len(data), data))
+        self._unsynced[os.fstat(descriptor).st_ino].append((end - len(data), data))
 
     def sync(self, descriptor: int) -> None:
-        """Take over what was written, or fail and forget that it was."""
+        """Make the unsynced writes durable, or discard them and fail if `is_broken` is set."""
         inode = os.fstat(descriptor).st_ino
-        written = self._written.pop(inode, [])
+        written = self._unsynced.pop(inode, [])
         if self.is_broken:
             raise OSError(errno.EIO, os.strerror(errno.EIO))
         for offset, data in written:
             self._durable[inode][offset : offset + len(data)] = data
 
     def lose_power(self, home: Path) -> None:
-        """Leave of vote log and blocks only what was durable."""
+        """Reset the logs and block segments to their durable content."""
         for path in [*home.rglob("*.log"), *home.rglob("*.seg")]:
             path.write_bytes(self._durable[path.stat().st_ino])
 
 
-def test_R2_snapshot_from_peers_keeps_its_certificate_through_a_loss_of_power(
+def test_R2_certificate_of_an_installed_snapshot_survives_power_loss(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Without it the node could prove the snapshot to nobody."""
-    platter = Platter(monkeypatch)
-    monkeypatch.setattr("tests.support.store.Disk", lambda: Disk(sync_file=platter.sync))
-    home, chain = make_home(tmp_path), ChainBuilder()
+    model = DiskModel(monkeypatch)
+    home, chain = make_home(tmp_path, Disk(sync_file=model.sync)), ChainBuilder()
     chain.grow(3)
-    store = NodeStore(home, Disk(sync_file=platter.sync))
-    claim = make_foreign_claim(chain.header, make_commitment_certificate(4))
-    store.perform([InstallSnapshot(claim, STATE)])
+    store = NodeStore(home, Disk(sync_file=model.sync))
+    manifest = make_peer_manifest(chain.header, make_commitment_certificate(4))
+    store.perform([InstallSnapshot(manifest, STATE)])
     store.close()
-    platter.lose_power(home)
-    store = NodeStore(home, Disk(sync_file=platter.sync))
+    model.lose_power(home)
+    store = NodeStore(home, Disk(sync_file=model.sync))
     recovery = store.load()
     store.close()
     assert (recovery.snapshot_header, recovery.commitment) == (chain.header, make_commitment_certificate(4))
@@ -73,29 +73,29 @@ def test_R2_snapshot_from_peers_keeps_its_certificate_through_a_loss_of_power(
 @pytest.mark.parametrize(
     "effect", [PersistVote(make_vote(RecordKind.NULLIFY, 1, 0)), PersistBatch(make_batch(1, 1))], ids=["vote", "batch"]
 )
-def test_D2_record_whose_sync_failed_is_durable_before_the_next_start_speaks_by_it(
+def test_D2_record_recovered_after_a_failed_sync_survives_power_loss(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, effect: StoreEffect
 ) -> None:
-    """The kernel still shows it to the next process, which believes that it said so."""
-    platter = Platter(monkeypatch)
+    """The restarted node reads the record from the page cache and may send messages that depend on it."""
+    model = DiskModel(monkeypatch)
 
     def open_store() -> NodeStore:
-        return NodeStore(home, Disk(sync_file=platter.sync))
+        return NodeStore(home, Disk(sync_file=model.sync))
 
-    monkeypatch.setattr("tests.support.store.Disk", lambda: Disk(sync_file=platter.sync))
-    home = make_home(tmp_path)
+    home = make_home(tmp_path, Disk(sync_file=model.sync))
     store = open_store()
-    platter.is_broken = True
-    with pytest.raises(StoreError, match="cannot sync"):
+    model.is_broken = True
+    with pytest.raises(StoreError) as caught:
         store.perform([effect])
+    assert caught.value.check == "disk.sync"
     store.close()
-    platter.is_broken = False
+    model.is_broken = False
     store = open_store()
-    spoken = store.load()
-    assert spoken.votes or spoken.batches
+    before = store.load()
+    assert before.votes or before.batches
     store.close()
-    platter.lose_power(home)
+    model.lose_power(home)
     store = open_store()
     after = store.load()
     store.close()
-    assert (after.votes, after.batches, after.observer_reason) == (spoken.votes, spoken.batches, None)
+    assert (after.votes, after.batches, after.observer_reason) == (before.votes, before.batches, None)

@@ -1,4 +1,4 @@
-"""A store proves and serves the states that it keeps, takes in those of others whole, lets go of the rest. # R2 L7"""
+"""Tests of serving snapshots to peers, installing snapshots from peers, and pruning."""
 
 from __future__ import annotations
 
@@ -50,8 +50,8 @@ STATE = bytes(range(256)) * 2_500
 """Three chunks, the last one shorter."""
 
 
-def perform(store: NodeStore, chain: ChainBuilder, count: int) -> None:
-    """Add blocks with their executions."""
+def add_blocks(store: NodeStore, chain: ChainBuilder, count: int) -> None:
+    """Store `count` new blocks and their execution results."""
     for block in chain.grow(count):
         store.perform([PersistBlock(block), StoreExecution(make_executed(block))])
 
@@ -60,7 +60,7 @@ def certify(store: NodeStore, height: int) -> None:
     store.perform([StoreCommitmentCertificate(make_commitment_certificate(height))])
 
 
-def load_claim(store: NodeStore, above: int = 0) -> SnapshotManifest | None:
+def load_manifest(store: NodeStore, above: int = 0) -> SnapshotManifest | None:
     return store.load_snapshot(LoadSnapshot(1, above)).manifest
 
 
@@ -71,101 +71,91 @@ def load_chunk(store: NodeStore, height: int, index: int) -> bytes:
 def make_served_store(tmp_path: Path) -> tuple[NodeStore, ChainBuilder]:
     """Return a store of seven blocks with the snapshot of the fourth, certified by the sixth."""
     store, chain = open_store(make_home(tmp_path)), ChainBuilder()
-    perform(store, chain, 7)
+    add_blocks(store, chain, 7)
     store.save_snapshot(make_snapshot(chain.blocks[3], STATE))
     certify(store, 6)
     return store, chain
 
 
-# --- serving ----------------------------------------------------------------------------
+# Serving
 
 
-def test_R2_claim_carries_the_commitments_up_to_the_certified_one(tmp_path: Path) -> None:
-    """Header, manifest and the chain 4, 5, 6 with the certificate of 6."""
+def test_R2_manifest_links_the_snapshot_to_the_next_certificate(tmp_path: Path) -> None:
     store, chain = make_served_store(tmp_path)
-    claim = load_claim(store)
-    assert claim is not None
-    assert (claim.header, claim.size, claim.chunks) == (
+    manifest = load_manifest(store)
+    assert manifest is not None
+    assert (manifest.header, manifest.size, manifest.chunks) == (
         chain.blocks[3].header,
         len(STATE),
         compute_chunk_digests(STATE),
     )
-    assert [commitment.height for commitment in claim.chain.commitments] == [4, 5, 6]
-    assert claim.chain.certificate == make_commitment_certificate(6)
+    assert [commitment.height for commitment in manifest.chain.commitments] == [4, 5, 6]
+    assert manifest.chain.certificate == make_commitment_certificate(6)
     loaded = store.load_snapshot(LoadSnapshot(9, 0))
     assert (loaded.request, loaded.oldest, loaded.newest) == (9, 1, 7)
 
 
 @pytest.mark.parametrize("above", [4, 5, 100])
-def test_R2_snapshot_that_is_not_above_is_not_offered(tmp_path: Path, above: int) -> None:
-    """It would be of no use to the asker."""
+def test_R2_snapshot_at_or_below_the_requested_height_is_not_offered(tmp_path: Path, above: int) -> None:
     store, _ = make_served_store(tmp_path)
-    assert load_claim(store, above) is None
+    assert load_manifest(store, above) is None
 
 
-def test_R2_newest_snapshot_that_is_certified_is_offered(tmp_path: Path) -> None:
-    """A newer one without a certificate proves nothing yet."""
+def test_R2_newest_certified_snapshot_is_offered(tmp_path: Path) -> None:
     store, chain = make_served_store(tmp_path)
-    perform(store, chain, 3)
+    add_blocks(store, chain, 3)
     store.save_snapshot(make_snapshot(chain.blocks[8], STATE[:100]))
-    claim = load_claim(store)
-    assert claim is not None and claim.height == 4  # noqa: PT018
+    manifest = load_manifest(store)
+    assert manifest is not None and manifest.height == 4  # noqa: PT018
     certify(store, 9)
-    claim = load_claim(store)
-    assert claim is not None and claim.height == 9  # noqa: PT018
+    manifest = load_manifest(store)
+    assert manifest is not None and manifest.height == 9  # noqa: PT018
 
 
-def test_R2_snapshot_survives_a_restart_of_its_server(tmp_path: Path) -> None:
-    """Head and chunks are read from the file."""
+def test_R2_snapshot_is_served_after_a_restart(tmp_path: Path) -> None:
     store, _ = make_served_store(tmp_path)
-    before = load_claim(store)
+    before = load_manifest(store)
     store.close()
     store = open_store(store.home)
-    assert load_claim(store) == before
+    assert load_manifest(store) == before
     assert b"".join(load_chunk(store, 4, index) for index in range(3)) == STATE
 
 
-def test_R2_chunks_are_the_parts_of_the_claim(tmp_path: Path) -> None:
-    """Each hashes to its place in the manifest; what does not exist is empty."""
+def test_R2_chunks_match_the_manifest_and_missing_chunks_are_empty(tmp_path: Path) -> None:
     store, _ = make_served_store(tmp_path)
-    claim = load_claim(store)
-    assert claim is not None
+    manifest = load_manifest(store)
+    assert manifest is not None
     chunks = [load_chunk(store, 4, index) for index in range(3)]
     assert chunks == list(split_snapshot(STATE))
-    assert tuple(map(compute_chunk_digest, chunks)) == claim.chunks
+    assert tuple(map(compute_chunk_digest, chunks)) == manifest.chunks
     assert (load_chunk(store, 4, 3), load_chunk(store, 5, 0)) == (b"", b"")
 
 
-def test_R2_altered_byte_is_served_as_it_is_and_shows_in_the_manifest(tmp_path: Path) -> None:
-    """A server whose disk rots tells of it by its claim, so that whoever joins can name it."""
+def test_R2_manifest_reflects_a_corrupt_byte_on_disk(tmp_path: Path) -> None:
     store, _ = make_served_store(tmp_path)
-    claim = load_claim(store)
+    manifest = load_manifest(store)
     (path,) = (store.home / "snapshots").iterdir()
     data = bytearray(path.read_bytes())
     data[len(data) - len(STATE) + SNAPSHOT_CHUNK_BYTES + 5] ^= 1
     path.write_bytes(data)
 
-    altered = load_claim(store)
+    altered = load_manifest(store)
 
-    assert claim is not None
+    assert manifest is not None
     assert altered is not None
-    differing = [index for index in range(3) if claim.chunks[index] != altered.chunks[index]]
+    differing = [index for index in range(3) if manifest.chunks[index] != altered.chunks[index]]
     assert differing == [1]
     assert compute_chunk_digest(load_chunk(store, 4, 1)) == altered.chunks[1]
 
 
-# --- taking in --------------------------------------------------------------------------
-
-
 @pytest.mark.parametrize(
     "read",
-    [load_claim, lambda store: load_chunk(store, 4, 0), lambda store: store.load_blocks(1, 1, 1)],
-    ids=["claim", "chunk", "blocks"],
+    [load_manifest, lambda store: load_chunk(store, 4, 0), lambda store: store.load_blocks(1, 1, 1)],
+    ids=["manifest", "chunk", "blocks"],
 )
-def test_disk_that_does_not_read_is_named(
+def test_failure_to_open_a_file_raises_store_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, read: Callable[[NodeStore], object]
 ) -> None:
-    """A node that met it ends with one line, not with a traceback."""
     store, _ = make_served_store(tmp_path)
 
     def fail(*_: object, **__: object) -> None:
@@ -173,35 +163,39 @@ def test_disk_that_does_not_read_is_named(
 
     monkeypatch.setattr(io, "open", fail)
     monkeypatch.setattr(os, "open", fail)
-    with pytest.raises(StoreError, match="Input/output error"):
+    with pytest.raises(StoreError, match=os.strerror(errno.EIO)):
         read(store)
 
 
-def make_foreign_claim(header: BlockHeader, certificate: CommitmentCertificate) -> SnapshotManifest:
+# Installing
+
+
+def make_peer_manifest(header: BlockHeader, certificate: CommitmentCertificate) -> SnapshotManifest:
     commitment = make_executed(ChainBuilder(header).grow()[0]).commitment
     commitments = (replace(commitment, height=header.height),)
     return SnapshotManifest(header, len(STATE), compute_chunk_digests(STATE), CertifiedChain(commitments, certificate))
 
 
-def make_joined_store(tmp_path: Path) -> tuple[NodeStore, ChainBuilder]:
+def make_synced_store(tmp_path: Path) -> tuple[NodeStore, ChainBuilder]:
     """Return a store of two blocks, votes and batches on which a snapshot of height 30 was installed."""
     store, chain = open_store(make_home(tmp_path)), ChainBuilder()
-    perform(store, chain, 2)
+    add_blocks(store, chain, 2)
     store.perform([PersistBatch(make_batch(0, 20)), PersistBatch(make_batch(1, 5))])
     store.perform([PersistVote(make_vote(kind, number)) for kind, number in VOTES])
     chain.grow(28)
-    store.perform([InstallSnapshot(make_foreign_claim(chain.header, make_commitment_certificate(31)), STATE)])
+    store.perform([InstallSnapshot(make_peer_manifest(chain.header, make_commitment_certificate(31)), STATE)])
     return store, chain
 
 
 VOTES = [(RecordKind.NULLIFY, 58), (RecordKind.NULLIFY, 62), (RecordKind.OWN_BATCH, 5), (RecordKind.COMMITMENT, 2)]
-"""The block of height 30 is of view 60."""
+"""The snapshot's block has view 60, so only the first vote is obsolete."""
 
 
 @pytest.mark.parametrize("is_restarted", [False, True], ids=["running", "restarted"])
-def test_R2_installed_snapshot_is_where_the_node_starts(tmp_path: Path, is_restarted: bool) -> None:
-    """Its state, its certificate and its view count; blocks below lead nowhere; the vote log is what it was."""
-    store, chain = make_joined_store(tmp_path)
+def test_R2_recovery_starts_from_an_installed_snapshot_and_retains_later_votes(
+    tmp_path: Path, is_restarted: bool
+) -> None:
+    store, chain = make_synced_store(tmp_path)
     if is_restarted:
         store.close()
         store = open_store(store.home)
@@ -217,11 +211,10 @@ def test_R2_installed_snapshot_is_where_the_node_starts(tmp_path: Path, is_resta
     assert recovery.observer_reason is None
 
 
-def test_R2_blocks_go_on_above_an_installed_snapshot(tmp_path: Path) -> None:
-    """The next block is stored, recovered and served as any other."""
-    store, chain = make_joined_store(tmp_path)
+def test_R2_blocks_above_an_installed_snapshot_are_recovered(tmp_path: Path) -> None:
+    store, chain = make_synced_store(tmp_path)
     store.load()
-    perform(store, chain, 2)
+    add_blocks(store, chain, 2)
     store.close()
     store = open_store(store.home)
     assert [block.header.height for block in store.load().blocks] == [31, 32]
@@ -229,40 +222,38 @@ def test_R2_blocks_go_on_above_an_installed_snapshot(tmp_path: Path) -> None:
     assert (loaded.blocks, loaded.oldest, loaded.newest) == ((), 31, 32)
 
 
-def test_R2_joined_node_serves_the_snapshot_that_it_joined_by(tmp_path: Path) -> None:
-    """As soon as it has executed up to the certificate."""
-    store, chain = make_joined_store(tmp_path)
+def test_R2_installed_snapshot_is_served_once_execution_reaches_its_certificate(tmp_path: Path) -> None:
+    store, chain = make_synced_store(tmp_path)
     store.load()
-    assert load_claim(store) is None
-    perform(store, chain, 1)
-    claim = load_claim(store)
-    assert claim is not None
-    assert ([c.height for c in claim.chain.commitments], load_chunk(store, 30, 2)) == (
+    assert load_manifest(store) is None
+    add_blocks(store, chain, 1)
+    manifest = load_manifest(store)
+    assert manifest is not None
+    assert ([c.height for c in manifest.chain.commitments], load_chunk(store, 30, 2)) == (
         [30, 31],
         split_snapshot(STATE)[2],
     )
 
 
-def test_R2_death_before_the_snapshot_stands_leaves_the_old_state(
+def test_R2_crash_during_snapshot_installation_preserves_the_old_state(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It appears under its name whole or not at all."""
     store, chain = open_store(make_home(tmp_path)), ChainBuilder()
-    perform(store, chain, 2)
+    add_blocks(store, chain, 2)
     blocks = tuple(chain.blocks)
     chain.grow(28)
 
     class Killed(BaseException):
         pass
 
-    def die(disk: Disk, path: Path, data: bytes) -> None:
+    def crash(disk: Disk, path: Path, data: bytes) -> None:
         path.with_name(path.name + ".tmp").write_bytes(data[:-1])
         raise Killed
 
     with monkeypatch.context() as patch:
-        patch.setattr(Disk, "replace", die)
+        patch.setattr(Disk, "replace", crash)
         with pytest.raises(Killed):
-            store.perform([InstallSnapshot(make_foreign_claim(chain.header, make_commitment_certificate(31)), STATE)])
+            store.perform([InstallSnapshot(make_peer_manifest(chain.header, make_commitment_certificate(31)), STATE)])
     store.close()
 
     recovery = open_store(store.home).load()
@@ -271,21 +262,20 @@ def test_R2_death_before_the_snapshot_stands_leaves_the_old_state(
     assert tuple(recovery.blocks) == blocks
 
 
-# --- letting go -------------------------------------------------------------------------
+# Pruning
 
 
 def grow_pruned(store: NodeStore, *, is_certified: bool) -> None:
-    """Perform 400 blocks with a snapshot every 20 heights, where 40 are retained."""
+    """Store 400 blocks with a snapshot every 20 heights."""
     chain = ChainBuilder()
     for _ in range(20):
-        perform(store, chain, 20)
+        add_blocks(store, chain, 20)
         store.save_snapshot(make_snapshot(chain.blocks[-1]))
         if is_certified:
             certify(store, chain.header.height)
 
 
-def test_L7_blocks_go_behind_a_certified_snapshot_and_segments_with_them(tmp_path: Path) -> None:
-    """Disk use follows the heights retained, however small the blocks are."""
+def test_L7_blocks_and_segments_below_a_certified_snapshot_are_pruned(tmp_path: Path) -> None:
     store = open_store(make_home(tmp_path), retain_heights=40)
     grow_pruned(store, is_certified=True)
     oldest, newest = store.reader.get_block_heights()
@@ -293,35 +283,32 @@ def test_L7_blocks_go_behind_a_certified_snapshot_and_segments_with_them(tmp_pat
     assert 300 < oldest <= 361
     assert 1 < len(list((store.home / "blocks").iterdir())) <= 5
     assert store.load_blocks(1, 1, 32).blocks == ()
-    claim = load_claim(store)
-    assert claim is not None
-    assert store.reader.get_block(claim.height + 1) is not None or claim.height == 400
+    manifest = load_manifest(store)
+    assert manifest is not None
+    assert store.reader.get_block(manifest.height + 1) is not None or manifest.height == 400
 
 
-def test_L7_nothing_goes_that_no_certificate_covers(tmp_path: Path) -> None:
-    """Who needs a block could not be given a proven state instead."""
+def test_L7_blocks_are_not_pruned_without_a_certified_snapshot(tmp_path: Path) -> None:
     store = open_store(make_home(tmp_path), retain_heights=40)
     grow_pruned(store, is_certified=False)
     assert store.reader.get_block_heights() == (1, 400)
 
 
-def test_L7_certified_snapshot_stays_while_newer_ones_are_not(tmp_path: Path) -> None:
-    """Beside the newest two the newest that can be proven is kept."""
+def test_L7_certified_snapshot_is_retained_while_newer_ones_are_uncertified(tmp_path: Path) -> None:
     store, chain = make_served_store(tmp_path)
     for _ in range(3):
-        perform(store, chain, 4)
+        add_blocks(store, chain, 4)
         store.save_snapshot(make_snapshot(chain.blocks[-1]))
     names = sorted(int(path.stem) for path in (store.home / "snapshots").iterdir())
     assert names == [4, 15, 19]
     assert load_chunk(store, 4, 0) == STATE[:SNAPSHOT_CHUNK_BYTES]
 
 
-def test_R2_snapshot_stays_as_long_as_it_is_fetched(tmp_path: Path) -> None:
-    """Who needs longer than two newer ones take to come would begin anew for ever."""
+def test_R2_snapshot_is_retained_while_a_peer_downloads_it(tmp_path: Path) -> None:
     store, chain = make_served_store(tmp_path)
 
     def grow() -> None:
-        perform(store, chain, 4)
+        add_blocks(store, chain, 4)
         certify(store, chain.header.height)
         store.save_snapshot(make_snapshot(chain.blocks[-1]))
 
@@ -332,22 +319,21 @@ def test_R2_snapshot_stays_as_long_as_it_is_fetched(tmp_path: Path) -> None:
     assert load_chunk(store, 4, 0) == b""
 
 
-def test_R2_state_too_large_for_a_claim_is_started_from_and_not_offered(
+def test_R2_snapshot_too_large_for_a_manifest_is_loaded_but_not_offered(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A node that could not read its own snapshot would start at genesis, without the blocks that it has pruned."""
     monkeypatch.setattr(snapshots, "MAX_SNAPSHOT_CHUNKS", 2)
     store, chain = make_served_store(tmp_path)
-    assert load_claim(store) is None
+    assert load_manifest(store) is None
     store.close()
     store = open_store(store.home)
     assert store.load().snapshot_header == chain.blocks[3].header
 
 
-def test_L7_newest_block_with_its_own_finalization_stays(tmp_path: Path) -> None:
-    """Without any finalization nobody can lead after a restart: if that were all validators, the network would stop."""
+def test_L7_newest_block_with_a_finalization_is_not_pruned(tmp_path: Path) -> None:
+    """A leader needs a finalization certificate to propose after a restart."""
     store, chain = open_store(make_home(tmp_path), retain_heights=40), ChainBuilder()
-    perform(store, chain, 20)
+    add_blocks(store, chain, 20)
     proven = chain.header
     for _ in range(20):
         for block in chain.grow(20, is_finalized=False):

@@ -1,19 +1,20 @@
-"""The vote log never forgets a record that was synced, and never lets a second one contradict it. # D1"""
+"""Tests that the vote log retains synced records, detects corruption and rejects equivocation."""
 
 from __future__ import annotations
 
+import errno
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from sequencer.errors import InvariantViolation, StoreError
-from sequencer.store import vote_log as subject
+from sequencer.store import vote_log
 from sequencer.store.disk import Disk
 from sequencer.store.encoding import VOTE_FRAME_BYTES
 from sequencer.store.vote_log import (
+    UnusableVoteLogError,
     VoteLog,
-    VoteLogUnusable,
     create_vote_log,
     make_genesis_mark,
     open_vote_log,
@@ -37,8 +38,7 @@ def make_log(tmp_path: Path, views: int = 0) -> VoteLog:
     return log
 
 
-def test_log_after_reopening_holds_every_synced_record(tmp_path: Path) -> None:
-    """What was synced is read back in the order of writing."""
+def test_synced_records_are_recovered_in_write_order(tmp_path: Path) -> None:
     log = make_log(tmp_path, views=3)
     log.close()
 
@@ -48,8 +48,7 @@ def test_log_after_reopening_holds_every_synced_record(tmp_path: Path) -> None:
     assert read_records(tmp_path / "votes") == (make_genesis_mark(GENESIS.digest), reopened.records)
 
 
-def test_log_with_unsynced_record_loses_only_that_at_a_crash(tmp_path: Path) -> None:
-    """What was appended and never synced was never sent, so it may go."""
+def test_crash_loses_only_unsynced_records(tmp_path: Path) -> None:
     log = make_log(tmp_path, views=1)
     log.append(make_vote(NOTARIZE, 2))
     log.close()
@@ -58,10 +57,9 @@ def test_log_with_unsynced_record_loses_only_that_at_a_crash(tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize("missing_bytes", range(1, VOTE_FRAME_BYTES))
-def test_log_with_torn_tail_drops_only_the_torn_record(tmp_path: Path, missing_bytes: int) -> None:
-    """However much of the last record is missing, the ones before it stay and the log goes on. # D1"""
+def test_D1_torn_record_is_truncated_and_the_log_stays_writable(tmp_path: Path, missing_bytes: int) -> None:
     make_log(tmp_path, views=3).close()
-    path = subject.get_segment_path(tmp_path / "votes", 1)
+    path = vote_log.get_segment_path(tmp_path / "votes", 1)
     path.write_bytes(path.read_bytes()[:-missing_bytes])
 
     log = open_vote_log(tmp_path / "votes", Disk())
@@ -72,67 +70,66 @@ def test_log_with_torn_tail_drops_only_the_torn_record(tmp_path: Path, missing_b
 
 
 @pytest.mark.parametrize("lost", range(0, 3 * VOTE_FRAME_BYTES, 19))
-def test_log_whose_newest_write_lost_a_part_keeps_what_was_durable(tmp_path: Path, lost: int) -> None:
-    """A loss of power may take any sector of it and leave the later ones; nothing of it was ever sent. # D1"""
+def test_D1_corruption_within_the_last_write_is_treated_as_a_torn_tail(tmp_path: Path, lost: int) -> None:
     log = make_log(tmp_path, views=1)
     durable_bytes = log.position.size
     for view in (2, 3, 4):
         log.append(make_vote(NOTARIZE, view))
     log.sync()
     log.close()
-    path = subject.get_segment_path(tmp_path / "votes", 1)
-    damaged = bytearray(path.read_bytes())
-    damaged[durable_bytes + lost : durable_bytes + lost + 20] = b"?" * 20
-    path.write_bytes(damaged)
+    path = vote_log.get_segment_path(tmp_path / "votes", 1)
+    corrupt = bytearray(path.read_bytes())
+    corrupt[durable_bytes + lost : durable_bytes + lost + 20] = b"?" * 20
+    path.write_bytes(corrupt)
 
     records = open_vote_log(tmp_path / "votes", Disk()).records
 
     assert records == tuple(make_vote(NOTARIZE, view) for view in range(1, len(records) + 1))
-    assert len(records) < 4
+    assert 1 <= len(records) < 4
 
 
-def test_log_with_any_damaged_byte_before_the_newest_write_is_unusable(tmp_path: Path) -> None:
-    """No byte of mark and earlier records can change without the node noticing. # D1"""
+def test_D1_any_corrupt_byte_before_the_last_write_makes_the_log_unusable(tmp_path: Path) -> None:
     log = make_log(tmp_path, views=2)
     durable_bytes = log.position.size
     log.append(make_vote(NOTARIZE, 3))
     log.sync()
     log.close()
-    path = subject.get_segment_path(tmp_path / "votes", 1)
-    whole = path.read_bytes()
+    path = vote_log.get_segment_path(tmp_path / "votes", 1)
+    original = path.read_bytes()
     for offset in range(durable_bytes):
-        damaged = bytearray(whole)
-        damaged[offset] ^= 0x10
-        path.write_bytes(damaged)
-        with pytest.raises(VoteLogUnusable, match="damaged"):
+        corrupt = bytearray(original)
+        corrupt[offset] ^= 0x10
+        path.write_bytes(corrupt)
+        with pytest.raises(UnusableVoteLogError) as caught:
             open_vote_log(tmp_path / "votes", Disk())
+        assert caught.value.check == "vote_log.corrupt"
 
 
-def test_rot_of_what_an_earlier_process_wrote_is_noticed(tmp_path: Path) -> None:
-    """Whoever starts on a log speaks by all of it, so it closes the newest write. # D1"""
+def test_D1_corruption_in_a_sealed_tail_makes_the_log_unusable(tmp_path: Path) -> None:
     make_log(tmp_path, views=3).close()
     log = open_vote_log(tmp_path / "votes", Disk())
     log.seal_tail()
     log.close()
-    path = subject.get_segment_path(tmp_path / "votes", 1)
-    damaged = bytearray(path.read_bytes())
-    damaged[-2 * VOTE_FRAME_BYTES] ^= 0x10
-    path.write_bytes(damaged)
-    with pytest.raises(VoteLogUnusable, match="damaged"):
+    path = vote_log.get_segment_path(tmp_path / "votes", 1)
+    corrupt = bytearray(path.read_bytes())
+    corrupt[-2 * VOTE_FRAME_BYTES] ^= 0x10
+    path.write_bytes(corrupt)
+    with pytest.raises(UnusableVoteLogError) as caught:
         open_vote_log(tmp_path / "votes", Disk())
+    assert caught.value.check == "vote_log.corrupt"
 
 
-def test_log_that_is_missing_is_unusable(tmp_path: Path) -> None:
-    """A deleted log is told from a new one, because `init` writes the first record. # D1"""
-    with pytest.raises(VoteLogUnusable, match="missing"):
+def test_D1_missing_log_is_unusable(tmp_path: Path) -> None:
+    with pytest.raises(UnusableVoteLogError) as caught:
         open_vote_log(tmp_path / "votes", Disk())
+    assert caught.value.check == "vote_log.missing"
 
 
-def test_log_that_exists_is_never_created_again(tmp_path: Path) -> None:
-    """Initializing a home twice would forget votes."""
+def test_existing_log_cannot_be_created_again(tmp_path: Path) -> None:
     make_log(tmp_path).close()
-    with pytest.raises(StoreError, match="already"):
+    with pytest.raises(StoreError) as caught:
         create_vote_log(tmp_path / "votes", make_genesis_mark(GENESIS.digest), Disk())
+    assert caught.value.check == "vote_log.exists"
 
 
 @pytest.mark.parametrize(
@@ -147,19 +144,19 @@ def test_log_that_exists_is_never_created_again(tmp_path: Path) -> None:
         (make_vote(RecordKind.COMMITMENT, 5, 1), make_vote(RecordKind.COMMITMENT, 5, 2)),
     ],
 )
-def test_record_that_contradicts_another_is_refused(tmp_path: Path, first: object, second: object) -> None:
-    """Even a broken core cannot make this node sign evidence against itself, not after a restart either. # X1-X6"""
+def test_X1_X2_X3_X4_X5_X6_conflicting_record_is_rejected_after_a_restart(
+    tmp_path: Path, first: VoteRecord, second: VoteRecord
+) -> None:
     log = make_log(tmp_path)
-    log.append(first)  # type: ignore[arg-type]  # parametrize erases the type
+    log.append(first)
     log.sync()
     log.close()
     log = open_vote_log(tmp_path / "votes", Disk())
     with pytest.raises(InvariantViolation):
-        log.append(second)  # type: ignore[arg-type]  # parametrize erases the type
+        log.append(second)
 
 
-def test_record_that_is_repeated_is_written_once(tmp_path: Path) -> None:
-    """Sending an old vote again costs no second record."""
+def test_duplicate_record_is_written_once(tmp_path: Path) -> None:
     log = make_log(tmp_path, views=2)
     before = log.position
     log.append(make_vote(NOTARIZE, 2))
@@ -167,22 +164,22 @@ def test_record_that_is_repeated_is_written_once(tmp_path: Path) -> None:
     assert log.position == before
 
 
-def test_nullify_after_notarize_is_allowed(tmp_path: Path) -> None:
-    """Giving up a view for which one voted is legal. # V11"""
+def test_V11_nullify_after_notarize_is_allowed(tmp_path: Path) -> None:
     log = make_log(tmp_path, views=1)
     log.append(make_vote(NULLIFY, 1, 0))
     log.sync()
     assert len(log.records) == 2
 
 
-def test_full_segment_is_replaced_and_keeps_what_still_matters(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """After a roll one segment is left: mark, views from the mark on, own batches and commitments. # C4"""
-    monkeypatch.setattr(subject, "MAX_SEGMENT_RECORDS", 10)
+def test_C4_rotation_retains_votes_from_the_mark_onwards_and_own_batches_and_commitments(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(vote_log, "MAX_SEGMENT_RECORDS", 10)
     log = make_log(tmp_path, views=10)
     log.append(make_vote(RecordKind.OWN_BATCH, 1))
     log.append(make_vote(RecordKind.COMMITMENT, 1))
     log.sync()
-    log.roll_if_full(FinalizedMark(0, 8, 4, make_digest(8), None))
+    log.rotate_if_full(FinalizedMark(0, 8, 4, make_digest(8), None))
     log.close()
 
     reopened = open_vote_log(tmp_path / "votes", Disk())
@@ -194,27 +191,26 @@ def test_full_segment_is_replaced_and_keeps_what_still_matters(tmp_path: Path, m
         (RecordKind.OWN_BATCH, 1),
         (RecordKind.COMMITMENT, 1),
     ]
-    with pytest.raises(InvariantViolation, match="at or below"):
+    with pytest.raises(InvariantViolation) as caught:
         reopened.append(make_vote(NULLIFY, 8))
+    assert caught.value.check == "vote_log.finalized_view"
 
 
-def test_L4_choice_above_the_marked_cut_moves_to_the_next_segment() -> None:
-    """What is finalized needs no choice any more."""
+def test_L4_rotation_retains_only_haves_above_the_finalized_cut() -> None:
     header = replace(GENESIS, view=8, cut=(Tip(3, make_digest(3)), Tip(0, bytes(32))))
     mark = FinalizedMark(0, 8, 4, header.digest, None, header)
-    numbers = [compute_have_number(*place) for place in ((0, 3), (0, 4), (1, 1))]
+    numbers = [compute_have_number(*slot) for slot in ((0, 3), (0, 4), (1, 1))]
     records = [make_vote(RecordKind.HAVE, number) for number in numbers]
-    assert [record.number for record in subject.select_live_records(records, mark)] == numbers[1:]
+    assert [record.number for record in vote_log.select_live_records(records, mark)] == numbers[1:]
 
 
-def test_crash_between_new_and_old_segment_uses_the_new_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Both segments on disk is a legal state after a crash; the newer is whole by then."""
-    monkeypatch.setattr(subject, "MAX_SEGMENT_RECORDS", 4)
+def test_crash_during_rotation_recovers_from_the_new_segment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(vote_log, "MAX_SEGMENT_RECORDS", 4)
     log = make_log(tmp_path, views=4)
-    old = subject.get_segment_path(tmp_path / "votes", 1).read_bytes()
-    log.roll_if_full(FinalizedMark(0, 2, 1, make_digest(2), None))
+    old = vote_log.get_segment_path(tmp_path / "votes", 1).read_bytes()
+    log.rotate_if_full(FinalizedMark(0, 2, 1, make_digest(2), None))
     log.close()
-    subject.get_segment_path(tmp_path / "votes", 1).write_bytes(old)
+    vote_log.get_segment_path(tmp_path / "votes", 1).write_bytes(old)
 
     reopened = open_vote_log(tmp_path / "votes", Disk())
 
@@ -222,41 +218,41 @@ def test_crash_between_new_and_old_segment_uses_the_new_one(tmp_path: Path, monk
     assert [path.name for path in (tmp_path / "votes").iterdir()] == ["00000002.log"]
 
 
-def test_grounds_logged_with_a_vote_outlive_restart_and_roll(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Whoever voted for a block still has its header and the certificates below, even when all restart at once. # R1"""
-    monkeypatch.setattr(subject, "MAX_SEGMENT_RECORDS", 4)
+def test_R1_headers_and_certificates_survive_rotation_and_restart(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(vote_log, "MAX_SEGMENT_RECORDS", 4)
     headers = [block.header for block in ChainBuilder().grow(3)]
     log = make_log(tmp_path)
-    grounds = [
+    certificates = [
         Certificate(VoteKind.NULLIFY, 0, view, bytes(32), encode_signers((0,)), (bytes(64),)) for view in (1, 3, 5)
     ]
-    for header, ground in zip(headers, grounds, strict=True):
-        log.append(VoteRecord(NOTARIZE, 0, header.view, header.digest), header, [ground])
+    for header, certificate in zip(headers, certificates, strict=True):
+        log.append(VoteRecord(NOTARIZE, 0, header.view, header.digest), header, [certificate])
     log.sync()
-    log.roll_if_full(FinalizedMark(0, headers[1].view, 2, headers[1].digest, None, headers[1]))
+    log.rotate_if_full(FinalizedMark(0, headers[1].view, 2, headers[1].digest, None, headers[1]))
     log.close()
 
     reopened = open_vote_log(tmp_path / "votes", Disk())
 
     assert reopened.headers == (headers[1], headers[2])
-    assert reopened.certificates == (grounds[2],)
+    assert reopened.certificates == (certificates[2],)
     assert reopened.mark.header == headers[1]
 
 
-def test_full_segment_without_progress_is_not_replaced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Rolling frees nothing while no new view is final, so it waits."""
-    monkeypatch.setattr(subject, "MAX_SEGMENT_RECORDS", 4)
+def test_full_segment_is_not_rotated_without_a_newer_mark(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(vote_log, "MAX_SEGMENT_RECORDS", 4)
     log = make_log(tmp_path, views=4)
-    log.roll_if_full(make_genesis_mark(GENESIS.digest))
+    log.rotate_if_full(make_genesis_mark(GENESIS.digest))
     assert log.position.segment == 1
 
 
-def test_sync_that_fails_is_a_store_error(tmp_path: Path) -> None:
-    """The error names the operation and the file."""
+def test_failed_sync_raises_store_error_that_names_the_file(tmp_path: Path) -> None:
     make_log(tmp_path).close()
     sync = FlakySync()
     log = open_vote_log(tmp_path / "votes", Disk(sync_file=sync))
     log.append(make_vote(NOTARIZE, 1))
-    sync.failure = 5
-    with pytest.raises(StoreError, match=r"cannot sync .*00000001\.log: Input/output error"):
+    sync.failure = errno.EIO
+    with pytest.raises(StoreError, match=r"00000001\.log") as caught:
         log.sync()
+    assert caught.value.check == "disk.sync"
