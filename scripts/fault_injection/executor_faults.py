@@ -105,7 +105,7 @@ def corrupt_one(harness: Harness, report: Report) -> None:
         cluster.wait_until_synced(victim, cluster.validators)
 
     baseline = run_workload(harness, report, "without faults")
-    restart_with("lying-executor")
+    restart_with("false-attestations")
     reasons = run_workload(harness, report, "with one Byzantine executor")
     report.check(reasons == baseline, "the abort reasons are also unchanged")
     published = cluster.get_metrics(victim).get('sequencer_events_total{event="gossip_verdicts_published"}', 0)

@@ -27,10 +27,11 @@ PassphraseFile = Annotated[
     Path | None, Option(metavar="FILE", help="File with the passphrase for key files. Overrides $SEQUENCER_PASSPHRASE.")
 ]
 Rollups = Annotated[
-    str,
+    str | None,
     Option(
         metavar="LIST",
-        help="Comma-separated NAME[:VM][:executors=N] entries. VM is transfer, amm or key_value. "
+        help="Comma-separated NAME[:VM][:executors=N] entries (default alpha,beta,gamma). "
+        "VM is transfer, amm or key_value. "
         "With executors=N, N dedicated nodes execute the rollup instead of the validators.",
     ),
 ]

@@ -18,12 +18,13 @@ from sequencer.devnet.temporary import temporary_directory
 from sequencer.errors import LocalError
 from sequencer.keys import read_passphrase
 
+DEFAULT_VALIDATORS = 4
 MAX_START_ATTEMPTS = 3
 
 
 def devnet(
-    validators: Annotated[int, Option(metavar="N", help="Number of validators.")] = 4,
-    rollups: Rollups = "alpha,beta,gamma",
+    validators: Annotated[int | None, Option(metavar="N", help="Number of validators (default 4).")] = None,
+    rollups: Rollups = None,
     full_nodes: Annotated[int, Option(metavar="N", help="Number of non-voting full nodes.")] = 0,
     home: Annotated[Path | None, Option(metavar="DIR", help="Store the network here, or resume it.")] = None,
     port: Annotated[int | None, Option(metavar="N", help="First RPC port (default 8600); 0 picks free ports.")] = None,
@@ -38,27 +39,33 @@ def devnet(
     ] = None,
     misbehave: Annotated[
         list[str] | None,
-        Option(metavar="NAME=lying-executor", help="Make an executor sign false verdicts. Repeatable."),
+        Option(metavar="NAME=false-attestations", help="Make an executor sign false verdicts. Repeatable."),
     ] = None,
     as_json: JsonFlag = False,
 ) -> None:
     """Start a local network with funded accounts.
 
     Each node runs in its own process until you press Ctrl-C. Without --home, all data is deleted on exit. A resumed
-    network keeps its original --validators, --rollups, --seed and --retain.
+    network cannot change its --validators, --rollups, --seed or --retain.
     """
     started_at = time.monotonic()
     with defer_signals() as stop, nullcontext(home.absolute()) if home else temporary_directory() as directory:
         import trio
 
         from sequencer.cli.reporters import JsonReporter, TextReporter
-        from sequencer.devnet.directory import RunOptions, create, is_devnet, resume
+        from sequencer.devnet.directory import RunOptions, check_genesis_options, create, is_devnet, resume
         from sequencer.devnet.network import DevnetConfig
         from sequencer.devnet.process import fork_node
+        from sequencer.devnet.rollups import DEFAULT_ROLLUPS
         from sequencer.devnet.supervisor import Supervisor
         from sequencer.node.process import preload
 
-        config = DevnetConfig(validators, rollups, seed, retain)
+        config = DevnetConfig(
+            DEFAULT_VALIDATORS if validators is None else validators,
+            DEFAULT_ROLLUPS if rollups is None else rollups,
+            seed,
+            retain,
+        )
         options = RunOptions(
             port=port,
             durability=durability,
@@ -69,6 +76,8 @@ def devnet(
             behaviours=tuple(misbehave or ()),
         )
         is_resumed = is_devnet(directory)
+        if is_resumed:
+            check_genesis_options(directory, validators, rollups, seed, retain)
         key_source = "resumed" if is_resumed else "random keys" if seed is None else f"seed {seed}"
         reporter = JsonReporter() if as_json else TextReporter(key_source)
 

@@ -19,12 +19,15 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
+import msgspec
+
 from p2p.addresses import is_peer_id
 from sequencer.api.results import DevAccount
 from sequencer.devnet.errors import DevnetError
 from sequencer.devnet.executors import get_executor_rollups, parse_behaviours
 from sequencer.devnet.network import DevnetConfig, NetworkSpec, generate_network, make_full_node_keys, write_homes
 from sequencer.devnet.ports import HOST, describe_owner, find_free_ports, is_port_free
+from sequencer.devnet.rollups import parse_rollups
 from sequencer.keys import write_key
 from sequencer.node.home import (
     MAX_PORT,
@@ -108,6 +111,30 @@ def write_network(
     (directory / ACCOUNTS_DIRECTORY).mkdir(mode=0o700)
     for account in network.accounts:
         write_key(directory / ACCOUNTS_DIRECTORY / f"{account.name}.pem", account.seed, passphrase)
+
+
+def check_genesis_options(
+    directory: Path, validators: int | None, rollups: str | None, seed: int | None, retain: int | None
+) -> None:
+    """Raise `DevnetError` if an option is set and differs from the value that the devnet was created with."""
+    _read_homes(directory, "val")  # An incompatible home is the more useful error.
+    path = directory / CONFIG_FILE
+    try:
+        config = msgspec.json.decode(path.read_bytes(), type=DevnetConfig)
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        raise DevnetError(f"{path} is invalid: {error}", "invalid_directory") from None
+    for option, original, matches in (
+        ("--validators", config.validators, validators in (None, config.validators)),
+        ("--rollups", config.rollups, rollups is None or parse_rollups(rollups) == parse_rollups(config.rollups)),
+        ("--seed", config.seed, seed in (None, config.seed)),
+        ("--retain", config.retain_heights, retain in (None, config.retain_heights)),
+    ):
+        if not matches:
+            created = f"without {option}" if original is None else f"with {option} {original}"
+            raise DevnetError(
+                f"{directory} was created {created}; omit {option} to resume it, or choose another --home",
+                "conflicting_option",
+            )
 
 
 def resume(directory: Path, options: RunOptions) -> tuple[Home, ...]:

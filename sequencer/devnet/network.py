@@ -163,8 +163,11 @@ def _make_validator(validator: Endpoints, keys: NodeKeys) -> GenesisValidator:
 
 
 def _make_rollups(text: str, accounts: Sequence[DevAccount], executors: Sequence[ExecutorSpec]) -> tuple[Rollup, ...]:
+    configs = parse_rollups(text)
+    if unknown := {executor.config.rollup for executor in executors} - {config.name for config in configs}:
+        raise LocalError(f"--executors: unknown rollup {min(unknown)!r}; add it to --rollups")
     rollups = []
-    for number, config in enumerate(parse_rollups(text), 1):
+    for number, config in enumerate(configs, 1):
         members = tuple(executor.genesis_entry for executor in executors if executor.config.rollup == config.name)
         if len(members) != config.executors:
             raise LocalError(

@@ -1,7 +1,7 @@
 """Falsify an executor's attestations, to demonstrate Byzantine behaviour on a devnet.
 
-A node with `"behaviour": "lying-executor"` executes correctly, but passes its votes through `falsify_votes` before it
-gossips them. Outcomes are unaffected unless enough executors of the rollup do so to form a certificate (A9, A12).
+A node with `"behaviour": "false-attestations"` executes correctly, but passes its votes through `falsify_votes`
+before it gossips them. Outcomes change only if enough executors do so to form a certificate (A9, A12).
 """
 
 from __future__ import annotations

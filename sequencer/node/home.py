@@ -14,6 +14,7 @@
 
 from __future__ import annotations
 
+import ipaddress
 import json
 import re
 from collections.abc import Sequence
@@ -43,7 +44,7 @@ KEY_FILES = {
     "executor": "executor.pem",
 }
 """The file name for each field of `NodeKeys`."""
-BEHAVIOURS = ("lying-executor",)
+BEHAVIOURS = ("false-attestations",)
 """Byzantine behaviours that a devnet node can be given."""
 MAX_FILE_BYTES = 32 << 20
 MAX_PORT = 65_535
@@ -85,9 +86,9 @@ class NodeSettings:
     is_wire_recorded: bool = False
     """Whether to record signatures received from validators in `wire.jsonl`, for later audits."""
     open: str = "127.0.0.1:0"
-    """The HOST:PORT of a full node's public libp2p host. Validators use their addresses from the genesis."""
+    """The IPV4:PORT of a full node's public libp2p host. Validators use their addresses from the genesis."""
     peers: tuple[str, ...] = ()
-    """The validators that a full node follows, as NAME or NAME=HOST:PORT. Empty means all."""
+    """The validators that a full node follows, as NAME or NAME=IPV4:PORT. Empty means all."""
     executes: str = ""
     """The external rollup that this node executes and attests to, if any (A9)."""
     behaviour: str = ""
@@ -224,7 +225,7 @@ def read_settings(home: Path) -> NodeSettings:
         raise KeyFileError(home, problem, "old_key_format")
     try:
         return _parse_settings(msgspec.json.decode(_read(path), type=dict[str, object]))
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise LocalError(f"{path} is not a JSON object: {error}") from None
     except SettingsError as error:
         raise SettingsError(error.field, error.problem, path) from None
@@ -249,12 +250,13 @@ def validate_settings(settings: NodeSettings) -> None:
     for field, choices in _CHOICES.items():
         if (value := getattr(settings, field)) not in choices:
             raise SettingsError(field, f"expected one of {', '.join(map(repr, choices))}, got {value!r}")
-    for field, address in (("rpc", settings.rpc), ("open", settings.open)):
-        if not is_host_and_port(address):
-            raise SettingsError(field, f"expected HOST:PORT with a port of 0 to {MAX_PORT}, got {address!r}")
+    if not is_host_and_port(settings.rpc):
+        raise SettingsError("rpc", f"expected HOST:PORT with a port of 0 to {MAX_PORT}, got {settings.rpc!r}")
+    if not is_p2p_address(settings.open):
+        raise SettingsError("open", f"expected IPV4:PORT with a port of 0 to {MAX_PORT}, got {settings.open!r}")
     for peer in settings.peers:
-        if "=" in peer and not is_host_and_port(peer.partition("=")[2]):
-            raise SettingsError("peers", f"expected NAME or NAME=HOST:PORT, got {peer!r}")
+        if "=" in peer and not is_p2p_address(peer.partition("=")[2]):
+            raise SettingsError("peers", f"expected NAME or NAME=IPV4:PORT, got {peer!r}")
     for peer_id in settings.allowed_peer_ids:
         if not is_peer_id(peer_id):
             raise SettingsError("allowed_peer_ids", f"expected a libp2p peer id (12D3Koo… or Qm…), got {peer_id!r}")
@@ -265,7 +267,20 @@ def validate_settings(settings: NodeSettings) -> None:
 def is_host_and_port(text: str) -> bool:
     """Return whether `text` has the form HOST:PORT. The host is not resolved."""
     host, _, port = text.rpartition(":")
+    try:
+        host.encode("idna")  # The resolver raises UnicodeError for an empty or overlong label.
+    except UnicodeError:
+        return False
     return bool(host) and re.fullmatch(r"[0-9]{1,5}", port) is not None and int(port) <= MAX_PORT
+
+
+def is_p2p_address(text: str) -> bool:
+    """Return whether `text` has the form IPV4:PORT. The p2p layer does not resolve host names."""
+    try:
+        ipaddress.IPv4Address(text.rpartition(":")[0])
+    except ValueError:
+        return False
+    return is_host_and_port(text)
 
 
 def _write_json(path: Path, value: object) -> None:
@@ -292,6 +307,6 @@ def _read_accounts(path: Path) -> tuple[DevAccount, ...] | None:
         return None
     try:
         entries = [(entry["name"], bytes.fromhex(entry["seed"])) for entry in json.loads(_read(path))]
-    except (ValueError, TypeError, KeyError) as error:
+        return tuple(DevAccount(name, Ed25519Signer(seed).public_key, seed) for name, seed in entries)
+    except (ValueError, TypeError, KeyError, RecursionError) as error:
         raise LocalError(f"{path} is not a valid list of accounts: {error}") from None
-    return tuple(DevAccount(name, Ed25519Signer(seed).public_key, seed) for name, seed in entries)

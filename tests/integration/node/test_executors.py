@@ -115,7 +115,7 @@ async def get_status(cluster: NodeCluster, name: str) -> Any:
 
 
 async def test_one_byzantine_executor_of_three_does_not_change_outcomes(nursery: trio.Nursery, tmp_path: Path) -> None:
-    cluster = await start(tmp_path, nursery, behaviours={"gamma-1": "lying-executor"})
+    cluster = await start(tmp_path, nursery, behaviours={"gamma-1": "false-attestations"})
 
     outcomes = [await send(cluster, "kv/true"), await send(cluster, "kv/false", is_true=False)]
 
@@ -128,7 +128,7 @@ async def test_one_byzantine_executor_of_three_does_not_change_outcomes(nursery:
 async def test_A12_false_certified_verdict_commits_and_freezes_the_honest_executor(
     nursery: trio.Nursery, tmp_path: Path
 ) -> None:
-    behaviours = dict.fromkeys(("gamma-1", "gamma-2"), "lying-executor")
+    behaviours = dict.fromkeys(("gamma-1", "gamma-2"), "false-attestations")
     cluster = await start(tmp_path, nursery, behaviours=behaviours)
 
     outcome = await send(cluster, "kv/false", is_true=False)

@@ -56,6 +56,7 @@ def test_full_node_options_set_peers_rpc_address_and_name(genesis: Path, tmp_pat
     [
         (["--peers", "a,missing"], "peers: 'missing'"),
         (["--peers", "a=nowhere"], "'a=nowhere'"),
+        (["--rollups", "alpha"], "--rollups"),
         (["--rpc", "here"], "rpc:"),
         (["--name", "b"], "--name b"),
         (["--validators", "a=10.0.0.1:21500"], "--validators"),
@@ -103,6 +104,8 @@ def test_executors_get_homes_genesis_keys_and_allowlist_entries(
     [
         ("gamma=x", "'gamma'"),
         ("gamma=x,gamma=y,alpha=z", "'alpha'"),
+        ("gamma=x,gamma=y,delta=z", "'delta'"),
+        ("gamma=x,gamma=y@localhost:1", "'localhost:1'"),
         ("gamma=x,gamma=x", "'x'"),
         ("gamma=x,gamma=a", "'a'"),
         ("gamma=x,delta", "ROLLUP=NAME"),

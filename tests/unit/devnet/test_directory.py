@@ -29,8 +29,8 @@ CONFIG = DevnetConfig(2, "alpha", 1, None)
         (["--full-nodes", "-1"], "--full-nodes"),
         (["--full-nodes", "1", "--disable-lane", "full0"], "--disable-lane full0"),
         (["--rollups", "alpha:amm:executors=x"], "executors=N"),
-        (["--misbehave", "gamma-0=lying-executor"], "--misbehave gamma-0"),
-        (["--rollups", "alpha,gamma:executors=3", "--misbehave", "gamma-3=lying-executor"], "--misbehave gamma-3"),
+        (["--misbehave", "gamma-0=false-attestations"], "--misbehave gamma-0"),
+        (["--rollups", "alpha,gamma:executors=3", "--misbehave", "gamma-3=false-attestations"], "--misbehave gamma-3"),
         (["--rollups", "alpha,gamma:executors=3", "--misbehave", "gamma-0=honest"], "NAME=BEHAVIOUR"),
         (["--rollups", "alpha,gamma:executors=3", "--disable-lane", "gamma-0"], "--disable-lane gamma-0"),
         (["--rollups", "alpha:evm"], "'evm'"),
@@ -97,6 +97,28 @@ def test_resume_reuses_rpc_ports_and_applies_new_options(tmp_path: Path) -> None
     assert [home.settings.durability for home in resumed] == ["fsync", "fsync"]
 
 
+@pytest.mark.parametrize(
+    ("arguments", "reason"),
+    [
+        (["--validators", "4"], "conflicting_option"),
+        (["--rollups", "alpha,beta,gamma"], "conflicting_option"),
+        (["--seed", "0"], "conflicting_option"),
+        (["--retain", "100"], "conflicting_option"),
+        (["--validators", "2", "--rollups", "alpha:transfer", "--seed", "1"], "port_busy"),
+        ([], "port_busy"),
+    ],
+)
+def test_resume_rejects_only_options_that_conflict_with_the_genesis(
+    arguments: list[str], reason: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """A busy port stops the command after it has accepted the options, so that no node starts."""
+    create(tmp_path, CONFIG, OPTIONS)
+    with socket.create_server(("127.0.0.1", 0)) as busy:
+        port = str(busy.getsockname()[1])
+        assert main(["devnet", "--home", str(tmp_path), "--port", port, "--json", *arguments]) == 2
+    assert f'"error":"{reason}"' in capsys.readouterr().out
+
+
 def test_resume_fails_if_a_p2p_port_is_in_use(tmp_path: Path) -> None:
     created = create(tmp_path / "net", CONFIG, OPTIONS)
     port = int(created[1].genesis.validators[1].data.address.rpartition("/")[2])
@@ -123,12 +145,12 @@ def test_full_nodes_share_the_genesis_and_have_no_validator_keys(tmp_path: Path)
 
 def test_resume_preserves_executors_but_resets_misbehaviour(tmp_path: Path) -> None:
     config = replace(CONFIG, rollups="alpha,gamma:key_value:executors=3")
-    options = replace(OPTIONS, full_nodes=1, behaviours=("gamma-1=lying-executor",))
+    options = replace(OPTIONS, full_nodes=1, behaviours=("gamma-1=false-attestations",))
     created = create(tmp_path / "net", config, options)
     resumed = resume(tmp_path / "net", RunOptions(None, "os", True, (), ()))
     assert [home.settings.name for home in created] == ["val0", "val1", "gamma-0", "gamma-1", "gamma-2", "full0"]
     assert [home.settings.executes for home in created] == ["", "", "gamma", "gamma", "gamma", ""]
-    assert [home.settings.behaviour for home in created[2:5]] == ["", "lying-executor", ""]
+    assert [home.settings.behaviour for home in created[2:5]] == ["", "false-attestations", ""]
     assert [home.settings.behaviour for home in resumed[2:5]] == ["", "", ""]
     assert [replace(home.settings, behaviour="") for home in created] == [home.settings for home in resumed]
     assert [home.keys for home in resumed] == [home.keys for home in created]
@@ -158,7 +180,7 @@ def test_mismatched_missing_or_unused_executor_key_is_rejected(tmp_path: Path) -
 
 
 def test_misbehaviour_is_rejected_outside_a_devnet(tmp_path: Path) -> None:
-    options = replace(OPTIONS, behaviours=("gamma-0=lying-executor",))
+    options = replace(OPTIONS, behaviours=("gamma-0=false-attestations",))
     home = create(tmp_path / "net", replace(CONFIG, rollups="gamma:key_value:executors=1"), options)[2]
     (home.path / "accounts.json").unlink()
     with pytest.raises(SettingsError, match="behaviour:"):

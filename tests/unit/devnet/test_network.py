@@ -101,7 +101,9 @@ def test_existing_home_is_not_overwritten(tmp_path: Path) -> None:
             "is_lane_enabled",
         ),
         (
-            lambda home: (home / "node.json").write_text('{"name":"val0","rpc":"a:1","behaviour":"lying-executor"}'),
+            lambda home: (home / "node.json").write_text(
+                '{"name":"val0","rpc":"a:1","behaviour":"false-attestations"}'
+            ),
             "behaviour:",
         ),
         (lambda home: (home / "node.json").write_text('{"name":"val0","rpc":"a:1","executes":7}'), "executes:"),

@@ -10,7 +10,13 @@ from sequencer.errors import PeerError
 from sequencer.lanes.batch_fetcher import MAX_BATCH_FETCHES, MAX_DELIVERY_ATTEMPTS, BatchFetcher
 from sequencer.types.batch import Batch
 from sequencer.types.parameters import MAX_COMMITTEE_SIZE
-from sequencer.types.peer_messages import MAX_BATCHES_PER_RESPONSE, MAX_SYNC_BLOCKS, Batches, GetBatches
+from sequencer.types.peer_messages import (
+    MAX_BATCHES_PER_RESPONSE,
+    MAX_MESSAGE_BYTES,
+    MAX_SYNC_BLOCKS,
+    Batches,
+    GetBatches,
+)
 from sequencer.types.primitives import Tip
 from sequencer.types.signing import SignatureKind
 from tests.support.committee import INVALID_SIGNATURE, PARAMETERS, at, name_digest, tip
@@ -284,16 +290,15 @@ def test_L6_request_for_an_unknown_lane_raises_peer_error() -> None:
     assert caught.value.check == "get_batches.lane"
 
 
-def test_L6_request_for_large_batches_is_served_starting_at_the_tip() -> None:
-    large = SIGNERS.chain(2, 1)
-    for position in range(2, 17):
-        large.append(SIGNERS.batch(2, position, large[-1].digest, [bytes(65_000)] * 4))
-    node = LanesHarness()
-    for batch in large:
-        node.push(batch)
-    size = sum(len(b.payload) for b in large)
-    positions = request_batches(node, 2, large[-1].digest, 1, 16)
-    assert (size > 3 << 20, positions[0], len(positions) < 17) == (True, 16, True)
+def test_L6_response_above_the_message_limit_is_truncated_to_the_newest_batches() -> None:
+    chain = SIGNERS.chain(2, 1)
+    for position in range(2, 8):
+        chain.append(SIGNERS.batch(2, position, chain[-1].digest, [bytes(65_000)] * 16))
+    node = LanesHarness(parameters=replace(PARAMETERS, max_batch_bytes=1 << 20))
+    node.lanes.add_verified(chain, at(0))
+    assert MAX_MESSAGE_BYTES // len(chain[-1].payload) == 4
+    assert request_batches(node, 2, chain[-1].digest, 1, 7) == [7, 6, 5, 4]
+    assert request_batches(node, 2, chain[2].digest, 1, 3) == [3, 2, 1]
 
 
 def test_R2_batches_of_a_full_sync_response_are_not_evicted() -> None:

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from sequencer.devnet.network import DevnetConfig, generate_network, write_homes
-from sequencer.errors import StoreError
+from sequencer.errors import LocalError, StoreError
 from sequencer.keys import KeyFileError
 from sequencer.node.home import Home, NodeSettings, SettingsError, read_home, write_home, write_settings
 from sequencer.node.logs import open_log
@@ -41,10 +41,13 @@ def test_failed_write_preserves_the_old_settings(home: Home) -> None:
         ("peers", [1]),
         ("peers", ["val0=nowhere"]),
         ("rpc", "localhost:65536"),
+        ("rpc", "127..0.1:1"),
+        ("peers", ["val0=localhost:1"]),
+        ("open", "localhost:1"),
         ("durability", "never"),
         ("log_level", "loud"),
         ("allowed_peer_ids", ["val0"]),
-        ("behaviour", "lying-executor"),
+        ("behaviour", "false-attestations"),
         ("misspelled", True),
     ],
 )
@@ -56,6 +59,20 @@ def test_invalid_setting_is_reported_with_its_field(home: Home, field: str, valu
     with pytest.raises(SettingsError) as caught:
         read_home(home.path)
     assert caught.value.field == field
+
+
+@pytest.mark.parametrize(
+    ("file", "text"),
+    [
+        pytest.param("node.json", '{"name":' + "[" * 100_000, id="nested settings"),
+        pytest.param("accounts.json", "[" * 100_000, id="nested accounts"),
+        pytest.param("accounts.json", '[{"name": "alice", "seed": "00"}]', id="short seed"),
+    ],
+)
+def test_malformed_file_is_reported_with_its_name(home: Home, file: str, text: str) -> None:
+    (home.path / file).write_text(text)
+    with pytest.raises(LocalError, match=file):
+        read_home(home.path)
 
 
 def test_passphrase_encrypts_every_key(home: Home, tmp_path: Path) -> None:
