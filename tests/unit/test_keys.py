@@ -2,19 +2,16 @@
 
 from __future__ import annotations
 
+from base64 import b64encode
 from pathlib import Path
 
 import pytest
 
 from sequencer.keys import PASSPHRASE_VARIABLE, KeyFileError, read_key, read_passphrase, write_key
 
-# The example key of RFC 8410, section 10.3.
-SEED = bytes.fromhex("d4ee72dbf913584ad5b6d8f1f769f8ad3afe7c28cbf1d4fbe097a88f44755842")
-PEM = """\
------BEGIN PRIVATE KEY-----
-MC4CAQAwBQYDK2VwBCIEINTuctv5E1hK1bbY8fdp+K06/nwoy/HU++CXqI9EdVhC
------END PRIVATE KEY-----
-"""
+SEED = bytes(range(32))
+DER = bytes.fromhex("302e020100300506032b657004220420") + SEED  # The PKCS#8 structure of RFC 8410, section 7.
+PEM = f"-----BEGIN PRIVATE KEY-----\n{b64encode(DER).decode()}\n-----END PRIVATE KEY-----\n"
 
 
 @pytest.fixture
