@@ -110,7 +110,7 @@ def decode(data: bytes, schema: Any, path: str) -> Any:
     except msgspec.ValidationError as error:
         raise translate_error(error, info, data, path) from None
     except _PARSE_ERRORS as error:
-        raise DecodeError(path, f"is not valid MessagePack: {error or type(error).__name__}") from None
+        raise DecodeError(path, f"is not valid MessagePack: {str(error) or type(error).__name__}") from None
     if canonical != data:
         raise DecodeError(path, "is not in canonical form")
     if check is not None:
@@ -155,7 +155,7 @@ def decode_untyped(data: bytes, path: str) -> object:
         )
         canonical = msgpack.packb(value, buf_size=len(data))
     except _PARSE_ERRORS as error:
-        raise DecodeError(path, f"is not valid MessagePack: {error or type(error).__name__}") from None
+        raise DecodeError(path, f"is not valid MessagePack: {str(error) or type(error).__name__}") from None
     if canonical != data:
         raise DecodeError(path, "is not in canonical form")
     return value

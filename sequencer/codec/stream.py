@@ -59,7 +59,7 @@ class ValueStream:
         try:
             count: int = self._unpacker.read_array_header()
         except (ValueError, msgpack.exceptions.UnpackException) as error:
-            raise self._make_error(f"is not an array: {error or type(error).__name__}") from None
+            raise self._make_error(f"is not an array: {str(error) or type(error).__name__}") from None
         if count > limit:
             raise self._make_error(f"has an array of {count} elements, at most {limit} are allowed")
         return count
@@ -70,7 +70,7 @@ class ValueStream:
         try:
             self._unpacker.skip()
         except (ValueError, msgpack.exceptions.UnpackException) as error:
-            raise self._make_error(f"is not valid MessagePack: {error or type(error).__name__}") from None
+            raise self._make_error(f"is not valid MessagePack: {str(error) or type(error).__name__}") from None
         end = self._unpacker.tell()
         if end - start > limit:
             raise self._make_error(f"has a value of {end - start} bytes, at most {limit} are allowed")

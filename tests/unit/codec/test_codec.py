@@ -210,3 +210,8 @@ def test_thread_switch_inside_the_codec_corrupts_neither_thread() -> None:
             gc.callbacks.remove(switch)
     assert len(results) > 2
     assert all(results)
+
+
+def test_parser_error_without_a_message_is_reported_by_its_type() -> None:
+    with pytest.raises(DecodeError, match="StackError"):
+        decode(b"\x91" * 100_000, int, "value")
