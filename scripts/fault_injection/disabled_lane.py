@@ -10,7 +10,7 @@ import time
 
 from sequencer.devnet.chaos.cluster import Cluster
 from sequencer.devnet.chaos.report import Report, run
-from sequencer.devnet.chaos.wallet import Wallet
+from sequencer.devnet.chaos.wallet import ChaosWallet
 from sequencer.types.item import SignedBundle
 
 VICTIM = "val3"
@@ -21,7 +21,7 @@ CONTROL_SECONDS = 12
 
 def scenario(report: Report) -> None:
     with Cluster("--disable-lane", VICTIM) as cluster:
-        wallet = Wallet(cluster)
+        wallet = ChaosWallet(cluster)
         seconds = wallet.wait_until_executed(VICTIM, send_to_victim(wallet, report))
         report.info(f"the transfers were executed in {seconds:.1f} s")
         gossip = {name: cluster.call(name, "seq_status")["gossip"] for name in cluster.validators}
@@ -32,7 +32,7 @@ def scenario(report: Report) -> None:
         report.check(included >= TRANSFERS, f"the other validators include them ({included} copies)")
 
     with Cluster("--disable-lane", VICTIM, "--no-gossip") as cluster:
-        wallet = Wallet(cluster)
+        wallet = ChaosWallet(cluster)
         held = send_to_victim(wallet, report)
         direct = [wallet.sign_transfer() for _ in range(TRANSFERS)]
         wallet.send("val0", direct)
@@ -41,7 +41,7 @@ def scenario(report: Report) -> None:
         report.check(pending == held, "control: without gossip they stay pending, while those sent to val0 execute")
 
 
-def send_to_victim(wallet: Wallet, report: Report) -> list[SignedBundle]:
+def send_to_victim(wallet: ChaosWallet, report: Report) -> list[SignedBundle]:
     transfers = [wallet.sign_transfer() for _ in range(TRANSFERS)]
     statuses = set(wallet.send(VICTIM, transfers))
     report.check(statuses == {"held"}, f"{VICTIM} reports all {TRANSFERS} transfers as held")

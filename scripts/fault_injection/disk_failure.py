@@ -13,7 +13,7 @@ import sys
 
 from sequencer.devnet.chaos.cluster import Cluster
 from sequencer.devnet.chaos.report import Report, require, run
-from sequencer.devnet.chaos.wallet import BackgroundLoad, Wallet
+from sequencer.devnet.chaos.wallet import BackgroundLoad, ChaosWallet
 
 VICTIM = "val3"
 OTHERS = ("val0", "val1", "val2")
@@ -27,7 +27,7 @@ STRACE = ("strace", "-D", "-f", "-qq", "-y", "-e", "signal=none", "-e", "trace=f
 
 
 def scenario(report: Report) -> None:
-    with Cluster() as cluster, BackgroundLoad(cluster, Wallet(cluster)):
+    with Cluster() as cluster, BackgroundLoad(cluster, ChaosWallet(cluster)):
         blocks, syncs = count_syncs(cluster, "fsync")
         report.check(syncs >= blocks, f"durability=fsync syncs for every block ({syncs} syncs, {blocks} blocks)")
         blocks, syncs = count_syncs(cluster, "os")

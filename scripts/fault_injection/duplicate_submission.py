@@ -11,7 +11,7 @@ from typing import Any
 from sequencer.api.encoding import to_hex
 from sequencer.devnet.chaos.cluster import Cluster
 from sequencer.devnet.chaos.report import Report, run
-from sequencer.devnet.chaos.wallet import Wallet
+from sequencer.devnet.chaos.wallet import ChaosWallet
 
 TRANSFERS = 200
 EXTRA_BLOCKS = 10
@@ -20,7 +20,7 @@ EXTRA_BLOCKS = 10
 
 def scenario(report: Report) -> None:
     with Cluster() as cluster:
-        wallet = Wallet(cluster)
+        wallet = ChaosWallet(cluster)
         transfers = [wallet.sign_transfer() for _ in range(TRANSFERS)]
         initial_balance = get_recipient_balance(cluster, wallet, "val0")
         with ThreadPoolExecutor(len(cluster.validators)) as pool:
@@ -48,7 +48,7 @@ def find_executions(blocks: Iterable[Mapping[str, Any]]) -> dict[str, list[tuple
     return executions
 
 
-def get_recipient_balance(cluster: Cluster, wallet: Wallet, node: str) -> int:
+def get_recipient_balance(cluster: Cluster, wallet: ChaosWallet, node: str) -> int:
     key = f"balance/gold/{wallet.accounts['dave'].address.hex()}"
     return int(cluster.call(node, "seq_getState", rollup="alpha", key=key)["value"])
 

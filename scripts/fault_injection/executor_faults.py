@@ -16,7 +16,7 @@ from sequencer.devnet.chaos.cluster import Cluster, wait_until
 from sequencer.devnet.chaos.decisions import DecisionLog
 from sequencer.devnet.chaos.report import Report, run
 from sequencer.devnet.chaos.state_audit import audit_state
-from sequencer.devnet.chaos.wallet import Wallet
+from sequencer.devnet.chaos.wallet import ChaosWallet
 from sequencer.types.item import SignedBundle
 
 ROLLUPS = "alpha,beta:transfer,gamma:transfer:executors=3"
@@ -37,7 +37,7 @@ class Harness:
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
-        self.wallet = Wallet(cluster)
+        self.wallet = ChaosWallet(cluster)
         self.log = DecisionLog()
 
     def sign(self, rollups: Sequence[str], count: int, **options: Any) -> list[SignedBundle]:

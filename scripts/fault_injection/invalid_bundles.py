@@ -18,7 +18,7 @@ from sequencer.api.encoding import to_hex
 from sequencer.devnet.chaos.cluster import Cluster, wait_until
 from sequencer.devnet.chaos.decisions import DecisionLog
 from sequencer.devnet.chaos.report import Report, run
-from sequencer.devnet.chaos.wallet import VALID_UNTIL, Wallet
+from sequencer.devnet.chaos.wallet import VALID_UNTIL, ChaosWallet
 from sequencer.sdk.builder import BundleBuilder, operation, sign_bundle
 from sequencer.types.bundle import AccessMode, Leg, Operation
 from sequencer.types.item import SignedBundle
@@ -37,7 +37,7 @@ class Payer:
     def __init__(self, cluster: Cluster, report: Report) -> None:
         self.cluster = cluster
         self.report = report
-        self.wallet = Wallet(cluster)
+        self.wallet = ChaosWallet(cluster)
         self.account = self.wallet.accounts["alice"]
         self._bundle_count = 0
         self._fee_balance, self.sequence = self._read_account()

@@ -16,7 +16,7 @@ from sequencer.crypto.signatures import verify_ed25519
 from sequencer.devnet.chaos.bit_rot import BitRot
 from sequencer.devnet.chaos.cluster import Cluster, wait_until
 from sequencer.devnet.chaos.report import Report, run
-from sequencer.devnet.chaos.wallet import VALID_UNTIL, BackgroundLoad, Wallet
+from sequencer.devnet.chaos.wallet import VALID_UNTIL, BackgroundLoad, ChaosWallet
 from sequencer.devnet.ports import find_free_ports
 from sequencer.light import VerifiedState, verify_file
 from sequencer.node.home import compute_peer_ids, read_home
@@ -35,7 +35,7 @@ MAX_RETRY_SECONDS = 150
 
 def scenario(report: Report, retain: int) -> None:
     with Cluster("--retain", str(retain), "--full-nodes", "1") as cluster:
-        wallet = Wallet(cluster)
+        wallet = ChaosWallet(cluster)
         fill_state(wallet)
         with BackgroundLoad(cluster, wallet, workers=2, transfers_per_call=1):
             cluster.kill(OFFLINE)
@@ -52,7 +52,7 @@ def scenario(report: Report, retain: int) -> None:
         join_with_all_peers_corrupt(cluster, report)
 
 
-def fill_state(wallet: Wallet) -> None:
+def fill_state(wallet: ChaosWallet) -> None:
     payer = wallet.accounts["carol"]
     for sequence in range(BUNDLES):
         writes = [
@@ -71,7 +71,7 @@ def start_full_node(cluster: Cluster, name: str) -> str:
     return name
 
 
-def join_from_intact_snapshots(cluster: Cluster, wallet: Wallet, report: Report) -> None:
+def join_from_intact_snapshots(cluster: Cluster, wallet: ChaosWallet, report: Report) -> None:
     name = start_full_node(cluster, "full1")
     seconds = cluster.wait_until_synced(name, ONLINE, MAX_JOIN_SECONDS)
     status = cluster.call(name, "seq_status")

@@ -14,7 +14,7 @@ from functools import partial
 from sequencer.devnet.chaos.cluster import Cluster, wait_until
 from sequencer.devnet.chaos.report import Report, run
 from sequencer.devnet.chaos.vote_audit import VoteAudit
-from sequencer.devnet.chaos.wallet import BackgroundLoad, Wallet
+from sequencer.devnet.chaos.wallet import BackgroundLoad, ChaosWallet
 
 MAX_RECOVERY_SECONDS = 15
 NEW_BLOCKS = 3
@@ -24,7 +24,7 @@ STALL_SECONDS = 5
 
 def scenario(report: Report, rounds: int) -> None:
     with Cluster() as cluster:
-        wallet = Wallet(cluster)
+        wallet = ChaosWallet(cluster)
         audit = VoteAudit(wallet.genesis)
         for name in cluster.validators:
             cluster.change_settings(name, is_wire_recorded=True)
@@ -61,7 +61,7 @@ def crash_and_recover(cluster: Cluster, victim: str) -> float:
         raise TimeoutError(f"{error} ({cluster.describe(victim)})") from None
 
 
-def crash_all(cluster: Cluster, wallet: Wallet, report: Report) -> None:
+def crash_all(cluster: Cluster, wallet: ChaosWallet, report: Report) -> None:
     with BackgroundLoad(cluster, wallet):
         time.sleep(2)
         height = min(map(cluster.get_height, cluster.validators))
@@ -77,7 +77,7 @@ def crash_all(cluster: Cluster, wallet: Wallet, report: Report) -> None:
     check_accepted(wallet, report)
 
 
-def crash_two(cluster: Cluster, wallet: Wallet, report: Report) -> None:
+def crash_two(cluster: Cluster, wallet: ChaosWallet, report: Report) -> None:
     victims = cluster.validators[2:]
     for name in victims:
         cluster.kill(name)
@@ -95,7 +95,7 @@ def crash_two(cluster: Cluster, wallet: Wallet, report: Report) -> None:
     report.info(f"the pending transfers were executed {seconds:.1f} s after the restart")
 
 
-def check_accepted(wallet: Wallet, report: Report) -> None:
+def check_accepted(wallet: ChaosWallet, report: Report) -> None:
     wallet.wait_until_executed("val0", wallet.accepted)
     report.check(bool(wallet.accepted), f"all {len(wallet.accepted)} accepted transfers are executed")
 

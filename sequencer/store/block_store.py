@@ -18,8 +18,8 @@ from sequencer.store.disk import Disk, remove_file
 from sequencer.store.encoding import (
     Frame,
     FrameKind,
-    LogPosition,
     StoredBlock,
+    VoteLogPosition,
     decode_batch,
     decode_commitment_certificate,
     decode_executed_block,
@@ -175,7 +175,7 @@ class BlockStore:
                 self.index.clear_batch_location(digest)
         reader.close()
 
-    def append_block(self, block: FinalizedBlock, position: LogPosition) -> None:
+    def append_block(self, block: FinalizedBlock, position: VoteLogPosition) -> None:
         """Buffer a block and its missing batches. `position` is the current durable end of the vote log."""
         for batch in block.batches:
             self.append_batch(batch)

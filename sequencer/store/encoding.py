@@ -169,7 +169,7 @@ def decode_certificate(frame: Frame) -> Certificate:
     return decode(frame.body, Certificate, "certificate")
 
 
-class LogPosition(NamedTuple):
+class VoteLogPosition(NamedTuple):
     """A position in the vote log, as a segment number and a byte count. Later positions compare greater."""
 
     segment: U64
@@ -179,14 +179,14 @@ class LogPosition(NamedTuple):
 class StoredBlock(WireStruct, frozen=True):
     """The body of a BLOCK frame. Batches have their own frames and are referenced by digest."""
 
-    position: LogPosition
+    position: VoteLogPosition
     """The durable end of the vote log when the block was written. A shorter log has lost records (D1)."""
     header: BlockHeader
     finalization: Certificate | None
     batches: Annotated[tuple[Digest, ...], Meta(max_length=_MAX_BATCHES_PER_BLOCK)]
 
 
-def encode_stored_block(block: FinalizedBlock, position: LogPosition) -> bytes:
+def encode_stored_block(block: FinalizedBlock, position: VoteLogPosition) -> bytes:
     """Return the body of a BLOCK frame."""
     digests = tuple(batch.digest for batch in block.batches)
     return encode(StoredBlock(position, block.header, block.finalization, digests))

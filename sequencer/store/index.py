@@ -16,7 +16,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from sequencer.errors import StoreError
-from sequencer.store.encoding import LogPosition, StoredBlock
+from sequencer.store.encoding import StoredBlock, VoteLogPosition
 from sequencer.store.segments import FrameLocation
 from sequencer.types.batch import BatchHeader
 from sequencer.types.executed import ExecutedBlock
@@ -219,9 +219,9 @@ class BlockIndex:
         found = self._get_meta("indexed")
         return None if found is None else FrameLocation(*found, 0)
 
-    def get_log_position(self) -> LogPosition:
+    def get_log_position(self) -> VoteLogPosition:
         """Return the highest vote log position that any indexed block has recorded (D1)."""
-        return LogPosition(*(self._get_meta("vote_log") or (0, 0)))
+        return VoteLogPosition(*(self._get_meta("vote_log") or (0, 0)))
 
     def prune(self, query_floor: Height, block_floor: Height) -> None:
         """Delete results and certificates below `query_floor`, and blocks and batches below `block_floor`.

@@ -21,7 +21,7 @@ from sequencer.errors import InvariantViolation, LocalError, StoreError
 from sequencer.store.block_reader import BlockReader
 from sequencer.store.block_store import BlockStore
 from sequencer.store.disk import Disk, wrap_os_errors
-from sequencer.store.encoding import LogPosition
+from sequencer.store.encoding import VoteLogPosition
 from sequencer.store.evidence_log import EvidenceLog
 from sequencer.store.interface import StoreEffect
 from sequencer.store.segments import MAX_SEGMENT_BYTES
@@ -79,7 +79,7 @@ class StoreStatistics:
     """Storage metrics. Counts start at 0 when the store is opened."""
 
     sync_count: int
-    log_position: LogPosition | None
+    log_position: VoteLogPosition | None
     """The durable end of the vote log, or None if the node has no usable log."""
     block_segments: int
     counters: dict[str, int]
@@ -263,7 +263,7 @@ class NodeStore:
 
     def _append_block(self, block: FinalizedBlock) -> None:
         self._blocks.unindex_corrupt_batches(self.reader.drain_unreadable())
-        position = LogPosition(0, 0) if self._vote_log is None else self._vote_log.position
+        position = VoteLogPosition(0, 0) if self._vote_log is None else self._vote_log.position
         self._blocks.append_block(block, position)
         header = block.header
         self._top_height = max(self._top_height, header.height)

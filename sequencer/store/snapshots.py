@@ -229,9 +229,8 @@ def find_provable_snapshot(snapshots: SnapshotStore, reader: BlockReader, above:
 def prove_snapshot(snapshots: SnapshotStore, reader: BlockReader, height: Height) -> SnapshotManifest | None:
     """Build a manifest with the commitments from `height` to the next certificate, or None if that is impossible."""
     metadata, certificate = snapshots.get_metadata(height), reader.get_certificate_covering(height)
-    if (
-        metadata is None or len(metadata.chunks) > MAX_SNAPSHOT_CHUNKS
-    ):  # An oversized snapshot can only be used locally.
+    # An oversized snapshot can only be used locally.
+    if metadata is None or len(metadata.chunks) > MAX_SNAPSHOT_CHUNKS:
         return None
     if certificate is None or certificate.height - height >= MAX_CHAIN_LENGTH:
         return None

@@ -20,7 +20,7 @@ from sequencer.errors import DecodeError, InvariantViolation, StoreError
 from sequencer.store.disk import AppendFile, Disk, remove_file, try_read, wrap_os_errors
 from sequencer.store.encoding import (
     FrameKind,
-    LogPosition,
+    VoteLogPosition,
     decode_certificate,
     decode_header,
     decode_mark,
@@ -69,7 +69,7 @@ class VoteLog:
 
     def __init__(self, directory: Path, number: int, content: SegmentContent, disk: Disk) -> None:
         self.mark = content.mark
-        self.position = LogPosition(number, content.valid_bytes)
+        self.position = VoteLogPosition(number, content.valid_bytes)
         """The durable end of the log."""
         self._directory = directory
         self._disk = disk
@@ -94,7 +94,7 @@ class VoteLog:
         """Append a write marker and the frames, and sync them."""
         self._file.write(encode_write_marker(self._file.size) + frames)
         self._file.sync()
-        self.position = LogPosition(self.position.segment, self._file.size)
+        self.position = VoteLogPosition(self.position.segment, self._file.size)
 
     @property
     def records(self) -> tuple[VoteRecord, ...]:
@@ -164,7 +164,7 @@ class VoteLog:
         self._file = AppendFile(get_segment_path(self._directory, number), self._disk)
         old.close()
         remove_file(old.path)
-        self.mark, self.position, self._appended_count = mark, LogPosition(number, len(data)), 0
+        self.mark, self.position, self._appended_count = mark, VoteLogPosition(number, len(data)), 0
         self._records = {_get_key(record): record for record in carried}
         self._headers = {header.digest: header for header in headers}
         self._certificates = {_get_certificate_key(certificate): certificate for certificate in certificates}

@@ -20,7 +20,7 @@ HEARTBEAT_KIND = 3
 
 
 @dataclass(frozen=True, slots=True)
-class Decision:
+class ObservedDecision:
     """A bundle's outcome, COMMIT or ABORT, and the height at which it was decided."""
 
     height: int
@@ -42,7 +42,7 @@ class DecisionLog:
         """The height at which each bundle was admitted."""
         self.rejected: dict[str, str] = {}
         """The first rejection reason of each inadmissible bundle. A later copy may still be admitted."""
-        self.decided: dict[str, Decision] = {}
+        self.decided: dict[str, ObservedDecision] = {}
         self.resolved_heights: dict[str, int] = {}
         """For each rollup, the height up to which its state is final."""
         self.heartbeats: list[int] = []
@@ -61,7 +61,7 @@ class DecisionLog:
             if kind == HEARTBEAT_KIND and result["status"] == "committed":
                 self.heartbeats.append(self.height)
         for outcome in block["outcomes"]:
-            self.decided.setdefault(outcome["id"], Decision(self.height, outcome["outcome"], outcome["reason"]))
+            self.decided.setdefault(outcome["id"], ObservedDecision(self.height, outcome["outcome"], outcome["reason"]))
         for entry in block["rollups"]:
             if entry["resolved_height"] is not None:
                 self.resolved_heights[entry["rollup"]] = entry["resolved_height"]

@@ -23,7 +23,7 @@ from typing import NamedTuple
 import msgpack
 
 from sequencer.devnet.chaos.cluster import Cluster
-from sequencer.devnet.chaos.decisions import Decision, DecisionLog
+from sequencer.devnet.chaos.decisions import DecisionLog, ObservedDecision
 from sequencer.devnet.chaos.report import Report
 
 MARKER_PREFIX = "kv/m/"
@@ -43,7 +43,7 @@ class Marker(NamedTuple):
     rollups: tuple[str, ...]
 
 
-class Violation(NamedTuple):
+class AuditViolation(NamedTuple):
     """A failed invariant."""
 
     invariant: str
@@ -67,43 +67,45 @@ class StateAudit:
 
     def __init__(self, markers: Sequence[Marker]) -> None:
         """`markers` may grow during the audit, but must contain each marker before its bundle is sent."""
-        self.violations: list[Violation] = []
+        self.violations: list[AuditViolation] = []
         self.complete_samples = 0
         self.supply: Counter[str] | None = None
         self.fee_total: int | None = None
         self._markers = markers
 
-    def check(self, sample: Sample, decisions: Mapping[str, Decision]) -> None:
+    def check(self, sample: Sample, decisions: Mapping[str, ObservedDecision]) -> None:
         """Record the violations in a sample. `decisions` must cover the blocks up to its height."""
         self.violations += self._check_markers(sample, decisions)
         fee_total = sum_fees(sample)
         if self.fee_total is None:
             self.fee_total = fee_total
         if fee_total != self.fee_total:
-            self.violations.append(Violation("fees", sample.height, f"{self.fee_total} became {fee_total}"))
+            self.violations.append(AuditViolation("fees", sample.height, f"{self.fee_total} became {fee_total}"))
         if sample.is_complete:
             self.complete_samples += 1
             supply = sum_assets(sample)
             if self.supply is None:
                 self.supply = supply
             if supply != self.supply:
-                self.violations.append(Violation("supply", sample.height, f"{self.supply} became {supply}"))
+                self.violations.append(AuditViolation("supply", sample.height, f"{self.supply} became {supply}"))
 
-    def _check_markers(self, sample: Sample, decisions: Mapping[str, Decision]) -> Iterator[Violation]:
+    def _check_markers(self, sample: Sample, decisions: Mapping[str, ObservedDecision]) -> Iterator[AuditViolation]:
         for marker in self._markers:
             sampled = [rollup for rollup in marker.rollups if rollup in sample.rollups]
             present = [rollup for rollup in sampled if marker.key in sample.rollups[rollup]]
             decision = decisions.get(marker.bundle_id)
             is_committed = decision is not None and decision.outcome == "COMMIT" and decision.height <= sample.height
             if present not in ([], sampled):
-                yield Violation("atomicity", sample.height, f"{marker.key} is on only {present} of {sampled}")
+                yield AuditViolation("atomicity", sample.height, f"{marker.key} is on only {present} of {sampled}")
             elif present != (sampled if is_committed else []):
-                yield Violation("outcome", sample.height, f"{marker.key} is on {present}, with decision {decision}")
+                yield AuditViolation(
+                    "outcome", sample.height, f"{marker.key} is on {present}, with decision {decision}"
+                )
         known = {(rollup, marker.key) for marker in self._markers for rollup in marker.rollups}
         for rollup, state in sample.rollups.items():
             for key in state:
                 if key.startswith(MARKER_PREFIX) and (rollup, key) not in known:
-                    yield Violation("unknown_marker", sample.height, f"no bundle writes {key} on {rollup}")
+                    yield AuditViolation("unknown_marker", sample.height, f"no bundle writes {key} on {rollup}")
 
 
 def sum_assets(sample: Sample) -> Counter[str]:
@@ -179,7 +181,7 @@ def _audit_once(cluster: Cluster, audit: StateAudit, log: DecisionLog, turn: int
         for key in [key for key in state if key.startswith(MARKER_PREFIX)][-CROSS_CHECKED_MARKERS:]:
             response = cluster.call(sources[rollup], "seq_getState", rollup=rollup, key=key, height=height)
             if (response["value"], response["height"]) != (state[key], height):
-                audit.violations.append(Violation("consistent_reads", height, f"{key} on {rollup}: {response}"))
+                audit.violations.append(AuditViolation("consistent_reads", height, f"{key} on {rollup}: {response}"))
 
 
 def _read_state(cluster: Cluster, node: str, rollup: str, height: int) -> State:

@@ -31,7 +31,7 @@ LOAD_INTERVAL_SECONDS = 0.2
 MAX_ATTEMPTS_AFTER_STOP = 4
 
 
-class Wallet:
+class ChaosWallet:
     """The accounts of a new devnet and their next sequence numbers. Several threads may sign and send transfers."""
 
     def __init__(self, cluster: Cluster) -> None:
@@ -145,7 +145,7 @@ class Wallet:
 class BackgroundLoad:
     """A context manager whose threads send transfers to the validators in turn, by default up to 100 per second."""
 
-    def __init__(self, cluster: Cluster, wallet: Wallet, *, workers: int = 4, transfers_per_call: int = 5) -> None:
+    def __init__(self, cluster: Cluster, wallet: ChaosWallet, *, workers: int = 4, transfers_per_call: int = 5) -> None:
         self._validators = cluster.validators
         self._wallet = wallet
         self._transfers_per_call = transfers_per_call

@@ -15,7 +15,7 @@ from sequencer.codec import encode
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.store.encoding import (
     FrameKind,
-    LogPosition,
+    VoteLogPosition,
     encode_certificate,
     encode_frame,
     encode_header,
@@ -59,7 +59,7 @@ def frame_record(record: StoreRecord) -> bytes:
         case Batch():
             return encode_frame(FrameKind.BATCH, encode(record))
         case FinalizedBlock():
-            return encode_frame(FrameKind.BLOCK, encode_stored_block(record, LogPosition(1, 0)))
+            return encode_frame(FrameKind.BLOCK, encode_stored_block(record, VoteLogPosition(1, 0)))
         case CommitmentCertificate():
             return encode_frame(FrameKind.COMMITMENT_CERTIFICATE, encode(record))
         case SimulatedSnapshot():

@@ -39,7 +39,7 @@ class Range(WireStruct, frozen=True, dict=True, tag=2, tag_field="kind"):
         return self.high - self.low
 
 
-class Sample(WireStruct, frozen=True):
+class CodecSample(WireStruct, frozen=True):
     number: U64
     parts: Annotated[tuple[Label | Range, ...], Meta(min_length=1, max_length=2)]
     flag: bool = False
@@ -53,7 +53,7 @@ class Pixel(NamedTuple):
     colour: Colour
 
 
-SAMPLE = Sample(U64_MAX, (Label("abc"), Range(1, 2)), True)
+SAMPLE = CodecSample(U64_MAX, (Label("abc"), Range(1, 2)), True)
 DECODERS = [decode_untyped, lambda data, path: decode(data, object, path)]
 Decoder = Callable[[bytes, str], object]
 
@@ -65,7 +65,7 @@ def test_untyped_value_round_trips() -> None:
 
 def test_struct_is_encoded_as_an_array_and_round_trips() -> None:
     assert encode(SAMPLE) == msgpack.packb((U64_MAX, ((1, "abc"), (2, 1, 2)), True))
-    assert decode(encode(SAMPLE), Sample, "sample") == SAMPLE
+    assert decode(encode(SAMPLE), CodecSample, "sample") == SAMPLE
 
 
 @pytest.mark.parametrize("decoder", DECODERS)
@@ -133,17 +133,17 @@ def test_scalar_of_wrong_type_or_size_is_rejected(schema: object, values: list[o
         pytest.param((1, SAMPLE.parts), "sample", id="missing field with a default"),
         pytest.param((1, SAMPLE.parts, True, 0), "sample", id="extra field"),
         pytest.param((1, SAMPLE.parts, 1), "sample.flag", id="wrong type"),
-        pytest.param(Sample(1, ()), "sample.parts", id="too few elements"),
-        pytest.param(Sample(1, SAMPLE.parts * 2), "sample.parts", id="too many elements"),
+        pytest.param(CodecSample(1, ()), "sample.parts", id="too few elements"),
+        pytest.param(CodecSample(1, SAMPLE.parts * 2), "sample.parts", id="too many elements"),
         pytest.param((1, ((3, 0),), True), "sample.parts[0].kind", id="unknown tag"),
-        pytest.param(Sample(1, (Label(""), Range(-1, 2))), "sample.parts[1].low", id="field of a union member"),
-        pytest.param(Sample(1, (Label(""), Range(2, 1))), "sample.parts[1].high", id="validate method"),
-        pytest.param(Sample(1, (Label("éé"),)), "sample.parts[0].text", id="two characters in four bytes"),
+        pytest.param(CodecSample(1, (Label(""), Range(-1, 2))), "sample.parts[1].low", id="field of a union member"),
+        pytest.param(CodecSample(1, (Label(""), Range(2, 1))), "sample.parts[1].high", id="validate method"),
+        pytest.param(CodecSample(1, (Label("éé"),)), "sample.parts[0].text", id="two characters in four bytes"),
     ],
 )
 def test_error_path_names_the_invalid_field(value: object, path: str) -> None:
     with raises(DecodeError, path):
-        decode(encode(value), Sample, "sample")
+        decode(encode(value), CodecSample, "sample")
 
 
 def test_input_quoted_in_an_error_cannot_forge_its_path_or_flood_logs() -> None:
@@ -190,7 +190,7 @@ def test_thread_switch_inside_the_codec_corrupts_neither_thread() -> None:
 
     def use_codec() -> None:
         results.append(encode(pixels) == data and decode_untyped(data, "pixels") == pixels)
-        results.append(decode(sample_data, Sample, "sample") == SAMPLE)
+        results.append(decode(sample_data, CodecSample, "sample") == SAMPLE)
 
     with ThreadPoolExecutor(1) as pool:
         worker, garbage = pool.submit(threading.get_ident).result(), []

@@ -21,8 +21,9 @@ from tests.unit.store.test_snapshots import STATE, make_peer_manifest
 
 
 class DiskModel:
-    """Tracks the durable content of each file. As on Linux, data from a failed sync stays readable but is not
-    durable.
+    """Tracks the durable content of each file.
+
+    As on Linux, data from a failed sync stays readable but is not durable.
     """
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from sequencer.codec import encode
-from sequencer.devnet.chaos.decisions import Decision, DecisionLog
+from sequencer.devnet.chaos.decisions import DecisionLog, ObservedDecision
 from sequencer.types.item import ItemKind
 
 
@@ -32,7 +32,7 @@ def make_log() -> DecisionLog:
 def test_bundle_is_ordered_where_it_was_first_admitted() -> None:
     log = make_log()
     assert log.ordered == {"a": 1, "b": 1, "c": 2}
-    assert log.decided["c"] == Decision(5, "ABORT", "TIMEOUT:gamma")
+    assert log.decided["c"] == ObservedDecision(5, "ABORT", "TIMEOUT:gamma")
     assert log.get_latencies(["a", "b", "c"]) == [0, 3, 4]
     assert log.resolved_heights == {"gamma": 4}
 

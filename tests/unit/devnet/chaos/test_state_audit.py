@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from sequencer.devnet.chaos.decisions import Decision, DecisionLog
+from sequencer.devnet.chaos.decisions import DecisionLog, ObservedDecision
 from sequencer.devnet.chaos.state_audit import Marker, Sample, StateAudit, choose_height, sum_assets
 from sequencer.types.cross_rollup import CrossRollupMessage
 
@@ -18,10 +18,10 @@ MARKERS = [
     Marker("0x04", COMMITTED_LATER, ALL),
 ]
 DECISIONS = {
-    "0x01": Decision(5, "COMMIT"),
-    "0x02": Decision(6, "ABORT"),
-    "0x03": Decision(5, "COMMIT"),
-    "0x04": Decision(9, "COMMIT"),
+    "0x01": ObservedDecision(5, "COMMIT"),
+    "0x02": ObservedDecision(6, "ABORT"),
+    "0x03": ObservedDecision(5, "COMMIT"),
+    "0x04": ObservedDecision(9, "COMMIT"),
 }
 
 
@@ -93,7 +93,7 @@ def test_samples_alternate_between_the_latest_height_and_recent_decisions() -> N
     log = DecisionLog()
     log.height = 40
     assert choose_height(log, 1) == 40
-    log.decided = {hex(height): Decision(height, "COMMIT") for height in range(3, 20)}
+    log.decided = {hex(height): ObservedDecision(height, "COMMIT") for height in range(3, 20)}
     heights = [choose_height(log, turn) for turn in range(20)]
     assert heights[::2] == [40] * 10
     assert set(heights[1::2]) == set(range(12, 20))
