@@ -30,9 +30,13 @@ def test_each_behaviour_has_a_module_of_the_same_name() -> None:
 @pytest.mark.parametrize("name", BEHAVIOURS)
 def test_behaviour_of_one_validator_in_four_fires_without_a_violation(name: str) -> None:
     options = SimulationOptions(byzantine=1, behaviours=(name,))
-    result = run_seed(1, options)
-    assert result.violations == ()
-    assert result.fired.get(name, 0) > 0
+    # A behaviour may have no opportunity in one run, for example if the censored lane has no new batches.
+    for seed in (1, 2):
+        result = run_seed(seed, options)
+        assert result.violations == ()
+        if result.fired.get(name):
+            return
+    pytest.fail(f"{name} never affected a correct validator")
 
 
 def test_I1_two_colluding_validators_in_four_violate_agreement() -> None:

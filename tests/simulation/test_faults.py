@@ -179,7 +179,7 @@ def test_crash_during_a_broadcast_prevents_later_writes() -> None:
     before = node.store.unsynced_count, len(node.store.vote_log)
     node.scheduled_crash = ScheduledCrash(CrashPoint.SENDING, 0, node.crash)
     record = VoteRecord(RecordKind.NULLIFY, 0, 1_000, ZERO_DIGEST)
-    node._perform((Broadcast(Have((), ())), PersistVote(record)))
+    node._perform((Broadcast(Have((), (0,) * 4)), PersistVote(record)))
     assert (node.is_running, (node.store.unsynced_count, len(node.store.vote_log))) == (False, before)
 
 
@@ -187,7 +187,7 @@ def test_crash_during_a_broadcast_delivers_it_to_only_some_peers() -> None:
     simulation = Simulation(0, SimulationOptions(faults=()))
     simulation.start()
     simulation.advance(SECOND)
-    node, have = simulation.nodes[0], Have((), ())
+    node, have = simulation.nodes[0], Have((), (0,) * 4)
     point = CRASH_POINTS.index(CrashPoint.SENDING)
     sizes, recipients = set[int](), tuple[int, ...]()
     for number in range(20):

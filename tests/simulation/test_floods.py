@@ -9,7 +9,7 @@ from sequencer.simulation.checkers.bounds import BoundsChecker
 from sequencer.simulation.floods.registry import FLOODS, Flood, run_flood
 from tests.support.checkers import CheckerHarness
 
-SLOW = {"long_chain", "sequence_gaps", "waiting_requests", "large_transactions"}
+SLOW = {"long_chain", "unknown_bundles", "sequence_gaps", "waiting_requests", "large_transactions"}
 
 
 @pytest.mark.parametrize(

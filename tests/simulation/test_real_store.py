@@ -31,8 +31,8 @@ class SeedCase(NamedTuple):
     byzantine: int
 
 
-CASES = (SeedCase(265, 1), SeedCase(132, 0), SeedCase(227, 0), SeedCase(237, 0), SeedCase(253, 1))
-"""Runs in which a validator falls so far behind that it needs state sync."""
+CASES = (SeedCase(26, 0), SeedCase(265, 1), SeedCase(132, 0), SeedCase(227, 0), SeedCase(237, 0), SeedCase(253, 1))
+"""Runs that together exercise all recovery paths. In seed 26, a restart needs votes that log rotation has copied."""
 
 RESTART_RULES = frozenset({"D1", "F5", "I9", "R1"})
 """The rules that a validator can violate if it restarts without some of its durable records."""
