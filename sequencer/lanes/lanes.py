@@ -6,6 +6,10 @@ announced it.
 
 The replica passes batches, HAVEs and timer events to `Lanes` and performs the resulting effects in order, so that a
 batch is durable before it is sent or announced. Handlers raise `PeerError` for an invalid message.
+
+The window limits how far a lane may grow above its finalized position. A weak quorum has enough voting power to include
+a correct validator. HELLO is the first message on a connection. An observer is a validator that lost its log of signed
+votes and no longer signs.
 """
 
 from __future__ import annotations
@@ -87,7 +91,7 @@ class Lanes:
         self.output = self._state.output
         self._have_sent_ms: int | None = None
         self.own: OwnLane | None = None
-        """This validator's lane. None on full nodes and observers, with `--disable-lane`, and after an alarm."""
+        """This validator's lane. None on non-signing nodes, with `--disable-lane`, and after a safety violation."""
         if own_index is not None and signer is not None:
             top = own_top or cut[own_index]
             self.own = OwnLane(chain_id, committee.epoch, own_index, signer, parameters, top)

@@ -2,6 +2,9 @@
 
 `OwnLane` packs queued items into a hash chain of signed batches. It treats each peer's HAVE messages as cumulative
 acknowledgements in a sliding window. `Lanes` persists the batches and sends the ones that `poll_pushes` selects.
+
+An item is a log entry, such as a bundle (an atomic cross-rollup transaction). A HAVE announces the batches that its
+sender holds. HELLO is the first message on a connection. The floor is the lane's finalized position.
 """
 
 from __future__ import annotations

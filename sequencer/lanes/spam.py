@@ -7,6 +7,9 @@ agree on it.
 
 Relayed items are executor certificates and cross-rollup message deliveries. Any validator may submit them, so each lane
 is allowed some duplicates.
+
+An item is a log entry, and it is inadmissible if it fails validation after ordering. An executor certificate is a
+result signed by the nodes that run a rollup.
 """
 
 from __future__ import annotations

@@ -7,6 +7,10 @@ Validators do not execute external rollups. Instead, a majority of a rollup's ex
 - A root attestation updates the rollup's state, receipt and outbox roots (A11).
 
 The stateless checks have already verified the signatures.
+
+A bundle is an atomic group of legs, each a transaction on one rollup. Executors are the dedicated nodes that run an
+external rollup. A rollup is suspended, so that new bundles on it abort, after its executors miss a deadline. An outbox
+holds a rollup's undelivered messages.
 """
 
 from __future__ import annotations

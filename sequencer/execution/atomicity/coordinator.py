@@ -11,7 +11,9 @@ table. It is re-evaluated when a certificate or decision affects it, and aborts 
 For each block, `BlockRun` calls `begin`, then `apply` for each item, then `time_out_next` until no bundle is due. It
 drains the queue with `process_queue` after each call. No item can cause an exception (A4).
 
-An item's work estimates its execution cost from its size. A simple transfer has a work of 1 (A3).
+An item's work estimates its execution cost from its size. A simple transfer has a work of 1 (A3). A bundle is an atomic
+group of legs, each a transaction on one rollup. Every node runs an embedded rollup, whereas only dedicated executors
+run an external one. A delivery credits a cross-rollup message to its recipient.
 """
 
 from __future__ import annotations
