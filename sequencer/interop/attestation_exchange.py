@@ -5,7 +5,7 @@ use those of other rollups to refine their predictions. Validators aggregate vot
 their lanes. Other full nodes ignore votes.
 
 An external rollup is run by dedicated nodes, its executors, instead of the validators. A lane is one validator's hash
-chain of batches.
+chain of batches. A bundle is an atomic cross-rollup transaction. A verdict is one rollup's YES or NO on a bundle.
 """
 
 from __future__ import annotations

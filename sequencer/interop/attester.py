@@ -10,7 +10,8 @@ An attestation depends only on the log and on its stated assumption. Correct exe
 and they need no vote log to restart safely.
 
 An external rollup is run by dedicated nodes, its executors, instead of the validators. A checkpoint is a height whose
-execution result the validators sign.
+execution result the validators sign. A bundle is an atomic cross-rollup transaction. A verdict's assumption is a hash
+of the earlier outcomes and inputs that it relies on.
 """
 
 from __future__ import annotations

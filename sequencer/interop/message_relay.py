@@ -4,6 +4,9 @@ A message waits in its source rollup's outbox until the log contains a delivery,
 proof against a recent outbox root. The step loop polls the relay after each executed block. Nodes that execute the
 source build the deliveries, and validators take turns putting them in their lanes. Validators do not have the state of
 external rollups, so executors gossip those deliveries to them.
+
+A lane is one validator's hash chain of batches. An external rollup is run by dedicated nodes, its executors. A
+validator's rank is its position in a message's order of turns.
 """
 
 from __future__ import annotations

@@ -5,6 +5,8 @@ the first message on a new connection.
 
 Each hook receives a `ValidatorModel`, the validator's knowledge as reconstructed from the messages that it received.
 Its `certain` fields leave out messages that the validator may have dropped.
+
+A nullify vote is a vote to skip a view, and a quorum of them is a nullification.
 """
 
 from __future__ import annotations

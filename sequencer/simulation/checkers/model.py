@@ -6,6 +6,10 @@ own votes. It calls each `DecisionMonitor` as soon as an honest replica emits a 
 The model cannot always know whether the replica accepted a message, for example one from a Byzantine peer. It therefore
 tracks both what the validator may know and what it certainly knows. Monitors use the former to decide whether an action
 is allowed, and the latter to decide whether an action is required.
+
+Validators vote to notarize (accept) a block, to finalize it, or to nullify (skip) a view. A lane is one validator's
+hash chain of batches. Its owner pushes them to every peer. A HAVE announces the batches that its sender holds. The vote
+log is a validator's write-ahead log of signed messages.
 """
 
 from __future__ import annotations

@@ -7,6 +7,8 @@ upper bounds only.
 Each hook receives a `ValidatorModel`, the validator's knowledge as reconstructed from the messages that it received.
 Its `view` is the highest view that the validator may have reached, and `certain_view` is the one that it must have
 reached. Injected faults end at the virtual time `HEAL_US`.
+
+A nullify vote is a vote to skip the view.
 """
 
 from __future__ import annotations

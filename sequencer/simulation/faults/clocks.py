@@ -1,4 +1,8 @@
-"""Clock faults: wall clocks with an offset, and monotonic clocks that run fast or slow."""
+"""Clock faults: wall clocks with an offset, and monotonic clocks that run fast or slow.
+
+Unreliable validators may exceed the protocol's allowed clock drift, and count towards the tolerated faulty voting
+power. Each `_draw_*` function plans a fault before a simulated run, and `_inject_*` applies it.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 Random crash times rarely fall between writing a vote and sending it. Some kinds therefore wait until the node reaches a
 crash point, which is a chosen step of that sequence (D1).
+
+A fault counts as fired once it has affected a correct validator. A `Survival` mode selects which unsynced disk writes
+survive a crash.
 """
 
 from __future__ import annotations

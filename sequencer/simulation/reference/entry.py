@@ -5,7 +5,9 @@ resolved on that rollup once it and all its ancestors there are decided. An assu
 outcomes and the item's inputs, which identifies the state on which a verdict was computed.
 
 A verdict is one rollup's YES or NO on a bundle. Inputs are the values that the bundle's legs on that rollup read from
-its legs on other rollups. Validators execute embedded rollups, and dedicated executors certify external ones.
+its legs on other rollups. Validators execute embedded rollups, and dedicated executors certify external ones. A bundle
+is an atomic group of legs, each a transaction on one rollup. An access set lists the keys that an item may read or
+write.
 """
 
 from __future__ import annotations

@@ -6,6 +6,11 @@ here. Verdicts of external rollups arrive in the log as executor certificates (A
 resolved, which means that it and all earlier conflicting items are decided (A11).
 
 Validation methods return a reason code, or an empty string on success.
+
+A bundle is an atomic group of legs, each a transaction on one rollup. Every node runs an embedded rollup, whereas only
+dedicated executors run an external one. A rollup is suspended, so that new bundles on it abort, after its executors
+miss a deadline. A certified heartbeat lifts the suspension. An item is a log entry, and its parents are the unresolved
+items that it directly conflicts with.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 A leg is a list of conditions and operations for one rollup. It exports named amounts, which later legs can use as
 arguments through an `OutputReference`.
+
+A bundle is a list of legs that commit or abort together. A verdict is one rollup's YES or NO on a bundle. An external
+rollup is run by dedicated nodes, its executors.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 A `send` operation puts a message into the source rollup's outbox. A later delivery item proves the message against a
 recent outbox root and credits the recipient. The `check_*` methods return a reason code or an empty string.
+
+The outbox is the set of undelivered messages in a rollup's state. A bundle is an atomic cross-rollup transaction.
+Embedded rollups are those that every node executes.
 """
 
 from __future__ import annotations

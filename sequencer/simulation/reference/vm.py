@@ -1,6 +1,9 @@
 """The reference interpreter's version of the built-in VMs: conditions and operations on a plain dict.
 
 It follows the tables in `specs/atomicity.md` (A5, A7, A10, A19, A20). A failure raises `ReferenceRevert` with its code.
+
+A leg is the part of a cross-rollup transaction that runs on one rollup. It checks its conditions and then runs its
+operations. Its access set lists the keys that it may read or write.
 """
 
 from __future__ import annotations
