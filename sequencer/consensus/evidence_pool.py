@@ -6,6 +6,8 @@ The replica passes in candidates from its own components and evidence from peers
 An equivocator may send its two messages to different nodes. A node therefore also reports a lone signature that
 disagrees with its own data, so that a peer with the other signature can build the evidence. To bound the work that
 peers can cause, evidence is verified only if it would be stored, and storage is limited per signer.
+
+A lane is one validator's hash chain of batches.
 """
 
 from __future__ import annotations

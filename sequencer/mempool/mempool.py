@@ -6,6 +6,8 @@ A transaction stays until its sequence number is consumed, or until it expires, 
 
 If the node has no lane or its lane stalls, it gossips its transactions. Each receiving validator waits in proportion to
 its rank for that transaction, so that usually only one includes it.
+
+A lane is one validator's hash chain of batches.
 """
 
 from __future__ import annotations

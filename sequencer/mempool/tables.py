@@ -1,6 +1,8 @@
 """The data structures of `Mempool`: its entries, timers, fee reservations and recently dropped transactions.
 
 A transaction is a signed bundle. It uses one sequence number (nonce) in one of its payer's independent channels.
+
+A lane is the chain of batches through which a validator submits transactions for ordering.
 """
 
 from __future__ import annotations

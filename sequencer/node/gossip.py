@@ -3,6 +3,9 @@
 Each gossip message costs every node milliseconds of CPU time, so entries travel together in an envelope: a canonical
 array of byte strings, the first of which is a timestamp. Publishing is best effort. Entries that do not fit into the
 queue are dropped, and the replica retransmits them if they are still needed.
+
+Executors are dedicated nodes that run an external rollup in place of the validators. Their votes are signed execution
+results.
 """
 
 from __future__ import annotations

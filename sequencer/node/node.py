@@ -7,6 +7,9 @@
 
 All services share one nursery, so a disk failure or a violated invariant stops the whole node. `process.run_process`
 calls `run_node` for the CLI, and tests call it directly with an in-memory network.
+
+The replica is the deterministic protocol core. The home is the directory with the node's keys, settings and data.
+Executors are dedicated nodes that run an external rollup in place of the validators.
 """
 
 from __future__ import annotations

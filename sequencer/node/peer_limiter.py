@@ -2,6 +2,8 @@
 
 The message router keeps one `PeerLimiter` per connection. It drops unsolicited responses, repeated HELLOs and requests
 from a peer that has exhausted its byte budget. A dropped message costs no decoding, signature check or disk read.
+
+HELLO is the first message on a connection.
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@
 Incoming messages are filtered by type and then decoded. Messages from validators and gossip go to the driver's inbox.
 Requests from followers (full nodes and executors) go to the `FollowerServer`. A peer that sends an undecodable message
 is banned (G4).
+
+Executors are dedicated nodes that run an external rollup in place of the validators.
 """
 
 from __future__ import annotations

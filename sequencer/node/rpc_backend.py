@@ -3,6 +3,9 @@
 Blocks, receipts and certificates are read from the store in worker threads. State is read from the replica's execution
 engine on the trio thread, so a query never sees a half-handled event. The engine can be ahead of the disk, so most
 queries are capped at the publisher's height, which is the highest height that is durable.
+
+Executors are dedicated nodes that run an external rollup in place of the validators. A rollup's resolved height is the
+one up to which all its bundles have committed or aborted.
 """
 
 from __future__ import annotations

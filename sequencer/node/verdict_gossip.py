@@ -3,6 +3,9 @@
 An executor vote is one executor's signature on an attestation about its external rollup: a verdict on a bundle, the
 rollup's roots, or a heartbeat. Votes are batched into envelopes. Gossip drops repeated messages, so each envelope has a
 timestamp that makes a retransmission distinct, even after a restart. The network layer rate-limits each origin.
+
+Executors are dedicated nodes that run an external rollup in place of the validators. A verdict is one rollup's YES or
+NO on a bundle. A heartbeat shows that executors are running again after a missed deadline.
 """
 
 from __future__ import annotations

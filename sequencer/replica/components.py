@@ -2,6 +2,10 @@
 
 `Replica` does this at startup, and again after state sync has installed a snapshot. The second time, components that do
 not depend on the chain position, such as the mempool and the peer table, are carried over.
+
+A lane is one validator's hash chain of batches. Executors are dedicated nodes that run an external rollup in place of
+the validators. An observer is a validator that lost its record of signed votes and no longer signs. A node raises the
+alarm and stops signing when it detects a safety violation.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""The identity and options that the node or the simulator passes to a replica."""
+"""The identity and options that the node or the simulator passes to a replica.
+
+Executors are dedicated nodes that run an external rollup in place of the validators.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 Decoding items and verifying their signatures is slow, so the replica emits a numbered `CheckItems` effect and later
 receives an `ItemsChecked` event. Batches are checked on arrival, and the results are cached until execution.
+
+An item is a log entry, such as a bundle (an atomic cross-rollup transaction). A lane is one validator's hash chain of
+batches.
 """
 
 from __future__ import annotations

@@ -8,6 +8,10 @@ the production node or the simulator, must:
 3. Wait until a `Persist...` effect is durable before sending any later message.
 4. Respond to each request effect with an event that carries the same request number.
 5. Deliver `TimerFired` no earlier than the time returned by `get_timer`.
+
+A lane is one validator's hash chain of batches. A HAVE announces the batches that its sender holds. HELLO is the first
+message on a connection. Executors are dedicated nodes that run an external rollup in place of the validators. An
+observer is a validator that lost its record of signed votes and no longer signs.
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@
 A query finds a record in the SQLite index, reads it from a segment file and verifies its checksum. Getters return None
 for a record that is pruned, corrupt or not yet written. A block's *finalization* is its certificate of FINALIZE votes.
 A block without one is final because a descendant has one.
+
+A lane is one validator's hash chain of batches. A commitment holds the Merkle roots that result from executing a block.
 """
 
 from __future__ import annotations

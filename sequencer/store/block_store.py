@@ -3,6 +3,8 @@
 Each value is appended to a *segment* file as a checksummed *frame*, and its location is then added to a SQLite index.
 The segments are the source of truth. At startup the index is updated or rebuilt from them. Corrupt frames are counted
 and dropped, because the node can fetch their contents from peers.
+
+A commitment holds the Merkle roots that result from executing a block.
 """
 
 from __future__ import annotations

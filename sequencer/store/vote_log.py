@@ -7,7 +7,8 @@ The log is a numbered file, or *segment*, that starts with a *mark*: the latest 
 full segment is atomically replaced by one with a newer mark and only the records that are still needed.
 
 A crash can leave the last write incomplete. This *torn tail* is truncated, because its messages were never sent.
-Corruption anywhere else makes the log unusable.
+Corruption anywhere else makes the log unusable. A lane is one validator's hash chain of batches. A HAVE announces the
+batches that its sender holds. A commitment holds the Merkle roots that result from executing a block.
 """
 
 from __future__ import annotations

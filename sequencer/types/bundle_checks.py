@@ -2,6 +2,9 @@
 
 They ensure that legs use only the outputs of earlier legs (A15), that the bundle mints exactly as much as it burns
 (A20), and that it gives the executors of external rollups enough time to respond (A21).
+
+A bundle is an atomic group of legs, each a transaction on one rollup. Executors are dedicated nodes that run an
+external rollup in place of the validators. A verdict is one rollup's YES or NO on a bundle.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 Every node computes a commitment for every height, and each commitment contains the hash of the previous one.
 Validators sign only those of checkpoint blocks. A certificate therefore also authenticates all earlier commitments,
 and every proof starts from such a `CertifiedChain`.
+
+A checkpoint is the first block in each fixed interval of block time. A namespace is a rollup or the system state. An
+outbox holds a rollup's undelivered messages.
 """
 
 from __future__ import annotations

@@ -4,6 +4,9 @@ The replica is the deterministic core of a node and performs no I/O. It returns 
 order matters: anything that follows a `Persist*` effect may leave the node only after that write is durable. `Store*`
 and `SaveSnapshot` write data that can be recovered, so nothing waits for them. An effect with a `request` id and the
 event that responds to it carry the same id.
+
+A commitment holds the Merkle roots that result from executing a block. Executors are dedicated nodes that run an
+external rollup in place of the validators.
 """
 
 from __future__ import annotations

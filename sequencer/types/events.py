@@ -2,6 +2,8 @@
 
 The host (a real node or the simulator) passes them to `Replica.handle` one at a time and performs the effects that it
 returns. An event that responds to an effect repeats that effect's `request` id.
+
+Executors are dedicated nodes that run an external rollup in place of the validators.
 """
 
 from __future__ import annotations

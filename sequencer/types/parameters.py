@@ -1,4 +1,9 @@
-"""Fixed protocol limits, and the configurable parameters that all nodes share through the genesis."""
+"""Fixed protocol limits, and the configurable parameters that all nodes share through the genesis.
+
+A lane is one validator's hash chain of batches. A HAVE announces the batches that its sender holds. A checkpoint is a
+height whose execution result the validators sign. A bundle is an atomic group of legs, each a transaction on one
+rollup.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Scalar types and small tuples that all packages share. The `Meta` bounds are enforced when a value is decoded."""
+"""Scalar types and small tuples that all packages share. The `Meta` bounds are enforced when a value is decoded.
+
+A lane is one validator's hash chain of batches.
+"""
 
 from __future__ import annotations
 

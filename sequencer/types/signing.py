@@ -1,4 +1,8 @@
-"""The byte strings that validators, executors and clients sign, and the signer sets of certificates."""
+"""The byte strings that validators, executors and clients sign, and the signer sets of certificates.
+
+Executors are dedicated nodes that run an external rollup in place of the validators. A lane is one validator's hash
+chain of batches.
+"""
 
 from __future__ import annotations
 

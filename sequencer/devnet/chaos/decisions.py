@@ -2,6 +2,9 @@
 
 The two heights differ for a bundle on an external rollup, which waits for that rollup's executors. Scenarios and the
 state audit use this log in place of the receipts that a node derives. Bundle ids are 0x-prefixed hex.
+
+Executors are dedicated nodes that run an external rollup in place of the validators. A heartbeat shows that executors
+are running again after a missed deadline.
 """
 
 from __future__ import annotations

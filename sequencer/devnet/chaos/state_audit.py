@@ -7,6 +7,8 @@ Each audited bundle writes a unique key, its marker, on all of its rollups. At e
 - The sum of fee balances, held fees and burned fees is constant.
 
 The audit imports no node code, so that it cannot share a bug with the node.
+
+Every node runs an embedded rollup, whereas only dedicated executors run an external one.
 """
 
 from __future__ import annotations

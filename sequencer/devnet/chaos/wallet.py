@@ -2,6 +2,9 @@
 
 An account has several channels, each with its own sequence number. Consecutive transactions use different accounts and
 channels, so that a lost transaction blocks few others.
+
+A bundle is an atomic group of legs, each a transaction on one rollup. An external rollup is run by dedicated nodes, its
+executors.
 """
 
 from __future__ import annotations

@@ -2,6 +2,8 @@
 
 The runner submits transactions on schedule and follows verified final blocks to learn their outcomes. It then checks
 atomicity by reading each bundle's markers: state keys that are written by exactly one leg.
+
+A bundle is an atomic group of legs, each a transaction on one rollup.
 """
 
 from __future__ import annotations

@@ -2,6 +2,8 @@
 
 The schedule is open-loop: a slow network does not delay it. Latency is measured from the scheduled time, which avoids
 coordinated omission.
+
+A bundle is an atomic group of legs, each a transaction on one rollup.
 """
 
 from __future__ import annotations

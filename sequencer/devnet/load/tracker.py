@@ -2,6 +2,8 @@
 
 The runner reports submissions, responses and final blocks to `TxTracker`, which chooses the transactions to retry and
 accumulates a `LoadReport`. This module performs no I/O.
+
+A bundle is an atomic group of legs, each a transaction on one rollup.
 """
 
 from __future__ import annotations

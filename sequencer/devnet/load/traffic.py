@@ -3,6 +3,8 @@
 An account has several channels, each with its own sequence numbers. Each channel is pinned to one RPC endpoint, so that
 its transactions arrive in order. Every leg of a bundle writes a marker, a state key that no other leg writes. The
 runner reads the markers to check atomicity independently of the reported outcome.
+
+A bundle is an atomic group of legs, each a transaction on one rollup.
 """
 
 from __future__ import annotations

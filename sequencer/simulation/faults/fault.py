@@ -1,8 +1,8 @@
 """The types that describe a simulated fault.
 
 A `FaultKind` draws `Fault` values before the run and injects them during it. Each kind and each fault has its own
-random stream, so shrinking a failed run can remove a fault without changing the others. A fault *fires* when it affects a
-correct validator.
+random stream, so shrinking a failed run can remove a fault without changing the others. A fault *fires* when it affects
+a correct validator.
 
 All faults end by the virtual time `HEAL_US`, after which the network must make progress.
 """

@@ -3,6 +3,8 @@
 The duplication is deliberate: this package shares only `types`, `codec` and `errors` with the engine. It uses plain
 dicts and linear scans in place of journals, indexes and state trees, and it executes every rollup, including external
 ones. The entry point is `interpreter.ReferenceInterpreter`.
+
+In a real network, only dedicated executor nodes run an external rollup.
 """
 
 from sequencer.simulation.reference.interpreter import ReferenceInterpreter
