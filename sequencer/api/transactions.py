@@ -131,6 +131,8 @@ class LegObject(StrictStruct, frozen=True):
     """In ascending key order. None declares the whole rollup."""
     conditional: ConditionalOptions | None = None
     """ERC-7796 options, which are translated and appended to `conditions`."""
+    entries: Annotated[tuple[ItemHex, ...], Meta(max_length=bundles.MAX_ENTRIES_PER_LEG)] = ()
+    """The opaque entries of a leg on a data rollup."""
 
 
 class TransactionObject(StrictStruct, frozen=True):
@@ -220,7 +222,7 @@ def _to_leg(leg: LegObject, genesis: Genesis, path: str) -> Leg:
         check_condition_count(len(conditions), f"{path}.conditional")
     operations = [_to_operation(operation, f"{path}.operations[{i}]") for i, operation in enumerate(leg.operations)]
     access = None if leg.access is None else _to_access_set(leg.access, f"{path}.access")
-    return Leg(rollup, leg.signer, tuple(conditions), tuple(operations), access)
+    return Leg(rollup, leg.signer, tuple(conditions), tuple(operations), access, leg.entries)
 
 
 def _to_condition(condition: ConditionObject, path: str) -> Condition:
@@ -302,6 +304,7 @@ def _from_leg(leg: Leg, genesis: Genesis) -> LegObject:
         [_from_condition(condition) for condition in leg.conditions],
         [OperationObject(call.name, list(map(_from_argument, call.arguments))) for call in leg.operations],
         None if leg.access is None else access,
+        entries=leg.entries,
     )
 
 

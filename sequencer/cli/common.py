@@ -31,7 +31,7 @@ Rollups = Annotated[
     Option(
         metavar="LIST",
         help="Comma-separated NAME[:VM][:executors=N] entries (default alpha,beta,gamma). "
-        "VM is transfer, amm or key_value. "
+        "VM is transfer, amm, key_value or data (opaque entries that are ordered but not executed). "
         "With executors=N, N dedicated nodes execute the rollup instead of the validators.",
     ),
 ]

@@ -1,7 +1,7 @@
 """Parse the `--rollups` option, a comma-separated list of `NAME[:VM][:executors=N]` entries.
 
 By default a rollup is embedded, and every validator executes it. With `executors=N` it is external, and N dedicated
-nodes execute it and attest to the results.
+nodes execute it and attest to the results. The VM `data` orders opaque entries without executing them.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from sequencer.errors import LocalError
-from sequencer.types.genesis import MAX_EXECUTORS, NAME_PATTERN
+from sequencer.types.genesis import DATA_VM, MAX_EXECUTORS, NAME_PATTERN
 
 MAX_ROLLUPS = 64
 DEFAULT_ROLLUPS = "alpha,beta,gamma"
@@ -48,6 +48,8 @@ def _parse_rollup(part: str) -> RollupConfig:
     executors = _parse_executor_count(part, options.pop()) if options and options[-1].startswith("executors") else 0
     if len(options) > 1:
         raise LocalError(f"--rollups {part}: expected NAME[:VM][:executors=N]")
+    if executors and options == [DATA_VM]:
+        raise LocalError(f"--rollups {part}: a data rollup has nothing to execute; remove executors={executors}")
     return RollupConfig(name, options[0] if options else DEFAULT_VM_BY_ROLLUP.get(name, DEFAULT_VM), executors)
 
 

@@ -91,7 +91,8 @@ class FeeReservations:
     def _compute_max_fee(self, bundle: Bundle) -> int:
         """Return the fee that the bundle pays if it stays undecided until its deadline."""
         rent = self._parameters.fee_per_rollup_height * len(bundle.rollups) * bundle.decide_within
-        return self._parameters.fee_base + self._parameters.fee_per_operation * bundle.operation_count + rent
+        inclusion = self._parameters.fee_base + self._parameters.fee_per_byte * bundle.data_bytes
+        return inclusion + self._parameters.fee_per_operation * bundle.operation_count + rent
 
 
 class TimerQueue:

@@ -6,21 +6,25 @@ one rollup on behalf of its signer. The payer and every leg's signer sign the wh
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from sequencer.api.encoding import from_json
 from sequencer.api.erc7796 import ConditionalOptions
 from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.errors import LocalError
-from sequencer.types.bundle import AccessSet, Argument, Bundle, Condition, Leg, Operation
+from sequencer.types.bundle import MAX_ENTRIES_PER_LEG, AccessSet, Argument, Bundle, Condition, Leg, Operation
 from sequencer.types.genesis import Genesis, RollupKind
 from sequencer.types.item import SignedBundle
+from sequencer.types.parameters import MAX_ITEM_BYTES
 from sequencer.types.primitives import Address, Digest, Height
 
 DEFAULT_VALID_HEIGHTS = 1_000
 """The default length of the window in which a bundle can be included, in blocks."""
 DEFAULT_DECIDE_WITHIN = 64
 """The default number of blocks that a bundle waits for the verdicts of external rollups."""
+MAX_ENTRY_BYTES = MAX_ITEM_BYTES - 384
+"""The largest entry that fits into any bundle with one data leg, no conditions and at most one dependency."""
+_ENTRY_HEADER_BYTES = 3
 
 
 class Account:
@@ -53,6 +57,23 @@ def conditional(fields: Mapping[str, object]) -> tuple[Condition, ...]:
     return from_json(dict(fields), ConditionalOptions, "conditional").to_conditions("conditional")
 
 
+def pack_entries(entries: Iterable[bytes]) -> Iterator[list[bytes]]:
+    """Split entries, in order, into lists that each fit into one bundle. An invalid size raises `LocalError`."""
+    group: list[bytes] = []
+    size = 0
+    for index, entry in enumerate(entries):
+        if not 1 <= len(entry) <= MAX_ENTRY_BYTES:
+            remedy = "split it" if entry else "leave it out"
+            raise LocalError(f"entries[{index}]: must have 1..{MAX_ENTRY_BYTES} bytes, not {len(entry)}; {remedy}")
+        if size + len(entry) > MAX_ENTRY_BYTES or len(group) == MAX_ENTRIES_PER_LEG:
+            yield group
+            group, size = [], 0
+        group.append(entry)
+        size += len(entry) + _ENTRY_HEADER_BYTES
+    if group:
+        yield group
+
+
 class BundleBuilder:
     """Collects legs and dependencies through chainable calls, then builds an unsigned bundle."""
 
@@ -77,6 +98,19 @@ class BundleBuilder:
         address = signer.address if isinstance(signer, Account) else signer
         rollup_id = self._genesis.get_rollup_by_name(rollup).id
         self._legs.append(Leg(rollup_id, address, tuple(conditions), tuple(operations), access))
+        return self
+
+    def add_data(
+        self, rollup: str, signer: Account | Address, entries: Iterable[bytes], conditions: Iterable[Condition] = ()
+    ) -> BundleBuilder:
+        """Append a leg that publishes opaque entries, or raise `LocalError` unless `rollup` is a data rollup.
+
+        The signed bundle must fit into 64 KiB, and `pack_entries` splits a longer list accordingly. The leg declares no
+        keys, so it never waits for another bundle, and its `conditions` can only be height and time windows.
+        """
+        address = signer.address if isinstance(signer, Account) else signer
+        rollup_id = self._genesis.get_data_rollup(rollup).id
+        self._legs.append(Leg(rollup_id, address, tuple(conditions), (), (), tuple(entries)))
         return self
 
     def add_dependency(self, bundle_id: Digest) -> BundleBuilder:

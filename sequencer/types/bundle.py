@@ -29,6 +29,7 @@ from sequencer.types.signing import compute_client_signing_bytes
 MAX_CONDITIONS_PER_LEG = 64
 MAX_OPERATIONS_PER_LEG = 64
 MAX_ACCESS_KEYS_PER_LEG = 256
+MAX_ENTRIES_PER_LEG = 1_024
 MAX_DEPS = 16
 MAX_ARGUMENTS_PER_OPERATION = 8
 MAX_CHANNEL = 15
@@ -172,6 +173,8 @@ class Leg(WireStruct, frozen=True, dict=True):
     operations: Annotated[tuple[Operation, ...], Meta(max_length=MAX_OPERATIONS_PER_LEG)]
     access: AccessSet | None
     """None grants access to the whole rollup."""
+    entries: Annotated[tuple[Annotated[bytes, Meta(min_length=1)], ...], Meta(max_length=MAX_ENTRIES_PER_LEG)] = ()
+    """Opaque byte strings that the leg publishes if the bundle commits. Only a data rollup accepts them (A22)."""
 
     def validate(self) -> None:
         if self.access and any(left[0] >= right[0] for left, right in pairwise(self.access)):
@@ -265,6 +268,15 @@ class Bundle(WireStruct, frozen=True, dict=True):
     def operation_count(self) -> int:
         """The number of operations in all legs, on which the fee depends (A17)."""
         return sum(len(leg.operations) for leg in self.legs)
+
+    @property
+    def data_bytes(self) -> int:
+        """The total length of the entries in all legs, on which the fee depends (A17)."""
+        total = 0
+        for leg in self.legs:
+            if leg.entries:
+                total += sum(map(len, leg.entries))
+        return total
 
     @cached_property
     def work(self) -> int:

@@ -33,6 +33,10 @@ def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
         return Rejection(Reason.WRONG_CHAIN, "item.body.chain_id", "belongs to another network")
     if bundle.valid_from > bundle.valid_until:
         return Rejection(Reason.BAD_WINDOW, "item.body.valid_from", "is above valid_until")
+    for index, leg in enumerate(bundle.legs):
+        if leg.entries and leg.rollup not in rules.data_rollups:
+            detail = f"rollup {leg.rollup} is not a data rollup; publish to a rollup whose VM is 'data'"
+            return Rejection(Reason.UNKNOWN_ROLLUP, f"item.body.legs[{index}].entries", detail)
     if rules.embedded_rollups.issuperset(bundle.rollups):
         if bundle.decide_within != 0:
             return Rejection(

@@ -34,6 +34,8 @@ MAX_EXECUTORS = 16
 """Limit on the executors of one external rollup."""
 MIN_DECISION_HEIGHTS = 5
 """The blocks needed to decide a bundle on an external rollup under honest leaders, including one spare (A21)."""
+DATA_VM = "data"
+"""The VM of a data rollup, which orders opaque entries without executing them (A22)."""
 
 _Name: TypeAlias = Annotated[str, Meta(pattern=NAME_PATTERN.pattern)]
 _Ordered = TypeVar("_Ordered", int, bytes, str)
@@ -116,6 +118,8 @@ class Rollup(WireStruct, frozen=True):
     def validate(self) -> None:
         if (self.kind is RollupKind.EXTERNAL) != bool(self.executors):
             raise DecodeError("executors", "must be non-empty for an external rollup and empty for an embedded one")
+        if self.vm == DATA_VM and self.executors:
+            raise DecodeError("executors", "must be empty for a data rollup, which has nothing to execute")
         _check_ascending("state", [key for key, _ in self.state])
         _check_ascending("executors", [executor.name for executor in self.executors])
 
@@ -145,6 +149,8 @@ class ItemRules:
     """One entry per external rollup."""
     min_decide_within: int
     """The shortest timeout, in blocks, of a bundle on an external rollup. It outlasts faulty leaders (A21)."""
+    data_rollups: frozenset[RollupId] = frozenset()
+    """The embedded rollups that accept opaque entries (A22)."""
 
 
 class Genesis(WireStruct, frozen=True, dict=True):
@@ -215,6 +221,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
             frozenset(rollup.id for rollup in self.rollups if rollup.kind is RollupKind.EMBEDDED),
             {rollup.id: rollup.executor_set for rollup in self.rollups if rollup.kind is RollupKind.EXTERNAL},
             min(MAX_DECIDE_WITHIN, self.committee.max_faulty_leader_run + MIN_DECISION_HEIGHTS),
+            frozenset(rollup.id for rollup in self.rollups if rollup.vm == DATA_VM),
         )
 
     def get_committee(self, epoch: Epoch) -> Committee:
@@ -241,6 +248,14 @@ class Genesis(WireStruct, frozen=True, dict=True):
             if candidate.name == name:
                 return candidate
         raise LocalError(f"no rollup is called {name!r}")
+
+    def get_data_rollup(self, name: str) -> Rollup:
+        """Return the data rollup with this name, or raise `LocalError`."""
+        rollups = {rollup.name: rollup for rollup in self.rollups if rollup.vm == DATA_VM}
+        if name not in rollups:
+            remedy = f"choose from {', '.join(rollups)}" if rollups else "create a network with --rollups NAME:data"
+            raise LocalError(f"no data rollup is called {name!r}; {remedy}")
+        return rollups[name]
 
 
 def _check_public_key(public_key: bytes) -> None:

@@ -32,7 +32,7 @@ class Reason(str, enum.Enum):
     UNKNOWN_KIND = "UNKNOWN_KIND"
     WRONG_CHAIN = "WRONG_CHAIN"
     UNKNOWN_ROLLUP = "UNKNOWN_ROLLUP"
-    """The rollup does not exist, or an executor certificate names a rollup that is not external."""
+    """The rollup does not exist, or is of the wrong kind for an executor certificate or for data entries."""
     BAD_WINDOW = "BAD_WINDOW"
     """`valid_from` is greater than `valid_until`."""
     BAD_DECIDE_WITHIN = "BAD_DECIDE_WITHIN"

@@ -93,6 +93,8 @@ class Parameters(WireStruct, frozen=True):
     fee_per_rollup_height: U64 = 10
     """The fee per rollup that a bundle touches and per height that it remains undecided."""
     fee_per_operation: U64 = 1
+    fee_per_byte: U64 = 1
+    """The fee per byte of the entries that a bundle carries for data rollups."""
     max_joint_bundles_per_rollup: Annotated[int, Meta(ge=1, le=MAX_UNDECIDED_PER_ROLLUP)] = 256
     """Limit on a rollup's undecided bundles that touch several rollups, at least one of them external (A3)."""
     max_pending_items_per_rollup: Annotated[int, Meta(ge=1, le=MAX_UNDECIDED_PER_ROLLUP)] = 4_096

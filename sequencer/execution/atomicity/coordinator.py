@@ -276,10 +276,10 @@ class Coordinator:
         self._notify_dependents(item)
 
     def _compute_fee(self, item: PendingItem, bundle: Bundle, outcome: BundleOutcome) -> int:
-        """Return the final fee. A bundle that aborts for lack of a verdict pays only the base fee (A17)."""
+        """Return the final fee. A bundle that aborts for lack of a verdict pays only the inclusion fee (A17)."""
         # mutant: timeout_charges_full_fee
         if not outcome.pays_full_fee:
-            return self._config.parameters.fee_base
+            return system_state.compute_inclusion_fee(bundle, self._config.parameters)
         return system_state.compute_fee(bundle, self._config.parameters, self._block.height - item.context.height)
 
     # Propagation of decisions

@@ -80,5 +80,8 @@ def dry_run_bundle(
         outcome = find_outcome(item, config.names)
     if outcome is None:
         return DryRunResult(None, Status.PENDING, "", max_fee, (), unevaluated)
-    fee = system_state.compute_fee(bundle, parameters) if outcome.pays_full_fee else parameters.fee_base
+    if outcome.pays_full_fee:
+        fee = system_state.compute_fee(bundle, parameters)
+    else:
+        fee = system_state.compute_inclusion_fee(bundle, parameters)
     return DryRunResult(None, outcome.status, outcome.reason, fee, item.get_failures(), unevaluated)

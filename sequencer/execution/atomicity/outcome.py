@@ -46,7 +46,7 @@ class BundleOutcome(NamedTuple):
     status: Status
     reason: str
     pays_full_fee: bool
-    """False if an unresponsive rollup caused the abort, in which case only the base fee is due (A17)."""
+    """False if an unresponsive rollup caused the abort, in which case only the inclusion fee is due (A17)."""
 
 
 COMMIT = BundleOutcome(Status.COMMIT, "", pays_full_fee=True)

@@ -32,12 +32,14 @@ EDGES_PER_SLOT = 16
 """A rollup's budget of dependency edges, as a multiple of `max_pending_items_per_rollup`."""
 WORK_PER_SLOT = 16
 """A rollup's budget of work, as a multiple of `max_pending_items_per_rollup`. Items up to this weight are exempt."""
+DATA_BYTES_PER_SLOT = 2_048
+"""A rollup's budget of bytes in data entries, as a multiple of `max_pending_items_per_rollup`."""
 PARTNER_SHARE = 3
 """The number of joint bundles that one partner may have per free slot, which gives it three quarters of the slots."""
 
 
 class PendingLimit(StrEnum):
-    """The five limits on a rollup's unresolved items, in the order in which they are checked (A3)."""
+    """The six limits on a rollup's unresolved items, in the order in which they are checked (A3)."""
 
     ITEMS = "items"
     JOINT_BUNDLES = "joint_bundles"
@@ -48,6 +50,8 @@ class PendingLimit(StrEnum):
     """Bounds the execution that a single certificate can release."""
     DEPENDENCY_EDGES = "dependency_edges"
     """Bounds the size of the pending records, which list each item's direct ancestors."""
+    DATA_BYTES = "data_bytes"
+    """Bounds the memory that the data entries of waiting bundles occupy."""
 
 
 class RollupBacklog:
@@ -64,6 +68,7 @@ class RollupBacklog:
         self.joint_count_by_partner: Counter[RollupId | None] = Counter()
         self.edge_count = 0
         self.work = 0
+        self.data_bytes = 0
 
     def add(self, participant: Participant) -> None:
         self.index.add(participant)
@@ -72,6 +77,7 @@ class RollupBacklog:
         self.joint_count_by_partner[participant.find_partner()] += participant.item.is_joint
         self.edge_count += len(participant.ancestors)
         self.work += participant.item.work
+        self.data_bytes += participant.item.data_bytes
         if participant.item.status is Status.PENDING:
             self.undecided[participant.item.id] = participant.item
 
@@ -82,6 +88,7 @@ class RollupBacklog:
         self.joint_count_by_partner[participant.find_partner()] -= participant.item.is_joint
         self.edge_count -= len(participant.ancestors)
         self.work -= participant.item.work
+        self.data_bytes -= participant.item.data_bytes
 
     def find_exceeded_limit(self, participant: Participant, parameters: Parameters) -> PendingLimit | None:
         """Return the first limit that excludes a new item. This uses only counters, so a rejection is cheap."""
@@ -100,6 +107,8 @@ class RollupBacklog:
             return PendingLimit.WORK
         if participant.unresolved_ancestors and self.edge_count >= EDGES_PER_SLOT * max_items:
             return PendingLimit.DEPENDENCY_EDGES
+        if participant.item.data_bytes and self.data_bytes >= DATA_BYTES_PER_SLOT * max_items:
+            return PendingLimit.DATA_BYTES
         return None
 
 

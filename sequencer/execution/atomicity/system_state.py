@@ -47,9 +47,14 @@ def make_genesis_entries(genesis: Genesis) -> list[tuple[str, StateValue]]:
     return [(make_fee_balance_key(address), amount) for address, amount in genesis.fee_balances if amount > 0]
 
 
+def compute_inclusion_fee(bundle: Bundle, parameters: Parameters) -> int:
+    """Return the part of the fee that pays for ordering and storage, which is due even after a timeout."""
+    return parameters.fee_base + parameters.fee_per_byte * bundle.data_bytes
+
+
 def compute_fee(bundle: Bundle, parameters: Parameters, heights_pending: int = 0) -> int:
     """Return the full fee. Only bundles that touch an external rollup pay for the heights spent pending."""
-    fee = parameters.fee_base + parameters.fee_per_operation * bundle.operation_count
+    fee = compute_inclusion_fee(bundle, parameters) + parameters.fee_per_operation * bundle.operation_count
     if heights_pending and bundle.decide_within:
         fee += parameters.fee_per_rollup_height * len(bundle.rollups) * min(heights_pending, bundle.decide_within)
     return fee

@@ -47,6 +47,7 @@ class FeeAccounts:
         self.held = 0
         self.burned = 0
         self._base = genesis.parameters.fee_base
+        self._per_byte = genesis.parameters.fee_per_byte
         self._per_operation = genesis.parameters.fee_per_operation
         self._per_rollup_height = genesis.parameters.fee_per_rollup_height
 
@@ -57,7 +58,7 @@ class FeeAccounts:
     def _compute_fee(self, bundle: Bundle, heights: int) -> int:
         operations = sum(len(leg.operations) for leg in bundle.legs)
         rent = self._per_rollup_height * len(bundle.rollups) * heights
-        return self._base + self._per_operation * operations + rent
+        return self._base + self._per_byte * _count_data_bytes(bundle) + self._per_operation * operations + rent
 
     def check_admission(self, bundle: Bundle, height: Height, held_fee: int) -> str:
         """Return the reason why the bundle is inadmissible, or an empty string (A3)."""
@@ -78,7 +79,8 @@ class FeeAccounts:
         """Burn the fee of a bundle that was pending for `heights` blocks, refund the rest and return the fee."""
         fee = self._compute_fee(bundle, heights if bundle.decide_within else 0)
         if reason.startswith(("TIMEOUT:", "SUSPENDED:")):
-            fee = self._base  # The payer is not charged for an executor outage.
+            # The payer is not charged for an executor outage.
+            fee = self._base + self._per_byte * _count_data_bytes(bundle)
         self.held -= held_fee
         self.burned += fee
         self.fee_balances[bundle.payer] += held_fee - fee
@@ -89,6 +91,7 @@ LOOK_BACK_HEIGHTS = 1_024
 MAX_ASSUMPTIONS = 8
 EDGES_PER_ITEM = 16
 WORK_PER_ITEM = 16
+DATA_BYTES_PER_ITEM = 2_048
 
 
 class ReferenceDecision(NamedTuple):
@@ -232,7 +235,7 @@ class ReferenceInterpreter:
                 entry.failed_dep = entry.failed_dep or dep
 
     def _check_limits(self, entry: LogEntry) -> str:
-        """Enforce the per-rollup limits on unresolved items, work, dependency edges and joint bundles (A3)."""
+        """Enforce the per-rollup limits on unresolved items, work, data, dependency edges and joint bundles (A3)."""
         if not _must_wait(entry):
             return ""
         for rollup in entry.rollups:
@@ -242,6 +245,9 @@ class ReferenceInterpreter:
             if len(others) >= max_waiting:
                 return "PENDING_FULL"
             if _get_work(entry) > WORK_PER_ITEM and sum(map(_get_work, others)) >= WORK_PER_ITEM * max_waiting:
+                return "PENDING_FULL"
+            waiting_bytes = sum(_count_data_bytes(other.bundle) for other in others)
+            if _count_data_bytes(entry.bundle) and waiting_bytes >= DATA_BYTES_PER_ITEM * max_waiting:
                 return "PENDING_FULL"
             links = sum(len(other.parents[rollup]) for other in others)
             if entry.parents[rollup] and links >= EDGES_PER_ITEM * max_waiting:
@@ -468,6 +474,10 @@ def write_all(state: State, writes: State) -> None:
 def _must_wait(entry: LogEntry) -> bool:
     """Return whether the item has to wait for executors, dependencies or conflicting items (A3)."""
     return entry.deadline is not None or bool(entry.pending_deps) or any(entry.parents.values())
+
+
+def _count_data_bytes(bundle: Bundle | None) -> int:
+    return 0 if bundle is None else sum(len(data) for leg in bundle.legs for data in leg.entries)
 
 
 def _get_work(entry: LogEntry) -> int:

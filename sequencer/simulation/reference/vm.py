@@ -276,6 +276,7 @@ _TRANSFER: _Operations = {
 }
 _AMM: _Operations = {**_TRANSFER, "swap": (_run_swap, "aapi"), "add_liquidity": (_run_add_liquidity, "aapp")}
 OPERATIONS: Mapping[str, _Operations] = {
+    "data": {},
     "key_value": _KEY_VALUE,
     "transfer": _TRANSFER,
     "amm": _AMM,

@@ -60,7 +60,7 @@ def test_every_declared_method_has_a_handler_and_a_json_schema() -> None:
 def test_documented_operations_match_the_vms() -> None:
     (table,) = read_tables(get_section(DOCUMENT, "Operations"))
     for vm, operations in OPERATION_TABLES.items():
-        assert {strip_code(row[1]) for row in table if row[0] == "all" or vm in row[0]} == operations.keys()
+        assert {strip_code(row[1]) for row in table if vm in row[0]} == operations.keys()
 
 
 def test_documented_error_codes_match_the_enum() -> None:

@@ -36,8 +36,8 @@ def test_unknown_vm_error_lists_the_known_names() -> None:
         get_operations("evm")
 
 
-def test_every_vm_has_the_key_value_operations() -> None:
-    assert all({"set", "delete", "add"} <= set(vm) for vm in OPERATION_TABLES.values())
+def test_every_executing_vm_has_the_key_value_operations() -> None:
+    assert all({"set", "delete", "add"} <= set(vm) for name, vm in OPERATION_TABLES.items() if name != "data")
 
 
 def test_transfer_moves_and_exports_the_amount() -> None:

@@ -30,7 +30,7 @@ def test_condition_codes_match_the_code() -> None:
 
 def test_operations_match_the_built_in_vms() -> None:
     documented = {(row[0], row[1]) for row in read_rows("Built-in VMs")}
-    own = {"key_value": (key_value,), "transfer": (transfer,), "amm": (amm,)}
+    own = {"key_value": (key_value,), "transfer": (transfer,), "amm": (amm,), "data": ()}
     operations = {name: [name for module in modules for name in module.OPERATIONS] for name, modules in own.items()}
     assert documented == {(name, operation) for name, names in operations.items() for operation in names}
     assert set(own) == set(OPERATION_TABLES)

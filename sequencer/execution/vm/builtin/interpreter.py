@@ -20,7 +20,7 @@ from sequencer.state.journal import Journal
 from sequencer.state.state_tree import StateTree, Writes
 from sequencer.types.bundle import Bundle, Operation, OutputReference
 from sequencer.types.cross_rollup import CrossRollupMessage
-from sequencer.types.genesis import Genesis
+from sequencer.types.genesis import DATA_VM, Genesis
 from sequencer.types.primitives import Digest, RollupId
 
 OperationTable: TypeAlias = Mapping[str, Callable[[LegContext, tuple[Value, ...]], None]]
@@ -28,6 +28,7 @@ OperationTable: TypeAlias = Mapping[str, Callable[[LegContext, tuple[Value, ...]
 
 OPERATION_TABLES: Mapping[str, OperationTable] = {
     "amm": {**key_value.OPERATIONS, **transfer.OPERATIONS, **amm.OPERATIONS},
+    DATA_VM: {},  # Validators order the entries of a data leg and never interpret them (A22).
     "key_value": key_value.OPERATIONS,
     "transfer": {**key_value.OPERATIONS, **transfer.OPERATIONS},
 }
