@@ -190,7 +190,10 @@ class SubmissionResult:
 
     status: SubmissionStatus
     item_id: Digest
+    """All zeros if the node was too busy to decode the item."""
     rejection: Rejection | None = None
+    retry_after_ms: int = 0
+    """How long the client should wait before it retries after `QUEUE_FULL`."""
 
 
 @dataclass(frozen=True, slots=True)
