@@ -22,9 +22,9 @@ The functions share no buffers and may be called from any thread.
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import cache
-from typing import Annotated, Any, TypeAlias, TypeVar, overload
+from typing import TYPE_CHECKING, Annotated, Any, TypeAlias, TypeVar, overload
 
 import msgpack
 import msgspec
@@ -82,9 +82,27 @@ class WireStruct(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fi
     __dataclass_fields__ = _DataclassFields()
 
 
-def encode(value: object) -> bytes:
-    """Return the canonical encoding of a wire struct, tuple, enum, int, bytes, str, bool or None."""
-    return msgspec.msgpack.encode(value)
+if TYPE_CHECKING:
+    from functools import cached_property as cached_property  # noqa: PLC0414
+else:
+
+    class cached_property:  # noqa: N801
+        """`functools.cached_property` without the lock that triples the cost of a first access on Python 3.11."""
+
+        def __init__(self, func):
+            self.func = func
+            self.name = func.__name__
+            self.__doc__ = func.__doc__
+
+        def __get__(self, instance, owner=None):
+            if instance is None:
+                return self
+            value = instance.__dict__[self.name] = self.func(instance)
+            return value
+
+
+encode: Callable[[object], bytes] = msgspec.msgpack.encode
+"""Return the canonical encoding of a wire struct, tuple, enum, int, bytes, str, bool or None."""
 
 
 @overload

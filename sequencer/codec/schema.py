@@ -36,10 +36,10 @@ def compile_check(info: Type) -> Check | None:
         case StructType() | NamedTupleType():
             fields = [(f.name, f.encode_name, check) for f in info.fields if (check := compile_check(f.type))]
             validate = getattr(info.cls, "validate", None)
-            return partial(_check_object, fields, validate) if fields or validate else None
+            return _make_object_check(fields, validate) if fields or validate else None
         case VarTupleType():
             check = compile_check(info.item_type)
-            return partial(_check_elements, check) if check else None
+            return _make_elements_check(check) if check else None
         case UnionType():
             members = {_get_python_type(member): check for member in info.types if (check := compile_check(member))}
             return partial(_check_member, members) if members else None
@@ -57,25 +57,32 @@ def _check_text(limit: int, text: str) -> None:
         raise DecodeError("", f"must have at most {limit} bytes")
 
 
-def _check_object(fields: list[tuple[str, str, Check]], validate: Check | None, value: object) -> None:
-    for attribute, name, check in fields:
-        try:
-            check(getattr(value, attribute))
-        except DecodeError as error:
-            raise DecodeError(f".{name}{error.path}", error.reason) from None
-    if validate is not None:
-        try:
-            validate(value)
-        except DecodeError as error:
-            raise DecodeError(f".{error.path}", error.reason) from None
+def _make_object_check(fields: list[tuple[str, str, Check]], validate: Check | None) -> Check:
+    def check_object(value: object) -> None:
+        for attribute, name, check in fields:
+            if (field := getattr(value, attribute)) != ():
+                try:
+                    check(field)
+                except DecodeError as error:
+                    raise DecodeError(f".{name}{error.path}", error.reason) from None
+        if validate is not None:
+            try:
+                validate(value)
+            except DecodeError as error:
+                raise DecodeError(f".{error.path}", error.reason) from None
+
+    return check_object
 
 
-def _check_elements(check: Check, values: tuple[object, ...]) -> None:
-    for index, value in enumerate(values):
-        try:
-            check(value)
-        except DecodeError as error:
-            raise DecodeError(f"[{index}]{error.path}", error.reason) from None
+def _make_elements_check(check: Check) -> Check:
+    def check_elements(values: tuple[object, ...]) -> None:
+        for index, value in enumerate(values):
+            try:
+                check(value)
+            except DecodeError as error:
+                raise DecodeError(f"[{index}]{error.path}", error.reason) from None
+
+    return check_elements
 
 
 def _check_member(checks: dict[type, Check], value: object) -> None:

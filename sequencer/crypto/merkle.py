@@ -88,6 +88,24 @@ class RootBuilder:
         self._peaks.append(node)
         self._count += 1
 
+    def extend(self, elements: Sequence[bytes]) -> None:
+        """Append many unhashed elements. Hashing them level by level is faster than calling `append`."""
+        level, count = [sha256(_LEAF + element).digest() for element in elements], self._count
+        new_peaks = []
+        while level:
+            if count & 1:
+                level.insert(0, self._peaks.pop())
+            if len(level) & 1:
+                new_peaks.append(level.pop())
+            level, count = level and _next_level(level), count >> 1
+        self._peaks += reversed(new_peaks)
+        self._count += len(elements)
+
+    @property
+    def count(self) -> int:
+        """The number of elements so far."""
+        return self._count
+
     def compute_root(self) -> bytes:
         """Return the root over the elements so far."""
         top = self._peaks[-1] if self._peaks else ZERO_DIGEST

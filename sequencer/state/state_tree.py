@@ -8,21 +8,24 @@ contents. An update copies the affected paths and shares all other nodes with th
     branch digest = H(STATE_NODE ‖ 16 child digests)
     empty subtree = the zero digest
 
-Nodes are plain tuples because CPython's garbage collector stops tracking tuples of untracked objects. With
-pyrsistent's `PMap`, whose nodes it must keep visiting, execution was 20 times slower at 50,000 accounts.
+A bucket is stored as its encoding, and a branch as a plain tuple that includes its children's digests. An update thus
+touches few objects, which matters because a large state misses the CPU cache, and the garbage collector tracks none.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict, deque
+from binascii import hexlify
+from collections import deque
 from collections.abc import Collection, Iterable, Mapping
 from functools import lru_cache
 from hashlib import sha256
 from itertools import islice, takewhile
-from typing import TypeAlias
+from typing import Any, TypeAlias
+
+import msgspec
 
 from sequencer.codec import encode
-from sequencer.crypto.hashing import ZERO_DIGEST, Tag, hash_tagged
+from sequencer.crypto.hashing import DIGEST_BYTES, ZERO_DIGEST, Tag
 from sequencer.types.primitives import Digest, StateValue
 
 MAX_BUCKET_ENTRIES = 8
@@ -30,32 +33,33 @@ MAX_BUCKET_ENTRIES = 8
 BRANCH_WIDTH = 16
 MAX_DEPTH = 64
 """The number of hex digits in a path. Buckets at this depth cannot split."""
-KEY_PATH_CACHE_SIZE = 16_384
+KEY_PATH_CACHE_SIZE = 8_192
 """Paths are cached because a transaction accesses the same few keys repeatedly."""
 
 StateEntry: TypeAlias = tuple[str, StateValue]
 Writes: TypeAlias = Mapping[str, StateValue | None]
 """New values by key. None deletes the key."""
-TreeNode: TypeAlias = tuple[Digest, int, tuple["TreeNode", ...], tuple[StateEntry, ...]]
-"""(digest, number of entries in the subtree, children, entries).
+TreeNode: TypeAlias = bytes | tuple[Any, ...]
+"""A bucket's encoded entries, or a branch's 16 child nodes followed by the concatenation of their digests."""
+EMPTY = encode(())
 
-A branch has 16 children and no entries. A bucket has sorted entries and no children.
-"""
-EMPTY: TreeNode = (ZERO_DIGEST, 0, (), ())
+_PathEntry: TypeAlias = tuple[bytes, StateEntry]
+_Draft: TypeAlias = tuple[list[Any], int, int]
+"""The (parent, index in the parent, depth) of a node's mutable copy, a dict for a bucket or a list for a branch."""
 
-_PathEntry: TypeAlias = tuple[str, StateEntry]
-_Write: TypeAlias = tuple[str, str, StateValue | None]
-"""(path, key, new value)."""
+_BUCKET, _NODE, _KEY = bytes(Tag.STATE_BUCKET), bytes(Tag.STATE_NODE), bytes(Tag.STATE_KEY)
+_HEX_VALUES = bytes.maketrans(b"0123456789abcdef", bytes(range(BRANCH_WIDTH)))
+_DIGEST_SLICES = [slice(index * DIGEST_BYTES, (index + 1) * DIGEST_BYTES) for index in range(BRANCH_WIDTH)]
+_BRANCH_MEMORY_BYTES = 750
+_BUCKET_OVERHEAD_BYTES = 40
 
-_BUCKET, _NODE = bytes(Tag.STATE_BUCKET), bytes(Tag.STATE_NODE)
-
-DIGIT = {digit: value for value, digit in enumerate("0123456789abcdef")}
+_decode_bucket = msgspec.msgpack.Decoder(tuple[tuple[str, Any], ...]).decode
 
 
 @lru_cache(maxsize=KEY_PATH_CACHE_SIZE)
-def compute_key_path(key: str) -> str:
-    """Return the 64 hex digits that lead to `key`."""
-    return hash_tagged(Tag.STATE_KEY, key.encode()).hex()
+def compute_key_path(key: str) -> bytes:
+    """Return the 64 child indexes that lead to `key`."""
+    return hexlify(sha256(_KEY + key.encode()).digest()).translate(_HEX_VALUES)
 
 
 def compute_bucket_digest(entries: tuple[StateEntry, ...]) -> Digest:
@@ -71,42 +75,53 @@ def compute_branch_digest(child_digests: Iterable[Digest]) -> Digest:
 class StateTree:
     """One immutable version of a state."""
 
-    __slots__ = ("node",)
+    __slots__ = ("node", "replaced_bytes", "root")
 
-    def __init__(self, node: TreeNode = EMPTY) -> None:
+    def __init__(self, node: TreeNode = EMPTY, root: Digest = ZERO_DIGEST, replaced_bytes: int = 0) -> None:
         self.node = node
-
-    @property
-    def root(self) -> Digest:
+        self.root = root
         """The Merkle root, which commitments carry as the state root."""
-        return self.node[0]
+        self.replaced_bytes = replaced_bytes
+        """The memory of all nodes that updates have replaced so far. Its growth is the cost of retaining versions."""
 
     def get(self, key: str) -> StateValue | None:
         """Return the value, or None if the key is absent."""
-        _, _, children, entries = self.node
-        path, depth = compute_key_path(key), 0
-        while children:
-            _, _, children, entries = children[DIGIT[path[depth]]]
-            depth += 1
-        for name, value in entries:
+        node: Any = self.node
+        for index in compute_key_path(key):
+            if type(node) is bytes:
+                break
+            node = node[index]
+        value: StateValue
+        for name, value in _decode_bucket(node):
             if name == key:
                 return value
         return None
+
+    def get_path(self, key: str) -> tuple[list[list[Digest]], tuple[StateEntry, ...]]:
+        """Return the child digests of each branch from the root to the key's bucket, and that bucket's entries."""
+        node, indexes, branches = self.node, iter(compute_key_path(key)), []
+        while isinstance(node, tuple):
+            branches.append([node[-1][part] for part in _DIGEST_SLICES])
+            node = node[next(indexes)]
+        return branches, _decode_bucket(node)
 
     def get_entries(self) -> list[StateEntry]:
         """Return all entries in tree order: buckets by path, and each bucket's entries by key."""
         return _gather(self.node, [])
 
     def update(self, writes: Writes) -> StateTree:
-        """Return a new version with `writes` applied. Only the affected paths are hashed again."""
+        """Return a new version with `writes` applied. Each affected node is copied and hashed once."""
         if not writes:
             return self
-        return StateTree(_update(self.node, [(compute_key_path(key), key, value) for key, value in writes.items()], 0))
+        top: list[Any] = [self.node, bytearray(self.root)]  # A branch with one child gives the root a parent.
+        drafts, replaced_bytes = _write_drafts(top, writes)
+        _seal_drafts(drafts, has_deletions=None in writes.values())
+        return StateTree(top[0], bytes(top[-1]), self.replaced_bytes + replaced_bytes)
 
 
 def build_tree(entries: Iterable[StateEntry]) -> StateTree:
     """Build a tree from entries with distinct keys."""
-    return StateTree(_make_subtree([(compute_key_path(entry[0]), entry) for entry in entries], 0))
+    return StateTree(*_build_subtree(entries, 0))
 
 
 def compute_ordered_root(entries: Iterable[StateEntry]) -> Digest | None:
@@ -115,7 +130,7 @@ def compute_ordered_root(entries: Iterable[StateEntry]) -> Digest | None:
     The entries must be in the order of `get_entries`. Any other order gives None or a different root.
     """
     ordered = _OrderedEntries(entries)
-    root = ordered.compute_digest("")
+    root = ordered.compute_digest(b"")
     return None if ordered.has_more else root
 
 
@@ -131,72 +146,102 @@ class _OrderedEntries:
         """Whether any entries have not been consumed."""
         return bool(self._lookahead) or next(self._rest, None) is not None
 
-    def compute_digest(self, prefix: str) -> Digest:
+    def compute_digest(self, prefix: bytes) -> Digest:
         """Consume the entries whose paths start with `prefix` and return the digest of their subtree."""
         for entry in islice(self._rest, MAX_BUCKET_ENTRIES + 1 - len(self._lookahead)):
             self._lookahead.append((compute_key_path(entry[0]), entry))
         matching = [entry for _, entry in takewhile(lambda with_path: with_path[0].startswith(prefix), self._lookahead)]
         if len(matching) > MAX_BUCKET_ENTRIES and len(prefix) < MAX_DEPTH:
-            return compute_branch_digest([self.compute_digest(prefix + digit) for digit in DIGIT])
+            return compute_branch_digest(
+                [self.compute_digest(prefix + bytes([index])) for index in range(BRANCH_WIDTH)]
+            )
         for _ in matching:
             self._lookahead.popleft()
         return compute_bucket_digest(tuple(matching))
 
 
-def _update(node: TreeNode, writes: list[_Write], depth: int) -> TreeNode:
-    _, _, children, entries = node
-    if children:
-        return _make_branch(_update_children(children, writes, depth))
-    merged = dict(entries)
-    for _, key, value in writes:
+def _write_drafts(top: list[Any], writes: Writes) -> tuple[list[_Draft], int]:
+    """Apply the writes to mutable copies of their paths. Return the copies, parents first, and the originals' size."""
+    drafts: list[_Draft] = []
+    replaced_bytes = 0
+    for key, value in writes.items():
+        parent, index, depth, node = top, 0, 0, top[0]
+        for child_index in compute_key_path(key):
+            if type(node) is not list:
+                if type(node) is not tuple:
+                    break
+                replaced_bytes += _BRANCH_MEMORY_BYTES
+                node = parent[index] = list(node)
+                node[-1] = bytearray(node[-1])
+                drafts.append((parent, index, depth))
+            parent, index, node = node, child_index, node[child_index]
+            depth += 1
+        if type(node) is bytes:
+            replaced_bytes += _BUCKET_OVERHEAD_BYTES + len(node)
+            node = parent[index] = dict(_decode_bucket(node))
+            drafts.append((parent, index, depth))
         if value is None:
-            merged.pop(key, None)
+            node.pop(key, None)
         else:
-            merged[key] = value
-    if len(merged) <= MAX_BUCKET_ENTRIES:
-        return _make_bucket(merged.items())
-    return _make_subtree([(compute_key_path(entry[0]), entry) for entry in merged.items()], depth)
+            node[key] = value
+    return drafts, replaced_bytes
 
 
-def _update_children(children: tuple[TreeNode, ...], writes: list[_Write], depth: int) -> tuple[TreeNode, ...]:
-    groups: defaultdict[str, list[_Write]] = defaultdict(list)
-    for write in writes:
-        groups[write[0][depth]].append(write)
-    updated = list(children)
-    for digit, group in groups.items():
-        updated[DIGIT[digit]] = _update(children[DIGIT[digit]], group, depth + 1)
-    return tuple(updated)
+def _seal_drafts(drafts: list[_Draft], has_deletions: bool) -> None:
+    """Hash the copies and make them immutable, children first. Full buckets split, and sparse branches collapse."""
+    for parent, index, depth in reversed(drafts):
+        draft = parent[index]
+        if type(draft) is dict:
+            if len(draft) <= MAX_BUCKET_ENTRIES:
+                node, digest = _make_bucket(draft.items())
+            else:
+                node, digest = _build_subtree(draft.items(), depth)
+        elif has_deletions and _fits_in_bucket(draft[:-1]):
+            node, digest = _make_bucket(_gather(tuple(draft), []))
+        else:
+            digests = draft[-1] = bytes(draft[-1])
+            node, digest = tuple(draft), sha256(_NODE + digests).digest()
+        parent[index] = node
+        parent[-1][_DIGEST_SLICES[index]] = digest
 
 
-def _make_subtree(with_path: list[_PathEntry], depth: int) -> TreeNode:
+def _fits_in_bucket(nodes: list[TreeNode]) -> bool:
+    count = 0
+    for node in nodes:
+        if isinstance(node, tuple) or (count := count + len(_decode_bucket(node))) > MAX_BUCKET_ENTRIES:
+            return False
+    return True
+
+
+def _build_subtree(entries: Iterable[StateEntry], depth: int) -> tuple[TreeNode, Digest]:
+    return _make_subtree([(compute_key_path(entry[0]), entry) for entry in entries], depth)
+
+
+def _make_subtree(with_path: list[_PathEntry], depth: int) -> tuple[TreeNode, Digest]:
     if len(with_path) <= MAX_BUCKET_ENTRIES or depth == MAX_DEPTH:
         return _make_bucket([entry for _, entry in with_path])
     groups: list[list[_PathEntry]] = [[] for _ in range(BRANCH_WIDTH)]
-    for path, entry in with_path:
-        groups[DIGIT[path[depth]]].append((path, entry))
-    return _make_branch(tuple([_make_subtree(group, depth + 1) for group in groups]))
+    for each in with_path:
+        groups[each[0][depth]].append(each)
+    subtrees = [_make_subtree(group, depth + 1) if group else (EMPTY, ZERO_DIGEST) for group in groups]
+    children, digests = zip(*subtrees, strict=True)
+    return (*children, b"".join(digests)), compute_branch_digest(digests)
 
 
-def _make_bucket(entries: Collection[StateEntry]) -> TreeNode:
+def _make_bucket(entries: Collection[StateEntry]) -> tuple[TreeNode, Digest]:
     if not entries:
-        return EMPTY
-    ordered = tuple(sorted(entries))
-    return (compute_bucket_digest(ordered), len(ordered), (), ordered)
-
-
-def _make_branch(children: tuple[TreeNode, ...]) -> TreeNode:
-    """Join 16 children, or collapse them into one bucket if deletions have left few enough entries."""
-    count = sum([child[1] for child in children])
-    if count <= MAX_BUCKET_ENTRIES:
-        return _make_bucket([entry for child in children for entry in _gather(child, [])])
-    return (compute_branch_digest([child[0] for child in children]), count, children, ())
+        return EMPTY, ZERO_DIGEST
+    tagged = _BUCKET + encode(sorted(entries))
+    # The slice has an allocation of its exact size, whereas the encoder's result can have spare capacity.
+    return tagged[len(_BUCKET) :], sha256(tagged).digest()
 
 
 def _gather(node: TreeNode, found: list[StateEntry]) -> list[StateEntry]:
     """Append every entry of the subtree to `found` and return it."""
-    _, _, children, entries = node
-    found.extend(entries)
-    for child in children:
-        if child is not EMPTY:
-            _gather(child, found)
+    if isinstance(node, bytes):
+        found += _decode_bucket(node)
+    else:
+        for child in node[:-1]:
+            if child is not EMPTY:
+                _gather(child, found)
     return found

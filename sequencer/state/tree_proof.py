@@ -17,7 +17,6 @@ from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.errors import DecodeError, VerificationError
 from sequencer.state.state_tree import (
     BRANCH_WIDTH,
-    DIGIT,
     MAX_BUCKET_ENTRIES,
     MAX_DEPTH,
     StateTree,
@@ -66,19 +65,14 @@ class TreeProof(WireStruct, frozen=True):
             raise VerificationError("state proof: the bucket is too large for its depth", check="state.bucket")
         digest = compute_bucket_digest(self.entries)
         for level, digit in zip(reversed(self.levels), reversed(path[:depth]), strict=True):
-            digest = _compute_parent_digest(level, DIGIT[digit], digest)
+            digest = _compute_parent_digest(level, digit, digest)
         return digest
 
 
 def prove(tree: StateTree, key: str) -> TreeProof:
     """Return a proof of the key's value or absence."""
-    path, (_, _, children, entries) = compute_key_path(key), tree.node
-    levels: list[TreeLevel] = []
-    while children:
-        index = DIGIT[path[len(levels)]]
-        levels.append(_make_level([child[0] for child in children], index))
-        _, _, children, entries = children[index]
-    return TreeProof(entries, tuple(levels))
+    branches, entries = tree.get_path(key)
+    return TreeProof(entries, tuple(map(_make_level, branches, compute_key_path(key))))
 
 
 def _make_level(digests: Sequence[Digest], child_index: int) -> TreeLevel:

@@ -13,13 +13,12 @@ import enum
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
-from functools import cached_property
 from itertools import pairwise
 from typing import Annotated, ClassVar, TypeAlias
 
 from msgspec import Meta, structs
 
-from sequencer.codec import U64, WireStruct, convert, encode
+from sequencer.codec import U64, WireStruct, cached_property, convert, encode
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError, LocalError, PeerError

@@ -12,16 +12,15 @@ import enum
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
-from functools import cached_property
 from itertools import pairwise
 from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
 
 from msgspec import Meta, structs
 
-from sequencer.codec import U32_MAX, U64, U64_MAX, WireStruct, convert, encode
+from sequencer.codec import U32_MAX, U64, U64_MAX, WireStruct, cached_property, convert, encode
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.errors import DecodeError
-from sequencer.types.leaves import LegIndex, encode_leg_leaf
+from sequencer.types.leaves import LegIndex
 from sequencer.types.parameters import MAX_LEGS
 from sequencer.types.primitives import Address, Digest, Height, RollupId
 from sequencer.types.signing import compute_client_signing_bytes
@@ -218,15 +217,9 @@ class Bundle(WireStruct, frozen=True, dict=True):
     def id(self) -> Digest:
         """The hash of all fields, with each leg replaced by its digest."""
         # mutant: legs_unsigned
-        legs = tuple(leg.digest for leg in self.legs)
+        legs = [leg.digest for leg in self.legs]
         terms = (self.payer, self.channel, self.sequence, self.valid_from, self.valid_until, self.decide_within)
         return hash_tagged(Tag.BUNDLE, self.chain_id, encode((*terms, self.deps, legs)))
-
-    @cached_property
-    def leg_leaves(self) -> tuple[bytes, ...]:
-        """The Merkle leaf of each leg under the batch root (A2)."""
-        count = len(self.legs)
-        return tuple([encode_leg_leaf(self.id, index, count, leg.digest) for index, leg in enumerate(self.legs)])
 
     @cached_property
     def rollups(self) -> tuple[RollupId, ...]:

@@ -11,12 +11,11 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterable
-from functools import cached_property
 from typing import Annotated, Any, TypeAlias
 
 from msgspec import Meta, field
 
-from sequencer.codec import U64, WireStruct, convert, decode, decode_untyped, encode
+from sequencer.codec import U64, WireStruct, cached_property, convert, decode, decode_untyped, encode
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError

@@ -15,6 +15,8 @@ from collections.abc import Sequence
 from itertools import islice
 from typing import NamedTuple
 
+from msgspec import Struct
+
 from sequencer.execution.atomicity.outcome import BundleOutcome, make_embedded_verdicts, make_verdicts
 from sequencer.execution.atomicity.pending_item import PendingItem
 from sequencer.execution.vm.evaluation import Evaluation
@@ -31,7 +33,7 @@ DEPENDENCY_HEIGHTS = 1_024
 """The number of heights for which an outcome can satisfy a dependency (A16)."""
 
 
-class DecidedItem(NamedTuple):
+class DecidedItem(Struct, frozen=True, gc=False):
     """A decision together with the data needed for receipts and explanations."""
 
     bundle: Bundle | None

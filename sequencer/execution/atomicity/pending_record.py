@@ -11,7 +11,6 @@ final once those outcomes and inputs are known. `pending_root` is the Merkle roo
 
 from __future__ import annotations
 
-from functools import cached_property
 from typing import Annotated, Any, NamedTuple
 
 from msgspec import Meta, structs
@@ -22,6 +21,7 @@ from sequencer.codec import (
     U32_MAX,
     U64,
     WireStruct,
+    cached_property,
     convert,
     decode,
     encode,

@@ -12,7 +12,8 @@ conflicting keys, which it must wait for.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import NamedTuple
+
+from msgspec import Struct
 
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.errors import InvariantViolation
@@ -26,12 +27,12 @@ from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.primitives import RollupId
 
 
-class TentativeRun(NamedTuple):
+class TentativeRun(Struct, frozen=True):
     """A run of a bundle whose writes are in the VMs and can still be reverted."""
 
     evaluation: Evaluation
     vms: Mapping[RollupId, VM]
-    checkpoints: tuple[int, ...]
+    checkpoints: list[int]
 
     def revert(self) -> None:
         """Undo the run on every rollup."""
@@ -100,8 +101,10 @@ class BundleRunner:
     def _run_rollups(
         self, bundle: Bundle, rollups: Iterable[RollupId], block: BlockContext, known_outputs: Mapping[int, Outputs]
     ) -> TentativeRun:
-        vms = {rollup: self._vms[rollup] for rollup in rollups}
-        checkpoints = tuple([vm.checkpoint() for vm in vms.values()])
+        vms, checkpoints = {}, []
+        for rollup in rollups:
+            vm = vms[rollup] = self._vms[rollup]
+            checkpoints.append(vm.checkpoint())
         return TentativeRun(evaluate(bundle, vms, block, known_outputs), vms, checkpoints)
 
     def commit(self, item: PendingItem, bundle: Bundle, run: TentativeRun | None) -> list[Outputs | None]:

@@ -26,6 +26,8 @@ from sequencer.types.primitives import SYSTEM_NAMESPACE, RollupId
 
 WORK_PER_FLUSH = 256
 """The step size that `BlockRun.end` uses for any remaining work."""
+OUTCOMES_PER_WORK = 16
+"""The number of outcomes that a step hashes per unit of its budget."""
 
 
 class BlockRun:
@@ -51,9 +53,10 @@ class BlockRun:
         self.vms = vms
         self._system = Journal(states[SYSTEM_NAMESPACE])
         self._context = BlockContext(header.height, header.time_ms)
-        self._flushed_decisions = 0
-        self.is_done = False
+        self._is_executed = False
         """Whether all items, re-evaluations and timeouts have been processed."""
+        self.is_done = False
+        """Whether the block is executed and its outcomes are hashed."""
         coordinator.begin(self._context, self._system, vms)
 
     @property
@@ -67,26 +70,28 @@ class BlockRun:
         Re-evaluating pending bundles counts as work, because one certificate can release thousands of them.
         """
         remaining = max_work
-        while remaining > 0 and not self.is_done:
+        while remaining > 0 and not self._is_executed:
             if self._coordinator.has_queued_items:
                 remaining -= self._coordinator.process_queue(remaining)
             elif not self.has_all_items:
                 remaining -= self._apply_items(remaining)
             else:
-                self.is_done = not self._coordinator.time_out_next()
+                self._is_executed = not self._coordinator.time_out_next()
                 remaining -= 1
         self._flush()
+        self.is_done = self._is_executed and self.leaves.hash_outcomes(max_work * OUTCOMES_PER_WORK)
 
     def _apply_items(self, max_work: int) -> int:
         """Apply items until the budget is spent or pending items need re-evaluation, and return the work done."""
         work = 0
-        while work < max_work and not self.has_all_items and not self._coordinator.has_queued_items:
-            index = len(self.results)
+        for index in range(len(self.results), len(self._items)):
             item, checked = self._items[index]
             result = self._coordinator.apply(index, item, checked)
             self.results.append(result)
             self.leaves.add(checked, result.item_id)
             work += get_work(checked)
+            if work >= max_work or self._coordinator.has_queued_items:
+                break
         return work
 
     def end(self) -> None:
@@ -101,10 +106,7 @@ class BlockRun:
 
     def _flush(self) -> None:
         """Hash the new decisions and writes now, so that the end of the block does not become one long step."""
-        decided = self._coordinator.decided
-        for each in decided[self._flushed_decisions :]:
-            self.leaves.add_decided(each)
-        self._flushed_decisions = len(decided)
+        self.leaves.flush(self._coordinator.decided)
         for rollup, vm in self.vms.items():
             if writes := vm.flush():
                 self.states = self.states.set(rollup, vm.snapshot())

@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from operator import attrgetter
 
 from sequencer.codec import encode
 from sequencer.crypto.hashing import ZERO_DIGEST
@@ -29,7 +30,13 @@ from sequencer.types.cross_rollup import MessageDelivery
 from sequencer.types.executed import NamespaceList
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import CheckedItem, SignedBundle, get_item_kind
-from sequencer.types.leaves import ExecutionEntry, encode_envelope_leaf, encode_namespace_entry, encode_pending_leaf
+from sequencer.types.leaves import (
+    ExecutionEntry,
+    encode_envelope_leaf,
+    encode_leg_leaf,
+    encode_namespace_entry,
+    encode_pending_leaf,
+)
 from sequencer.types.outcome import OutcomeLeaf
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, RollupId
 
@@ -44,37 +51,53 @@ class BlockLeaves:
         self._roots: defaultdict[RollupId, RootBuilder] = defaultdict(RootBuilder)
         self._receipts: defaultdict[RollupId, RootBuilder] = defaultdict(RootBuilder)
         self._outcomes: list[OutcomeLeaf] = []
+        self._outcome_root = RootBuilder()
 
     def add(self, checked: CheckedItem, item_id: Digest) -> None:
         """Append the leaves of an ordered item, even if it is inadmissible."""
-        self._append(SYSTEM_NAMESPACE, encode_envelope_leaf(get_item_kind(checked), item_id))
+        namespaces = self._namespaces
+        namespaces[SYSTEM_NAMESPACE].append(encode_envelope_leaf(get_item_kind(checked), item_id))
         if isinstance(checked, SignedBundle):
-            for leg, leaf in zip(checked.bundle.legs, checked.bundle.leg_leaves, strict=True):
-                self._append(leg.rollup, leaf)
+            legs = checked.bundle.legs
+            for index, leg in enumerate(legs):
+                namespaces[leg.rollup].append(encode_leg_leaf(item_id, index, len(legs), leg.digest))
         elif isinstance(checked, MessageDelivery):
             for rollup, leaf in checked.leg_leaves:
-                self._append(rollup, leaf)
+                namespaces[rollup].append(leaf)
 
-    def _append(self, namespace: RollupId, leaf: bytes) -> None:
-        self._namespaces[namespace].append(leaf)
-        self._roots[namespace].append(leaf)
+    def flush(self, decided: Sequence[DecidedItem]) -> None:
+        """Hash the new leaves and receipts. `decided` lists all of the block's decisions so far."""
+        for namespace, leaves in self._namespaces.items():
+            root = self._roots[namespace]
+            root.extend(leaves[root.count :])
+        receipts: defaultdict[RollupId, list[bytes]] = defaultdict(list)
+        for each in decided[len(self._outcomes) :]:
+            item_id, status = each.decision.item_id, each.decision.status
+            self._outcomes.append(OutcomeLeaf(item_id, status, each.decision.reason))
+            for index, leg in enumerate(each.bundle.legs if each.bundle is not None else ()):
+                receipts[leg.rollup].append(encode((item_id, index, status, sorted(each.get_outputs(index).items()))))
+        for rollup, leaves in receipts.items():
+            self._receipts[rollup].extend(leaves)
 
-    def add_decided(self, decided: DecidedItem) -> None:
-        """Append the outcome and receipt leaves of an item decided in this block. It may have been ordered earlier."""
-        item_id, _, _, status, reason, _, _ = decided.decision
-        self._outcomes.append(OutcomeLeaf(item_id, status, reason))
-        for index, leg in enumerate(decided.bundle.legs if decided.bundle is not None else ()):
-            outputs = decided.get_outputs(index)
-            leaf = encode((item_id, index, status, tuple(sorted(outputs.items()))))
-            self._receipts[leg.rollup].append(leaf)
+    def hash_outcomes(self, max_count: int) -> bool:
+        """Hash up to `max_count` outcomes and return whether all are hashed. The last decision must be flushed."""
+        start = self._outcome_root.count
+        if start == 0:
+            self._outcomes.sort(key=attrgetter("bundle_id"))
+        self._outcome_root.extend(list(map(encode, self._outcomes[start : start + max_count])))
+        return self._outcome_root.count == len(self._outcomes)
+
+    def compute_outcome_root(self) -> Digest:
+        """Return the root over the outcomes once `hash_outcomes` has finished."""
+        return self._outcome_root.compute_root()
 
     def get_namespaces(self) -> tuple[NamespaceList, ...]:
         """Return the non-empty lists, sorted by namespace."""
         return tuple(NamespaceList(namespace, tuple(leaves)) for namespace, leaves in sorted(self._namespaces.items()))
 
     def get_outcomes(self) -> tuple[OutcomeLeaf, ...]:
-        """Return the outcomes, sorted by id."""
-        return tuple(sorted(self._outcomes))
+        """Return the outcomes, which `hash_outcomes` has sorted by id."""
+        return tuple(self._outcomes)
 
     def compute_receipt_root(self, namespace: RollupId) -> Digest:
         """Return the root over [bundle id, leg index, status, outputs] of this rollup's decided legs."""
@@ -117,7 +140,7 @@ def make_commitment(
     parent: Digest,
     batch_root: Digest,
     pending: Iterable[PendingRecord],
-    outcomes: Sequence[OutcomeLeaf],
+    outcome_root: Digest,
     entries: Sequence[ExecutionEntry],
 ) -> Commitment:
     """Return a block's commitment. `parent` is the digest of the previous commitment."""
@@ -132,7 +155,7 @@ def make_commitment(
         validators_hash=genesis.get_committee(header.epoch).digest,
         batch_root=batch_root,
         pending_root=compute_pending_root(pending),
-        outcome_root=compute_outcome_root(outcomes),
+        outcome_root=outcome_root,
         exec_root=compute_exec_root(entries),
     )
 
@@ -146,4 +169,4 @@ def make_genesis_execution_entries(states: Mapping[RollupId, StateTree]) -> tupl
 
 def make_genesis_commitment(genesis: Genesis, entries: Sequence[ExecutionEntry]) -> Commitment:
     """Return the commitment of height 0, whose parent is the zero digest."""
-    return make_commitment(genesis, genesis.header, ZERO_DIGEST, EMPTY_ROOT, (), (), entries)
+    return make_commitment(genesis, genesis.header, ZERO_DIGEST, EMPTY_ROOT, (), EMPTY_ROOT, entries)

@@ -52,7 +52,7 @@ from sequencer.types.executed import ExecutedBlock
 from sequencer.types.genesis import Genesis, RollupKind
 from sequencer.types.item import CheckedItem
 from sequencer.types.leaves import ExecutionEntry
-from sequencer.types.outcome import OutcomeLeaf, Rejection
+from sequencer.types.outcome import Rejection
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
 
 MAX_DRY_RUN_BACKLOG = 2_048
@@ -237,7 +237,7 @@ class ExecutionEngine(ExecutedState):
             raise LocalError(f"height {run.header.height} has items that were not applied")
         run.end()
         outcomes = run.leaves.get_outcomes()
-        version = self._make_version(run, outcomes)
+        version = self._make_version(run)
         is_checkpoint = is_checkpoint_block(
             self.header.time_ms, run.header.time_ms, self._genesis.parameters.commitment_interval_ms
         )
@@ -250,7 +250,7 @@ class ExecutionEngine(ExecutedState):
             run.header, version.commitment, is_checkpoint, results, outcomes, namespaces, version.entries, decisions
         )
 
-    def _make_version(self, run: BlockRun, outcomes: Sequence[OutcomeLeaf]) -> StateVersion:
+    def _make_version(self, run: BlockRun) -> StateVersion:
         """Compute the block's roots. A frozen rollup's state is dropped so that it is never served (A12)."""
         coordinator, states = self._coordinator, run.states
         for rollup in coordinator.runner.frozen:
@@ -261,7 +261,13 @@ class ExecutionEngine(ExecutedState):
         entries = tuple([committed[namespace] for namespace in sorted(committed)])
         pending, batch_root = coordinator.get_pending_records(), run.leaves.compute_batch_root()
         commitment = make_commitment(
-            self._genesis, run.header, self.commitment.digest, batch_root, pending, outcomes, entries
+            self._genesis,
+            run.header,
+            self.commitment.digest,
+            batch_root,
+            pending,
+            run.leaves.compute_outcome_root(),
+            entries,
         )
         local_entries = {rollup: entry for rollup, entry in computed.items() if rollup in self._external_rollups}
         return StateVersion(run.header, commitment, entries, states, pending, local_entries)

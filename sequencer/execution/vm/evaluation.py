@@ -8,8 +8,9 @@ speculative execution both use this module.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
 from typing import NamedTuple
+
+from msgspec import Struct, field
 
 from sequencer.execution.vm.interface import VM, BlockContext, LegFailure, Outputs
 from sequencer.types.attestation import LegOutput, Verdict
@@ -19,8 +20,7 @@ from sequencer.types.primitives import RollupId
 NO_OUTPUTS: Mapping[int, Outputs] = {}
 
 
-@dataclass(slots=True)
-class Evaluation:
+class Evaluation(Struct):
     """The result of running a bundle on some or all of its rollups."""
 
     outputs: list[Outputs | None] = field(default_factory=list)

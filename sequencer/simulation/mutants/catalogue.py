@@ -318,7 +318,7 @@ _ATOMICITY = (
     Mutant("executor_signature_unchecked", "A9", Edit("$_($_, $_, $SIGNATURE)", "$SIGNATURE"), seed=1),
     Mutant("executor_threshold_f", "A9", Edit("$F + 1", "$F"), seed=1),
     Mutant("sequence_reused", "A6", NEVER),
-    Mutant("legs_unsigned", "A1", Edit("tuple($_ for $_ in $_)", "()")),
+    Mutant("legs_unsigned", "A1", Edit("[$_ for $_ in $_]", "()")),
     Mutant(
         "timeout_depends_on_node",
         "A8",

@@ -29,7 +29,7 @@ def test_ninth_key_splits_a_bucket_and_its_removal_merges_it_again() -> None:
     entries = make_entries(MAX_BUCKET_ENTRIES)
     small = build_tree(entries)
     large = small.update({"kv/more": 1})
-    assert [len(tree.node[2]) for tree in (small, large)] == [0, 16]
+    assert [len(tree.get_path("kv/more")[0]) for tree in (small, large)] == [0, 1]
     assert large.update({"kv/more": None}).root == small.root
 
 
@@ -77,7 +77,7 @@ def test_reordered_or_repeated_entries_do_not_give_the_tree_root() -> None:
 def test_update_shares_untouched_subtrees() -> None:
     tree = build_tree(make_entries(1_000))
     changed = tree.update({"kv/1": 99})
-    shared = sum(old is new for old, new in zip(tree.node[2], changed.node[2], strict=True))
+    shared = sum(old is new for old, new in zip(tree.node, changed.node, strict=True))
     assert shared == 15
 
 

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, field
-from typing import NamedTuple, TypeAlias, TypeVar
+from typing import TypeAlias, TypeVar
+
+from msgspec import Struct, field
 
 from sequencer.codec import U64_MAX
 from sequencer.state.journal import Journal
@@ -34,7 +35,7 @@ def make_outbox_key(message_id: Digest) -> str:
     return OUTBOX_PREFIX + message_id.hex()
 
 
-class LegOrigin(NamedTuple):
+class LegOrigin(Struct, frozen=True):
     """Identifies the running leg, which makes the ids of its messages unique (A19)."""
 
     rollup: RollupId
@@ -57,8 +58,7 @@ class Revert(Exception):
         self.actual = actual
 
 
-@dataclass(slots=True)
-class LegContext:
+class LegContext(Struct):
     """One leg's view of its rollup's state, and the outputs that the leg has exported so far."""
 
     journal: Journal
