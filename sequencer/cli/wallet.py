@@ -1,10 +1,11 @@
-"""Complete and sign bundle drafts for the `tx` and `bundle` commands.
+"""Complete and sign bundle drafts for the `tx`, `bundle` and `data` commands.
 
 A draft is an unsigned bundle in the RPC's JSON format, with these conveniences:
 
 - Only `payer` and `legs` are required, and a leg may omit `conditions` and `access`.
 - The payer, signers and ERC-7796 `knownAccounts` may be devnet account names or key file paths.
 - An operation argument may be `{"account": NAME}` or `{"rollup": NAME}`.
+- A leg with `entries` may omit `operations`, and an entry may be `{"text": TEXT}` instead of hex.
 
 Malformed parts pass through unchanged, so that the bundle decoder can report their paths.
 """
@@ -83,6 +84,11 @@ class Wallet:
         if not isinstance(draft, dict):
             return draft
         leg = {"conditions": [], "access": None, **draft}
+        if isinstance(draft.get("entries"), list):
+            leg.setdefault("operations", [])
+            leg["entries"] = [_complete_entry(entry) for entry in draft["entries"]]
+            if draft["entries"] and not (leg["conditions"] or "conditional" in draft or "access" in draft):
+                leg["access"] = []  # The leg uses no keys, so it need not wait for other bundles (A22).
         if "signer" in draft:
             leg["signer"] = self._resolve(draft["signer"])
         if isinstance(draft.get("operations"), list):
@@ -106,6 +112,14 @@ class Wallet:
                 return str(self.client.genesis.get_rollup_by_name(name).id)
             case _:
                 return argument
+
+
+def _complete_entry(entry: object) -> object:
+    match entry:
+        case {"text": str(text), **rest} if not rest:
+            return to_hex(text.encode(errors="surrogatepass"))
+        case _:
+            return entry
 
 
 async def open_wallet(client: Client, key_files: Sequence[str], passphrase: bytes | None) -> Wallet:

@@ -10,7 +10,7 @@ every item, and each rollup's namespace has a leaf for every leg on that rollup.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import pairwise
 
 from sequencer.codec import MAX_ARRAY_LENGTH, decode
@@ -20,7 +20,9 @@ from sequencer.execution.engine.commitments import compute_namespace_entries
 from sequencer.state.state_proof import KeyProof, StateProof
 from sequencer.types.commitment import CertifiedChain, Commitment, CommitmentCertificate
 from sequencer.types.cross_rollup import MessageDelivery
-from sequencer.types.executed import ExecutedBlock
+from sequencer.types.data_proof import AbortedBundle, CommittedBundle, DataProof
+from sequencer.types.executed import Decision, ExecutedBlock
+from sequencer.types.item import SignedBundle
 from sequencer.types.leaves import MerklePath, decode_leg_leaf, get_envelope_kind
 from sequencer.types.outcome import Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, RollupId
@@ -236,3 +238,23 @@ def build_message_proof(
     raise LocalError(
         f"the message is not under its source's outbox root at height {executed.header.height}", check="message"
     )
+
+
+def list_decisions(executed: ExecutedBlock, rollup: RollupId) -> list[Decision]:
+    """Return the block's decisions on bundles that touch the rollup, in order. Earlier blocks may have ordered them."""
+    return [decision for decision in executed.decisions if any(each.rollup == rollup for each in decision.verdicts)]
+
+
+def build_data_proof(executed: ExecutedBlock, rollup: RollupId, items: Mapping[Digest, bytes]) -> DataProof:
+    """Prove the entries that a data rollup published. `items` has the bundles of `list_decisions` by id (A23)."""
+    bundles: list[CommittedBundle | AbortedBundle] = []
+    for decision in list_decisions(executed, rollup):
+        bundle = decode(items[decision.item_id], SignedBundle, "item").bundle
+        if decision.status is Status.COMMIT:
+            bundles.append(CommittedBundle.from_bundle(bundle, rollup))
+        else:
+            indices = tuple(index for index, leg in enumerate(bundle.legs) if leg.rollup == rollup)
+            bundles.append(AbortedBundle(decision.item_id, indices))
+    position = [entry.namespace for entry in executed.exec_entries].index(rollup)
+    path = MerklePath.build(tuple(entry.to_bytes() for entry in executed.exec_entries), position)
+    return DataProof(executed.exec_entries[position], path, tuple(bundles))

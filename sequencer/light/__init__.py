@@ -5,6 +5,7 @@ compare those facts with its question, for example the proven bundle id with the
 
     receipts       The position and outcome of an item.
     lists          All items of a rollup in a block, or their absence.
+    data           The entries that a data rollup published at a height. These proofs are streamed, not files.
     state          The value of a state key, or a message in a rollup's outbox.
     certificates   An attestation by the executors of an external rollup.
     evidence       A validator's misbehaviour.

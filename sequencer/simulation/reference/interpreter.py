@@ -118,6 +118,8 @@ class ReferenceInterpreter:
         self.height: Height = 0
         self.decisions: list[ReferenceDecision] = []
         """The decisions of the latest block, in the order in which they were made."""
+        self.published: list[tuple[RollupId, Address, bytes]] = []
+        """The (rollup, signer, entry) of the data entries that the latest block published, in order (A23)."""
         self.committed: dict[Digest, Height] = {}
         self.suspended: dict[RollupId, Height] = {}
         self.roots: dict[RollupId, RootAttestation] = {}
@@ -174,7 +176,7 @@ class ReferenceInterpreter:
 
     def apply(self, header: BlockHeader, items: Sequence[tuple[bytes, CheckedItem]]) -> tuple[ItemResult, ...]:
         """Apply a block's items and then its deadlines. Return each item's result at the time it was applied."""
-        self.height, self.decisions = header.height, []
+        self.height, self.decisions, self.published = header.height, [], []
         block = BlockPosition(header.height, header.time_ms)
         results = tuple(self._apply_item(block, index, *item) for index, item in enumerate(items))
         self._expire()
@@ -401,6 +403,8 @@ class ReferenceInterpreter:
             fee = self.accounts.charge(entry.bundle, entry.held_fee, reason, self.height - entry.block.height)
             if status is Status.ABORT:
                 self.messages.release(entry.bundle)
+            else:
+                self.published += [(leg.rollup, leg.signer, data) for leg in entry.bundle.legs for data in leg.entries]
         if status is Status.COMMIT:
             self.committed[entry.item_id] = self.height
         self.decisions.append(ReferenceDecision(entry.item_id, entry.block.height, entry.index, status, reason, fee))

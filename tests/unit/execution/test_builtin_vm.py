@@ -32,7 +32,7 @@ def get_code(vm: str, operation: str, context: LegContext, *arguments: Value) ->
 
 
 def test_unknown_vm_error_lists_the_known_names() -> None:
-    with pytest.raises(LocalError, match="amm, key_value, transfer"):
+    with pytest.raises(LocalError, match="amm, data, key_value, transfer"):
         get_operations("evm")
 
 
