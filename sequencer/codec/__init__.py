@@ -83,10 +83,10 @@ class WireStruct(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fi
 
 
 if TYPE_CHECKING:
-    from functools import cached_property as cached_property  # noqa: PLC0414
+    from functools import cached_property as cached_property
 else:
 
-    class cached_property:  # noqa: N801
+    class cached_property:
         """`functools.cached_property` without the lock that triples the cost of a first access on Python 3.11."""
 
         def __init__(self, func):

@@ -22,8 +22,8 @@ from sequencer.node.home import Home
 from sequencer.node.node import NetworkFactory, NodeAddresses, make_libp2p_network, run_node, unwrap_exception_group
 
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-GC_THRESHOLDS = (100_000, 50, 1_000)
-"""The state is a large tree of long-lived objects, which the default thresholds would rescan constantly."""
+GC_THRESHOLDS = (2_000, 10, 1_000)
+"""Small young generations keep pauses to a few milliseconds. Full collections, which take longer, are rare."""
 GIL_SWITCH_SECONDS = 0.000_5
 """With the default of 5 ms, a worker thread that holds the GIL would delay votes on the event loop."""
 DESCRIPTOR_LIMIT = 8_192

@@ -11,14 +11,15 @@ from __future__ import annotations
 import enum
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
+from hashlib import sha256
 from itertools import pairwise
 from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
 
 from msgspec import Meta, structs
 
 from sequencer.codec import U32_MAX, U64, U64_MAX, WireStruct, cached_property, convert, encode
-from sequencer.crypto.hashing import Tag, hash_tagged
+from sequencer.crypto.hashing import Tag
 from sequencer.errors import DecodeError
 from sequencer.types.leaves import LegIndex
 from sequencer.types.parameters import MAX_LEGS
@@ -36,6 +37,7 @@ MAX_DECIDE_WITHIN = 256
 MAX_KEY_BYTES = 128
 MAX_VALUE_BYTES = 1_024
 
+_LEG_TAG, _BUNDLE_TAG = bytes(Tag.LEG), bytes(Tag.BUNDLE)
 _KEY = re.compile(r"\A[A-Za-z0-9._:/-]{1,128}\Z")
 _NAME = re.compile(r"\A[a-z][a-z0-9_]{0,31}\Z")
 
@@ -134,17 +136,17 @@ class Operation(WireStruct, frozen=True):
     arguments: Annotated[tuple[_WireArgument, ...], Meta(max_length=MAX_ARGUMENTS_PER_OPERATION)]
 
     def validate(self) -> None:
-        arguments = tuple([_parse_argument(value, index) for index, value in enumerate(self.arguments)])
-        structs.force_setattr(self, "arguments", arguments)  # References arrive as plain lists.
+        for index, value in enumerate(self.arguments):
+            if not (
+                (type(value) is int and value >= 0)
+                or (type(value) is bytes and len(value) <= MAX_VALUE_BYTES)
+                or (type(value) is str and len(value.encode()) <= MAX_KEY_BYTES)
+            ):
+                arguments = (*self.arguments[:index], _parse_reference(value, index), *self.arguments[index + 1 :])
+                structs.force_setattr(self, "arguments", arguments)  # References arrive as plain lists.
 
 
-def _parse_argument(value: object, index: int) -> Argument:
-    if type(value) is int and value >= 0:
-        return value
-    if type(value) is str and len(value.encode()) <= MAX_KEY_BYTES:
-        return value
-    if type(value) is bytes and len(value) <= MAX_VALUE_BYTES:
-        return value
+def _parse_reference(value: object, index: int) -> OutputReference:
     if isinstance(value, list | OutputReference):
         return convert(value, OutputReference, f"arguments[{index}]")
     expected = f"an unsigned integer, text of at most {MAX_KEY_BYTES} bytes, at most {MAX_VALUE_BYTES} bytes"
@@ -182,7 +184,7 @@ class Leg(WireStruct, frozen=True, dict=True):
     @cached_property
     def digest(self) -> Digest:
         """The hash that represents the leg in the bundle id and under the batch root."""
-        return hash_tagged(Tag.LEG, encode(self))
+        return sha256(_LEG_TAG + encode(self)).digest()
 
     @cached_property
     def access_modes(self) -> Mapping[str, AccessMode] | None:
@@ -219,48 +221,58 @@ class Bundle(WireStruct, frozen=True, dict=True):
         # mutant: legs_unsigned
         legs = [leg.digest for leg in self.legs]
         terms = (self.payer, self.channel, self.sequence, self.valid_from, self.valid_until, self.decide_within)
-        return hash_tagged(Tag.BUNDLE, self.chain_id, encode((*terms, self.deps, legs)))
+        return sha256(_BUNDLE_TAG + self.chain_id + encode((*terms, self.deps, legs))).digest()
 
     @cached_property
     def rollups(self) -> tuple[RollupId, ...]:
         """The distinct rollups of the legs in ascending order."""
         return tuple(sorted({leg.rollup for leg in self.legs}))
 
-    @cached_property
+    @property
     def signers(self) -> tuple[Address, ...]:
         """The distinct accounts that must sign: the payer, then the legs' signers in order of first appearance."""
-        return tuple(dict.fromkeys((self.payer, *(leg.signer for leg in self.legs))))
-
-    def _iterate_references(self) -> Iterator[tuple[RollupId, OutputReference]]:
-        """Yield each output reference with the rollup of the leg that contains it."""
+        signers: tuple[Address, ...] = (self.payer,)
         for leg in self.legs:
-            for operation in leg.operations:
-                for argument in operation.arguments:
-                    if isinstance(argument, OutputReference):
-                        yield leg.rollup, argument
+            if leg.signer not in signers:
+                signers += (leg.signer,)
+        return signers
 
     @cached_property
+    def _references(self) -> tuple[tuple[RollupId, OutputReference], ...]:
+        """Each output reference with the rollup of the leg that contains it."""
+        return tuple(
+            [
+                (leg.rollup, argument)
+                for leg in self.legs
+                for operation in leg.operations
+                for argument in operation.arguments
+                if type(argument) is OutputReference
+            ]
+        )
+
+    @property
     def has_references(self) -> bool:
         """Whether any leg uses the output of another leg (A15)."""
-        return any(True for _ in self._iterate_references())
+        return bool(self._references)
 
     @cached_property
     def inputs(self) -> dict[RollupId, tuple[tuple[int, str], ...]]:
         """For each rollup, the sorted (leg, name) of the outputs that it consumes from other rollups (A15)."""
-        return _group(
-            (consumer, ref) for consumer, ref in self._iterate_references() if self.legs[ref.leg].rollup != consumer
-        )
+        return _group((consumer, ref) for consumer, ref in self._references if self.legs[ref.leg].rollup != consumer)
 
     @cached_property
     def exports(self) -> dict[RollupId, tuple[tuple[int, str], ...]]:
         """For each rollup, the sorted (leg, name) of the outputs that it produces for other rollups (A15)."""
-        flows = ((self.legs[ref.leg].rollup, consumer, ref) for consumer, ref in self._iterate_references())
+        flows = ((self.legs[ref.leg].rollup, consumer, ref) for consumer, ref in self._references)
         return _group((producer, ref) for producer, consumer, ref in flows if producer != consumer)
 
-    @cached_property
+    @property
     def operation_count(self) -> int:
         """The number of operations in all legs, on which the fee depends (A17)."""
-        return sum(len(leg.operations) for leg in self.legs)
+        count = 0
+        for leg in self.legs:
+            count += len(leg.operations)
+        return count
 
     @property
     def data_bytes(self) -> int:
@@ -274,8 +286,10 @@ class Bundle(WireStruct, frozen=True, dict=True):
     @cached_property
     def work(self) -> int:
         """An estimate of the execution cost, where a simple transfer costs 1. It is used for resource limits (A3)."""
-        steps = self.operation_count + sum(len(leg.conditions) for leg in self.legs)
-        lookups = sum(1 for _ in self._iterate_references()) + sum(len(leg.access or ()) for leg in self.legs)
+        steps, lookups = 0, len(self._references)
+        for leg in self.legs:
+            steps += len(leg.operations) + len(leg.conditions)
+            lookups += len(leg.access or ())
         return 1 + (4 * steps + lookups) // 16
 
     @property

@@ -57,7 +57,13 @@ def _check_external(bundle: Bundle, rules: ItemRules) -> Rejection | None:
 
 
 def _check_legs(bundle: Bundle) -> Rejection | None:
-    return (_check_references(bundle) if bundle.has_references else None) or _check_balance(bundle)
+    if bundle.has_references and (rejection := _check_references(bundle)):
+        return rejection
+    for leg in bundle.legs:
+        for operation in leg.operations:
+            if operation.name in (BURN, MINT):
+                return _check_balance(bundle)
+    return None
 
 
 def _check_references(bundle: Bundle) -> Rejection | None:

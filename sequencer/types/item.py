@@ -93,9 +93,9 @@ CheckedItem: TypeAlias = SignedBundle | ExecutorCertificate | MessageDelivery | 
 
 def get_item_kind(checked: CheckedItem) -> int:
     """Return the item's `ItemKind`, or `INVALID_ITEM_KIND` if it was rejected."""
+    if isinstance(checked, SignedBundle):
+        return ItemKind.BUNDLE
     match checked:
-        case SignedBundle():
-            return ItemKind.BUNDLE
         case ExecutorCertificate(attestation):
             return attestation.KIND
         case MessageDelivery():
@@ -161,8 +161,8 @@ def _check_signatures(signed: SignedBundle, verifier: Verifier) -> Rejection | N
         detail = f"expected {len(signers)} signatures, got {len(signatures)}"
         return Rejection(Reason.BAD_SIGNATURE, "item.signatures", detail)
     message = signed.bundle.signing_bytes
-    for index, (signer, signature) in enumerate(zip(signers, signatures, strict=True)):
-        if not verifier(signer, message, signature):
+    for index, signer in enumerate(signers):
+        if not verifier(signer, message, signatures[index]):
             return Rejection(Reason.BAD_SIGNATURE, f"item.signatures[{index}]", f"is not valid for {signer.hex()}")
     return None
 

@@ -14,6 +14,7 @@ from sequencer.execution.atomicity import decisions, system_state
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.vm.builtin import amm, conditions, context
 from sequencer.execution.vm.evaluation import Evaluation
+from sequencer.simulation.reference import interpreter
 from sequencer.state.journal import Journal
 from sequencer.types.outcome import Status
 from tests.support.execution import GENESIS, EngineHarness
@@ -105,6 +106,15 @@ def test_random_logs_detect_the_mutant(name: str, monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr(target, attribute, mutant)
     with pytest.raises(AssertionError):
         check_logs(CONTROL_SEEDS)
+
+
+def test_A16_engine_and_reference_expire_the_same_outcomes(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert decisions.DEPENDENCY_OUTCOMES == interpreter.LOOK_BACK_OUTCOMES
+    monkeypatch.setattr(decisions, "DEPENDENCY_OUTCOMES", 3)
+    with pytest.raises(AssertionError):
+        check_logs(CONTROL_SEEDS)
+    monkeypatch.setattr(interpreter, "LOOK_BACK_OUTCOMES", 3)
+    check_logs(CONTROL_SEEDS)
 
 
 def check_logs(seeds: Iterable[int]) -> Counter[str]:

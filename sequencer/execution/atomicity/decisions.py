@@ -31,6 +31,8 @@ MAX_REPORTED_WAITS = 64
 """The maximum number of conflicting items reported to users for one bundle, which can have thousands."""
 DEPENDENCY_HEIGHTS = 1_024
 """The number of heights for which an outcome can satisfy a dependency (A16)."""
+DEPENDENCY_OUTCOMES = 65_536
+"""An outcome expires earlier once the later heights hold this many outcomes, which occupy about 15 MB (A16)."""
 
 
 class DecidedItem(Struct, frozen=True, gc=False):
@@ -96,7 +98,7 @@ class DecidedHeight(NamedTuple):
 
 
 class OutcomeWindow:
-    """The outcomes of the latest `DEPENDENCY_HEIGHTS` heights."""
+    """The outcomes of the latest `DEPENDENCY_HEIGHTS` heights, or of as few as hold `DEPENDENCY_OUTCOMES`."""
 
     def __init__(self) -> None:
         self._heights: deque[DecidedHeight] = deque()
@@ -113,9 +115,20 @@ class OutcomeWindow:
         return self._statuses.get(bundle_id)
 
     def append(self, decided: DecidedHeight) -> None:
-        """Add the next height and evict the oldest if the window is full."""
+        """Add the next height and evict the expired ones."""
         self._heights.append(decided)
         self._statuses.update({leaf.bundle_id: leaf.status for leaf in decided.outcomes})
-        if len(self._heights) > DEPENDENCY_HEIGHTS:
+        while _is_full(len(self._heights) - 1, len(self._statuses) - len(self._heights[0].outcomes)):
             for leaf in self._heights.popleft().outcomes:
                 del self._statuses[leaf.bundle_id]
+
+
+def is_complete_window(heights: Sequence[DecidedHeight]) -> bool:
+    """Return whether `OutcomeWindow` retains exactly these consecutive heights after the last of them."""
+    counts = [len(height.outcomes) for height in heights]
+    has_expired = _is_full(len(counts) - 1, sum(counts[1:]))
+    return not has_expired and (heights[0].commitment.height == 0 or _is_full(len(counts), sum(counts)))
+
+
+def _is_full(height_count: int, outcome_count: int) -> bool:
+    return height_count >= DEPENDENCY_HEIGHTS or outcome_count >= DEPENDENCY_OUTCOMES

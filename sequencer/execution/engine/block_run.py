@@ -11,8 +11,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from pyrsistent import PMap
-
 from sequencer.execution.atomicity.coordinator import Coordinator
 from sequencer.execution.engine.commitments import BlockLeaves
 from sequencer.execution.messaging.outbox import OutboxTracker
@@ -37,13 +35,13 @@ class BlockRun:
         self,
         coordinator: Coordinator,
         outboxes: OutboxTracker,
-        states: PMap[RollupId, StateTree],
+        states: Mapping[RollupId, StateTree],
         vms: Mapping[RollupId, VM],
         header: BlockHeader,
         items: Sequence[tuple[bytes, CheckedItem]],
     ) -> None:
         self.header = header
-        self.states = states
+        self.states = dict(states)
         """The state of each namespace as of the last flush."""
         self.leaves = BlockLeaves()
         self.results: list[ItemResult] = []
@@ -109,10 +107,10 @@ class BlockRun:
         self.leaves.flush(self._coordinator.decided)
         for rollup, vm in self.vms.items():
             if writes := vm.flush():
-                self.states = self.states.set(rollup, vm.snapshot())
+                self.states[rollup] = vm.snapshot()
                 self._outboxes.apply_writes(rollup, writes)
         self._flush_system()
 
     def _flush_system(self) -> None:
         if self._system.flush():
-            self.states = self.states.set(SYSTEM_NAMESPACE, self._system.base)
+            self.states[SYSTEM_NAMESPACE] = self._system.base

@@ -69,7 +69,8 @@ class BlockLeaves:
         """Hash the new leaves and receipts. `decided` lists all of the block's decisions so far."""
         for namespace, leaves in self._namespaces.items():
             root = self._roots[namespace]
-            root.extend(leaves[root.count :])
+            if root.count < len(leaves):
+                root.extend(leaves[root.count :])
         receipts: defaultdict[RollupId, list[bytes]] = defaultdict(list)
         for each in decided[len(self._outcomes) :]:
             item_id, status = each.decision.item_id, each.decision.status

@@ -18,8 +18,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from pyrsistent import PMap, pmap
-
 from sequencer.errors import LocalError
 from sequencer.execution.atomicity import system_state
 from sequencer.execution.atomicity.coordinator import Coordinator
@@ -71,28 +69,24 @@ def make_execution_config(genesis: Genesis, vm_factories: Mapping[RollupId, VMFa
     )
 
 
-def make_genesis_states(genesis: Genesis) -> PMap[RollupId, StateTree]:
+def make_genesis_states(genesis: Genesis) -> Mapping[RollupId, StateTree]:
     """Return the initial state of every namespace, or raise `LocalError` if the genesis balances are invalid."""
     verify_genesis_assets(genesis)
     states = {SYSTEM_NAMESPACE: build_tree(system_state.make_genesis_entries(genesis))}
     states.update((rollup.id, build_tree(rollup.state)) for rollup in genesis.rollups)
-    return pmap(states)
+    return states
 
 
 def select_states(
-    config: ExecutionConfig, states: PMap[RollupId, StateTree], external_rollups: Collection[RollupId]
-) -> PMap[RollupId, StateTree]:
+    config: ExecutionConfig, states: Mapping[RollupId, StateTree], external_rollups: Collection[RollupId]
+) -> Mapping[RollupId, StateTree]:
     """Drop the states of the external rollups that this node does not execute."""
     for rollup in sorted(external_rollups):
         if not config.is_external.get(rollup, False):
             raise LocalError(f"rollup {rollup} is not an external rollup of this network")
-    return pmap(
-        {
-            key: state
-            for key, state in states.items()
-            if not config.is_external.get(key, False) or key in external_rollups
-        }
-    )
+    return {
+        key: state for key, state in states.items() if not config.is_external.get(key, False) or key in external_rollups
+    }
 
 
 class ExecutionEngine(ExecutedState):
@@ -141,7 +135,7 @@ class ExecutionEngine(ExecutedState):
         entries = tuple(namespace.entry for namespace in decoded.namespaces)
         states = {each.entry.namespace: each.state for each in decoded.namespaces if each.state is not None}
         states.update({rollup: state for rollup, state in decoded.external_states if rollup in external_rollups})
-        version = StateVersion(header, decoded.decided[-1].commitment, entries, pmap(states), decoded.pending, {})
+        version = StateVersion(header, decoded.decided[-1].commitment, entries, states, decoded.pending, {})
         engine = cls.__new__(cls)
         engine._set_up(
             genesis, make_execution_config(genesis, vm_factories), version, decoded.decided, external_rollups
@@ -254,7 +248,7 @@ class ExecutionEngine(ExecutedState):
         """Compute the block's roots. A frozen rollup's state is dropped so that it is never served (A12)."""
         coordinator, states = self._coordinator, run.states
         for rollup in coordinator.runner.frozen:
-            states = states.discard(rollup)
+            states.pop(rollup, None)
         computed = {namespace: self._make_entry(run, namespace) for namespace in sorted(states)}
         # All nodes must compute the same exec_root, so even an executor uses its rollup's certified entry.
         committed = {**computed, **coordinator.certified_entries}

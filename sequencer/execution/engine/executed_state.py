@@ -1,6 +1,6 @@
 """The read-only queries of the execution engine, used by the mempool, the RPC server and executors.
 
-Results reflect the last finished block, never a partly executed one. Queries that take a height work for the latest 256
+Results reflect the last finished block, never a partly executed one. Queries that take a height work for recent
 heights. Rollup id 0 selects the system state. A query raises `LocalError` if the height is not retained or it needs the
 state of an external rollup that this node does not execute.
 
@@ -145,7 +145,7 @@ class ExecutedState:
         )
 
     def get_decided_status(self, item_id: Digest) -> Status | None:
-        """Return COMMIT or ABORT if the item was decided within the last 1,024 heights."""
+        """Return COMMIT or ABORT if the item was decided within the outcome window (A16)."""
         return self._window.get_status(item_id)
 
     def get_sequence(self, payer: Address, channel: int) -> int:

@@ -8,14 +8,14 @@ An item (log entry) is unresolved until it and the earlier items that it conflic
 from __future__ import annotations
 
 from collections import OrderedDict
-from typing import NamedTuple, TypeVar
+from typing import Generic, NamedTuple, TypeVar
 
 from sequencer.execution.atomicity.decisions import DecidedItem
 from sequencer.execution.vm.interface import LegFailure
 from sequencer.types.primitives import Digest, RollupId
 
 MAX_EXPLANATIONS = 4_096
-"""The capacity of each table. The oldest bundle is evicted first."""
+"""The number of failures, and of waits, that are stored. Each has at most about 1 KB."""
 
 _T = TypeVar("_T")
 
@@ -31,27 +31,35 @@ class ExplanationTable:
     """The failures and waits of recently decided bundles, by bundle id."""
 
     def __init__(self) -> None:
-        self._failures: OrderedDict[Digest, tuple[LegFailure, ...]] = OrderedDict()
-        self._waits: OrderedDict[Digest, tuple[AncestorWait, ...]] = OrderedDict()
+        self._failures = _RecentRecords[LegFailure]()
+        self._waits = _RecentRecords[AncestorWait]()
 
     def add(self, decided: DecidedItem) -> None:
         """Store an item's failures and waits, if it has any."""
         if decided.failures or decided.waits:
             item_id = decided.decision.item_id
-            _store(self._failures, item_id, decided.failures)
-            _store(self._waits, item_id, tuple([AncestorWait(*wait) for wait in decided.waits]))
+            self._failures.add(item_id, decided.failures)
+            self._waits.add(item_id, tuple([AncestorWait(*wait) for wait in decided.waits]))
 
     def get_waits(self, bundle_id: Digest) -> tuple[AncestorWait, ...]:
         """Return the items that the bundle waited for, or an empty tuple if none are stored."""
-        return self._waits.get(bundle_id, ())
+        return self._waits.by_id.get(bundle_id, ())
 
     def get(self, bundle_id: Digest) -> tuple[LegFailure, ...]:
         """Return the bundle's failures sorted by rollup, or an empty tuple if none are stored."""
-        return self._failures.get(bundle_id, ())
+        return self._failures.by_id.get(bundle_id, ())
 
 
-def _store(table: OrderedDict[Digest, tuple[_T, ...]], item_id: Digest, values: tuple[_T, ...]) -> None:
-    if values:
-        table[item_id] = values
-    if len(table) > MAX_EXPLANATIONS:
-        table.popitem(last=False)
+class _RecentRecords(Generic[_T]):
+    """At most `MAX_EXPLANATIONS` records in total. The oldest bundle's records are evicted first."""
+
+    def __init__(self) -> None:
+        self.by_id: OrderedDict[Digest, tuple[_T, ...]] = OrderedDict()
+        self._count = 0
+
+    def add(self, item_id: Digest, records: tuple[_T, ...]) -> None:
+        if records:
+            self.by_id[item_id] = records
+            self._count += len(records)
+        while self._count > MAX_EXPLANATIONS:
+            self._count -= len(self.by_id.popitem(last=False)[1])

@@ -15,8 +15,6 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import NamedTuple
 
-from pyrsistent import PMap
-
 from sequencer.errors import DecodeError, LocalError
 from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.state.state_proof import KeyProof
@@ -30,7 +28,11 @@ from sequencer.types.outcome import Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId, StateValue
 
 PROOF_HEIGHTS = 256
-"""The number of recent heights that can be queried and proven."""
+"""The maximum number of recent heights that can be queried and proven."""
+MAX_HISTORY_BYTES = 48 << 20
+"""The memory for tree nodes that only older versions use. A transfer in a large state replaces about 4 KB."""
+MIN_PROOF_HEIGHTS = 8
+"""Retained regardless of their size, because proofs refer to the certified height, which trails execution."""
 
 
 @dataclass(frozen=True)
@@ -41,7 +43,7 @@ class StateVersion:
     commitment: Commitment
     entries: tuple[ExecutionEntry, ...]
     """The leaves of `exec_root`, sorted by namespace."""
-    states: PMap[RollupId, StateTree]
+    states: Mapping[RollupId, StateTree]
     """The states of the system and of the locally executed rollups."""
     pending: tuple[PendingRecord, ...]
     """The unresolved items in log order. Only the latest version has all of them (see `compact`)."""
@@ -104,7 +106,7 @@ class StateListing(NamedTuple):
 
 
 class VersionHistory:
-    """The versions of the latest `PROOF_HEIGHTS` heights.
+    """The versions of the latest `PROOF_HEIGHTS` heights, or of as many as fit in `MAX_HISTORY_BYTES`.
 
     Lookups raise `LocalError` if the height is not retained or the namespace is not executed on this node.
     """
@@ -121,6 +123,12 @@ class VersionHistory:
         if self.latest.pending:
             self._versions[-1] = self.latest.compact()
         self._versions.append(version)
+        while len(self._versions) > MIN_PROOF_HEIGHTS and self._get_retained_bytes() > MAX_HISTORY_BYTES:
+            self._versions.popleft()
+
+    def _get_retained_bytes(self) -> int:
+        oldest, latest = self._versions[0].states, self.latest.states
+        return sum([state.replaced_bytes - oldest[namespace].replaced_bytes for namespace, state in latest.items()])
 
     def get(self, height: Height) -> StateVersion:
         oldest, newest = self._versions[0].header.height, self.latest.header.height
@@ -169,6 +177,6 @@ class VersionHistory:
             if state is not None and state.root == entry.state_root:
                 return state
         raise LocalError(
-            f"the last certified state of rollup {entry.namespace} is more than {PROOF_HEIGHTS} heights old",
+            f"the last certified state of rollup {entry.namespace} is older than the retained heights",
             check="state.not_retained",
         )

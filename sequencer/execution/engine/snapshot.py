@@ -1,6 +1,6 @@
 """The snapshot format from which the engine resumes after a restart or state sync (R1).
 
-A snapshot contains the latest 1,024 commitments with their outcomes, the roots of every namespace, the states of the
+A snapshot contains up to 1,024 recent commitments with their outcomes, the roots of every namespace, the states of the
 system and the embedded rollups, and the unresolved items. `read_snapshot` checks all of these against the commitments.
 A snapshot from a peer must first pass `verify_snapshot`, which ties it to a certified commitment.
 
@@ -29,7 +29,7 @@ from sequencer.codec import (
     split_chunks,
 )
 from sequencer.errors import DecodeError, StoreError
-from sequencer.execution.atomicity.decisions import DEPENDENCY_HEIGHTS, DecidedHeight
+from sequencer.execution.atomicity.decisions import DEPENDENCY_HEIGHTS, DecidedHeight, is_complete_window
 from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.engine.commitments import compute_exec_root, compute_outcome_root, compute_pending_root
 from sequencer.state.state_tree import StateTree, build_tree
@@ -144,7 +144,7 @@ def _find_problem(snapshot: EngineSnapshot, header: BlockHeader, genesis: Genesi
     newest = commitments[-1]
     if (newest.chain_id, newest.height, newest.block_digest) != (genesis.chain_id, header.height, header.digest):
         return "commitment: belongs to another block or network"
-    if len(commitments) != min(header.height + 1, DEPENDENCY_HEIGHTS):
+    if not is_complete_window(snapshot.decided):
         return f"decided: {len(commitments)} is the wrong number of heights"
     if any(child.parent != parent.digest for parent, child in pairwise(commitments)):
         return "decided: the commitments do not form a chain"

@@ -15,6 +15,7 @@ items that it directly conflicts with.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple
 
@@ -88,6 +89,7 @@ class FeeAccounts:
 
 
 LOOK_BACK_HEIGHTS = 1_024
+LOOK_BACK_OUTCOMES = 65_536
 MAX_ASSUMPTIONS = 8
 EDGES_PER_ITEM = 16
 WORK_PER_ITEM = 16
@@ -121,6 +123,7 @@ class ReferenceInterpreter:
         self.published: list[tuple[RollupId, Address, bytes]] = []
         """The (rollup, signer, entry) of the data entries that the latest block published, in order (A23)."""
         self.committed: dict[Digest, Height] = {}
+        self._outcome_counts: Counter[Height] = Counter()
         self.suspended: dict[RollupId, Height] = {}
         self.roots: dict[RollupId, RootAttestation] = {}
         """The latest certified roots of each external rollup."""
@@ -233,8 +236,13 @@ class ReferenceInterpreter:
             pending = [other for other in self.undecided if other.item_id == dep]
             if pending:
                 entry.pending_deps.append((dep, pending[0]))
-            elif entry.block.height - self.committed.get(dep, -LOOK_BACK_HEIGHTS - 1) > LOOK_BACK_HEIGHTS:
+            elif dep not in self.committed or self._has_expired(self.committed[dep], entry.block.height):
                 entry.failed_dep = entry.failed_dep or dep
+
+    def _has_expired(self, decided: Height, now: Height) -> bool:
+        """Return whether an outcome is too old to satisfy a dependency (A16)."""
+        between = (self._outcome_counts[height] for height in range(decided + 1, now))
+        return now - decided > LOOK_BACK_HEIGHTS or sum(between) >= LOOK_BACK_OUTCOMES
 
     def _check_limits(self, entry: LogEntry) -> str:
         """Enforce the per-rollup limits on unresolved items, work, data, dependency edges and joint bundles (A3)."""
@@ -407,6 +415,7 @@ class ReferenceInterpreter:
                 self.published += [(leg.rollup, leg.signer, data) for leg in entry.bundle.legs for data in leg.entries]
         if status is Status.COMMIT:
             self.committed[entry.item_id] = self.height
+        self._outcome_counts[self.height] += 1
         self.decisions.append(ReferenceDecision(entry.item_id, entry.block.height, entry.index, status, reason, fee))
 
     def _resolve(self, entry: LogEntry) -> None:

@@ -63,3 +63,12 @@ def test_incremental_root_equals_the_full_root_at_every_size() -> None:
         assert builder.compute_root() == compute_root(elements[:count])
         builder.append(element)
     assert builder.compute_root() == compute_root(elements)
+
+
+def test_extending_in_parts_gives_the_root_of_the_whole_list() -> None:
+    elements = [bytes([number]) for number in range(37)]
+    for size in range(1, len(elements) + 1):
+        builder = RootBuilder()
+        for start in range(0, len(elements), size):
+            builder.extend(elements[start : start + size])
+            assert builder.compute_root() == compute_root(elements[: start + size])

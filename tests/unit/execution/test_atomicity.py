@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from sequencer.execution.atomicity import decisions
 from sequencer.types.bundle import AccessMode, AtLeast, Leg, Operation, OutputReference
 from sequencer.types.outcome import MAX_REASON_BYTES, Status
 from tests.support.execution import (
@@ -229,6 +230,19 @@ def test_A16_dep_expires_after_1024_heights(heights_between: int, is_known: bool
     harness.execute_empty(heights_between)
     reason = harness.execute(harness.make_bundle(GOOD, deps=(first.id,))).results[0].reason
     assert reason == ("" if is_known else f"DEP:{first.id.hex()}")
+
+
+@pytest.mark.parametrize(("outcomes_between", "is_known"), [(2, True), (3, False)])
+def test_A16_dep_expires_after_many_outcomes_at_later_heights(
+    outcomes_between: int, is_known: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(decisions, "DEPENDENCY_OUTCOMES", 3)
+    harness = EngineHarness()
+    first = [harness.make_bundle(GOOD) for _ in range(5)]
+    harness.execute(*first)
+    harness.execute(*[harness.make_bundle(GOOD) for _ in range(outcomes_between)])
+    block = harness.execute(*[harness.make_bundle(GOOD, deps=(each.id,)) for each in first])
+    assert {result.status for result in block.results} == {Status.COMMIT if is_known else Status.ABORT}
 
 
 def test_leg_spends_the_funds_of_its_signer_rather_than_the_payer() -> None:

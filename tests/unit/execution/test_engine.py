@@ -11,7 +11,9 @@ import pytest
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.crypto.merkle import compute_root
 from sequencer.errors import LocalError
-from sequencer.execution.engine.commitments import compute_namespace_entries
+from sequencer.execution.engine import history
+from sequencer.execution.engine.block_run import OUTCOMES_PER_WORK
+from sequencer.execution.engine.commitments import compute_namespace_entries, compute_outcome_root
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.history import PROOF_HEIGHTS
 from sequencer.execution.vm.builtin.interpreter import BuiltinVM, make_builtin_factories
@@ -183,6 +185,29 @@ def test_state_proofs_are_available_for_retained_heights_only() -> None:
     for height in (oldest - 1, newest + 1):
         with pytest.raises(LocalError, match=f"height {height}"):
             harness.engine.prove_state(height, ALPHA, "kv/a")
+
+
+@pytest.mark.parametrize(("max_bytes", "retained"), [(0, history.MIN_PROOF_HEIGHTS), (40_000, 12)])
+def test_history_over_its_byte_limit_evicts_the_oldest_heights(
+    max_bytes: int, retained: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(history, "MAX_HISTORY_BYTES", max_bytes)
+    harness = EngineHarness()
+    for number in range(40):
+        harness.execute(harness.make_bundle(make_leg(GAMMA, set_key("kv/a", bytes([number]) * 1_000))))
+    assert harness.engine.read_state(41 - retained, GAMMA, "kv/a").value == bytes([40 - retained]) * 1_000
+    with pytest.raises(LocalError, match="height 10"):
+        harness.engine.read_state(10, GAMMA, "kv/a")
+
+
+def test_outcomes_of_a_large_block_are_hashed_in_several_steps() -> None:
+    harness, count = EngineHarness(), 4 * OUTCOMES_PER_WORK
+    engine = harness.engine
+    engine.begin(make_child(engine.header), [harness.check(harness.make_bundle(LEG)) for _ in range(count)])
+    engine.step(count)
+    assert [engine.step(1) for _ in range(4)] == [False, False, False, True]
+    block = engine.finish()
+    assert block.commitment.outcome_root == compute_outcome_root(sorted(block.outcomes))
 
 
 def test_proof_of_an_invalid_key_raises() -> None:

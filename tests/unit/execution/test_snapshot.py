@@ -6,6 +6,7 @@ import pytest
 
 from sequencer.codec import decode_untyped, encode
 from sequencer.errors import StoreError
+from sequencer.execution.atomicity import decisions
 from sequencer.execution.engine.engine import ExecutionEngine
 from tests.support.execution import (
     ALPHA,
@@ -98,7 +99,7 @@ def test_R1_snapshot_with_a_missing_height_is_rejected(drop: int) -> None:
     fields = decode_untyped(harness.engine.take_snapshot(), "snapshot")
     assert isinstance(fields, tuple)
     head, decided, rest = fields[:2], fields[2], fields[3:]
-    with pytest.raises(StoreError, match="decided: 3"):
+    with pytest.raises(StoreError, match="decided:"):
         restore(harness, encode((*head, decided[:drop] + decided[drop + 1 :], *rest)))
 
 
@@ -106,3 +107,15 @@ def test_R1_truncated_snapshot_is_rejected() -> None:
     harness = make_harness()
     with pytest.raises(StoreError, match="height 3: snapshot:"):
         restore(harness, harness.engine.take_snapshot()[:-1])
+
+
+def test_R1_A16_snapshot_must_hold_exactly_the_unexpired_outcomes(monkeypatch: pytest.MonkeyPatch) -> None:
+    snapshots = {}
+    for limit in (2, 5, 4):  # Each block has two outcomes, so these limits retain one, three and two heights.
+        monkeypatch.setattr(decisions, "DEPENDENCY_OUTCOMES", limit)
+        harness = make_harness(5)
+        snapshots[limit] = harness.engine.take_snapshot()
+    assert restore(harness, snapshots[4]).take_snapshot() == snapshots[4]
+    for limit in (2, 5):
+        with pytest.raises(StoreError, match="decided:"):
+            restore(harness, snapshots[limit])

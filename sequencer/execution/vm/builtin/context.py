@@ -6,7 +6,6 @@ the leg declared in advance (A7). The `parse_*` functions validate arguments. Al
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Mapping
 from typing import TypeAlias, TypeVar
 
@@ -25,9 +24,9 @@ OUTBOX_PREFIX = "outbox/"
 """The key prefix of undelivered messages. Legs cannot read these keys, so sends never conflict (A19)."""
 MAX_SENDS_PER_LEG = 16
 ADDRESS_BYTES = 32
+MAX_ASSET_LENGTH = 16
 
 _T = TypeVar("_T", int, str, bytes)
-_ASSET = re.compile(r"[A-Za-z0-9]{1,16}\Z")
 
 
 def make_outbox_key(message_id: Digest) -> str:
@@ -118,7 +117,7 @@ def expect_count(arguments: tuple[Value, ...], count: int) -> None:
 def parse_asset(arguments: tuple[Value, ...], index: int) -> str:
     """Return an asset name of 1 to 16 letters and digits."""
     asset = parse_argument(arguments, index, str)
-    if not _ASSET.match(asset):
+    if not (asset.isascii() and asset.isalnum() and len(asset) <= MAX_ASSET_LENGTH):
         raise Revert("BAD_ARGUMENT", "an asset of 1..16 letters and digits", repr(asset))
     return asset
 

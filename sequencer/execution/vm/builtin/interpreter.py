@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 from sequencer.codec import U64_MAX
 from sequencer.errors import LocalError
@@ -18,7 +18,7 @@ from sequencer.execution.vm.builtin.context import LegContext, LegOrigin, Revert
 from sequencer.execution.vm.interface import BlockContext, LegFailure, Outputs, VMFactory
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import StateTree, Writes
-from sequencer.types.bundle import Bundle, Operation, OutputReference
+from sequencer.types.bundle import Argument, Bundle, OutputReference
 from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.genesis import DATA_VM, Genesis
 from sequencer.types.primitives import Digest, RollupId
@@ -69,20 +69,17 @@ class BuiltinVM:
                 check_condition(condition, context, block)
             except Revert as revert:
                 return _make_failure(origin, f"conditions[{step}]", revert)
-        for step, operation in enumerate(leg.operations):
-            context.operation_index = step
-            try:
-                self._run_operation(operation, context, earlier_outputs)
-            except Revert as revert:
-                return _make_failure(origin, f"operations[{step}]", revert)
+        try:
+            for operation in leg.operations:
+                run = self._operations.get(operation.name)
+                if run is None:
+                    raise Revert("UNKNOWN_OPERATION", f"one of {', '.join(sorted(self._operations))}", operation.name)
+                arguments: tuple[Any, ...] = operation.arguments
+                run(context, _resolve_all(arguments, earlier_outputs) if bundle.has_references else arguments)
+                context.operation_index += 1
+        except Revert as revert:
+            return _make_failure(origin, f"operations[{context.operation_index}]", revert)
         return context.outputs
-
-    def _run_operation(self, operation: Operation, context: LegContext, outputs: Sequence[Outputs | None]) -> None:
-        run = self._operations.get(operation.name)
-        if run is None:
-            raise Revert("UNKNOWN_OPERATION", f"one of {', '.join(sorted(self._operations))}", operation.name)
-        arguments = [_resolve(arg, outputs) if isinstance(arg, OutputReference) else arg for arg in operation.arguments]
-        run(context, tuple(arguments))
 
     def credit_message(self, message: CrossRollupMessage) -> None:
         key = transfer.make_balance_key(message.asset, message.to)
@@ -122,6 +119,10 @@ class BuiltinVM:
 
 def _make_failure(origin: LegOrigin, step: str, revert: Revert) -> LegFailure:
     return LegFailure(origin.rollup, revert.code, f"legs[{origin.leg}].{step}", revert.expected, revert.actual)
+
+
+def _resolve_all(arguments: tuple[Argument, ...], outputs: Sequence[Outputs | None]) -> tuple[Value, ...]:
+    return tuple([_resolve(each, outputs) if isinstance(each, OutputReference) else each for each in arguments])
 
 
 def _resolve(reference: OutputReference, outputs: Sequence[Outputs | None]) -> int:
