@@ -96,8 +96,8 @@ class NetworkConfig:
     heartbeat_seconds: float = 1.0
     silence_seconds: float = 4.0
     """The idle timeout of a connection, which must span at least two heartbeats."""
-    min_backoff_seconds: float = 0.5
-    max_backoff_seconds: float = 5.0
+    min_backoff_seconds: float = 0.1
+    max_backoff_seconds: float = 0.5
 
     def __post_init__(self) -> None:
         names = [peer.name for peer in self.peers]

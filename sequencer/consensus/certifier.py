@@ -1,9 +1,9 @@
 """Certify execution results by collecting validators' signatures on commitments (E2).
 
 Consensus orders blocks without executing them. Executing a block yields a commitment, which contains its state and
-outcome roots. The replica passes each result to the certifier, which signs it if the block is a checkpoint: the first
-block in an interval of block time. A quorum of signatures forms a certificate. Commitments are hash-chained, so a
-certificate also covers all lower heights.
+outcome roots. The replica passes each result to the certifier, which signs it if the block is a checkpoint: a block
+with content, or the first in an interval of block time. A quorum of signatures forms a certificate. Commitments are
+hash-chained, so a certificate also covers all lower heights.
 
 If a certificate differs from the local result, execution has diverged. The node raises an alarm and stops signing.
 """
@@ -286,8 +286,9 @@ class CommitmentCertifier:
         message = compute_signing_bytes(self._chain_id, self._committee.epoch, SignatureKind.COMMITMENT, height, digest)
         valid = []
         for signer in signers:
+            key = self._committee.validators[signer].public_key
             # mutant: commitments_unverified
-            if self._verifier(self._committee.validators[signer].public_key, message, stored[signer][1]):
+            if signer == self._own_index or self._verifier(key, message, stored[signer][1]):
                 valid.append(signer)
             else:
                 del self._votes[signer][height]

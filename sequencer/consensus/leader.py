@@ -25,6 +25,9 @@ from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Cut, Digest, Instant, View
 from sequencer.types.vote import Certificate, VoteKind
 
+FULL_PACE_BATCHES = 3
+"""A leader waits the whole `pace_ms` after a parent that ordered at least this many batches (P4)."""
+
 
 class Parent(NamedTuple):
     """The block that a proposal extends, with the certificates that justify the choice."""
@@ -63,15 +66,16 @@ def choose_parent(
     return Parent(finalized_view, finalized_digest, (*anchor, *skipped))
 
 
-def compute_proposal_time(
-    is_cut_advanced: bool, parent_received_ms: int, entered_ms: int, parameters: Parameters
-) -> int:
-    """Return the monotonic time in ms at which to propose. An empty block waits for `idle_ms` (P4)."""
-    if is_cut_advanced:
-        # mutant: pace_ignored
-        return max(entered_ms, parent_received_ms + parameters.pace_ms)
-    # mutant: no_idle_blocks
-    return entered_ms + parameters.idle_ms
+def compute_pace(parent: BlockHeader, grandparent: BlockHeader | None, parameters: Parameters) -> int:
+    """Return the minimum time in ms between receiving `parent` and proposing further batches (P4).
+
+    It grows with the number of batches that the parent ordered. A quiet chain therefore orders a batch at once, and a
+    busy one spreads the fixed cost of a view over many batches.
+    """
+    if grandparent is None:
+        return parameters.pace_ms
+    batches = sum(new.position - old.position for new, old in zip(parent.cut, grandparent.cut, strict=True))
+    return parameters.pace_ms * min(batches, FULL_PACE_BATCHES) // FULL_PACE_BATCHES
 
 
 def make_header(parent_header: BlockHeader, cut: Cut, parent: Parent, view: View, now: Instant) -> BlockHeader:
@@ -150,16 +154,24 @@ class Leader:
                 # One batch per lane is acceptable even to voters that have not executed the spam window (L9).
                 limits = (1,) * len(limits)
             cut = state.availability.get_proposable_cut(cut, limits, state.is_stable, now.mono_ms)
-        received_ms = state.get_record(parent.view).proposal_received_ms
-        is_advanced = cut != parent_header.cut
-        due_ms = compute_proposal_time(is_advanced, received_ms, state.clock.entered_ms, state.parameters)
-        if not is_advanced and not state.is_halted and state.availability.has_weakly_held_batches_above(cut):
-            # Peers that hold these batches have started their timeouts and will not wait for `idle_ms` (T2, P4).
-            due_ms = min(due_ms, state.clock.entered_ms + state.clock.timeout_ms)
+        due_ms = self._compute_proposal_time(parent_header, cut)
         if now.mono_ms < due_ms:
             state.clock.propose_ms = due_ms
         else:
             self._propose(record, parent, make_header(parent_header, cut, parent, state.view, now), now)
+
+    def _compute_proposal_time(self, parent: BlockHeader, cut: Cut) -> int:
+        """Return the monotonic time in ms at which to propose `cut`. An empty block waits for `idle_ms` (P4)."""
+        state = self._state
+        if cut != parent.cut:
+            pace_ms = compute_pace(parent, state.tree.get(parent.parent_digest), state.parameters)
+            # mutant: pace_ignored
+            return state.get_record(parent.view).proposal_received_ms + pace_ms
+        if not state.is_halted and state.availability.has_weakly_held_batches_above(cut):
+            # Peers that hold these batches have started their timeouts and will not wait for `idle_ms` (T2).
+            return state.clock.entered_ms + min(state.clock.timeout_ms, state.parameters.idle_ms)
+        # mutant: no_idle_blocks
+        return state.clock.entered_ms + state.parameters.idle_ms
 
     def _wait_for_parent(self, record: ViewRecord, parent: Parent | None, now: Instant) -> None:
         """Request the missing header or certificates, and nullify the view after one view timeout (P1, P6)."""

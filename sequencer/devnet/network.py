@@ -31,16 +31,8 @@ SNAPSHOTS_PER_RETAIN = 2
 """Snapshots per retention period. Nodes can only prune blocks below a snapshot."""
 HOST_ROLES = ("votes", "data", "open")
 """A validator's three libp2p listeners: for consensus votes, for bulk data, and for public peers."""
-DEVNET_PARAMETERS = Parameters(
-    view_timeout_base_ms=200,
-    pace_ms=80,
-    max_batch_delay_ms=50,
-    have_interval_ms=25,
-)
-"""Timing for validators that share one machine, where fewer and larger messages are faster.
-
-With four validators on two cores at 200 tx/s, these values used a sixth less CPU than the protocol defaults.
-"""
+DEFAULT_TIMING_VALIDATORS = 4
+"""The number of validators that can share a small machine with the default timing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +97,7 @@ def generate_network(
         validators=tuple(_make_validator(validator, key) for validator, key in zip(validators, keys, strict=True)),
         rollups=_make_rollups(config.rollups, accounts, executors),
         fee_balances=make_fee_balances(accounts),
-        parameters=_make_parameters(config.retain_heights),
+        parameters=_make_parameters(config.validators, config.retain_heights),
     )
     genesis.verify()
     return NetworkSpec(genesis, keys, accounts, executors)
@@ -179,10 +171,25 @@ def _make_rollups(text: str, accounts: Sequence[DevAccount], executors: Sequence
     return tuple(rollups)
 
 
-def _make_parameters(retain_heights: int | None) -> Parameters:
+def _scale_timing(validators: int) -> Parameters:
+    """Return longer intervals for a larger committee, in which each validator has less CPU and more messages."""
+    defaults, scale = Parameters(), max(1, validators / DEFAULT_TIMING_VALIDATORS)
+    names = (
+        "view_timeout_base_ms",
+        "max_view_timeout_ms",
+        "pace_ms",
+        "batch_interval_ms",
+        "have_interval_ms",
+        "fetch_retry_ms",
+    )
+    return replace(defaults, **{name: int(getattr(defaults, name) * scale) for name in names})
+
+
+def _make_parameters(validators: int, retain_heights: int | None) -> Parameters:
+    parameters = _scale_timing(validators)
     if retain_heights is None:
-        return DEVNET_PARAMETERS
-    interval = min(DEVNET_PARAMETERS.snapshot_interval_heights, max(1, retain_heights // SNAPSHOTS_PER_RETAIN))
-    parameters = replace(DEVNET_PARAMETERS, retain_heights=retain_heights, snapshot_interval_heights=interval)
+        return parameters
+    interval = min(parameters.snapshot_interval_heights, max(1, retain_heights // SNAPSHOTS_PER_RETAIN))
+    parameters = replace(parameters, retain_heights=retain_heights, snapshot_interval_heights=interval)
     parameters.verify()
     return parameters

@@ -17,8 +17,13 @@ from sequencer.types.batch import Batch
 from sequencer.types.parameters import BATCH_OVERHEAD_BYTES, MAX_LANES_MEMORY_BYTES
 from sequencer.types.primitives import Digest, Position, Tip
 
-MAX_REORDER_BATCHES = 4
-"""Limit per lane on batches buffered until their parent arrives (L3)."""
+MAX_REORDER_BATCHES = 32
+"""Limit per lane on batches buffered until their parent arrives (L3).
+
+It exceeds a busy lane's unfinalized batches, so that one gap does not cause later pushes to be dropped as well.
+"""
+RETAINED_DIVISOR = 4
+"""The cache of delivered batches holds the lane's memory budget divided by this value. The store serves older ones."""
 MAX_FORK_BATCHES = 96
 """Limit per lane on unfinalized batches outside the chain: forks, and fetched batches above a gap."""
 
@@ -28,6 +33,7 @@ class Lane:
 
     def __init__(self, floor: Tip, max_memory_bytes: int = MAX_LANES_MEMORY_BYTES) -> None:
         self._max_memory_bytes = max_memory_bytes
+        self.max_retained_bytes = max_memory_bytes // RETAINED_DIVISOR
         self.floor = floor
         """The finalized tip."""
         self.chain: dict[Position, Digest] = {}
@@ -205,7 +211,7 @@ class Lane:
             batch = self._batches.pop(digest)
             self._retained[digest] = batch
             self._retained_bytes += _compute_size(batch)
-        while self._retained_bytes > self._max_memory_bytes:
+        while self._retained_bytes > self.max_retained_bytes:
             _, oldest = self._retained.popitem(last=False)
             self._retained_bytes -= _compute_size(oldest)
         for digest in [digest for digest, (position, _) in self._pushed.items() if position <= delivered]:

@@ -52,6 +52,8 @@ from sequencer.types.recovery import RecordKind, VoteRecord
 
 MAX_TIP_AGE_TIMERS = 1_024
 """Limit on timers for batches reaching `tip_age_ms`. A batch whose timer is evicted is noticed at the next event."""
+FLOOR_REPORTS_PER_WINDOW = 4
+"""A finalized position causes a HAVE of its own once it has moved by the window divided by this value (L4)."""
 
 
 class Lanes:
@@ -90,6 +92,9 @@ class Lanes:
         """When each pushed batch becomes old enough to propose, in ascending order (P2)."""
         self.output = self._state.output
         self._have_sent_ms: int | None = None
+        self._reported_floors = self._state.get_floors()
+        self._push_positions: dict[ValidatorIndex, Position] = {}
+        """For each connected owner, the position that its pushes have reached. Higher batches may be in flight (L6)."""
         self.own: OwnLane | None = None
         """This validator's lane. None on non-signing nodes, with `--disable-lane`, and after a safety violation."""
         if own_index is not None and signer is not None:
@@ -134,7 +139,7 @@ class Lanes:
         return self._spam.get_limits(parent)
 
     def fetch(self, lane: ValidatorIndex, tip: Tip, floor: Tip, sources: Sequence[ValidatorIndex], now_ms: int) -> None:
-        """Fetch (floor, tip] for a vote, after a short delay in which a push may still arrive (L6).
+        """Fetch (floor, tip] for a vote, after a delay if the push may still arrive (L6).
 
         Forked lanes are skipped. Their owner could fill the disk with batches that are never finalized, and correct
         leaders no longer advance them (L8).
@@ -142,7 +147,7 @@ class Lanes:
         if self._reputation.is_frozen(lane):
             return
         if self._state.lanes[lane].find_missing(tip, floor.position) is not None:
-            self._fetcher.request(lane, tip, floor.position, sources, now_ms + self._parameters.have_interval_ms)
+            self._fetcher.request(lane, tip, floor.position, sources, now_ms + self._get_fetch_delay(lane, tip))
 
     def on_view_entered(self) -> None:
         """Allow fetches for earlier views to be evicted (L6)."""
@@ -165,7 +170,9 @@ class Lanes:
         """Fetch a finalized block's batches, preferring the peers that announced them (L6, O1)."""
         holders = self._state.haves[lane].holders
         ordered_sources = sorted(sources, key=lambda peer: peer not in holders)
-        self._fetcher.request(lane, tip, floor, ordered_sources, now_ms, is_delivery=True)
+        self._fetcher.request(
+            lane, tip, floor, ordered_sources, now_ms + self._get_fetch_delay(lane, tip), is_delivery=True
+        )
 
     def on_finalized(self, cut: Cut, now: Instant) -> bool:
         """Advance the floors to a finalized cut. Return whether this validator's lane advanced (L3)."""
@@ -179,7 +186,9 @@ class Lanes:
                 self._state.haves[index].prune(tip.position)
                 self.output.availability_changed = True
                 self._state.extend(index, now.mono_ms)
-                self._state.dirty[index] = None  # An owner with a full window is waiting for the new floor (L2b).
+                unreported = tip.position - self._reported_floors[index]
+                if unreported * FLOOR_REPORTS_PER_WINDOW >= self._parameters.lane_window:
+                    self._state.dirty[index] = None  # The owner needs the new floor to keep pushing (L2).
         return has_own_lane_advanced
 
     def on_executed(self, items: Iterable[tuple[ValidatorIndex, ItemClass]]) -> None:
@@ -246,6 +255,7 @@ class Lanes:
     def on_batch(self, peer: ValidatorIndex, batch: Batch, now: Instant) -> None:
         """Validate and store a batch pushed by its owner (L3)."""
         self._receiver.on_batch(peer, batch, now)
+        self._push_positions[peer] = batch.header.position
         if self._parameters.tip_age_ms:
             self._tip_age_timers_ms.append(now.mono_ms + self._parameters.tip_age_ms)
 
@@ -261,7 +271,7 @@ class Lanes:
         """Serve a fetch from memory. Return False if the requested tip is not there (L6)."""
         return self._receiver.on_get_batches(peer, request)
 
-    def on_have(self, peer: ValidatorIndex, have: Have, now: Instant) -> bool:
+    def on_have(self, peer: ValidatorIndex, have: Have) -> bool:
         """Record a peer's HAVE and push the batches that it now accepts (L4, L2b).
 
         Return whether this may have produced output.
@@ -269,7 +279,7 @@ class Lanes:
         self._verify_have(have)
         for late in have.late:
             self._reputation.on_complaint(peer, late)
-        own_held = None
+        own_held = 0
         for entry in have.entries:
             if entry.position > self._state.lanes[entry.lane].floor.position:
                 # mutant: fetch_on_have
@@ -279,32 +289,34 @@ class Lanes:
             if entry.lane == self._own_index:
                 own_held = entry.position
         if self.own is not None and self._own_index is not None:
-            self.own.on_have(peer, have.delivered[self._own_index], own_held, now.mono_ms)
-        self._push(now)
+            self.own.on_have(peer, have.delivered[self._own_index], own_held)
+        self._push()
         return self.output.availability_changed or bool(self._state.effects) or self._state.fork_detector.has_evidence
 
     def announce(self) -> None:
         """Schedule a HAVE for all lanes, after a snapshot has moved their floors (L2b, R2)."""
         self._state.dirty.update(dict.fromkeys(range(len(self._state.lanes))))
 
-    def on_hello(self, peer: ValidatorIndex, have: Have, now: Instant) -> None:
+    def on_hello(self, peer: ValidatorIndex, have: Have) -> None:
         """Record the HAVE of a newly connected peer and push the batches that it lacks (F5, L2b)."""
         self._verify_have(have)
+        self._push_positions.setdefault(peer, have.delivered[peer])  # An owner does not push finalized batches.
         if self.own is not None and self._own_index is not None:
             delivered = have.delivered[self._own_index]
             held = max((entry.position for entry in have.entries if entry.lane == self._own_index), default=0)
-            self.own.on_connected(peer, delivered, min(held, self.own.top.position), now.mono_ms)
-        self.on_have(peer, have, now)
+            self.own.on_connected(peer, delivered, min(held, self.own.top.position))
+        self.on_have(peer, have)
 
     def on_disconnected(self, peer: ValidatorIndex) -> None:
         """Stop pushing to the peer until its next HELLO."""
+        self._push_positions.pop(peer, None)
         if self.own is not None:
             self.own.on_disconnected(peer)
 
     def on_timer(self, now: Instant) -> None:
         """Create and push batches, retry fetches and send a HAVE, as far as each is due (L1, L2b, L4, L6)."""
         self._flush(now)
-        self._push(now)
+        self._push()
         self._state.effects.extend(self._fetcher.poll(self._find_missing, now.mono_ms))
         while self._tip_age_timers_ms and now.mono_ms >= self._tip_age_timers_ms[0]:
             self._tip_age_timers_ms.popleft()
@@ -320,9 +332,9 @@ class Lanes:
         entries = tuple(self._make_entry(index) for index in self._state.dirty if self._state.lanes[index].chain)
         late = tuple(sorted(self._state.late))
         self._state.dirty, self._state.late = {}, {}
-        self._have_sent_ms = now.mono_ms
+        self._have_sent_ms, self._reported_floors = now.mono_ms, self._state.get_floors()
         # mutant: have_before_persist
-        self._state.effects.append(Broadcast(Have(entries, self._state.get_floors(), late)))
+        self._state.effects.append(Broadcast(Have(entries, self._reported_floors, late)))
 
     def make_full_have(self) -> Have:
         """Return a HAVE for all unfinalized tips, to include in a HELLO (F5)."""
@@ -331,14 +343,18 @@ class Lanes:
 
     def get_timer(self) -> int | None:
         """Return the monotonic time in ms at which to call `on_timer`, or None."""
-        flush_ms = repush_ms = None
+        flush_ms = None
         if self.own is not None and self._own_index is not None:
             flush_ms = self.own.get_flush_time(self._state.lanes[self._own_index].floor.position)
-            repush_ms = self.own.repush_ms
         age_ms = self._tip_age_timers_ms[0] if self._tip_age_timers_ms else None
-        return get_earliest(self._fetcher.get_timer(), self._compute_have_time(), flush_ms, repush_ms, age_ms)
+        return get_earliest(self._fetcher.get_timer(), self._compute_have_time(), flush_ms, age_ms)
 
     # Internals
+
+    def _get_fetch_delay(self, lane: ValidatorIndex, tip: Tip) -> int:
+        """Return how many ms to wait for a push. It can arrive only if its connected owner pushed no later one (L6)."""
+        may_arrive = tip.position > self._push_positions.get(lane, tip.position)
+        return self._parameters.view_timeout_base_ms // 2 if may_arrive else 0
 
     def _verify_have(self, have: Have) -> None:
         if len(have.delivered) != len(self._state.lanes):
@@ -366,11 +382,11 @@ class Lanes:
             self.output.batched_items.extend(item_ids)
             flush_ms = self.own.get_flush_time(floor)
 
-    def _push(self, now: Instant) -> None:
+    def _push(self) -> None:
         if self.own is None or self._own_index is None:
             return
         lane = self._state.lanes[self._own_index]
-        for peer, position in self.own.poll_pushes(now.mono_ms):
+        for peer, position in self.own.poll_pushes():
             batch = lane.get_batch(lane.chain[position]) if position in lane.chain else None
             if batch is not None:
                 self.counters.batches_pushed += 1
@@ -401,7 +417,7 @@ def _compute_bounds(
         "lane_reorder_buffer": (max(len(lane.reorder_buffer) for lane in state.lanes), MAX_REORDER_BATCHES),
         "lane_forks": (max(forks for forks, _ in sizes), MAX_FORK_BATCHES),
         "lane_pushed_bytes": (max(lane.pushed_bytes for lane in state.lanes), state.max_memory_bytes),
-        "lane_retained_bytes": (max(retained for _, retained in sizes), state.max_memory_bytes),
+        "lane_retained_bytes": (max(retained for _, retained in sizes), state.lanes[0].max_retained_bytes),
         "lane_positions_signed": (state.fork_detector.largest_size, MAX_TRACKED_POSITIONS),
         "haves_per_peer": (max(haves.largest_size for haves in state.haves), MAX_HAVES_PER_PEER),
         "batch_fetches": (fetcher.size, MAX_BATCH_FETCHES),

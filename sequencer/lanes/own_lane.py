@@ -1,7 +1,8 @@
-"""Batch creation and retransmission for the lane that this validator owns (L1, L2, L2b).
+"""Batch creation and pushing for the lane that this validator owns (L1, L2, L2b).
 
 `OwnLane` packs queued items into a hash chain of signed batches. It treats each peer's HAVE messages as cumulative
 acknowledgements in a sliding window. `Lanes` persists the batches and sends the ones that `poll_pushes` selects.
+A connection is reliable while it is open, so each batch is pushed once per connection.
 
 An item is a log entry, such as a bundle (an atomic cross-rollup transaction). A HAVE announces the batches that its
 sender holds. HELLO is the first message on a connection. The floor is the lane's finalized position.
@@ -20,10 +21,6 @@ from sequencer.types.signing import SignatureKind, compute_signing_bytes
 
 MAX_WAITING_BYTES = 4 << 20
 """Limit on the items queued for batching. Further items stay in the mempool."""
-MAX_REPUSH_EXPONENT = 5
-"""The retransmission interval starts at `fetch_retry_ms` and doubles at most this many times."""
-MAX_REPUSH_BATCHES = 5
-"""Batches per retransmission: the missing one plus as many as the peer's reorder buffer holds."""
 ITEM_OVERHEAD_BYTES = 5
 """The largest msgpack framing overhead per item."""
 
@@ -34,12 +31,8 @@ class _PeerProgress:
 
     delivered: Position = 0
     """The finalized position that the peer reported. Its window starts there (L3)."""
-    held: Position = 0
-    """The highest position that the peer has acknowledged."""
     pushed: Position = 0
-    """The highest position sent on the current connection."""
-    progress_ms: int = 0
-    attempts: int = 0
+    """The highest position that was sent on the current connection or that the peer has acknowledged."""
 
 
 class OwnLane:
@@ -69,11 +62,10 @@ class OwnLane:
         """The number of urgent items at the front of `_waiting`."""
         self._urgent_bytes = 0
         self._waiting_since_ms: int | None = None
+        self._built_ms: int | None = None
         self._receivers: dict[ValidatorIndex, _PeerProgress] = {}
         self._dirty: dict[ValidatorIndex, None] = {}
         """Peers that may have become eligible for a push since the last poll."""
-        self.repush_ms: int | None = None
-        """When the next retransmission is due, as of the last `poll_pushes`."""
 
     # Building
 
@@ -121,16 +113,17 @@ class OwnLane:
     def get_flush_time(self, floor: Position) -> int | None:
         """Return when to build the next batch, or None if the queue is empty or the window above `floor` is full.
 
-        A small batch waits one batch delay for each block needed to order the backlog. Otherwise small batches would
-        fill the window, and every item would wait behind all of them (L1).
+        The interval counts from the previous batch, so a quiet lane sends at once and a busy one fills its batches. It
+        is multiplied by the number of blocks needed to order the backlog. Otherwise small batches would fill the
+        window, and every item would wait behind all of them (L1).
         """
         # mutant: lane_window_ignored.1
         if self._waiting_since_ms is None or self.top.position + 1 > floor + self._parameters.lane_window:
             return None
-        if self._waiting_bytes >= self._parameters.batch_target_bytes:
+        if self._built_ms is None or self._waiting_bytes >= self._parameters.batch_target_bytes:
             return self._waiting_since_ms
         blocks = -((floor - self.top.position) // self.max_advance)
-        return self._waiting_since_ms + max(1, blocks) * self._parameters.max_batch_delay_ms
+        return max(self._waiting_since_ms, self._built_ms + max(1, blocks) * self._parameters.batch_interval_ms)
 
     def build(self, now_ms: int) -> tuple[Batch, tuple[Digest, ...]]:
         """Sign the next batch and return it with its item ids. The caller must persist it before sending it (L1)."""
@@ -151,6 +144,7 @@ class OwnLane:
         )
         self.top = Tip(header.position, header.digest)
         self._dirty = dict.fromkeys(self._receivers)
+        self._built_ms = now_ms
         self._waiting_since_ms = now_ms if self._waiting else None
         batch = Batch(header, self._signer.sign(signing_bytes), payload)
         # mutant: accepted_item_lost.2
@@ -172,70 +166,44 @@ class OwnLane:
 
     # Pushing
 
-    def on_connected(self, peer: ValidatorIndex, delivered: Position, held: Position, now_ms: int) -> None:
+    def on_connected(self, peer: ValidatorIndex, delivered: Position, held: Position) -> None:
         """Start pushing to a peer from the position reported in its HELLO (L2b).
 
         A repeated HELLO counts only as a HAVE, so that a peer cannot use it to get a whole window sent again.
         """
         if peer in self._receivers:
-            self.on_have(peer, delivered, held, now_ms)
+            self.on_have(peer, delivered, held)
             return
-        # mutant: no_repush.1
-        self._receivers[peer] = _PeerProgress(delivered, max(held, delivered), max(held, delivered), now_ms)
+        # mutant: no_repush
+        self._receivers[peer] = _PeerProgress(delivered, max(held, delivered))
         self._dirty[peer] = None
 
     def on_disconnected(self, peer: ValidatorIndex) -> None:
         """Stop pushing to the peer."""
         self._receivers.pop(peer, None)
         self._dirty.pop(peer, None)
-        self.repush_ms = self._compute_next_repush()
 
-    def on_have(self, peer: ValidatorIndex, delivered: Position, held: Position | None, now_ms: int) -> None:
-        """Record the peer's finalized position and, if announced, its highest held position (L2b, L3)."""
+    def on_have(self, peer: ValidatorIndex, delivered: Position, held: Position) -> None:
+        """Move the peer's window to its finalized position, and skip batches that it obtained elsewhere (L2, L3)."""
         receiver = self._receivers.get(peer)
         if receiver is None:
             return
-        before = receiver.held, receiver.delivered
         receiver.delivered = max(receiver.delivered, delivered)
-        receiver.held = max(receiver.held, min(max(delivered, held or 0), self.top.position))
-        if receiver.held > before[0]:
-            receiver.progress_ms, receiver.attempts = now_ms, 0
-        if (receiver.held, receiver.delivered) != before:
+        receiver.pushed = max(receiver.pushed, min(max(delivered, held), self.top.position))
+        if receiver.pushed < self.top.position:
             self._dirty[peer] = None
 
-    def poll_pushes(self, now_ms: int) -> list[tuple[ValidatorIndex, Position]]:
+    def poll_pushes(self) -> list[tuple[ValidatorIndex, Position]]:
         """Return the (peer, position) pairs to send now, in order and within each peer's window (L2, L2b, L3)."""
-        is_late = self.repush_ms is not None and now_ms >= self.repush_ms
-        if not self._dirty and not is_late:
+        if not self._dirty:
             return []
         pushes: list[tuple[ValidatorIndex, Position]] = []
-        for peer in sorted(self._receivers if is_late else self._dirty):
+        for peer in sorted(self._dirty):
             receiver = self._receivers[peer]
-            if self._is_stalled(receiver, now_ms):
-                receiver.pushed = receiver.held
-                receiver.attempts += 1
-                receiver.progress_ms = now_ms
-            receiver.pushed = max(receiver.pushed, receiver.held)  # Skip batches that the peer obtained elsewhere.
             # mutant: lane_window_ignored.2
             last = min(self.top.position, receiver.delivered + self._parameters.lane_window)
-            if receiver.attempts:
-                last = min(last, receiver.held + MAX_REPUSH_BATCHES)
-            if last > receiver.pushed and receiver.pushed == receiver.held:
-                receiver.progress_ms = now_ms
             # mutant: pushed_newest_first
             pushes.extend((peer, position) for position in range(receiver.pushed + 1, last + 1))
             receiver.pushed = max(receiver.pushed, last)
         self._dirty.clear()
-        self.repush_ms = self._compute_next_repush()
         return pushes
-
-    def _compute_next_repush(self) -> int | None:
-        waiting = [receiver for receiver in self._receivers.values() if receiver.pushed > receiver.held]
-        return min(map(self._compute_repush_ms, waiting), default=None)
-
-    def _is_stalled(self, receiver: _PeerProgress, now_ms: int) -> bool:
-        return receiver.pushed > receiver.held and now_ms >= self._compute_repush_ms(receiver)
-
-    def _compute_repush_ms(self, receiver: _PeerProgress) -> int:
-        # mutant: no_repush.2
-        return receiver.progress_ms + (self._parameters.fetch_retry_ms << min(receiver.attempts, MAX_REPUSH_EXPONENT))

@@ -1,7 +1,7 @@
 """Validation of incoming batches, and responses to peers' batch requests (L3, L6).
 
 A batch arrives either pushed by the validator that owns its lane, or in response to a fetch. `Lanes` passes both kinds
-here. An invalid batch raises `PeerError`. A valid one that exceeds a limit is dropped, and its owner retransmits it.
+here. An invalid batch raises `PeerError`. A valid one that exceeds a limit is dropped, and fetched when needed.
 
 A lane is one validator's hash chain of batches. Its floor is its highest finalized batch.
 """

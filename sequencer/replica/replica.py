@@ -145,7 +145,7 @@ class Replica:
             self._consensus.on_certificate(certificate, now)
         for peer, have in self._components.peers.items():
             if have is not None:
-                self._lanes.on_hello(peer, have, now)
+                self._lanes.on_hello(peer, have)
         self._lanes.announce()
         self._mempool.on_snapshot_installed(now)
         self._block_sync.on_snapshot_installed()
@@ -240,7 +240,7 @@ class Replica:
             case Vote():
                 return self._consensus.on_vote(peer, message, now)
             case Have():
-                return self._lanes.on_have(peer, message, now)
+                return self._lanes.on_have(peer, message)
             case Batch():
                 self._lanes.on_batch(peer, message, now)
             case Proposal():
@@ -329,7 +329,7 @@ class Replica:
             self._consensus.on_certificate(certificate, now)
         for vote in hello.votes:
             self._consensus.on_vote(peer, vote, now)
-        self._lanes.on_hello(peer, hello.have, now)
+        self._lanes.on_hello(peer, hello.have)
         # Store this only after validation, because it is replayed when a snapshot is installed.
         self._components.peers[peer] = hello.have
 

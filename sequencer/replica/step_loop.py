@@ -21,10 +21,9 @@ from sequencer.replica.components import Components
 from sequencer.replica.pipeline import FinishedBlock, classify_items, find_capacity_rejections, map_consumed_sequences
 from sequencer.sync.state_sync import SnapshotNeed
 from sequencer.types import effects as out
-from sequencer.types.block import Proposal
 from sequencer.types.item import SignedBundle
 from sequencer.types.primitives import Height, Instant, ValidatorIndex, get_earliest
-from sequencer.types.vote import Vote
+from sequencer.types.vote import Vote, VoteKind
 
 MAX_ITEMS_PER_SNAPSHOT = 10_000
 """A snapshot is saved after this many items, which bounds the replay after a restart (about 0.4 ms per item)."""
@@ -219,10 +218,10 @@ class StepLoop:
         return is_at_height or self._items_since_snapshot >= MAX_ITEMS_PER_SNAPSHOT
 
     def _collect_consensus(self, effects: list[out.Effect], now: Instant) -> None:
-        """Collect the consensus effects. Pending batch announcements (HAVE) are sent along with votes (L4)."""
+        """Collect the consensus effects. A pending HAVE is sent along with a notarize or nullify vote (L4)."""
         votes = self._components.consensus.output.effects.drain()
         effects.extend(votes)
-        if votes and any(isinstance(e, out.Broadcast) and isinstance(e.message, (Vote, Proposal)) for e in votes):
+        if votes and any(map(_is_first_round_vote, votes)):
             self._components.lanes.flush_have(now)
             effects.extend(self._components.lanes.output.effects.drain())
 
@@ -232,3 +231,8 @@ class StepLoop:
         signers = () if finalization is None else finalization.signers
         validators = dict.fromkeys((*signers, *range(self._components.committee.size)))
         return tuple(peer for peer in validators if peer != config.index)
+
+
+def _is_first_round_vote(effect: out.Effect) -> bool:
+    message = effect.message if isinstance(effect, out.Broadcast) else None
+    return isinstance(message, Vote) and message.kind is not VoteKind.FINALIZE

@@ -107,7 +107,7 @@ class LatencyOptions:
             return Parameters(
                 view_timeout_base_ms=400,
                 pace_ms=0,
-                max_batch_delay_ms=max(20, 2 * self.validators),
+                batch_interval_ms=max(20, 2 * self.validators),
                 have_interval_ms=max(10, self.validators),
                 tip_age_ms=20,
             )
@@ -115,7 +115,7 @@ class LatencyOptions:
             view_timeout_base_ms=4 * self.delay_ms,
             pace_ms=0,
             idle_ms=10 * self.delay_ms,
-            max_batch_delay_ms=1,
+            batch_interval_ms=1,
             have_interval_ms=1,
         )
 

@@ -22,8 +22,11 @@ SIMULATION_PARAMETERS = Parameters(
     max_view_timeout_ms=600,
     pace_ms=600,
     idle_ms=1_200,
-    max_batch_delay_ms=100,
+    batch_interval_ms=100,
     have_interval_ms=150,
+    fetch_retry_ms=250,
+    batch_target_bytes=131_072,
+    max_batch_bytes=262_144,
     snapshot_interval_heights=16,
     commitment_interval_ms=2_000,
 )

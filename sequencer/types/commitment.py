@@ -4,8 +4,8 @@ Every node computes a commitment for every height, and each commitment contains 
 Validators sign only those of checkpoint blocks. A certificate therefore also authenticates all earlier commitments,
 and every proof starts from such a `CertifiedChain`.
 
-A checkpoint is the first block in each fixed interval of block time. A namespace is a rollup or the system state. An
-outbox holds a rollup's undelivered messages.
+A checkpoint is a block with content, or the first in an interval of block time. A namespace is a rollup or the system
+state. An outbox holds a rollup's undelivered messages.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from sequencer.codec import U64, WireStruct, encode
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError, PeerError, VerificationError
+from sequencer.types.block import BlockHeader
 from sequencer.types.committee import Committee
 from sequencer.types.primitives import Digest, Epoch, Height, Signature, ValidatorIndex
 from sequencer.types.signing import (
@@ -60,10 +61,16 @@ class Commitment(WireStruct, frozen=True, dict=True):
         return hash_tagged(Tag.COMMITMENT, encode(self))
 
 
-def is_checkpoint_block(parent_time_ms: int, time_ms: int, interval_ms: int) -> bool:
-    """Return whether a block is the first in its interval of block time, so that validators sign its commitment."""
+def is_checkpoint_block(parent: BlockHeader, header: BlockHeader, has_outcomes: bool, interval_ms: int) -> bool:
+    """Return whether validators sign the block's commitment (E2).
+
+    They do if the block orders a batch, decides an outcome, or is the first in its interval of block time.
+    """
+    # mutant: content_not_certified
+    if has_outcomes or header.cut != parent.cut:
+        return True
     # mutant: commitments_half_as_often
-    return time_ms // interval_ms > parent_time_ms // interval_ms
+    return header.time_ms // interval_ms > parent.time_ms // interval_ms
 
 
 class CommitmentVote(WireStruct, frozen=True):

@@ -20,7 +20,7 @@ MAX_LEGS = 16
 """Limit on the legs of one bundle."""
 MAX_COMMITTEE_SIZE = 128
 MAX_LANES_MEMORY_BYTES = 64 << 20
-"""LANE_MEM: the memory budget for pushed batches, and again for delivered ones. Lanes share it equally (L3, L7)."""
+"""LANE_MEM: the memory budget for pushed batches. Lanes share it equally (L3)."""
 BATCH_OVERHEAD_BYTES = 1_024
 """Charged to that budget for each batch in addition to its payload, so that empty batches are not free."""
 
@@ -42,21 +42,21 @@ class Parameters(WireStruct, frozen=True):
     The ranges exclude values that would make honest messages undecodable, exhaust memory or stall the network.
     """
 
-    view_timeout_base_ms: Annotated[int, Meta(ge=1, le=_MINUTE_MS)] = 100
+    view_timeout_base_ms: Annotated[int, Meta(ge=1, le=_MINUTE_MS)] = 300
     """T_BASE: the assumed bound on message delay, from which view timeouts are derived."""
     max_view_timeout_ms: Annotated[int, Meta(ge=1, le=_HOUR_MS)] = 2_000
     """T_MAX: the cap on timeout backoff."""
-    pace_ms: U64 = 40
-    """T_PACE: the minimum time between a leader receiving the parent block and proposing."""
+    pace_ms: U64 = 150
+    """T_PACE: the time between blocks under load. A leader waits less after a parent with few batches (P4)."""
     idle_ms: Annotated[int, Meta(ge=1, le=_MINUTE_MS)] = 500
     """T_IDLE: how long a leader with nothing to order waits before it proposes an empty block."""
-    max_batch_delay_ms: Annotated[int, Meta(ge=1, le=10_000)] = 20
-    """T_BATCH: a validator seals a batch this long after the batch's first item arrived."""
-    have_interval_ms: Annotated[int, Meta(ge=1, le=10_000)] = 10
+    batch_interval_ms: Annotated[int, Meta(ge=1, le=10_000)] = 100
+    """T_BATCH: the minimum time between a validator's batches, unless they reach the target size."""
+    have_interval_ms: Annotated[int, Meta(ge=1, le=10_000)] = 200
     """T_HAVE: the minimum interval between standalone HAVE messages, which report stored batches."""
-    batch_target_bytes: Annotated[int, Meta(ge=1, le=MAX_BATCH_PAYLOAD_BYTES)] = 131_072
+    batch_target_bytes: Annotated[int, Meta(ge=1, le=MAX_BATCH_PAYLOAD_BYTES)] = 430_000
     """B_TARGET: a validator seals a batch as soon as this many bytes are waiting."""
-    max_batch_bytes: Annotated[int, Meta(ge=MAX_ITEM_BYTES + 16, le=MAX_BATCH_PAYLOAD_BYTES)] = 262_144
+    max_batch_bytes: Annotated[int, Meta(ge=MAX_ITEM_BYTES + 16, le=MAX_BATCH_PAYLOAD_BYTES)] = 500_000
     """B_MAX: the largest batch payload. It must fit the largest item."""
     lane_window: Annotated[int, Meta(ge=1, le=MAX_LANE_WINDOW)] = 64
     """W_LANE: the number of batches that a validator may create above its lane's finalized position."""
@@ -72,14 +72,14 @@ class Parameters(WireStruct, frozen=True):
     """T_DRIFT: how far a proposal's timestamp may be ahead of a voter's clock."""
     max_justification_certificates: Annotated[int, Meta(ge=1, le=MAX_JUSTIFICATION_CERTIFICATES)] = 32
     """MAX_JUST: the number of certificates that a proposal may carry."""
-    fetch_retry_ms: Annotated[int, Meta(ge=1, le=_MINUTE_MS)] = 250
+    fetch_retry_ms: Annotated[int, Meta(ge=1, le=_MINUTE_MS)] = 500
     """T_FETCH: the time after which a request is retried with other peers."""
     gossip_delay_ms: Annotated[int, Meta(ge=1, le=_HOUR_MS)] = 2_000
     """T_GOSSIP: an accepted transaction that is not final after this time is gossiped to other validators."""
     rank_delay_ms: Annotated[int, Meta(ge=0, le=_HOUR_MS)] = 1_000
     """Validators take turns to include a gossiped item. The one with rank j waits j times this long."""
     commitment_interval_ms: Annotated[int, Meta(ge=1, le=_HOUR_MS)] = 200
-    """The first block in each such interval of block time is a checkpoint, whose commitment validators sign."""
+    """The first block in each such interval of block time is a checkpoint even if it is empty (E2)."""
     max_uncertified_commitments: Annotated[int, Meta(ge=1, le=256)] = 32
     """Leaders propose empty blocks after this many checkpoints without a certificate."""
     retain_heights: Annotated[int, Meta(ge=1, le=10**9)] = 10_000

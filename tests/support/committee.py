@@ -23,7 +23,16 @@ TOKEN_SCHEME = SimulatedScheme()
 VERIFY = TOKEN_SCHEME.make_verifier()
 START_MS = 1_000_000
 """Wall clock at monotonic time 0, and the genesis time."""
-PARAMETERS = Parameters()
+PARAMETERS = Parameters(
+    view_timeout_base_ms=100,
+    pace_ms=40,
+    batch_interval_ms=20,
+    have_interval_ms=10,
+    batch_target_bytes=131_072,
+    max_batch_bytes=262_144,
+    fetch_retry_ms=250,
+)
+"""Fixed timing and sizes, so that tuning the defaults does not change the schedules of unit tests."""
 INVALID_SIGNATURE = bytes(64)
 
 

@@ -18,7 +18,7 @@ from tests.support.committee import PARAMETERS, VERIFY, SigningCommittee, at, ma
 SIGNERS = SigningCommittee()
 ROOT_CUT: Cut = SIGNERS.root.cut
 HAVE_MS = PARAMETERS.have_interval_ms
-BATCH_MS = PARAMETERS.max_batch_delay_ms
+BATCH_MS = PARAMETERS.batch_interval_ms
 FETCH_MS = PARAMETERS.fetch_retry_ms
 NO_FLOORS: tuple[Position, ...] = (0, 0, 0, 0)
 _M = TypeVar("_M", bound=PeerMessage)
@@ -56,15 +56,15 @@ class LanesHarness:
         return self.step()
 
     def have(self, peer: int, *entries: HaveEntry, delivered: tuple[Position, ...] = NO_FLOORS) -> LanesHarness:
-        self.lanes.on_have(peer, Have(entries, delivered), at(self.now_ms))
+        self.lanes.on_have(peer, Have(entries, delivered))
         return self.step()
 
     def receive_have(self, peer: int, have: Have) -> LanesHarness:
-        self.lanes.on_have(peer, have, at(self.now_ms))
+        self.lanes.on_have(peer, have)
         return self.step()
 
     def hello(self, peer: int, *entries: HaveEntry, delivered: tuple[Position, ...] = NO_FLOORS) -> LanesHarness:
-        self.lanes.on_hello(peer, Have(entries, delivered), at(self.now_ms))
+        self.lanes.on_hello(peer, Have(entries, delivered))
         return self.step()
 
     def respond(self, lane: int, *batches: Batch) -> LanesHarness:
@@ -104,7 +104,8 @@ class LanesHarness:
         assert self.lanes.own is not None
         for _ in range(count):
             before = self.lanes.own.top
-            self.add().advance_to(self.now_ms + BATCH_MS)
+            self.now_ms += BATCH_MS
+            self.add()
             while self.lanes.own.top == before and (timer_ms := self.lanes.get_timer()) is not None:
                 self.advance_to(timer_ms)
         return self

@@ -233,7 +233,7 @@ class ExecutionEngine(ExecutedState):
         outcomes = run.leaves.get_outcomes()
         version = self._make_version(run)
         is_checkpoint = is_checkpoint_block(
-            self.header.time_ms, run.header.time_ms, self._genesis.parameters.commitment_interval_ms
+            self.header, run.header, bool(outcomes), self._genesis.parameters.commitment_interval_ms
         )
         decided = self._coordinator.decided
         self._advance(version, DecidedHeight(version.commitment, outcomes), decided)

@@ -1,7 +1,7 @@
 """Check that validators sign and certify commitments and take snapshots on schedule (E2, L7).
 
-A commitment holds the roots that result from executing a block. Validators sign it only at checkpoints: the first block
-in each `commitment_interval_ms` of block time.
+A commitment holds the roots that result from executing a block. Validators sign it only at checkpoints: blocks that
+order a batch or decide an outcome, and the first block in each `commitment_interval_ms` of block time.
 """
 
 from __future__ import annotations
@@ -32,10 +32,16 @@ class CommitmentChecker(Observer):
     """Checks that only checkpoints are signed, and that a quorum of valid signatures certifies them in time."""
 
     sent_types = (CommitmentVote,)
+    effect_types = (StoreExecution,)
 
     def __init__(self, history: RunHistory) -> None:
         self._history = history
         self._genesis = history.genesis
+        self._heights_with_outcomes: set[Height] = set()
+
+    def on_effect(self, node: SimulatedNode, effect: Effect) -> None:
+        if isinstance(effect, StoreExecution) and effect.block.outcomes:
+            self._heights_with_outcomes.add(effect.block.header.height)
 
     def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
         if isinstance(message, CommitmentVote) and self._is_checkpoint(message.height) is False:
@@ -75,17 +81,19 @@ class CommitmentChecker(Observer):
     def _is_checkpoint(self, height: Height) -> bool | None:
         """Return whether the height is a checkpoint, or None if its block or parent is unknown."""
         block = self._history.log.get(height)
-        return None if block is None else is_checkpoint(self._history, block.header)
+        if block is None:
+            return None
+        return is_checkpoint(self._history, block.header, height in self._heights_with_outcomes)
 
 
-def is_checkpoint(history: RunHistory, header: BlockHeader) -> bool | None:
-    """Return whether the block is the first of a commitment interval, or None if its parent is unknown."""
+def is_checkpoint(history: RunHistory, header: BlockHeader, has_outcomes: bool) -> bool | None:
+    """Return whether the block has content or starts a commitment interval, or None if its parent is unknown."""
     parent = history.headers.get(header.parent_digest)
     if parent is None and header.height != 1:
         return None
-    parent_ms = history.genesis.time_ms if parent is None else parent.time_ms
+    parent = parent or history.genesis.header
     interval_ms = history.genesis.parameters.commitment_interval_ms
-    return header.time_ms // interval_ms > parent_ms // interval_ms
+    return has_outcomes or header.cut != parent.cut or header.time_ms // interval_ms > parent.time_ms // interval_ms
 
 
 class CheckpointSigningChecker(Observer):
@@ -99,7 +107,9 @@ class CheckpointSigningChecker(Observer):
         """Checkpoints executed during the current event."""
 
     def on_effect(self, node: SimulatedNode, effect: Effect) -> None:
-        if isinstance(effect, StoreExecution) and is_checkpoint(self._history, effect.block.header):
+        if not isinstance(effect, StoreExecution):
+            return
+        if is_checkpoint(self._history, effect.block.header, bool(effect.block.outcomes)):
             self._due.append(effect.block.header.height)
 
     def on_handled(self, node: SimulatedNode, event: Event | None, effects: tuple[Effect, ...]) -> None:

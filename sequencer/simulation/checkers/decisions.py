@@ -216,9 +216,15 @@ class ProposalMonitor(DecisionMonitor):
         if header.cut == parent.cut:
             due_ms = model.entered_ms + self._get_idle_ms(model, parent)
         else:
-            due_ms = max(model.entered_ms, received_ms + self._parameters.pace_ms)
+            due_ms = max(model.entered_ms, received_ms + self._get_pace_ms(parent))
         if view == model.view and now.mono_ms < due_ms:
             report("P4", view, node.index, f"proposed {due_ms - now.mono_ms} ms too early")
+
+    def _get_pace_ms(self, parent: BlockHeader) -> int:
+        """Return a third of `pace_ms` for each of the first three batches that the parent ordered (P4)."""
+        before = self._history.headers.get(parent.parent_digest, self._history.genesis.header)
+        batches = sum(tip.position for tip in parent.cut) - sum(tip.position for tip in before.cut)
+        return self._parameters.pace_ms * min(batches, 3) // 3
 
     def _get_idle_ms(self, model: ValidatorModel, parent: BlockHeader) -> int:
         """Return the wait before an empty block, which is shorter if a weak quorum holds unordered batches (P4)."""

@@ -134,10 +134,7 @@ _DATA = (
     Mutant(
         "no_repush",
         "L2b",
-        (
-            Edit("$RECEIVER($A, $HELD, $HELD, $NOW)", "$RECEIVER($A, $HELD, self.top.position, $NOW)"),
-            Edit("$_ + $DELAY", "10**12 + $DELAY"),
-        ),
+        Edit("$RECEIVER($A, max($_, $_))", "$RECEIVER($A, self.top.position)"),
         killed_by=("L2b", HALT),
         scenario=scenarios.lost_push,
     ),
@@ -277,6 +274,7 @@ _EXECUTION = (
     Mutant("commitment_without_time", "E2", Edit("$_.time_ms", "0")),
     Mutant("commitment_off_schedule", "E2", Edit("$_ and $A", "$A")),
     Mutant("commitments_half_as_often", "E2", Edit("$A // $N > $B // $N", "$A // (2 * $N) > $B // (2 * $N)")),
+    Mutant("content_not_certified", "E2", NEVER),
     Mutant("late_commitment_unsigned", "E2", Edit("$HEIGHT > $_", "$HEIGHT > self.certified_height")),
     Mutant("commitments_unsigned", "E2", ALWAYS),
     Mutant("commitments_unverified", "E2", ALWAYS, options=_byzantine("forging_certifier")),

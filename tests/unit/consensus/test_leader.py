@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from sequencer.consensus.leader import compute_pace
 from sequencer.errors import PeerError
 from sequencer.types.block import Proposal
 from sequencer.types.recovery import RecordKind, VoteRecord
@@ -36,6 +37,12 @@ def test_P4_leader_with_batches_proposes_after_the_pace_interval() -> None:
     node.core.recheck(at(PARAMETERS.pace_ms))
     (proposal,) = find_broadcast(node.drain(), Proposal)
     assert proposal.header.cut[0] == TIP
+
+
+@pytest.mark.parametrize(("batches", "thirds"), [(0, 0), (1, 1), (2, 2), (3, 3), (4, 3)])
+def test_P4_pace_grows_with_the_batches_that_the_parent_ordered(batches: int, thirds: int) -> None:
+    parent = replace(ROOT, cut=(TIP._replace(position=batches), *ROOT.cut[1:]))
+    assert compute_pace(parent, ROOT, PARAMETERS) == PARAMETERS.pace_ms * thirds // 3
 
 
 def test_P4_leader_without_batches_proposes_an_empty_block_after_the_idle_interval() -> None:

@@ -6,7 +6,6 @@ import pytest
 
 from sequencer.consensus.timeouts import DECAY_FINALIZATIONS, TimeoutBackoff, ViewClock, compute_view_timeout
 from sequencer.types.committee import Committee, Validator
-from sequencer.types.parameters import Parameters
 from tests.support.consensus import (
     COMMITTEE,
     FINALIZE,
@@ -50,7 +49,7 @@ def test_T1_timeout_grows_later_if_more_faulty_leaders_can_be_consecutive() -> N
         0, tuple(Validator(f"v{i}", bytes([i]) * 32, power) for i, power in enumerate(powers)), bytes(32)
     )
     assert committee.max_faulty_leader_run >= 2
-    assert compute_view_timeout(5, 0, committee, Parameters()) == BASE
+    assert compute_view_timeout(5, 0, committee, PARAMETERS) == BASE
 
 
 @pytest.mark.parametrize(("work_since_ms", "start_ms"), [(None, 500), (0, 0), (480, 480), (700, 500)])

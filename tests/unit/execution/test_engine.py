@@ -57,7 +57,12 @@ def test_commitment_links_to_its_parent_block_and_committee() -> None:
     assert second.commitment.validators_hash == GENESIS.committee.digest
 
 
-def test_one_block_per_commitment_interval_is_a_checkpoint() -> None:
+def test_E2_block_with_an_outcome_is_a_checkpoint_whatever_its_time() -> None:
+    harness = EngineHarness()
+    assert all(harness.execute(harness.make_bundle(LEG)).is_checkpoint for _ in range(5))
+
+
+def test_E2_one_empty_block_per_commitment_interval_is_a_checkpoint() -> None:
     """The interval is 200 ms, and the harness makes a block every 40 ms."""
     harness = EngineHarness()
     checkpoints = [harness.execute().is_checkpoint for _ in range(10)]

@@ -26,13 +26,26 @@ CHAIN = SIGNERS.chain(1, 40)
 FIVE = CHAIN[:5]
 
 
-def test_L6_fetch_for_a_vote_waits_briefly_for_the_push() -> None:
-    node = LanesHarness()
-    node.lanes.fetch(1, tip(FIVE[4]), ROOT_CUT[1], (1, 2), 0)
-    assert (node.step().requested, node.advance_to(HAVE_MS).requested) == (
-        [],
-        [(1, FIVE[4].digest), (2, FIVE[4].digest)],
-    )
+@pytest.mark.parametrize("is_delivery", [False, True])
+def test_L6_fetch_waits_while_the_push_may_be_in_flight(is_delivery: bool) -> None:
+    node = LanesHarness().hello(1)
+    if is_delivery:
+        node.lanes.fetch_for_delivery(1, tip(FIVE[0]), 0, (2,), 0)
+    else:
+        node.lanes.fetch(1, tip(FIVE[0]), ROOT_CUT[1], (2,), 0)
+    due_ms = PARAMETERS.view_timeout_base_ms // 2
+    assert (node.advance_to(due_ms - 1).requested, node.advance_to(due_ms).requested) == ([], [(2, FIVE[0].digest)])
+
+
+@pytest.mark.parametrize("evidence", ["disconnected", "later push", "finalized in hello"])
+def test_L6_fetch_starts_at_once_if_the_push_cannot_arrive(evidence: str) -> None:
+    node = LanesHarness().hello(1, delivered=(0, int(evidence == "finalized in hello"), 0, 0))
+    if evidence == "disconnected":
+        node.lanes.on_disconnected(1)
+    elif evidence == "later push":
+        node.push(FIVE[1])
+    node.lanes.fetch_for_delivery(1, tip(FIVE[0]), 0, (2,), 0)
+    assert node.step().requested == [(2, FIVE[0].digest)]
 
 
 def test_L6_fetch_for_delivery_starts_immediately() -> None:
@@ -248,9 +261,10 @@ def test_L6_fetch_for_a_vote_evicts_only_fetches_from_earlier_views() -> None:
 
 
 def test_O1_fetch_for_delivery_evicts_a_fetch_for_a_vote() -> None:
-    node = LanesHarness()
+    node = LanesHarness().hello(1)
     for number in range(MAX_BATCH_FETCHES + 10):
         node.lanes.fetch(1, Tip(1, name_digest(str(number))), ROOT_CUT[1], (1,), 0)
+    node.lanes.on_disconnected(1)
     node.lanes.fetch_for_delivery(1, tip(FIVE[0]), 0, (2,), 0)
     assert node.step().requested == [(2, FIVE[0].digest)]
 

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from itertools import pairwise
 
 import pytest
 
 from sequencer.errors import LocalError
-from sequencer.lanes.own_lane import MAX_REPUSH_BATCHES, MAX_WAITING_BYTES
+from sequencer.lanes.own_lane import MAX_WAITING_BYTES
 from sequencer.lanes.spam import ItemClass
 from sequencer.types.batch import Batch, decode_payload
 from sequencer.types.effects import PersistBatch, PersistVote, Send
@@ -17,7 +16,7 @@ from sequencer.types.peer_messages import HaveEntry
 from sequencer.types.primitives import Tip
 from sequencer.types.recovery import RecordKind
 from tests.support.committee import PARAMETERS, VERIFY, at, make_signer, name_digest, tip
-from tests.support.lanes import BATCH_MS, FETCH_MS, SIGNERS, LanesHarness, have_entry
+from tests.support.lanes import BATCH_MS, SIGNERS, LanesHarness, have_entry
 
 WINDOW, ADVANCE = PARAMETERS.lane_window, PARAMETERS.max_lane_advance
 
@@ -37,13 +36,19 @@ def get_own_digest(node: LanesHarness, position: int) -> bytes:
     return cut[0].digest
 
 
-def test_L1_single_item_waits_for_the_batch_delay() -> None:
+def test_L1_quiet_lane_builds_a_batch_at_once() -> None:
     node = LanesHarness().add(b"a")
+    assert len(get_batches(node)) == 1
+    assert len(get_batches(node.advance_to(BATCH_MS).add(b"b"))) == 1
+
+
+def test_L1_busy_lane_counts_the_interval_from_the_previous_batch() -> None:
+    node = LanesHarness().add(b"a").advance_to(BATCH_MS - 1).add(b"b")
     assert (get_batches(node), node.lanes.get_timer()) == ([], BATCH_MS)
 
 
 def test_L1_batch_holds_items_in_arrival_order() -> None:
-    batch = get_batches(LanesHarness().add(b"a").add(b"b", b"c").advance_to(BATCH_MS))[0]
+    batch = get_batches(LanesHarness().add().add(b"a").add(b"b", b"c").advance_to(BATCH_MS))[0]
     assert decode_payload(batch.payload) == (b"a", b"b", b"c")
 
 
@@ -54,7 +59,7 @@ def test_L1_first_batch_has_position_1_and_the_owners_signature() -> None:
 
 
 def test_L1_reaching_the_target_size_builds_a_batch_immediately() -> None:
-    node = LanesHarness().add(*[bytes(65_000)] * 3)
+    node = LanesHarness().build().add(*[bytes(65_000)] * 3)
     assert [batch.header.item_count for batch in get_batches(node)] == [3]
 
 
@@ -113,7 +118,7 @@ def test_L1_finalization_reopens_the_window() -> None:
     assert [batch.header.position for batch in get_batches(node)] == [WINDOW + 1]
 
 
-@pytest.mark.parametrize(("count", "blocks"), [(0, 1), (ADVANCE, 1), (ADVANCE + 1, 2), (3 * ADVANCE, 3)])
+@pytest.mark.parametrize(("count", "blocks"), [(1, 1), (ADVANCE, 1), (ADVANCE + 1, 2), (3 * ADVANCE, 3)])
 def test_L1_backlog_delays_small_batches_but_not_full_ones(count: int, blocks: int) -> None:
     node = LanesHarness().build(count).add()
     assert (node.lanes.get_timer() or 0) - node.now_ms == blocks * BATCH_MS
@@ -218,47 +223,9 @@ def test_L3_push_resumes_when_the_receiver_reports_finalization() -> None:
     assert node.pushed(1) == [WINDOW + 1, WINDOW + 2, WINDOW + 3]
 
 
-def test_L2b_unacknowledged_batches_are_retransmitted_after_the_retry_interval() -> None:
+def test_L2b_slow_peer_is_not_sent_a_batch_twice_on_one_connection() -> None:
     node = LanesHarness().hello(1).build(2)
-    sent_ms = node.now_ms
-    assert (
-        node.advance_to(sent_ms + FETCH_MS - BATCH_MS - 1).pushed(1),
-        node.advance_to(sent_ms + FETCH_MS).pushed(1),
-    ) == (
-        [],
-        [1, 2],
-    )
-
-
-def test_L2b_retransmissions_back_off_exponentially_to_a_cap() -> None:
-    node = LanesHarness().hello(1).build()
-    times: list[int] = []
-    while len(times) < 8:
-        timer = node.lanes.get_timer()
-        assert timer is not None
-        if node.advance_to(timer).pushed(1):
-            times.append(timer)
-    gaps = [later - earlier for earlier, later in pairwise(times)]
-    assert gaps == [500, 1_000, 2_000, 4_000, 8_000, 8_000, 8_000]
-
-
-def test_L2b_retransmission_is_limited_to_a_few_batches() -> None:
-    node = LanesHarness().hello(1).build(40)
-    timer = node.lanes.get_timer()
-    assert timer is not None
-    assert len(node.advance_to(timer).pushed(1)) <= MAX_REPUSH_BATCHES
-
-
-def test_L2b_acknowledgement_resets_the_backoff() -> None:
-    node = LanesHarness().hello(1).build(2).advance_to(FETCH_MS + 50).advance_to(1_000)
-    node.have(1, have_entry(get_own_batch(node, 1)))
-    assert node.lanes.get_timer() == 1_000 + FETCH_MS
-
-
-def test_L2b_acknowledging_the_top_batch_ends_retransmission() -> None:
-    node = LanesHarness().hello(1).build(2)
-    node.have(1, have_entry(get_own_batch(node, 2)))
-    assert (node.lanes.get_timer(), node.advance_to(60_000).pushed(1)) == (None, [])
+    assert (node.lanes.get_timer(), node.advance_to(60_000).pushed(1), node.have(1).pushed(1)) == (None, [], [])
 
 
 def test_L2b_batches_that_the_peer_obtained_elsewhere_are_not_pushed() -> None:

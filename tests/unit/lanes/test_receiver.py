@@ -155,9 +155,11 @@ def test_O2_lane_continues_from_a_finalized_tip_that_the_node_lacks() -> None:
     assert node.announced() == have_entry(CHAIN[10])
 
 
-def test_L2b_finalization_alone_triggers_a_have() -> None:
-    node = LanesHarness().push(CHAIN[0]).advance_to(HAVE_MS).finalize(1, tip(CHAIN[0]))
-    assert node.haves[-1].delivered == (0, 1, 0, 0)
+def test_L4_finalization_alone_triggers_a_have_after_a_quarter_of_the_window() -> None:
+    chain = SIGNERS.chain(1, PARAMETERS.lane_window // 4)
+    node = LanesHarness().finalize(1, tip(chain[-2]))
+    assert (node.haves, node.lanes.get_timer()) == ([], None)
+    assert node.finalize(1, tip(chain[-1])).haves[-1].delivered == (0, len(chain), 0, 0)
 
 
 def test_L7_delivered_batches_remain_available_for_fetches() -> None:

@@ -53,7 +53,7 @@ def test_R1_chain_resumes_after_all_validators_crash_at_different_effects(effect
 
 @pytest.mark.parametrize("size", [1, 4])
 def test_P4_step_loop_terminates_with_zero_pacing(size: int) -> None:
-    cluster = ReplicaCluster(make_genesis((1,) * size, Parameters(pace_ms=0, max_batch_delay_ms=1)))
+    cluster = ReplicaCluster(make_genesis((1,) * size, Parameters(pace_ms=0, batch_interval_ms=1)))
     bundles = [make_bundle(cluster.genesis, sequence, payer) for payer in range(4) for sequence in range(16)]
     cluster.submit(0, *bundles)
     cluster.run(5_000, lambda: is_executed(cluster, *(bundle.id for bundle in bundles)))

@@ -109,7 +109,7 @@ def test_parameters_in_ordering_match_the_code() -> None:
 
 
 @pytest.mark.parametrize(
-    ("original", "altered"), [("| 100 | 1..60,000 |", "| 101 | 1..60,000 |"), ("`pace_ms` |", "`pace_s` |")]
+    ("original", "altered"), [("| 300 | 1..60,000 |", "| 301 | 1..60,000 |"), ("`pace_ms` |", "`pace_s` |")]
 )
 def test_wrong_parameter_name_or_default_is_detected(original: str, altered: str) -> None:
     text = read_document("specs/ordering.md")
