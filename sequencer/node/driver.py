@@ -190,7 +190,9 @@ class Driver:
         self._last_request = 0
         self._check_limiter = trio.CapacityLimiter(CHECK_THREADS)
         self._load_limiter = trio.CapacityLimiter(LOAD_THREADS)
-        self._snapshot_limiter = trio.CapacityLimiter(1)
+        self._snapshots: deque[SaveSnapshot] = deque(maxlen=1)
+        """The snapshot to save next. A newer one replaces it if the disk falls behind."""
+        self._snapshot_lock = trio.Lock()
         self._nursery: trio.Nursery | None = None
         self._turn_seconds = Histogram(
             "sequencer_turn_seconds",
@@ -271,7 +273,9 @@ class Driver:
                 self._sink.on_installed(manifest.commitment)
                 self._start(self._recover)
             case SaveSnapshot():
-                self._start(self._save, effect)
+                if not self._snapshots:
+                    self._start(self._save_snapshot)
+                self._snapshots.append(effect)
             case StoreExecution(block):
                 self._sink.on_executed(block)
             case StoreCommitmentCertificate(certificate):
@@ -312,12 +316,13 @@ class Driver:
 
     async def _recover(self) -> None:
         """Reload the replica's state from the store after a snapshot from peers was installed (R2)."""
-        recovery = await trio.to_thread.run_sync(self._store.load, limiter=self.group_commit.limiter)
+        recovery = await trio.to_thread.run_sync(self._store.load)
         self.inbox.put_nowait(SnapshotInstalled(recovery))
 
-    async def _save(self, effect: SaveSnapshot) -> None:
+    async def _save_snapshot(self) -> None:
         # Snapshots have their own thread, so that a large one cannot delay writing a vote.
-        await trio.to_thread.run_sync(self._store.save_snapshot, effect, limiter=self._snapshot_limiter)
+        async with self._snapshot_lock:
+            await trio.to_thread.run_sync(self._store.save_snapshot, self._snapshots.pop())
 
     async def submit(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
         """Submit a client's items and return one result per item. Raises `TooManyRequests` under overload."""

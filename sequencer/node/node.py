@@ -50,6 +50,9 @@ from sequencer.store.node_store import NodeStore, StoreOptions
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
+MAINTENANCE_SECONDS = 1.0
+"""The interval at which the store indexes recent writes and prunes old ones."""
+
 NetworkFactory: TypeAlias = Callable[[NetworkConfig], Network]
 
 
@@ -195,6 +198,7 @@ async def _run_services(
             verdicts.run,
             partial(followers.run, publisher),
             driver.run,
+            partial(_maintain_store, store),
         ):
             nursery.start_soon(task)
         addresses = NodeAddresses(f"http://{host}:{rpc_port}", network.get_listen_addresses(), replica.observer_reason)
@@ -202,6 +206,12 @@ async def _run_services(
         if replica.observer_reason is not None:
             log.warning("observer_mode", reason=replica.observer_reason)
         task_status.started(addresses)
+
+
+async def _maintain_store(store: NodeStore) -> None:
+    while True:
+        await trio.sleep(MAINTENANCE_SECONDS)
+        await trio.to_thread.run_sync(store.maintain)
 
 
 async def _start_network(nursery: trio.Nursery, network: Network) -> None:

@@ -127,7 +127,7 @@ class NodeBackend:
     async def get_status(self) -> StatusResponse:
         await trio.lowlevel.checkpoint()
         statistics = self._replica.get_statistics()
-        oldest, newest = self._reader.get_executed_heights()
+        oldest = self._reader.get_oldest_executed_height()
         height = self._publisher.height
         names = [validator.name for validator in self._genesis.validators]
         return StatusResponse(
@@ -140,7 +140,7 @@ class NodeBackend:
             view=statistics.view,
             height=height,
             commitment=self._publisher.commitment if height else None,
-            oldest_height=oldest if newest else height + 1,
+            oldest_height=oldest or height + 1,
             certified_height=min(statistics.certified_height, height),
             halt_reason=HALT_REASON if statistics.is_halted else None,
             peers=len(statistics.peers),

@@ -6,7 +6,8 @@ vote_log       The write-ahead log of everything that a validator signs.
 block_store    Writing and pruning of batches, blocks, execution results and certificates.
 block_reader   Thread-safe queries of that data.
 segments       The append-only files that hold it.
-index          The SQLite index of those files.
+index          The SQLite index of those files, which is updated in the background.
+transaction_index   Its tables for finding items by id.
 snapshots      Execution states for restarts and state sync.
 evidence_log   Evidence against Byzantine validators.
 encoding       The checksummed record format.

@@ -11,11 +11,12 @@ from __future__ import annotations
 
 import sqlite3
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from sequencer.store.encoding import (
+    ExecutionView,
     Frame,
     StoredBlock,
     decode_batch,
@@ -26,8 +27,9 @@ from sequencer.store.encoding import (
 from sequencer.store.index import wrap_sqlite_errors
 from sequencer.store.interface import list_header_only_heights
 from sequencer.store.segments import FrameLocation, SegmentReader, list_segments
+from sequencer.store.transaction_index import FIND_TRANSACTION, STAGES
 from sequencer.types.batch import Batch
-from sequencer.types.block import FinalizedBlock
+from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.commitment import CommitmentCertificate
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.outcome import ItemResult, Status
@@ -48,11 +50,12 @@ class TransactionRow(NamedTuple):
 class BlockReader:
     """A thread-safe reader that can run concurrently with the `BlockStore` that writes the files."""
 
-    def __init__(self, directory: Path, index_path: Path) -> None:
+    def __init__(self, directory: Path, index_path: Path, update_index: Callable[[], None]) -> None:
+        """Open the files. Queries first call `update_index`, so that they see every completed write."""
+        self._update_index = update_index
         self._directory = directory
         self._segments = SegmentReader(directory)
         self._lock = threading.Lock()
-        self._unreadable: tuple[Digest, ...] = ()
         with wrap_sqlite_errors("open"):
             self._db = sqlite3.connect(f"file:{index_path}?mode=ro", uri=True, check_same_thread=False)
 
@@ -74,19 +77,8 @@ class BlockReader:
         batches = tuple(self.get_batch(digest) for digest in stored.batches)
         readable = tuple(batch for batch in batches if batch is not None)
         if len(readable) < len(batches):
-            self._record_unreadable(stored.batches)
             return None
         return FinalizedBlock(stored.header, stored.finalization, readable)
-
-    def _record_unreadable(self, digests: tuple[Digest, ...]) -> None:
-        with self._lock:
-            self._unreadable = digests
-
-    def drain_unreadable(self) -> tuple[Digest, ...]:
-        """Return and clear the batch digests of the last incomplete block, so that the writer can check them."""
-        with self._lock:
-            unreadable, self._unreadable = self._unreadable, ()
-        return unreadable
 
     def get_blocks(self, from_height: Height, count: int, max_bytes: int) -> tuple[FinalizedBlock, ...]:
         """Return consecutive blocks for a peer that is catching up (R2).
@@ -149,13 +141,38 @@ class BlockReader:
 
     def get_transaction(self, item_id: Digest) -> TransactionRow | None:
         """Return an item's result. If the item was ordered repeatedly, an admitted copy takes precedence."""
-        rows = self._query(
-            "SELECT height, item_index, status, reason, fee, decided_height FROM transactions WHERE id = ?", item_id
-        )
+        rows = self._query(FIND_TRANSACTION, item_id)
         if not rows:
             return None
-        height, index, status, reason, fee, decided_height = rows[0]
-        return TransactionRow(height, ItemResult(index, item_id, Status(status), reason, fee), decided_height)
+        height, stage = rows[0]
+        execution = self._view_execution(height)
+        if execution is None:
+            return None
+        for result in execution.decode_results():
+            if result.item_id == item_id and STAGES[result.status] == stage:
+                return TransactionRow(height, result, None if result.status is Status.PENDING else height)
+        for decision in execution.decode_decisions():
+            if decision.item_id == item_id:
+                result = ItemResult(decision.ordered_index, item_id, decision.status, decision.reason, decision.fee)
+                return TransactionRow(decision.ordered_height, result, height)
+        return None
+
+    def get_admitted_items(self, header: BlockHeader) -> frozenset[int]:
+        """Return the indices of the items that this block's stored execution admitted, or none if it is missing."""
+        execution = self._view_execution(header.height)
+        if execution is None or execution.decode_header() != header:
+            return frozenset()
+        return frozenset(each.index for each in execution.decode_results() if each.status is not Status.INADMISSIBLE)
+
+    def _view_execution(self, height: Height) -> ExecutionView | None:
+        frame = self._find("SELECT segment, offset, length FROM executed WHERE height = ?", height)
+        return None if frame is None else ExecutionView(frame.body)
+
+    def get_oldest_executed_height(self) -> Height | None:
+        """Return the lowest height with an execution result. Once one is indexed, this never waits for indexing."""
+        query = "SELECT height FROM executed WHERE height > ? ORDER BY height LIMIT 1"
+        rows = self._query_indexed(query, 0) or self._query(query, 0)
+        return rows[0][0] if rows else None
 
     def get_block_heights(self) -> tuple[Height, Height]:
         """Return the lowest and highest stored block heights, or the empty range (1, 0)."""
@@ -165,9 +182,9 @@ class BlockReader:
         """Return the lowest and highest heights with an execution result, or the empty range (1, 0)."""
         return self._get_range("executed")
 
-    def get_finalized_heights(self) -> list[Height]:
-        """Return the heights of the newest 64 blocks that have a finalization, newest first."""
-        rows = self._query("SELECT height FROM blocks WHERE has_finalization ORDER BY height DESC LIMIT ?", 64)
+    def get_finalized_heights(self, count: int = 64) -> list[Height]:
+        """Return the heights of the newest `count` blocks that have a finalization, newest first."""
+        rows = self._query("SELECT height FROM blocks WHERE has_finalization ORDER BY height DESC LIMIT ?", count)
         return [height for (height,) in rows]
 
     def get_unordered_batches(self) -> tuple[Batch, ...]:
@@ -187,7 +204,9 @@ class BlockReader:
             self._db.close()
 
     def _get_range(self, table: str) -> tuple[Height, Height]:
-        lowest, highest = self._query(f"SELECT MIN(height), MAX(height) FROM {table} WHERE height > ?", 0)[0]
+        # SQLite would scan the whole table for two aggregates in one SELECT.
+        query = f"SELECT MIN(height), (SELECT MAX(height) FROM {table}) FROM {table} WHERE height > ?"
+        lowest, highest = self._query(query, 0)[0]
         return (1, 0) if lowest is None else (lowest, highest)
 
     def _find(self, query: str, key: int | bytes) -> Frame | None:
@@ -195,6 +214,10 @@ class BlockReader:
         return self._read(FrameLocation(*rows[0])) if rows else None
 
     def _query(self, query: str, key: int | bytes) -> list[tuple[Any, ...]]:
+        self._update_index()
+        return self._query_indexed(query, key)
+
+    def _query_indexed(self, query: str, key: int | bytes) -> list[tuple[Any, ...]]:
         """Run a query with one parameter. Integers are clamped, because a peer's u64 can overflow SQLite's i64."""
         if isinstance(key, int):
             key = min(key, MAX_SQLITE_INTEGER)

@@ -1,21 +1,25 @@
 """Writes and prunes batches, blocks, execution results and commitment certificates for `NodeStore`.
 
-Each value is appended to a *segment* file as a checksummed *frame*, and its location is then added to a SQLite index.
-The segments are the source of truth. At startup the index is updated or rebuilt from them. Corrupt frames are counted
-and dropped, because the node can fetch their contents from peers.
+Each value is appended to a *segment* file as a checksummed *frame*. Its location then waits in a backlog until
+`update_index` adds it to a SQLite index, so that writes do not wait for SQLite. The segments are the source of truth.
+At startup the index is updated or rebuilt from them. Corrupt frames are counted and dropped, because the node can fetch
+their contents from peers.
 
 A commitment holds the Merkle roots that result from executing a block.
 """
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable
+import threading
+from collections import Counter, deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager, suppress
+from itertools import groupby
 from pathlib import Path
 from typing import TypeAlias
 
 from sequencer.codec import encode
-from sequencer.errors import DecodeError
+from sequencer.errors import DecodeError, StoreError
 from sequencer.store.disk import Disk, remove_file
 from sequencer.store.encoding import (
     Frame,
@@ -28,9 +32,9 @@ from sequencer.store.encoding import (
     decode_stored_block,
     encode_executed_block,
     encode_frame,
-    encode_stored_block,
+    make_stored_block,
 )
-from sequencer.store.index import BlockIndex, CorruptIndexError
+from sequencer.store.index import BlockIndex, CorruptIndexError, is_within_cut
 from sequencer.store.segments import (
     MAX_SEGMENT_BYTES,
     FrameLocation,
@@ -39,19 +43,22 @@ from sequencer.store.segments import (
     iterate_segments_from,
     list_segments,
 )
-from sequencer.types.batch import Batch
+from sequencer.types.batch import Batch, BatchHeader
 from sequencer.types.block import FinalizedBlock
 from sequencer.types.commitment import CommitmentCertificate
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.primitives import Digest, Height
 
-PRUNE_INTERVAL_HEIGHTS = 32
-"""The number of heights between two pruning passes."""
+MAX_BACKLOG_FRAMES = 8_192
+MAX_BACKLOG_BYTES = 16 << 20
+"""Beyond either limit, the writer updates the index itself. Batch payloads are not held and do not count."""
 
-StoredValue: TypeAlias = Batch | StoredBlock | ExecutedBlock | CommitmentCertificate
+StoredValue: TypeAlias = Batch | FinalizedBlock | ExecutedBlock | CommitmentCertificate
+_IndexedValue: TypeAlias = BatchHeader | StoredBlock | ExecutedBlock | CommitmentCertificate
+_Entry: TypeAlias = tuple[_IndexedValue, FrameLocation]
 
-_DECODERS: dict[int, Callable[[bytes], StoredValue]] = {
-    FrameKind.BATCH: decode_batch,
+_DECODERS: dict[int, Callable[[bytes], _IndexedValue]] = {
+    FrameKind.BATCH: lambda body: decode_batch(body).header,
     FrameKind.BLOCK: decode_stored_block,
     FrameKind.EXECUTED: decode_executed_block,
     FrameKind.COMMITMENT_CERTIFICATE: decode_commitment_certificate,
@@ -59,7 +66,7 @@ _DECODERS: dict[int, Callable[[bytes], StoredValue]] = {
 
 
 class BlockStore:
-    """Buffers appended values until `flush`. This class is not thread-safe."""
+    """One thread at a time may call `write` or `check_unordered_batches`. Any thread may index and prune meanwhile."""
 
     def __init__(
         self, home: Path, disk: Disk, max_segment_bytes: int = MAX_SEGMENT_BYTES, max_segment_heights: int = 2**62
@@ -68,16 +75,26 @@ class BlockStore:
         self.index_path = home / "index.sqlite"
         self.counters: Counter[str] = Counter()
         """The number of corruptions and repairs, by kind."""
-        self._writer = SegmentWriter(self.directory, disk, max_segment_bytes)
-        self._buffered: list[tuple[StoredValue, FrameLocation]] = []
-        self._buffered_batches: set[Digest] = set()
+        self._index_lock = threading.RLock()
+        self._append_lock = threading.Lock()
+        """Guards the active segment. A thread that holds it must not wait for the index."""
+        self._has_failed = False
+        self._backlog: deque[_Entry] = deque()
+        self._appended_bytes = self._indexed_bytes = 0
+        self._unordered: dict[Digest, tuple[int, int]] = {}
+        """The lane and position of each stored batch that a block can still include. The lane windows bound them."""
         self._max_segment_heights = max_segment_heights
         self._segment_start_height = 0
-        self._last_prune_height = 0
         self._top_height = 0
-        self.index = self._open_index()
-        self._index_tail()
-        self._remove_orphan_segments()
+        with ExitStack() as opened:
+            self._writer = SegmentWriter(self.directory, disk, max_segment_bytes)
+            opened.callback(self._writer.close)
+            self._index = self._open_index()
+            opened.callback(self._index.close)
+            self._index_tail()
+            self._remove_orphan_segments()
+            self.check_unordered_batches()
+            self._opened = opened.pop_all()
 
     def _open_index(self) -> BlockIndex:
         try:
@@ -106,7 +123,7 @@ class BlockStore:
 
     def _index_tail(self) -> None:
         """Index the frames that the index lacks, and truncate a corrupt tail of the active segment."""
-        start = self.index.get_indexed_end() or FrameLocation(0, 0, 0)
+        start = self._index.get_indexed_end() or FrameLocation(0, 0, 0)
         for number, frames, size in iterate_segments_from(self.directory, start):
             offset = start.offset if number == start.segment else 0
             valid_bytes = frames[-1].offset + frames[-1].length if frames else offset
@@ -114,28 +131,22 @@ class BlockStore:
                 self.counters["segments_corrupt"] += 1
                 if number == self._writer.number:
                     self._writer.truncate(valid_bytes)
-            self._index_frames(number, frames, valid_bytes)
+            entries = (
+                (value, FrameLocation(number, frame.offset, frame.length))
+                for frame in frames
+                if (value := self._decode_frame(frame)) is not None
+            )
+            self._index_entries(entries, FrameLocation(number, valid_bytes, 0))
 
     def _remove_orphan_segments(self) -> None:
         """Delete segments that were pruned from the index just before a crash."""
-        known = set(self.index.get_segment_numbers())
+        known = set(self._index.get_segment_numbers())
         for number in self.get_segment_numbers():
             if number < self._writer.number and number not in known:
                 self.counters["segments_orphaned"] += 1
                 self._writer.remove(number)
 
-    def _index_frames(self, number: int, frames: list[Frame], valid_bytes: int) -> None:
-        self.index.begin()
-        top_height = 0
-        for frame in frames:
-            value = self._decode_frame(frame)
-            if value is not None:
-                top_height = max(
-                    top_height, self._index_value(value, FrameLocation(number, frame.offset, frame.length))
-                )
-        self.index.commit(FrameLocation(number, valid_bytes, 0), top_height)
-
-    def _decode_frame(self, frame: Frame) -> StoredValue | None:
+    def _decode_frame(self, frame: Frame) -> _IndexedValue | None:
         decoder = _DECODERS.get(frame.kind)
         try:
             return None if decoder is None else decoder(frame.body)
@@ -143,70 +154,97 @@ class BlockStore:
             self.counters["frames_undecodable"] += 1
             return None
 
-    def _index_value(self, value: StoredValue, location: FrameLocation) -> Height:
+    def update_index(self) -> None:
+        """Index all frames whose write has completed."""
+        if not self._backlog:
+            return
+        with self._index_lock:
+            for number, group in groupby(self._backlog.copy(), lambda entry: entry[1].segment):
+                entries = list(group)
+                last = entries[-1][1]
+                self._index_entries(entries, FrameLocation(number, last.offset + last.length, 0))
+                # Entries leave the backlog only now, so an empty backlog proves that the index is complete.
+                for _ in entries:
+                    self._backlog.popleft()
+                self._indexed_bytes += _count_held_bytes(entries)
+
+    @contextmanager
+    def lock_index(self) -> Iterator[BlockIndex]:
+        """Bring the index up to date and yield it for exclusive use."""
+        with self._index_lock:
+            self.update_index()
+            yield self._index
+
+    def _index_entries(self, entries: Iterable[_Entry], end: FrameLocation) -> None:
+        with self._index.transaction():
+            self._index.set_indexed_end(end, max((self._index_value(*entry) for entry in entries), default=0))
+
+    def _index_value(self, value: _IndexedValue, location: FrameLocation) -> Height:
         """Index one value and return its height, or 0 for a batch."""
         match value:
-            case Batch(header=header):
-                self.index.put_batch(header, location)
+            case BatchHeader():
+                self._index.put_batch(value, location)
                 return 0
             case StoredBlock(header=header):
-                self.index.put_block(value, location)
+                self._index.put_block(value, location)
                 return header.height
             case ExecutedBlock(header=header):
-                self.index.put_executed(value, location)
+                self._index.put_executed(value, location)
                 return header.height
             case CommitmentCertificate(height=height):
-                self.index.put_certificate(height, location)
+                self._index.put_certificate(height, location)
                 return height
 
-    def append_batch(self, batch: Batch) -> None:
-        """Buffer a batch unless it is already buffered or stored."""
-        digest = batch.digest
-        if digest in self._buffered_batches or self.index.has_batch(digest):
+    def check_unordered_batches(self) -> None:
+        """Find the intact batches that no block contains. Corrupt ones are unindexed and can be stored again."""
+        self._unordered = {}
+        with self.lock_index() as index, closing(SegmentReader(self.directory)) as reader:
+            for digest, lane, position, location in index.get_unordered_batches():
+                if reader.read(location) is None:
+                    self.counters["frames_unreadable"] += 1
+                    index.clear_batch_location(digest)
+                else:
+                    self._unordered[digest] = (lane, position)
+
+    def write(self, values: Iterable[StoredValue], position: VoteLogPosition, *, sync: bool) -> None:
+        """Append the values, and make them durable if `sync` is set. `position` is the durable end of the vote log."""
+        self._append([frame for value in values for frame in self._encode(value, position)], sync=sync)
+        if len(self._backlog) > MAX_BACKLOG_FRAMES or self._appended_bytes - self._indexed_bytes > MAX_BACKLOG_BYTES:
+            self.update_index()
+
+    def _encode(self, value: StoredValue, position: VoteLogPosition) -> Iterator[tuple[_IndexedValue, bytes]]:
+        """Yield a value's frames. A batch that is already stored needs none."""
+        match value:
+            case Batch(header=header):
+                if header.digest not in self._unordered:
+                    self._unordered[header.digest] = (header.lane, header.position)
+                    yield header, encode_frame(FrameKind.BATCH, encode(value))
+            case FinalizedBlock():
+                for batch in value.batches:
+                    yield from self._encode(batch, position)
+                cut = value.header.cut
+                self._unordered = {key: slot for key, slot in self._unordered.items() if not is_within_cut(cut, *slot)}
+                self._top_height = max(self._top_height, value.header.height)
+                stored = make_stored_block(value, position)
+                yield stored, encode_frame(FrameKind.BLOCK, encode(stored))
+            case ExecutedBlock():
+                yield value, encode_frame(FrameKind.EXECUTED, encode_executed_block(value))
+            case CommitmentCertificate():
+                yield value, encode_frame(FrameKind.COMMITMENT_CERTIFICATE, encode(value))
+
+    def _append(self, frames: Sequence[tuple[_IndexedValue, bytes]], *, sync: bool) -> None:
+        if not frames:
             return
-        self._buffered_batches.add(digest)
-        self._append(FrameKind.BATCH, encode(batch), batch)
-
-    def unindex_corrupt_batches(self, digests: tuple[Digest, ...]) -> None:
-        """Clear the index locations of any of these batches that are corrupt, so that they can be stored again."""
-        reader = SegmentReader(self.directory)
-        for digest in digests:
-            location = self.index.get_batch_location(digest)
-            if location is not None and reader.read(location) is None:
-                self.counters["frames_unreadable"] += 1
-                self.index.clear_batch_location(digest)
-        reader.close()
-
-    def append_block(self, block: FinalizedBlock, position: VoteLogPosition) -> None:
-        """Buffer a block and its missing batches. `position` is the current durable end of the vote log."""
-        for batch in block.batches:
-            self.append_batch(batch)
-        stored = StoredBlock(position, block.header, block.finalization, tuple(b.digest for b in block.batches))
-        self._append(FrameKind.BLOCK, encode_stored_block(block, position), stored)
-
-    def append_executed(self, block: ExecutedBlock) -> None:
-        """Buffer a block's execution result."""
-        self._append(FrameKind.EXECUTED, encode_executed_block(block), block)
-
-    def append_certificate(self, certificate: CommitmentCertificate) -> None:
-        """Buffer a commitment certificate."""
-        self._append(FrameKind.COMMITMENT_CERTIFICATE, encode(certificate), certificate)
-
-    def _append(self, kind: FrameKind, body: bytes, value: StoredValue) -> None:
-        self._buffered.append((value, self._writer.append(encode_frame(kind, body))))
-
-    def flush(self, sync: bool) -> None:
-        """Write the buffered values, make them durable if `sync` is set, and then index them."""
-        if not self._buffered:
-            return
-        self._writer.write(sync)
-        self.index.begin()
-        top_height = max(self._index_value(value, location) for value, location in self._buffered)
-        self.index.commit(self._writer.end, top_height)
-        self._top_height = max(self._top_height, top_height)
-        self._buffered.clear()
-        self._buffered_batches.clear()
-        self._rotate()
+        with self._append_lock:
+            if self._has_failed:
+                raise StoreError("the store stopped after an earlier failure", check="store.stopped")
+            self._has_failed = True  # An exception leaves this set, so that no other thread retries the sync (D2).
+            entries = [(value, self._writer.append(frame)) for value, frame in frames]
+            self._writer.write(sync)
+            self._appended_bytes += _count_held_bytes(entries)
+            self._backlog.extend(entries)
+            self._rotate()
+            self._has_failed = False
 
     def _rotate(self) -> None:
         """Start a new segment if the active one is full, or spans so many heights that it would delay pruning."""
@@ -217,49 +255,44 @@ class BlockStore:
             self._segment_start_height = self._top_height
 
     def prune(self, query_floor: Height, block_floor: Height) -> bool:
-        """Periodically prune old data, and return whether a segment was deleted.
+        """Prune old data, and return whether a segment was deleted.
 
         Args:
             query_floor: The lowest height whose execution results and certificates are retained.
             block_floor: The lowest height whose blocks and batches are retained.
         """
-        if self._top_height < self._last_prune_height + PRUNE_INTERVAL_HEIGHTS:
-            return False
-        self._last_prune_height = self._top_height
-        floor = min(query_floor, block_floor)
-        self.index.begin()
-        self.index.prune(query_floor, block_floor)
-        expired = self.index.get_segments_below(floor, self._writer.number)
-        self._copy_live_frames(expired)
-        for number in expired:
-            self.index.delete_segment(number)
-        self.index.commit(self._writer.end, 0)
+        with self.lock_index() as index:
+            with index.transaction():
+                index.prune(query_floor, block_floor)
+            expired = index.get_segments_below(min(query_floor, block_floor))
+            for number in expired:
+                self._copy_live_frames(number)
+                index.delete_segment(number)
         for number in expired:
             self._writer.remove(number)
         return bool(expired)
 
-    def _copy_live_frames(self, expired: list[int]) -> None:
-        """Durably copy frames that are still indexed, such as unordered batches, out of the expired segments."""
-        reader = SegmentReader(self.directory)
-        for table, location in [found for number in expired for found in self.index.get_live_frames(number)]:
-            frame = reader.read(location)
-            if frame is None:
-                self.counters["frames_unreadable"] += 1
-                continue
-            self.index.move(table, location, self._writer.append(encode_frame(frame.kind, frame.body)))
-        reader.close()
-        self._writer.write(sync=bool(expired))
-
-    @property
-    def end(self) -> FrameLocation:
-        """The location of the next frame."""
-        return self._writer.end
+    def _copy_live_frames(self, number: int) -> None:
+        """Durably copy frames that are still indexed, such as unordered batches, out of an expired segment."""
+        copies = []
+        with closing(SegmentReader(self.directory)) as reader:
+            for frame in map(reader.read, self._index.get_live_frames(number)):
+                if frame is None:
+                    self.counters["frames_unreadable"] += 1
+                elif (value := self._decode_frame(frame)) is not None:
+                    copies.append((value, encode_frame(frame.kind, frame.body)))
+        self._append(copies, sync=True)
+        self.update_index()
 
     def get_segment_numbers(self) -> list[int]:
         """Return the numbers of the segments on disk."""
         return list_segments(self.directory)
 
     def close(self) -> None:
-        """Close the files and discard any buffered values."""
-        self._writer.close()
-        self.index.close()
+        """Update the index and close the files. If the update fails, the next startup repeats it."""
+        with self._index_lock, self._opened, suppress(StoreError):
+            self.update_index()
+
+
+def _count_held_bytes(entries: Iterable[_Entry]) -> int:
+    return sum(location.length for value, location in entries if not isinstance(value, BatchHeader))

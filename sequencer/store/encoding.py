@@ -16,6 +16,7 @@ from collections.abc import Iterator
 from typing import Annotated, NamedTuple, TypeAlias, TypeVar
 from zlib import crc32
 
+import msgspec
 from msgspec import Meta
 
 from sequencer.codec import (
@@ -81,8 +82,8 @@ class Frame(NamedTuple):
 
 def encode_frame(kind: int, body: bytes) -> bytes:
     """Wrap `body` in a frame."""
-    covered = _FRAME_HEADER.pack(1 + len(body), kind) + body
-    return covered + _CHECKSUM.pack(crc32(covered))
+    header = _FRAME_HEADER.pack(1 + len(body), kind)
+    return b"".join((header, body, _CHECKSUM.pack(crc32(body, crc32(header)))))
 
 
 def read_frame(data: bytes, offset: int) -> Frame | None:
@@ -186,10 +187,9 @@ class StoredBlock(WireStruct, frozen=True):
     batches: Annotated[tuple[Digest, ...], Meta(max_length=_MAX_BATCHES_PER_BLOCK)]
 
 
-def encode_stored_block(block: FinalizedBlock, position: VoteLogPosition) -> bytes:
-    """Return the body of a BLOCK frame."""
-    digests = tuple(batch.digest for batch in block.batches)
-    return encode(StoredBlock(position, block.header, block.finalization, digests))
+def make_stored_block(block: FinalizedBlock, position: VoteLogPosition) -> StoredBlock:
+    """Return the content of a BLOCK frame."""
+    return StoredBlock(position, block.header, block.finalization, tuple(batch.digest for batch in block.batches))
 
 
 def decode_stored_block(body: bytes) -> StoredBlock:
@@ -253,3 +253,23 @@ def decode_executed_block(body: bytes) -> ExecutedBlock:
         stored.exec_entries,
         join_chunks(stored.decisions),
     )
+
+
+class ExecutionView:
+    """Decodes single fields of an EXECUTED frame on demand. It relies on the frame's checksum and skips validation."""
+
+    def __init__(self, body: bytes) -> None:
+        values = msgspec.msgpack.decode(body, type=list[msgspec.Raw])
+        self._fields = dict(zip(_StoredExecution.__struct_fields__, values, strict=True))
+
+    def decode_header(self) -> BlockHeader:
+        """Return `ExecutedBlock.header`."""
+        return msgspec.msgpack.decode(self._fields["header"], type=BlockHeader)
+
+    def decode_results(self) -> tuple[ItemResult, ...]:
+        """Return `ExecutedBlock.results`."""
+        return join_chunks(msgspec.msgpack.decode(self._fields["results"], type=list[list[ItemResult]]))
+
+    def decode_decisions(self) -> tuple[Decision, ...]:
+        """Return `ExecutedBlock.decisions`."""
+        return join_chunks(msgspec.msgpack.decode(self._fields["decisions"], type=list[list[Decision]]))

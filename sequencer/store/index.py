@@ -1,6 +1,6 @@
 """The SQLite index of the block store. `BlockStore` updates it and `BlockReader` queries it.
 
-It maps digests and heights to *frames* (records) in the append-only *segment* files, and item ids to results. It can be
+It maps digests and heights to *frames* (records) in the append-only *segment* files, and item ids to heights. It can be
 deleted and rebuilt from the segments, so commits are not synced. Each commit records how far the segments are indexed,
 which lets startup replay any updates lost in a power failure.
 
@@ -15,22 +15,22 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from sequencer.errors import StoreError
+from sequencer.store import transaction_index
 from sequencer.store.encoding import StoredBlock, VoteLogPosition
 from sequencer.store.segments import FrameLocation
 from sequencer.types.batch import BatchHeader
 from sequencer.types.executed import ExecutedBlock
-from sequencer.types.outcome import Status
 from sequencer.types.primitives import Cut, Digest, Height
 
-SCHEMA_VERSION = 3
+SCHEMA_VERSION = 4
 
-_SCHEMA = """
+_SCHEMA = f"""
 CREATE TABLE meta (name TEXT PRIMARY KEY, first INTEGER NOT NULL, second INTEGER NOT NULL) WITHOUT ROWID;
-CREATE TABLE segments (number INTEGER PRIMARY KEY, top_height INTEGER NOT NULL);
+CREATE TABLE segments (number INTEGER PRIMARY KEY, top_height INTEGER NOT NULL, size INTEGER NOT NULL);
 CREATE TABLE batches (
     digest BLOB PRIMARY KEY, lane INTEGER NOT NULL, position INTEGER NOT NULL, height INTEGER,
     segment INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL) WITHOUT ROWID;
@@ -42,27 +42,13 @@ CREATE TABLE executed (
     height INTEGER PRIMARY KEY, segment INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL);
 CREATE TABLE certificates (
     height INTEGER PRIMARY KEY, segment INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL);
-CREATE TABLE transactions (
-    id BLOB PRIMARY KEY, height INTEGER NOT NULL, item_index INTEGER NOT NULL, status INTEGER NOT NULL,
-    reason TEXT NOT NULL, fee INTEGER NOT NULL, decided_height INTEGER) WITHOUT ROWID;
-CREATE INDEX transactions_by_height ON transactions (height);
+{transaction_index.SCHEMA}
 """
-
-_PUT_TRANSACTION = f"""
-INSERT INTO transactions VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT (id) DO UPDATE SET
-    height = excluded.height, item_index = excluded.item_index, status = excluded.status,
-    reason = excluded.reason, fee = excluded.fee, decided_height = excluded.decided_height
-WHERE (transactions.status = {Status.INADMISSIBLE:d} AND excluded.status != {Status.INADMISSIBLE:d})
-   OR (transactions.status = {Status.PENDING:d} AND excluded.status IN ({Status.COMMIT:d}, {Status.ABORT:d}))
-"""
-"""A row only advances from INADMISSIBLE to PENDING to COMMIT or ABORT. Within each stage the first copy wins."""
-
 
 _PUT_BATCH = """
 INSERT INTO batches VALUES (?, ?, ?, NULL, ?, ?, ?) ON CONFLICT (digest) DO UPDATE SET
     lane = excluded.lane, position = excluded.position, segment = excluded.segment,
     offset = excluded.offset, length = excluded.length
-WHERE batches.segment < 0
 """
 _SET_BATCH_HEIGHT = """
 INSERT INTO batches VALUES (?, -1, -1, ?, -1, -1, 0) ON CONFLICT (digest) DO UPDATE SET height = excluded.height
@@ -112,8 +98,9 @@ class BlockIndex:
 
     def __init__(self, path: Path) -> None:
         """Open or create the index. Raise `CorruptIndexError` if it is corrupt or has another schema version."""
-        with wrap_sqlite_errors("open"):
+        with wrap_sqlite_errors("open"), ExitStack() as opened:
             self._db = sqlite3.connect(path, isolation_level=None, check_same_thread=False, cached_statements=64)
+            opened.callback(self._db.close)
             self._db.execute("PRAGMA journal_mode = WAL")
             self._db.execute("PRAGMA synchronous = NORMAL")
             (version,) = self._db.execute("PRAGMA user_version").fetchone()
@@ -121,28 +108,30 @@ class BlockIndex:
                 self._db.executescript(f"BEGIN; {_SCHEMA} PRAGMA user_version = {SCHEMA_VERSION}; COMMIT;")
             elif version != SCHEMA_VERSION:
                 raise CorruptIndexError(f"block index has version {version}, expected {SCHEMA_VERSION}")
-            # This takes about 0.5 s per million transactions.
             (result,) = self._db.execute("PRAGMA quick_check(1)").fetchone()
             if result != "ok":
                 raise CorruptIndexError(f"block index is corrupt: {result}")
+            opened.pop_all()
 
-    def begin(self) -> None:
-        """Start a transaction. Readers see its changes after `commit`."""
-        with wrap_sqlite_errors("write"):
+    @contextmanager
+    def transaction(self) -> Iterator[None]:
+        """Apply the enclosed changes atomically."""
+        with wrap_sqlite_errors("write"), self._db:
             self._db.execute("BEGIN IMMEDIATE")
+            yield
 
-    def commit(self, end: FrameLocation, top_height: Height) -> None:
-        """Commit, recording that all frames before `end` are indexed and that their segment reaches `top_height`."""
+    def set_indexed_end(self, end: FrameLocation, top_height: Height) -> None:
+        """Record that all frames before `end` are indexed and that their segment reaches `top_height`."""
         with wrap_sqlite_errors("write"):
             self._put_meta("indexed", end.segment, end.offset)
             self._db.execute(
-                "INSERT INTO segments VALUES (?, ?) ON CONFLICT DO UPDATE SET top_height = MAX(top_height, ?)",
-                (end.segment, top_height, top_height),
+                "INSERT INTO segments VALUES (?, ?, ?) ON CONFLICT DO UPDATE "
+                "SET top_height = MAX(top_height, excluded.top_height), size = excluded.size",
+                (end.segment, top_height, end.offset),
             )
-            self._db.execute("COMMIT")
 
     def put_batch(self, header: BatchHeader, location: FrameLocation) -> None:
-        """Record a batch's location unless it already has one."""
+        """Record a batch's location. It replaces any earlier copy."""
         with wrap_sqlite_errors("write"):
             self._db.execute(_PUT_BATCH, (header.digest, header.lane, header.position, *location))
 
@@ -155,6 +144,12 @@ class BlockIndex:
                 (header.height, header.view, block.finalization is not None, *location),
             )
             self._db.executemany(_SET_BATCH_HEIGHT, [(digest, header.height) for digest in block.batches])
+            # An earlier segment with one of these batches lives as long as the block, so pruning never copies them.
+            self._db.execute(
+                "UPDATE segments SET top_height = MAX(top_height, :height) "
+                "WHERE number IN (SELECT segment FROM batches WHERE height = :height)",
+                {"height": header.height},
+            )
             self.delete_orphan_batches(header.cut)
             known = self.get_log_position()
             if block.position > known:
@@ -164,7 +159,7 @@ class BlockIndex:
         """Delete unordered batches at or below the finalized lane tips in `cut`. No block can include them (O2)."""
         with wrap_sqlite_errors("write"):
             unordered = self._db.execute("SELECT digest, lane, position FROM batches WHERE height IS NULL").fetchall()
-            orphans = [(digest,) for digest, lane, position in unordered if position <= _get_tip(cut, lane)]
+            orphans = [(digest,) for digest, lane, position in unordered if is_within_cut(cut, lane, position)]
             self._db.executemany("DELETE FROM batches WHERE digest = ?", orphans)
 
     def put_executed(self, block: ExecutedBlock, location: FrameLocation) -> None:
@@ -172,7 +167,7 @@ class BlockIndex:
         height = block.header.height
         with wrap_sqlite_errors("write"):
             self._db.execute("INSERT OR REPLACE INTO executed VALUES (?, ?, ?, ?)", (height, *location))
-            self._db.executemany(_PUT_TRANSACTION, [*_list_results(block), *_list_late_decisions(block)])
+            transaction_index.put_transactions(self._db, block)
 
     def put_certificate(self, height: Height, location: FrameLocation) -> None:
         """Index a commitment certificate. It replaces any earlier copy, which may be corrupt."""
@@ -184,23 +179,11 @@ class BlockIndex:
         with wrap_sqlite_errors("read"):
             return self._db.execute("SELECT 1 FROM blocks WHERE height = ?", (height,)).fetchone() is not None
 
-    def has_batch(self, digest: Digest) -> bool:
-        """Return whether the batch has a location."""
-        return self.get_batch_location(digest) is not None
-
-    def get_batch_location(self, digest: Digest) -> FrameLocation | None:
-        """Return the batch's location, or None if it is unknown or a placeholder."""
+    def get_unordered_batches(self) -> list[tuple[Digest, int, int, FrameLocation]]:
+        """Return the digest, lane, position and location of each batch that no stored block contains."""
         with wrap_sqlite_errors("read"):
-            row = self._db.execute(
-                "SELECT segment, offset, length FROM batches WHERE digest = ? AND segment >= 0", (digest,)
-            ).fetchone()
-        return None if row is None else FrameLocation(*row)
-
-    def get_unordered_batches(self) -> tuple[Digest, ...]:
-        """Return the digests of the batches that no stored block contains."""
-        with wrap_sqlite_errors("read"):
-            rows = self._db.execute("SELECT digest FROM batches WHERE height IS NULL AND segment >= 0").fetchall()
-        return tuple(digest for (digest,) in rows)
+            rows = self._db.execute("SELECT * FROM batches WHERE height IS NULL AND segment >= 0").fetchall()
+        return [(digest, lane, position, FrameLocation(*location)) for digest, lane, position, _, *location in rows]
 
     def clear_batch_location(self, digest: Digest) -> None:
         """Turn the batch's row into a placeholder, which the next `put_batch` fills."""
@@ -232,8 +215,8 @@ class BlockIndex:
         The newest certificate is always retained.
         """
         with wrap_sqlite_errors("write"):
-            for table in ("executed", "transactions"):
-                self._db.execute(f"DELETE FROM {table} WHERE height < ?", (query_floor,))
+            self._db.execute("DELETE FROM executed WHERE height < ?", (query_floor,))
+            transaction_index.prune_transactions(self._db, query_floor)
             for table in ("blocks", "batches"):
                 self._db.execute(f"DELETE FROM {table} WHERE height < ?", (block_floor,))
             self._db.execute(
@@ -245,30 +228,30 @@ class BlockIndex:
         with wrap_sqlite_errors("read"):
             return [number for (number,) in self._db.execute("SELECT number FROM segments ORDER BY number")]
 
-    def get_segments_below(self, floor: Height, current: int) -> list[int]:
-        """Return the segments before number `current` that contain only heights below `floor`."""
+    def get_segments_below(self, floor: Height) -> list[int]:
+        """Return the segments that contain only heights below `floor`, except the last, which can still grow."""
+        query = "SELECT number FROM segments WHERE top_height < ? AND number < (SELECT MAX(number) FROM segments)"
         with wrap_sqlite_errors("read"):
-            rows = self._db.execute(
-                "SELECT number FROM segments WHERE top_height < ? AND number < ? ORDER BY number", (floor, current)
-            ).fetchall()
-        return [number for (number,) in rows]
+            return [number for (number,) in self._db.execute(query + " ORDER BY number", (floor,))]
 
-    def get_live_frames(self, segment: int) -> list[tuple[str, FrameLocation]]:
-        """Return the table name and location of every frame in the segment that is still indexed."""
-        found: list[tuple[str, FrameLocation]] = []
+    def get_size_floor(self, max_bytes: int) -> Height:
+        """Return the height below which pruning leaves at most `max_bytes` of segments."""
         with wrap_sqlite_errors("read"):
-            for table in ("batches", "blocks", "executed", "certificates"):
+            (height,) = self._db.execute(
+                "SELECT COALESCE(MAX(top_height), 0) FROM "
+                "(SELECT top_height, SUM(size) OVER (ORDER BY number DESC) AS total FROM segments) WHERE total > ?",
+                (max_bytes,),
+            ).fetchone()
+        return int(height) + 1
+
+    def get_live_frames(self, segment: int) -> list[FrameLocation]:
+        """Return the locations of an expired segment's batches and certificates that are still indexed, in order."""
+        found: list[FrameLocation] = []
+        with wrap_sqlite_errors("read"):
+            for table in ("batches", "certificates"):
                 rows = self._db.execute(f"SELECT segment, offset, length FROM {table} WHERE segment = ?", (segment,))
-                found.extend((table, FrameLocation(*row)) for row in rows)
-        return found
-
-    def move(self, table: str, old: FrameLocation, new: FrameLocation) -> None:
-        """Point a row at the new copy of its frame."""
-        with wrap_sqlite_errors("write"):
-            self._db.execute(
-                f"UPDATE {table} SET segment = ?, offset = ?, length = ? WHERE segment = ? AND offset = ?",
-                (*new, old.segment, old.offset),
-            )
+                found.extend(FrameLocation(*row) for row in rows)
+        return sorted(found)
 
     def delete_segment(self, number: int) -> None:
         """Delete a segment's row. The caller deletes the file after committing."""
@@ -284,7 +267,8 @@ class BlockIndex:
     def delete_below(self, height: Height) -> None:
         """Delete the blocks, batches and results below `height`, after a snapshot has replaced them (R2)."""
         with wrap_sqlite_errors("write"):
-            for table in ("blocks", "batches", "executed", "transactions"):
+            transaction_index.prune_transactions(self._db, height)
+            for table in ("blocks", "batches", "executed"):
                 self._db.execute(f"DELETE FROM {table} WHERE height < ?", (height,))
 
     def close(self) -> None:
@@ -302,29 +286,6 @@ class BlockIndex:
         return row
 
 
-def _list_results(block: ExecutedBlock) -> Iterator[tuple[object, ...]]:
-    """Yield a `transactions` row for each item of the block."""
-    height = block.header.height
-    for result in block.results:
-        decided_height = None if result.status is Status.PENDING else height
-        yield result.item_id, height, result.index, result.status, result.reason, result.fee, decided_height
-
-
-def _list_late_decisions(block: ExecutedBlock) -> Iterator[tuple[object, ...]]:
-    """Yield a `transactions` row for each previously pending item that this block decided."""
-    height = block.header.height
-    for decision in block.decisions:
-        if decision.ordered_height != height or block.results[decision.ordered_index].status is Status.PENDING:
-            yield (
-                decision.item_id,
-                decision.ordered_height,
-                decision.ordered_index,
-                decision.status,
-                decision.reason,
-                decision.fee,
-                height,
-            )
-
-
-def _get_tip(cut: Cut, lane: int) -> int:
-    return cut[lane].position if lane < len(cut) else 0
+def is_within_cut(cut: Cut, lane: int, position: int) -> bool:
+    """Return whether a lane position is at or below the cut's tip of that lane."""
+    return lane < len(cut) and position <= cut[lane].position

@@ -39,7 +39,7 @@ StoreEffect: TypeAlias = PersistEffect | StoreExecution | StoreCommitmentCertifi
 class Store(Protocol):
     """A node's persistent state.
 
-    Calls to `perform` must not overlap, but another thread may call `save_snapshot` at the same time.
+    Methods block, and different threads may call them at the same time.
     """
 
     def load(self) -> RecoveredState:

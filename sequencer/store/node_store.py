@@ -17,16 +17,18 @@ import os
 import threading
 from collections import Counter
 from collections.abc import Sequence
+from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from pathlib import Path
 
 from sequencer.errors import InvariantViolation, LocalError, StoreError
 from sequencer.store.block_reader import BlockReader
-from sequencer.store.block_store import BlockStore
+from sequencer.store.block_store import BlockStore, StoredValue
 from sequencer.store.disk import Disk, wrap_os_errors
 from sequencer.store.encoding import VoteLogPosition
 from sequencer.store.evidence_log import EvidenceLog
-from sequencer.store.interface import StoreEffect
+from sequencer.store.index import BlockIndex
+from sequencer.store.interface import PersistEffect, StoreEffect
 from sequencer.store.segments import MAX_SEGMENT_BYTES
 from sequencer.store.snapshots import SnapshotStore, find_provable_snapshot
 from sequencer.store.vote_log import (
@@ -39,7 +41,7 @@ from sequencer.store.vote_log import (
 )
 from sequencer.types.batch import Batch
 from sequencer.types.block import BlockHeader, FinalizedBlock
-from sequencer.types.commitment import Commitment, CommitmentCertificate
+from sequencer.types.commitment import Commitment
 from sequencer.types.effects import (
     InstallSnapshot,
     LoadBatches,
@@ -62,6 +64,10 @@ MAX_LOAD_BYTES = 3 << 20
 """A soft limit on the batch payloads that one `load_blocks` call returns."""
 MIN_SEGMENT_HEIGHTS = 32
 """A block segment is rotated after a quarter of `retain_heights` or after this many heights, whichever is more."""
+MIN_RETAINED_SEGMENTS = 8
+"""Segments are small enough for this many to fit in `retain_bytes`."""
+DEFAULT_RETAIN_BYTES = 2 << 30
+MIN_RETAIN_BYTES = 1 << 20
 VOTE_LOG_DIRECTORY = "votes"
 EVIDENCE_FILE = "evidence.log"
 LOCK_FILE = "lock"
@@ -75,6 +81,8 @@ class StoreOptions:
     """The number of recent heights whose blocks and execution results are retained. It must be at least 1."""
     max_segment_bytes: int = MAX_SEGMENT_BYTES
     """The size at which a block segment is rotated."""
+    retain_bytes: int = DEFAULT_RETAIN_BYTES
+    """The total size of the block segments above which heights are pruned even within `retain_heights`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,33 +106,35 @@ class NodeStore:
         self.home = home
         self._disk = disk
         self._options = options or StoreOptions()
-        self._lock = lock_home(home)
         self._has_failed = False
-        max_segment_heights = max(MIN_SEGMENT_HEIGHTS, self._options.retain_heights // 4)
-        self._blocks = BlockStore(home, disk, self._options.max_segment_bytes, max_segment_heights)
-        self._snapshots = SnapshotStore(home / "snapshots", disk)
+        self._write_lock = threading.Lock()
         self._snapshot_lock = threading.Lock()
-        self._evidence = EvidenceLog(home / EVIDENCE_FILE, disk)
-        self.reader = BlockReader(self._blocks.directory, self._blocks.index_path)
         self._vote_log: VoteLog | None = None
         self._observer_reason: str | None = None
-        if is_validator:
-            self._open_vote_log()
         self._newest_mark: FinalizedMark | None = None
-        self._proven_height: Height | None = next(iter(self.reader.get_finalized_heights()), None)
-        """The height of the newest stored block that has its own finalization certificate."""
-        self._top_height: Height = self.reader.get_block_heights()[1]
-        newest = self.reader.get_newest_certificate(2**62)
-        self._certified_height: Height = 0 if newest is None else newest.height
+        segment_heights = max(MIN_SEGMENT_HEIGHTS, self._options.retain_heights // 4)
+        segment_bytes = min(self._options.max_segment_bytes, self._options.retain_bytes // MIN_RETAINED_SEGMENTS)
+        with ExitStack() as opened:
+            opened.callback(os.close, lock_home(home))
+            self._blocks = opened.enter_context(closing(BlockStore(home, disk, segment_bytes, segment_heights)))
+            self._snapshots = SnapshotStore(home / "snapshots", disk)
+            self._evidence = opened.enter_context(closing(EvidenceLog(home / EVIDENCE_FILE, disk)))
+            self.reader = BlockReader(self._blocks.directory, self._blocks.index_path, self._blocks.update_index)
+            opened.callback(self.reader.close)
+            if is_validator:
+                self._open_vote_log(opened)
+            self._opened = opened.pop_all()
 
-    def _open_vote_log(self) -> None:
+    def _open_vote_log(self, opened: ExitStack) -> None:
         try:
             log = open_vote_log(self.home / VOTE_LOG_DIRECTORY, self._disk)
         except UnusableVoteLogError as error:
             self._observer_reason = str(error)
             return
-        if log.position < self._blocks.index.get_log_position():
-            log.close()
+        opened.callback(log.close)
+        with self._blocks.lock_index() as index:
+            expected = index.get_log_position()
+        if log.position < expected:
             self._observer_reason = "vote log is older than the block store: records are missing"
             return
         log.seal_tail()
@@ -132,13 +142,20 @@ class NodeStore:
 
     def load(self) -> RecoveredState:
         """Return the newest valid snapshot, the unbroken run of blocks above it, and the logged votes (R1)."""
+        with self._write_lock, self._snapshot_lock, self._blocks.lock_index() as index:
+            return self._load(index)
+
+    def _load(self, index: BlockIndex) -> RecoveredState:
         snapshot = self._snapshots.load_newest()
         base = 0 if snapshot is None else snapshot.metadata.header.height
-        is_from_peers = snapshot is not None and not self._blocks.index.has_block(base)
+        is_from_peers = snapshot is not None and not index.has_block(base)
         if snapshot is not None and is_from_peers:
-            self._prune_below_snapshot(snapshot.metadata.header)
-        top = self._drop_blocks_after_gap(base)
-        self._blocks.unindex_corrupt_batches(self._blocks.index.get_unordered_batches())
+            # The history up to a snapshot from peers does not connect to later blocks (R2).
+            with index.transaction():
+                index.delete_below(base + 1)
+                index.delete_orphan_batches(snapshot.metadata.header.cut)
+        top = self._drop_blocks_after_gap(index, base)
+        self._blocks.check_unordered_batches()
         finalization, header = self._find_finalization()
         if snapshot is not None and is_from_peers and (header is None or header.view < snapshot.metadata.header.view):
             # A snapshot from peers has a commitment certificate, but no finalization certificate (R2).
@@ -157,27 +174,20 @@ class NodeStore:
             headers=self._get_headers(finalized_view),
             certificates=self._get_certificates(finalized_view),
             evidence=self._evidence.stored,
+            get_admitted_items=self.reader.get_admitted_items,
         )
 
-    def _prune_below_snapshot(self, header: BlockHeader) -> None:
-        """Prune the history up to a snapshot from peers, because it does not connect to later blocks (R2)."""
-        self._blocks.index.begin()
-        self._blocks.index.delete_below(header.height + 1)
-        self._blocks.index.delete_orphan_batches(header.cut)
-        self._blocks.index.commit(self._blocks.end, 0)
-
-    def _drop_blocks_after_gap(self, base: Height) -> Height:
+    def _drop_blocks_after_gap(self, index: BlockIndex, base: Height) -> Height:
         """Unindex all blocks from the first missing or corrupt one above `base`, and return the height before it.
 
         Their batches are retained, because a validator that has lost its own batches cannot extend its lane (L1).
         """
-        top = self._blocks.index.get_contiguous_height(base)
+        top = index.get_contiguous_height(base)
         corrupt = (height for height in range(base + 1, top + 1) if self.reader.get_block(height) is None)
         top = next(corrupt, top + 1) - 1
         if top < self.reader.get_block_heights()[1]:
             self._blocks.counters["block_gaps"] += 1
-            self._blocks.index.delete_above(max(top, base))
-        self._top_height = top
+            index.delete_above(max(top, base))
         return top
 
     def _find_finalization(self) -> tuple[Certificate | None, BlockHeader | None]:
@@ -209,21 +219,19 @@ class NodeStore:
 
     def perform(self, effects: Sequence[StoreEffect]) -> None:
         """Write the effects as one group. After any failure, all later calls raise `StoreError`."""
-        if self._has_failed:
-            raise StoreError("the store stopped after an earlier failure", check="store.stopped")
-        try:
-            if any(isinstance(effect, PersistVote) for effect in effects):
+        with self._write_lock:
+            if self._has_failed:
+                raise StoreError("the store stopped after an earlier failure", check="store.stopped")
+            self._has_failed = True  # Any exception leaves this set.
+            if votes := [effect for effect in effects if isinstance(effect, PersistVote)]:
                 self._write([effect for effect in effects if isinstance(effect, PersistBatch)])
-                self._write_votes([effect for effect in effects if isinstance(effect, PersistVote)])
-                effects = [effect for effect in effects if not isinstance(effect, PersistBatch | PersistVote)]
+                self._write_votes(votes)
+                effects = [effect for effect in effects if not isinstance(effect, (PersistBatch, PersistVote))]
             self._write(effects)
             if self._vote_log is not None and self._newest_mark is not None:
                 self._vote_log.rotate_if_full(self._newest_mark)
             self._evidence.flush()
-            self._prune()
-        except (StoreError, InvariantViolation):
-            self._has_failed = True
-            raise
+            self._has_failed = False
 
     def _write_votes(self, effects: Sequence[PersistVote]) -> None:
         if self._vote_log is None:
@@ -235,64 +243,64 @@ class NodeStore:
 
     def _write(self, effects: Sequence[StoreEffect]) -> None:
         """Write effects other than votes, syncing the block segment only if one of them must be durable."""
+        if not effects:
+            return
+        values: list[StoredValue] = []
         for effect in effects:
-            self._append(effect)
-        self._blocks.flush(sync=any(isinstance(e, PersistBatch | PersistBlock | InstallSnapshot) for e in effects))
-        self._install([effect for effect in effects if isinstance(effect, InstallSnapshot)])
-
-    def _append(self, effect: StoreEffect) -> None:
-        match effect:
-            case PersistBatch(batch):
-                self._blocks.append_batch(batch)
-            case PersistBlock(block):
-                self._append_block(block)
-            case StoreExecution(executed):
-                self._blocks.append_executed(executed)
-            case StoreCommitmentCertificate(certificate):
-                self._append_certificate(certificate)
-            case StoreEvidence(evidence):
-                self._evidence.append(evidence)
-            case InstallSnapshot():
-                self._append_certificate(effect.manifest.chain.certificate)
-
-    def _append_certificate(self, certificate: CommitmentCertificate) -> None:
-        self._blocks.append_certificate(certificate)
-        self._certified_height = max(self._certified_height, certificate.height)
-
-    def _install(self, effects: Sequence[InstallSnapshot]) -> None:
-        """Save snapshots from peers. Their certificates must already be durable (R2)."""
-        for effect in effects:
-            self._save(effect.manifest.header, effect.manifest.commitment, effect.snapshot)
-
-    def _append_block(self, block: FinalizedBlock) -> None:
-        self._blocks.unindex_corrupt_batches(self.reader.drain_unreadable())
+            match effect:
+                case PersistBatch(batch):
+                    values.append(batch)
+                case PersistBlock(block):
+                    values.append(block)
+                    self._update_mark(block)
+                case StoreExecution(executed):
+                    values.append(executed)
+                case StoreCommitmentCertificate(certificate):
+                    values.append(certificate)
+                case StoreEvidence(evidence):
+                    self._evidence.append(evidence)
+                case InstallSnapshot(manifest):
+                    values.append(manifest.chain.certificate)
         position = VoteLogPosition(0, 0) if self._vote_log is None else self._vote_log.position
-        self._blocks.append_block(block, position)
+        self._blocks.write(values, position, sync=any(isinstance(effect, PersistEffect) for effect in effects))
+        # A snapshot from peers is saved only after its certificate is durable (R2).
+        for effect in effects:
+            if isinstance(effect, InstallSnapshot):
+                self._save(effect.manifest.header, effect.manifest.commitment, effect.snapshot)
+
+    def _update_mark(self, block: FinalizedBlock) -> None:
         header = block.header
-        self._top_height = max(self._top_height, header.height)
         if _is_own_finalization(block.finalization, header.digest):
-            self._proven_height = header.height
             self._newest_mark = FinalizedMark(
                 header.epoch, header.view, header.height, header.digest, block.finalization, header
             )
 
-    def _prune(self) -> None:
-        query_floor = self._top_height - self._options.retain_heights + 1
-        query_floor = min(query_floor, self._snapshots.get_proof_floor(self._certified_height) or query_floor)
-        block_floor = self._snapshots.get_block_floor(self._certified_height)
+    def maintain(self) -> None:
+        """Index recent writes and prune old data (L7). Call this periodically from a thread other than the writer's."""
+        with self._blocks.lock_index() as index:
+            size_floor = index.get_size_floor(self._options.retain_bytes)
+        top = self.reader.get_block_heights()[1]
+        query_floor = max(top - self._options.retain_heights + 1, min(size_floor, top))
+        if query_floor <= 1:
+            return
+        certified = self._get_certified_height()
+        query_floor = min(query_floor, self._snapshots.get_proof_floor(certified) or query_floor)
         # A leader needs a finalization certificate to propose after a restart (P1).
-        if self._proven_height is not None:
-            block_floor = min(block_floor, self._proven_height)
-        if query_floor > 1 and self._blocks.prune(query_floor, min(query_floor, block_floor)):
+        proven = self.reader.get_finalized_heights(1)
+        if self._blocks.prune(query_floor, min(query_floor, self._snapshots.get_block_floor(certified), *proven)):
             self.reader.close_removed_segments()
 
+    def _get_certified_height(self) -> Height:
+        newest = self.reader.get_newest_certificate(2**62)
+        return 0 if newest is None else newest.height
+
     def save_snapshot(self, effect: SaveSnapshot) -> None:
-        """Durably save a snapshot of the node's own state."""
-        self._save(effect.header, effect.commitment, effect.snapshot)
+        """Encode and durably save a snapshot of the node's own state."""
+        self._save(effect.header, effect.commitment, bytes(effect.snapshot))
 
     def _save(self, header: BlockHeader, commitment: Commitment, state: bytes) -> None:
         with self._snapshot_lock:
-            self._snapshots.save(header, commitment, state, self._certified_height)
+            self._snapshots.save(header, commitment, state, self._get_certified_height())
 
     def load_blocks(self, request: int, from_height: Height, count: int) -> BlocksLoaded:
         """Return blocks from `from_height`, and the newest commitment certificate at or below the last one."""
@@ -339,12 +347,7 @@ class NodeStore:
 
     def close(self) -> None:
         """Close all files and unlock the home directory."""
-        self.reader.close()
-        self._blocks.close()
-        self._evidence.close()
-        if self._vote_log is not None:
-            self._vote_log.close()
-        os.close(self._lock)
+        self._opened.close()
 
 
 def initialize_store(home: Path, genesis_digest: Digest, disk: Disk) -> None:
@@ -364,9 +367,11 @@ def lock_home(home: Path) -> int:
         os.close(descriptor)
         message = f"home {home} is in use by process {holder or 'unknown'}; stop that process first"
         raise LocalError(message, check="home.locked") from None
-    with wrap_os_errors("write", path):
+    with wrap_os_errors("write", path), ExitStack() as opened:
+        opened.callback(os.close, descriptor)
         os.ftruncate(descriptor, 0)
         os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
+        opened.pop_all()
     return descriptor
 
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import enum
 from dataclasses import dataclass
-from typing import TypeAlias, TypeVar
+from typing import SupportsBytes, TypeAlias, TypeVar
 
 from sequencer.types.attestation import ExecutorVote
 from sequencer.types.batch import Batch
@@ -98,7 +98,8 @@ class SaveSnapshot:
     """Store the execution state after the block `header`. Older snapshots may then be pruned."""
 
     header: BlockHeader
-    snapshot: bytes
+    snapshot: SupportsBytes
+    """An immutable capture of the state. Converting it to bytes is slow, and any thread may do so at any time."""
     commitment: Commitment
     """The commitment of that block, whose roots the snapshot matches."""
 

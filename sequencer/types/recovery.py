@@ -10,7 +10,7 @@ the Merkle roots that result from executing a block.
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable
+from collections.abc import Callable, Container, Iterable
 from dataclasses import dataclass
 
 from sequencer.codec import WireStruct
@@ -86,6 +86,8 @@ class RecoveredState:
     """The notarizations and nullifications logged with those votes, in log order."""
     evidence: tuple[Evidence, ...] = ()
     """Stored evidence, oldest first. The replica verifies it again."""
+    get_admitted_items: Callable[[BlockHeader], Container[int]] = lambda header: ()
+    """Returns the indices of the items that this node admitted when it executed a block, as far as they are known."""
 
 
 EMPTY_RECOVERY = RecoveredState(None, None, (), None, None, (), (), None, None)

@@ -47,8 +47,9 @@ from sequencer.types.recovery import RecoveredState, VoteRecord
 
 # These limits are far below the defaults, so that a one-minute run rotates and prunes segments.
 MAX_VOTE_LOG_RECORDS = 64
-PRUNE_INTERVAL_HEIGHTS = 2
 MAX_SEGMENT_BYTES = 16 << 10
+MAINTENANCE_SHARE = 0.2
+"""The probability that the store indexes and prunes after a group of writes."""
 INDEX_LOSS_SHARE = 0.3
 """The probability that the index is deleted before a restart."""
 
@@ -98,6 +99,8 @@ class RealStore(SimulatedStore):
         for effect in effects:
             if isinstance(effect, SaveSnapshot):
                 self.real.save_snapshot(effect)
+        if self._rng.random() < MAINTENANCE_SHARE:
+            self.real.maintain()
         self._leave_torn_frame()
         return votes, records
 
@@ -181,5 +184,4 @@ def real_stores(directory: Path) -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch, ExitStack() as homes:
         patch.setattr("sequencer.simulation.simulator.SimulatedNode", partial(NodeOnRealStore, directory, homes))
         patch.setattr("sequencer.store.vote_log.MAX_SEGMENT_RECORDS", MAX_VOTE_LOG_RECORDS)
-        patch.setattr("sequencer.store.block_store.PRUNE_INTERVAL_HEIGHTS", PRUNE_INTERVAL_HEIGHTS)
         yield

@@ -19,9 +19,9 @@ from sequencer.store.encoding import (
     encode_certificate,
     encode_frame,
     encode_header,
-    encode_stored_block,
     encode_vote_record,
     encode_write_marker,
+    make_stored_block,
     scan_frames,
 )
 from sequencer.store.vote_log import encode_segment, make_genesis_mark
@@ -59,7 +59,7 @@ def frame_record(record: StoreRecord) -> bytes:
         case Batch():
             return encode_frame(FrameKind.BATCH, encode(record))
         case FinalizedBlock():
-            return encode_frame(FrameKind.BLOCK, encode_stored_block(record, VoteLogPosition(1, 0)))
+            return encode_frame(FrameKind.BLOCK, encode(make_stored_block(record, VoteLogPosition(1, 0))))
         case CommitmentCertificate():
             return encode_frame(FrameKind.COMMITMENT_CERTIFICATE, encode(record))
         case SimulatedSnapshot():

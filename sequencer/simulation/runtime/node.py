@@ -470,7 +470,7 @@ class SimulatedNode:
         self._environment.observer.on_evidence(self, effect.evidence)
 
     def _on_save_snapshot(self, effect: SaveSnapshot) -> None:
-        self.store.append(SimulatedSnapshot(effect.header, effect.snapshot, effect.commitment))
+        self.store.append(SimulatedSnapshot(effect.header, bytes(effect.snapshot), effect.commitment))
 
     def _on_installed(self, effect: InstallSnapshot) -> None:
         """Notify the replica that a snapshot from state sync is durable (R2)."""

@@ -9,7 +9,6 @@ import pytest
 import trio
 
 from sequencer.devnet.chaos.bit_rot import BitRot
-from sequencer.store import block_store
 from tests.support.node_cluster import NAMES, NodeCluster
 
 FULL = "full0"
@@ -19,7 +18,7 @@ RETAIN = 8
 @pytest.fixture(autouse=True)
 def _prune_often(monkeypatch: pytest.MonkeyPatch) -> None:
     """Shorten the tests by pruning more often than every 32 heights."""
-    monkeypatch.setattr(block_store, "PRUNE_INTERVAL_HEIGHTS", 2)
+    monkeypatch.setattr("sequencer.node.node.MAINTENANCE_SECONDS", 0.05)
 
 
 async def start_pruned(nursery: trio.Nursery, directory: Path, *names: str) -> NodeCluster:

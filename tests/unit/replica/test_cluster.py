@@ -152,7 +152,7 @@ def test_R2_restart_from_a_snapshot_produces_the_same_commitments() -> None:
         cluster.run(cluster.now_ms + 400)
     saved = cluster.find(1, out.SaveSnapshot)[-1]
     above = [block for block in cluster.disks[1].blocks if block.header.height > saved.header.height]
-    cluster.restart(1, snapshot=saved.snapshot, snapshot_header=saved.header, blocks=above)
+    cluster.restart(1, snapshot=bytes(saved.snapshot), snapshot_header=saved.header, blocks=above)
     height = max(cluster.heights)
     cluster.run(cluster.now_ms + 8_000, lambda: min(cluster.heights) > height + 2)
     commitments = [
@@ -170,7 +170,7 @@ def test_R2_restart_without_a_stored_finalization_treats_the_snapshot_as_final()
     saved = cluster.find(1, out.SaveSnapshot)[-1]
     cluster.restart(
         1,
-        snapshot=saved.snapshot,
+        snapshot=bytes(saved.snapshot),
         snapshot_header=saved.header,
         blocks=(),
         finalization=None,

@@ -65,8 +65,8 @@ def test_recovery_stops_before_a_block_with_a_bad_sector(tmp_path: Path, monkeyp
     home, chain = make_home(tmp_path), ChainBuilder()
     store = open_store(home)
     store.perform([PersistBlock(block) for block in chain.grow(5)])
-    location = find_frame(home, "blocks", 4)
     store.close()
+    location = find_frame(home, "blocks", 4)
     read = os.pread
 
     def fail(descriptor: int, length: int, offset: int) -> bytes:
@@ -206,8 +206,8 @@ def test_index_rebuild_recovers_the_blocks_before_a_bad_sector(tmp_path: Path, m
     store = open_store(home)
     for block in chain.grow(6):
         store.perform([PersistBatch(make_batch(3, block.header.height, text=b"x" * 5_000)), PersistBlock(block)])
-    bad_page = find_frame(home, "blocks", 4).offset // 4_096 * 4_096
     store.close()
+    bad_page = find_frame(home, "blocks", 4).offset // 4_096 * 4_096
     (home / "index.sqlite").unlink()
     read = os.pread
 

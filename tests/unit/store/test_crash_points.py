@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from sequencer.store import block_store, vote_log
+from sequencer.store import vote_log
 from sequencer.store.block_store import BlockStore
 from sequencer.store.disk import AppendFile, Disk
 from sequencer.store.index import BlockIndex
@@ -98,13 +98,12 @@ def injector(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest
     instrument(AppendFile, "write")
     instrument(AppendFile, "sync", lambda file: injector.on_synced(file.path))
     instrument(Disk, "replace", lambda disk, path, data: injector.on_synced(path))
-    instrument(BlockIndex, "commit")
+    instrument(BlockIndex, "set_indexed_end")
     instrument(SegmentWriter, "remove")
     instrument(BlockStore, "prune")
     # The injector models durability, so real syncs would only slow the test down.
     monkeypatch.setattr(os, "fsync", lambda descriptor: None)
     monkeypatch.setattr(vote_log, "MAX_SEGMENT_RECORDS", 12)
-    monkeypatch.setattr(block_store, "PRUNE_INTERVAL_HEIGHTS", 4)
     return injector
 
 
@@ -137,16 +136,18 @@ def perform_until_killed(injector: CrashInjector, chain: ChainBuilder) -> tuple[
     try:
         store = open_store_unsynced(injector.home)
         store.load()
-        for group in make_workload(chain):
+        for number, group in enumerate(make_workload(chain)):
+            if number % 5 == 0:
+                store.maintain()
             if isinstance(group, SaveSnapshot):
                 store.save_snapshot(group)
                 performed.append(group)
             else:
                 store.perform(group)
                 performed.extend(group)
+        store.close()
     except Killed:
         return performed, True
-    store.close()
     return performed, False
 
 

@@ -341,6 +341,7 @@ def test_pruning_deletes_old_segments_but_retains_unordered_batches(tmp_path: Pa
         if block.header.height % 50 == 0:
             store.save_snapshot(make_snapshot(block))
             store.perform([StoreCommitmentCertificate(make_commitment_certificate(block.header.height))])
+        store.maintain()
     assert store.reader.get_executed(100) is None
     assert store.reader.get_block(100) is None
     store.close()
@@ -410,6 +411,7 @@ def test_pruning_without_a_snapshot_deletes_results_but_retains_blocks(tmp_path:
     chain.grow(100)
     store = open_store(home, retain_heights=10)
     perform_chain(store, chain)
+    store.maintain()
     assert store.reader.get_executed(50) is None
     store.close()
     assert len(tuple(open_store(home).load().blocks)) == 100

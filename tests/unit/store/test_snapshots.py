@@ -273,6 +273,7 @@ def grow_pruned(store: NodeStore, *, is_certified: bool) -> None:
         store.save_snapshot(make_snapshot(chain.blocks[-1]))
         if is_certified:
             certify(store, chain.header.height)
+        store.maintain()
 
 
 def test_L7_blocks_and_segments_below_a_certified_snapshot_are_pruned(tmp_path: Path) -> None:
@@ -340,6 +341,7 @@ def test_L7_newest_block_with_a_finalization_is_not_pruned(tmp_path: Path) -> No
             store.perform([PersistBlock(block), StoreExecution(make_executed(block))])
         store.save_snapshot(make_snapshot(chain.blocks[-1]))
         certify(store, chain.header.height)
+    store.maintain()
     assert 1 < store.reader.get_block_heights()[0] <= proven.height
     store.close()
     recovery = open_store(store.home, retain_heights=40).load()
