@@ -4,15 +4,16 @@ A transaction is a signed bundle. Each payer has several channels, which are ind
 (nonces). The replica submits transactions here, and the mempool passes them to the lane for batching in sequence order.
 A transaction stays until its sequence number is consumed, or until it expires, is replaced or is evicted.
 
-If the node has no lane or its lane stalls, it gossips its transactions. Each receiving validator waits in proportion to
-its rank for that transaction, so that usually only one includes it.
+Transactions that have all their predecessors form the backlog, which admission windows limit (O6). The others are
+parked. If the node has no lane or blocks leave its lane out, it gossips its backlog. Each receiving validator waits in
+proportion to its rank for a transaction's channel, so that usually only one includes it (O7).
 
 A lane is one validator's hash chain of batches.
 """
 
 from __future__ import annotations
 
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol, TypeAlias
@@ -22,6 +23,7 @@ from sequencer.mempool.responses import MAX_PENDING_REQUESTS, PendingResponses
 from sequencer.mempool.tables import (
     MAX_DROPPED_TXS,
     ChannelKey,
+    ChannelQueue,
     DroppedTx,
     DroppedTxs,
     DropReason,
@@ -30,6 +32,7 @@ from sequencer.mempool.tables import (
     MempoolEntry,
     TimerQueue,
 )
+from sequencer.mempool.window import INITIAL_LIMIT, AdmissionWindow, compute_weight
 from sequencer.types.bundle import Bundle
 from sequencer.types.effects import OutputQueue, PublishItems, RespondToSubmission, SubmissionResult, SubmissionStatus
 from sequencer.types.item import CheckedItem, SignedBundle, compute_item_id
@@ -42,13 +45,17 @@ MAX_ENTRIES = 20_000
 MAX_BYTES = 64 << 20
 """Limit on their total encoded size."""
 MAX_SUCCESSORS = 16
-"""How far a sequence number may be ahead of the next one that its channel can execute."""
+"""How far a sequence number may be ahead of the first one that its channel lacks."""
 MAX_TXS_PER_SEQUENCE = 2
 """Limit per sequence number, enough for a transaction and its cancellation. Only one of them pays a fee (A18)."""
 LANE_RETRY_MS = 50
 """How long to wait before retrying a full lane."""
-MAX_GOSSIP_ATTEMPTS = 3
-"""How often a stalled transaction is gossiped. The limit does not apply to a node without a lane."""
+MIN_BLOCKS_LEFT_OUT = 4
+"""The number of consecutive blocks that must leave out this validator's backlog before it gossips."""
+INITIAL_GOSSIP_LIMIT = 4 * INITIAL_LIMIT
+"""The gossip window starts larger, because its senders have windows of their own and are slow to notice a loss."""
+MAX_FINALIZATION_TIMES = 1_024
+_OVERLOADED = Rejection(Reason.QUEUE_FULL, "item", "the node has a backlog; wait, then resend from this item onwards")
 _NO_CONSUMERS: Mapping[tuple[ChannelKey, int], Digest] = {}
 AddToLane: TypeAlias = Callable[[Digest, bytes, Instant], bool]
 """Queues (item id, item bytes, now) for the next batch and returns False if the lane is full."""
@@ -112,15 +119,22 @@ class Mempool:
         self._accounts = accounts
         self._add_to_lane = add_to_lane
         self._is_gossip_enabled = is_gossip_enabled
-        self._lane_stalled_ms = 0
-        """The time from which the lane counts as stalled, unless another of its batches is finalized."""
+        self.client_window = AdmissionWindow()
+        self.gossip_window = AdmissionWindow(INITIAL_GOSSIP_LIMIT)
+        """Gossip has a separate window, so that neither source can shut out the other."""
+        self.by_bytes: dict[bytes, SignedBundle] = {}
+        """The transactions by their encoding. Callers must not modify it."""
+        self._finalized: deque[tuple[Height, int]] = deque(maxlen=MAX_FINALIZATION_TIMES)
+        """The height and local finalization time of each unexecuted block."""
+        self._blocks_left_out = 0
+        self._left_out_since_ms = 0
         self._lane_retry_ms = 0
         """The time until which the lane is assumed to be full."""
         self._lane_queue: OrderedDict[ChannelKey, None] = OrderedDict()
         """Channels waiting for lane capacity, in service order."""
-        self._entries: OrderedDict[Digest, MempoolEntry] = OrderedDict()
+        self._entries: dict[Digest, MempoolEntry] = {}
         self._bytes = 0
-        self._channels: dict[ChannelKey, dict[int, list[Digest]]] = {}
+        self._channels: dict[ChannelKey, ChannelQueue] = {}
         self._gapped: OrderedDict[ChannelKey, None] = OrderedDict()
         """Channels that may have a sequence gap, oldest first. No other channel has one."""
         self._reservations = FeeReservations(parameters)
@@ -147,34 +161,43 @@ class Mempool:
 
     def get_bounds(self) -> TableBounds:
         """Return the size and bound of every table (I11)."""
-        successors = max(map(len, self._channels.values()), default=0)
         return {
             "mempool_entries": (len(self._entries), MAX_ENTRIES),
             "mempool_bytes": (self._bytes, MAX_BYTES),
-            "mempool_sequences_per_channel": (successors, MAX_SUCCESSORS + 1),
+            "submissions_checked": (self.client_window.checking, self.client_window.max_checking),
+            "gossip_checked": (self.gossip_window.checking, self.gossip_window.max_checking),
             "requests_waiting": (self._responses.size, MAX_PENDING_REQUESTS),
             "dropped_transactions": (self.dropped.size, MAX_DROPPED_TXS),
         }
 
     # Events
 
-    def on_submitted(self, request: int, items: Sequence[bytes], checked: Sequence[CheckedItem], now: Instant) -> None:
+    def on_submitted(
+        self, request: int, items: Sequence[bytes], checked: Sequence[CheckedItem], now: Instant, excess: int = 0
+    ) -> None:
         """Admit or reject each item of a client request. `checked` holds the results of the stateless checks.
 
-        The response is deferred until the items that entered the lane are in a durable batch.
+        The response is deferred until the items that entered the lane are in a durable batch. It also rejects the
+        `excess` items at the end of the request that did not fit the window.
         """
         submissions: list[SubmissionResult] = []
         pending: dict[Digest, list[int]] = {}
+        retry_ms = self.client_window.retry_after_ms
         for position, (item, result) in enumerate(zip(items, checked, strict=True)):
             item_id = compute_item_id(item, result)
             rejection = self._admit_checked(result, now)
             if rejection is not None:
                 self.counters.rejected += 1
-                submissions.append(SubmissionResult(SubmissionStatus.REJECTED, item_id, rejection))
+                hint_ms = retry_ms if rejection.reason is Reason.QUEUE_FULL else 0
+                submissions.append(SubmissionResult(SubmissionStatus.REJECTED, item_id, rejection, hint_ms))
                 continue
-            submissions.append(SubmissionResult(SubmissionStatus.HELD, item_id))
-            if self._entries[item_id].stage is EntryStage.IN_LANE:
+            stage = self._entries[item_id].stage
+            status = SubmissionStatus.ACCEPTED if stage is EntryStage.BATCHED else SubmissionStatus.HELD
+            submissions.append(SubmissionResult(status, item_id))
+            if stage is EntryStage.IN_LANE:
                 pending.setdefault(item_id, []).append(position)
+        self.counters.rejected += excess
+        submissions += [SubmissionResult(SubmissionStatus.REJECTED, bytes(32), _OVERLOADED, retry_ms)] * excess
         self._responses.add(request, submissions, pending, now.mono_ms)
 
     def _admit_checked(self, checked: CheckedItem, now: Instant) -> Rejection | None:
@@ -196,11 +219,32 @@ class Mempool:
         """Report items as accepted now that their batch is durable and pushed."""
         for item_id in item_ids:
             self._responses.on_batched(item_id)
+            entry = self._entries.get(item_id)
+            if entry is not None:
+                entry.stage = EntryStage.BATCHED
+
+    def restore(self, checked: Sequence[CheckedItem], now: Instant) -> None:
+        """Track the transactions of an unexecuted batch that this validator created before a restart (O5).
+
+        They can then be gossiped, their successors need not wait, and a resubmission is not ordered twice.
+        """
+        for signed in checked:
+            if not isinstance(signed, SignedBundle) or signed.id in self._entries or self._is_full_for(signed):
+                continue
+            queue = self._get_queue(signed.bundle)
+            if self._check(signed, queue) is None:
+                entry = self._make_entry(signed, now, is_gossiped=False)
+                entry.stage = EntryStage.BATCHED
+                self._insert(entry, queue, now)
+
+    def on_finalized(self, height: Height, now: Instant) -> None:
+        """Record when a block became final, to distinguish the network's latency from this node's execution lag."""
+        self._finalized.append((height, now.mono_ms))
 
     def on_executed(
         self,
         touched: Iterable[ChannelKey],
-        own_delivered: Iterable[Digest],
+        own_delivered: Sequence[Digest],
         height: Height,
         now: Instant,
         consumers: Mapping[tuple[ChannelKey, int], Digest] = _NO_CONSUMERS,
@@ -217,14 +261,13 @@ class Mempool:
             over_capacity: Bundles rejected by a rollup's pending limit. They are dropped and may be resubmitted.
         """
         keys = dict.fromkeys(key for key in touched if key in self._channels)
-        for key in keys:
-            expected = self._accounts.get_sequence(*key)
-            consumed = [ids for sequence, ids in self._channels[key].items() if sequence < expected]
-            for item_id in [item_id for ids in consumed for item_id in ids]:
-                self._drop_consumed(self._entries[item_id], consumers, height)
+        consumed = [entry for key in keys for entry in self._advance(key)]
+        self._adapt_windows(consumed, height, now)
+        for entry in consumed:
+            self._drop_consumed(entry, consumers, height)
         for item_id in own_delivered:
             entry = self._entries.get(item_id)
-            if entry is not None and entry.stage is EntryStage.IN_LANE:
+            if entry is not None and entry.stage is not EntryStage.HELD:
                 self._requeue(entry, item_id in over_capacity)
                 keys[entry.channel_key] = None
         for entry in self._pop_due(self._by_height, height):
@@ -237,6 +280,39 @@ class Mempool:
                 keys[entry.channel_key] = None
         for key in keys:
             self._promote(key, now)
+        self._gossip_if_left_out(bool(own_delivered), now)
+
+    def _advance(self, key: ChannelKey) -> list[MempoolEntry]:
+        """Move a channel's cursors up to the executed state, and return the transactions that they have passed."""
+        queue, expected = self._channels[key], self._accounts.get_sequence(*key)
+        passed: Sequence[int] = range(queue.next_sequence, expected)
+        if len(passed) > len(queue.slots):
+            passed = [sequence for sequence in queue.slots if sequence < expected]
+        queue.next_sequence = expected
+        queue.first_held = max(queue.first_held, expected)
+        queue.first_missing = max(queue.first_missing, expected)
+        return [entry for sequence in passed for entry in queue.slots.get(sequence, ())]
+
+    def _adapt_windows(self, consumed: Sequence[MempoolEntry], height: Height, now: Instant) -> None:
+        finalized_ms = None
+        while self._finalized and self._finalized[0][0] <= height:
+            finalized_ms = self._finalized.popleft()[1]
+        for window in (self.client_window, self.gossip_window):
+            entered_ms = [entry.ready_ms for entry in consumed if entry.window is window]
+            if entered_ms and finalized_ms is not None:
+                window.on_executed(entered_ms, finalized_ms, now.mono_ms)
+
+    def _gossip_if_left_out(self, is_included: bool, now: Instant) -> None:
+        """Gossip the backlog if the chain keeps advancing without it. Copies would not help a stalled chain (O7)."""
+        if is_included or not self.client_window.backlog or self._add_to_lane is None:
+            self._blocks_left_out = 0
+            return
+        if not self._blocks_left_out:
+            self._left_out_since_ms = now.mono_ms
+        self._blocks_left_out += 1
+        is_overdue = now.mono_ms - self._left_out_since_ms >= self._parameters.gossip_delay_ms
+        if is_overdue and self._blocks_left_out >= MIN_BLOCKS_LEFT_OUT:
+            self._gossip([entry for entry in self._entries.values() if entry.window is not None], now)
 
     def _drop_consumed(
         self, entry: MempoolEntry, consumers: Mapping[tuple[ChannelKey, int], Digest], height: Height
@@ -245,7 +321,7 @@ class Mempool:
         if winner != entry.id:
             self.dropped.add(entry.id, DroppedTx(DropReason.REPLACED, height, winner))
         elif (entry.channel_key, entry.sequence) in consumers:
-            self._responses.on_batched(entry.id)  # A client that resubmitted after batching is still waiting.
+            self._responses.on_batched(entry.id)  # Another lane ordered it before this one batched it.
         self._drop(entry)
 
     def rebind(self, accounts: AccountState, add_to_lane: AddToLane | None) -> None:
@@ -254,26 +330,28 @@ class Mempool:
 
     def on_snapshot_installed(self, now: Instant) -> None:
         """Drop the transactions that the snapshot has consumed, and requeue those in the previous lane (R2)."""
-        in_lane = [entry.id for entry in self._entries.values() if entry.stage is EntryStage.IN_LANE]
+        in_lane = [entry.id for entry in self._entries.values() if entry.stage is not EntryStage.HELD]
         self.on_executed(tuple(self._channels), in_lane, self._accounts.height, now)
 
     def _requeue(self, entry: MempoolEntry, is_over_capacity: bool) -> None:
         """Requeue a transaction that was ordered but not consumed, or drop it if it is inadmissible (A4, A6)."""
         self._gapped[entry.channel_key] = None
-        if is_over_capacity or self._is_inadmissible(entry):
+        queue = self._channels[entry.channel_key]
+        is_far_ahead = entry.sequence - queue.first_missing > MAX_SUCCESSORS
+        if is_over_capacity or is_far_ahead or self._is_inadmissible(entry):
             self.counters.expired += 1
             self._drop(entry)
             return
         self.counters.requeued += 1
         entry.stage = EntryStage.HELD
+        queue.first_held = min(queue.first_held, entry.sequence)
+        if entry.sequence > queue.first_missing:
+            self._leave_backlog(entry)
 
     def _is_inadmissible(self, entry: MempoolEntry) -> bool:
-        expected = self._accounts.get_sequence(*entry.channel_key)
-        return self._check_state(entry.signed.bundle, expected) is not None
-
-    def on_lane_finalized(self, now: Instant) -> None:
-        """Postpone gossip, because batches of this validator's lane have just been finalized."""
-        self._lane_stalled_ms = now.mono_ms + self._parameters.gossip_delay_ms
+        """Return whether the transaction would be rejected even as its payer's next one."""
+        height = self._accounts.height + 1
+        return self._accounts.check_admission(entry.signed.bundle, height, entry.sequence, 0) is not None
 
     def on_timer(self, now: Instant) -> None:
         """Time out waiting requests, retry the lane, and include or gossip the transactions that are due."""
@@ -283,7 +361,8 @@ class Mempool:
         due = self._pop_due(self._by_time, now.mono_ms)
         for key in dict.fromkeys(entry.channel_key for entry in due):
             self._promote(key, now)
-        self._gossip([entry for entry in due if entry.gossip_ms is not None and entry.gossip_ms <= now.mono_ms], now)
+        if self._add_to_lane is None:
+            self._gossip(due, now)
 
     def get_timer(self) -> int | None:
         """Return the monotonic time in ms at which to call `on_timer`, or None."""
@@ -297,24 +376,54 @@ class Mempool:
             if not is_gossiped:
                 self._expedite(self._entries[signed.id], now)
             return None
-        rejection = self._check(signed) or self._evict_for(signed)
-        if rejection is not None:
-            return rejection
-        entry = self._make_entry(signed, now, is_gossiped)
-        conflicts = self._channels.get(entry.channel_key, {}).get(entry.sequence, ())
-        for conflict in [conflict for conflict in conflicts if self._entries[conflict].stage is EntryStage.HELD]:
-            self.dropped.add(conflict, DroppedTx(DropReason.REPLACED, self._accounts.height, entry.id))
-            self._drop(self._entries[conflict])  # The newer transaction replaces one not yet in the lane (A18).
+        queue = self._get_queue(signed.bundle)
+        rejection = self._check(signed, queue)
+        if rejection is None and self._is_full_for(signed):
+            rejection = self._evict_for(signed, queue)
+        if rejection is None:
+            self.counters.admitted += 1
+            self._insert(self._make_entry(signed, now, is_gossiped), queue, now)
+        return rejection
+
+    def _get_queue(self, bundle: Bundle) -> ChannelQueue:
+        """Return the queue of the bundle's channel, or an empty one that `_insert` will register."""
+        queue = self._channels.get((bundle.payer, bundle.channel))
+        if queue is None:
+            expected = self._accounts.get_sequence(bundle.payer, bundle.channel)
+            queue = ChannelQueue(expected, expected, expected)
+        return queue
+
+    def _insert(self, entry: MempoolEntry, queue: ChannelQueue, now: Instant) -> None:
+        key, signed = entry.channel_key, entry.signed
+        self._channels[key] = queue
         self._entries[entry.id] = entry
+        self.by_bytes[signed.item_bytes] = signed
         self._bytes += len(signed.item_bytes)
         self._schedule(entry)
-        self._channels.setdefault(entry.channel_key, {}).setdefault(entry.sequence, []).append(entry.id)
-        self._reservations.update(entry.channel_key, entry.sequence, signed.bundle)
-        if self._lacks_predecessor(entry.channel_key, entry.sequence):
-            self._gapped[entry.channel_key] = None
-        self.counters.admitted += 1
-        self._promote(entry.channel_key, now)
-        return None
+        slot = queue.slots.setdefault(entry.sequence, [])
+        slot.append(entry)
+        for conflict in slot[:-1]:
+            if conflict.stage is EntryStage.HELD:  # The newer transaction replaces one not yet in the lane (A18).
+                self.dropped.add(conflict.id, DroppedTx(DropReason.REPLACED, self._accounts.height, entry.id))
+                self._drop(conflict)
+        self._reservations.update(key, entry.sequence, signed.bundle)
+        if entry.sequence > queue.first_missing:
+            self._gapped[key] = None
+        elif entry.sequence < queue.first_missing:
+            queue.first_held = min(queue.first_held, entry.sequence)
+            self._enter_backlog(entry, now)
+        self._promote(key, now)
+
+    def _enter_backlog(self, entry: MempoolEntry, now: Instant) -> None:
+        if entry.window is None:
+            entry.window = self.gossip_window if entry.is_gossiped else self.client_window
+            entry.window.backlog += compute_weight(entry.signed.item_bytes)
+            entry.ready_ms = now.mono_ms
+
+    def _leave_backlog(self, entry: MempoolEntry) -> None:
+        if entry.window is not None:
+            entry.window.backlog -= compute_weight(entry.signed.item_bytes)
+            entry.window = None
 
     def _expedite(self, entry: MempoolEntry, now: Instant) -> None:
         """Cancel the rank delay and gossip backoff of a known transaction that a client has submitted again."""
@@ -325,19 +434,20 @@ class Mempool:
             entry.gossip_ms = min(entry.gossip_ms, now.mono_ms + self._parameters.gossip_delay_ms)
             self._add_timer(self._by_time, entry.gossip_ms, entry)
 
-    def _check(self, signed: SignedBundle) -> Rejection | None:
-        bundle = signed.bundle
-        if self._is_full_for(signed) and not self._may_evict_for(bundle):
-            return self._reject_as_full()
-        expected = self._accounts.get_sequence(bundle.payer, bundle.channel)
-        if bundle.sequence - expected > MAX_SUCCESSORS:
-            detail = f"is more than {MAX_SUCCESSORS} ahead of the next sequence number, {expected}; retry later"
+    def _check(self, signed: SignedBundle, queue: ChannelQueue) -> Rejection | None:
+        """Return why the bundle cannot be queued or would be inadmissible after its predecessors, or None (A3)."""
+        bundle, height = signed.bundle, self._accounts.height + 1
+        if bundle.sequence < queue.next_sequence:
+            return self._accounts.check_admission(bundle, height, queue.next_sequence, 0)
+        if bundle.sequence - queue.first_missing > MAX_SUCCESSORS:
+            detail = f"is more than {MAX_SUCCESSORS} ahead of the missing number {queue.first_missing}; send that first"
             return Rejection(Reason.QUEUE_FULL, "item.body.sequence", detail)
-        conflicts = self._channels.get((bundle.payer, bundle.channel), {}).get(bundle.sequence, ())
-        if sum(self._entries[conflict].stage is EntryStage.IN_LANE for conflict in conflicts) >= MAX_TXS_PER_SEQUENCE:
+        conflicts = queue.slots.get(bundle.sequence)
+        if conflicts and sum(conflict.stage is not EntryStage.HELD for conflict in conflicts) >= MAX_TXS_PER_SEQUENCE:
             detail = f"is already used by {MAX_TXS_PER_SEQUENCE} pending transactions; wait for one to execute"
             return Rejection(Reason.QUEUE_FULL, "item.body.sequence", detail)
-        return self._check_state(bundle, expected)
+        pending_fees = self._reservations.compute_pending_fees(bundle)
+        return self._accounts.check_admission(bundle, height, bundle.sequence, pending_fees)
 
     def _is_full_for(self, signed: SignedBundle) -> bool:
         return len(self._entries) >= MAX_ENTRIES or self._bytes + len(signed.item_bytes) > MAX_BYTES
@@ -345,19 +455,16 @@ class Mempool:
     def _reject_as_full(self) -> Rejection:
         return Rejection(Reason.QUEUE_FULL, "item", f"the mempool is full ({self.size} transactions); retry later")
 
-    def _may_evict_for(self, bundle: Bundle) -> bool:
-        """Return whether the bundle has all its predecessors and could evict a transaction that does not."""
-        is_ready = not self._lacks_predecessor((bundle.payer, bundle.channel), bundle.sequence)
-        return is_ready and self._find_evictable() is not None
-
-    def _evict_for(self, signed: SignedBundle) -> Rejection | None:
+    def _evict_for(self, signed: SignedBundle, queue: ChannelQueue) -> Rejection | None:
         """Evict transactions behind sequence gaps until `signed` fits, or return a rejection.
 
         Such transactions could wait indefinitely without paying a fee. They are not recorded as dropped, because
         another validator may still order them.
         """
         key = (signed.bundle.payer, signed.bundle.channel)
-        if self._is_full_for(signed) and key in self._gapped:
+        if signed.bundle.sequence > queue.first_missing:
+            return self._reject_as_full()
+        if key in self._gapped:
             self._gapped.move_to_end(key)  # The new bundle may fill this gap, so evict here last.
         while self._is_full_for(signed):
             evictable = self._find_evictable()
@@ -371,31 +478,17 @@ class Mempool:
         """Return the last transaction of the oldest channel with a sequence gap, or None."""
         while self._gapped:
             key = next(iter(self._gapped))
-            last = max(self._channels[key])
-            entry = self._entries[self._channels[key][last][-1]]
-            if entry.stage is EntryStage.HELD and self._lacks_predecessor(key, last):
+            queue = self._channels[key]
+            entry = queue.slots[max(queue.slots)][-1]
+            if entry.stage is EntryStage.HELD and entry.sequence > queue.first_missing:
                 return entry
             del self._gapped[key]
         return None
 
-    def _lacks_predecessor(self, key: ChannelKey, sequence: int) -> bool:
-        """Return whether an earlier sequence number is neither executed nor in the mempool."""
-        queue = self._channels.get(key, {})
-        return any(earlier not in queue for earlier in range(self._accounts.get_sequence(*key), sequence))
-
-    def _check_state(self, bundle: Bundle, expected: int) -> Rejection | None:
-        """Return why the bundle would be inadmissible once its predecessors have executed, or None (A3).
-
-        `expected` is the channel's next sequence number in the current state.
-        """
-        expected_then = max(expected, bundle.sequence)
-        pending_fees = self._reservations.compute_pending_fees(bundle)
-        return self._accounts.check_admission(bundle, self._accounts.height + 1, expected_then, pending_fees)
-
     def _make_entry(self, signed: SignedBundle, now: Instant, is_gossiped: bool) -> MempoolEntry:
         delay_ms = 0
         if is_gossiped and self._own_index is not None:
-            rank = compute_rank(signed.id, self._own_index, self._committee_size)
+            rank = compute_channel_rank(signed.bundle, self._own_index, self._committee_size)
             delay_ms = rank * self._parameters.rank_delay_ms
         gossip_ms = None
         if self._is_gossip_enabled and (not is_gossiped or self._add_to_lane is None):
@@ -411,7 +504,7 @@ class Mempool:
             self._add_timer(self._by_height, entry.signed.bundle.valid_from - 1, entry)
         if entry.include_ms > entry.admitted_ms:
             self._add_timer(self._by_time, entry.include_ms, entry)
-        if entry.gossip_ms is not None:
+        if entry.gossip_ms is not None and self._add_to_lane is None:
             self._add_timer(self._by_time, entry.gossip_ms, entry)
 
     def _add_timer(self, timers: TimerQueue, at: int, entry: MempoolEntry) -> None:
@@ -426,14 +519,15 @@ class Mempool:
         queue = self._channels.get(key)
         if queue is None:
             return
-        sequence = self._accounts.get_sequence(*key)
-        while sequence in queue:
-            held = [
-                entry for entry in map(self._entries.__getitem__, queue[sequence]) if entry.stage is EntryStage.HELD
-            ]
-            if not all(self._try_add_to_lane(entry, now) for entry in held):
-                return
-            sequence += 1
+        while queue.first_missing in queue.slots:
+            for entry in queue.slots[queue.first_missing]:
+                self._enter_backlog(entry, now)
+            queue.first_missing += 1
+        while queue.first_held < queue.first_missing:
+            for entry in queue.slots[queue.first_held]:
+                if entry.stage is EntryStage.HELD and not self._try_add_to_lane(entry, now):
+                    return
+            queue.first_held += 1
 
     def _try_add_to_lane(self, entry: MempoolEntry, now: Instant) -> bool:
         is_open = self._accounts.height + 1 >= entry.signed.bundle.valid_from
@@ -452,28 +546,21 @@ class Mempool:
             self.counters.gossip_included += 1
         return True
 
-    def _gossip(self, due: list[MempoolEntry], now: Instant) -> None:
-        """Gossip transactions that are still pending, at doubling intervals.
+    def _gossip(self, entries: list[MempoolEntry], now: Instant) -> None:
+        """Gossip those of the transactions that are due, and double their intervals.
 
-        A transaction in a lane that is making progress is skipped, because copies would only add load. A node without a
-        lane does not learn that a transaction was ordered and rejected, so it rechecks admission here.
+        A node without a lane does not learn that a transaction was ordered and rejected, so it rechecks admission here.
         """
-        items, delay_ms = [], self._parameters.gossip_delay_ms
-        for entry in due:
-            if entry.id not in self._entries:
-                continue
-            if entry.stage is EntryStage.IN_LANE and now.mono_ms < self._lane_stalled_ms:
-                entry.gossip_ms = self._lane_stalled_ms
-                self._add_timer(self._by_time, entry.gossip_ms, entry)
+        items = []
+        for entry in entries:
+            if entry.gossip_ms is None or entry.gossip_ms > now.mono_ms:
                 continue
             if self._add_to_lane is None and self._drop_inadmissible(entry):
                 continue
             if not entry.is_gossiped:
                 items.append(entry.signed.item_bytes)
-            waited_ms = max(now.mono_ms - entry.admitted_ms, delay_ms)
-            is_last = self._add_to_lane is not None and waited_ms >= delay_ms << (MAX_GOSSIP_ATTEMPTS - 1)
-            entry.gossip_ms = None if is_last else now.mono_ms + waited_ms
-            if entry.gossip_ms is not None:
+            entry.gossip_ms = now.mono_ms + max(now.mono_ms - entry.admitted_ms, self._parameters.gossip_delay_ms)
+            if self._add_to_lane is None:
                 self._add_timer(self._by_time, entry.gossip_ms, entry)
         if items:
             self.counters.gossip_published += len(items)
@@ -493,26 +580,41 @@ class Mempool:
         return True
 
     def _drop(self, entry: MempoolEntry) -> None:
-        del self._entries[entry.id]
+        del self._entries[entry.id], self.by_bytes[entry.signed.item_bytes]
         self._bytes -= len(entry.signed.item_bytes)
+        self._leave_backlog(entry)
         queue = self._channels[entry.channel_key]
-        conflicts = queue[entry.sequence]
-        conflicts.remove(entry.id)
-        newest = self._entries[conflicts[-1]].signed.bundle if conflicts else None
-        self._reservations.update(entry.channel_key, entry.sequence, newest)
-        if not conflicts:
-            del queue[entry.sequence]
-        if not queue:
+        slot = queue.slots[entry.sequence]
+        slot.remove(entry)
+        self._reservations.update(entry.channel_key, entry.sequence, slot[-1].signed.bundle if slot else None)
+        if not slot:
+            del queue.slots[entry.sequence]
+            if queue.next_sequence <= entry.sequence < queue.first_missing:
+                self._open_gap(queue, entry.sequence)
+        if not queue.slots:
             del self._channels[entry.channel_key]
             self._gapped.pop(entry.channel_key, None)
             self._lane_queue.pop(entry.channel_key, None)
 
+    def _open_gap(self, queue: ChannelQueue, missing: int) -> None:
+        """Park the successors of a dropped transaction. Those in the lane stay in the backlog until ordered."""
+        for sequence in range(missing + 1, queue.first_missing):
+            for entry in queue.slots[sequence]:
+                if entry.stage is EntryStage.HELD:
+                    self._leave_backlog(entry)
+        queue.first_missing, queue.first_held = missing, min(queue.first_held, missing)
+
+
+def compute_channel_rank(bundle: Bundle, own_index: ValidatorIndex, size: int) -> int:
+    """Return this validator's rank for a bundle. A channel has one ranking, so that one lane carries it in order."""
+    return compute_rank(hash_tagged(Tag.RANK, bundle.payer, bytes([bundle.channel])), own_index, size)
+
 
 def compute_rank(bundle_id: Digest, own_index: ValidatorIndex, size: int) -> int:
     """Return this validator's pseudorandom rank for an item, from 0 to the committee `size` - 1."""
-    own = _compute_weight(bundle_id, own_index)
-    return sum(1 for index in range(size) if _compute_weight(bundle_id, index) < own)
+    own = _compute_score(bundle_id, own_index)
+    return sum(1 for index in range(size) if _compute_score(bundle_id, index) < own)
 
 
-def _compute_weight(bundle_id: Digest, index: ValidatorIndex) -> bytes:
+def _compute_score(bundle_id: Digest, index: ValidatorIndex) -> bytes:
     return hash_tagged(Tag.RANK, bundle_id, index.to_bytes(8, "big"))

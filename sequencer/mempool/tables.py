@@ -14,7 +14,8 @@ from collections.abc import Container
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 
-from sequencer.types.bundle import MAX_CHANNEL, Bundle
+from sequencer.mempool.window import AdmissionWindow
+from sequencer.types.bundle import Bundle
 from sequencer.types.item import SignedBundle
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Address, Digest, Height
@@ -34,6 +35,8 @@ class EntryStage(enum.Enum):
     """Waiting for its predecessor, its validity window, its inclusion delay or lane capacity."""
     IN_LANE = "laned"
     """Passed to this validator's lane for batching."""
+    BATCHED = "batched"
+    """In one of this validator's durable batches."""
 
 
 @dataclass(slots=True)
@@ -47,10 +50,14 @@ class MempoolEntry:
     include_ms: int
     """The earliest time at which it may enter the lane."""
     gossip_ms: int | None
-    """When to gossip it next, or None for never. A node without a lane also rechecks admission then."""
+    """The earliest time to gossip it, or None for never. A node without a lane also rechecks admission then."""
     stage: EntryStage = EntryStage.HELD
     is_inadmissible: bool = False
     """Whether it failed the last such recheck."""
+    window: AdmissionWindow | None = None
+    """The window whose backlog it counts towards, or None while it is parked behind a sequence gap."""
+    ready_ms: int = 0
+    """When it entered that backlog."""
     id: Digest = field(init=False)
     channel_key: ChannelKey = field(init=False)
     sequence: int = field(init=False)
@@ -60,8 +67,22 @@ class MempoolEntry:
         self.id, self.channel_key, self.sequence = bundle.id, (bundle.payer, bundle.channel), bundle.sequence
 
 
+@dataclass(slots=True)
+class ChannelQueue:
+    """The transactions of one channel. The cursors keep the cost of admission independent of their number."""
+
+    next_sequence: int
+    """The channel's next sequence number in the executed state."""
+    first_held: int
+    """Every transaction below this sequence number has been passed to the lane."""
+    first_missing: int
+    """The lowest sequence number that is neither executed nor present. Transactions above it are parked."""
+    slots: dict[int, list[MempoolEntry]] = field(default_factory=dict)
+    """The transactions by sequence number, oldest first."""
+
+
 class FeeReservations:
-    """The maximum fees of the transactions in the mempool, per sequence number and summed per channel (A17).
+    """The maximum fees of the transactions in the mempool, per sequence number and summed per payer (A17).
 
     Admission uses the sums to check a payer's fee balance without visiting all of its transactions.
     """
@@ -69,24 +90,30 @@ class FeeReservations:
     def __init__(self, parameters: Parameters) -> None:
         self._parameters = parameters
         self._by_sequence: dict[ChannelKey, dict[int, int]] = {}
-        self._totals: dict[ChannelKey, int] = {}
+        self._highest: dict[ChannelKey, int] = {}
+        """An upper bound on each channel's reserved sequence numbers."""
+        self._totals: dict[Address, int] = {}
 
     def update(self, channel_key: ChannelKey, sequence: int, newest: Bundle | None) -> None:
         """Reserve the fee of the newest bundle at a sequence number, or release the reservation if it is None."""
         fees = self._by_sequence.setdefault(channel_key, {})
-        self._totals[channel_key] = self._totals.get(channel_key, 0) - fees.pop(sequence, 0)
+        total = self._totals.pop(channel_key[0], 0) - fees.pop(sequence, 0)
         if newest is not None:
             fees[sequence] = self._compute_max_fee(newest)
-            self._totals[channel_key] += fees[sequence]
+            total += fees[sequence]
+            self._highest[channel_key] = max(sequence, self._highest.get(channel_key, 0))
+        if total:
+            self._totals[channel_key[0]] = total
         if not fees:
-            del self._by_sequence[channel_key], self._totals[channel_key]
+            del self._by_sequence[channel_key], self._highest[channel_key]
 
     def compute_pending_fees(self, bundle: Bundle) -> int:
         """Return the payer's reserved fees for earlier sequence numbers of this channel and for all other channels."""
-        own = self._by_sequence.get((bundle.payer, bundle.channel), {})
-        total = sum(fee for sequence, fee in own.items() if sequence < bundle.sequence)
-        others = (channel for channel in range(MAX_CHANNEL + 1) if channel != bundle.channel)
-        return total + sum(self._totals.get((bundle.payer, channel), 0) for channel in others)
+        key, total = (bundle.payer, bundle.channel), self._totals.get(bundle.payer, 0)
+        if bundle.sequence > self._highest.get(key, -1):
+            return total
+        fees, later = self._by_sequence[key], range(bundle.sequence, self._highest[key] + 1)
+        return total - sum(fees.get(sequence, 0) for sequence in later)
 
     def _compute_max_fee(self, bundle: Bundle) -> int:
         """Return the fee that the bundle pays if it stays undecided until its deadline."""

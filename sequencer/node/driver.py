@@ -1,8 +1,9 @@
 """Run the replica's event loop under trio.
 
 The replica is a pure state machine: it takes an event and the current time, and returns effects. The driver feeds it
-from one task, in short batches of events called turns. Signature checks and store reads run in worker threads, and
-their results return as events. Outgoing effects pass through `GroupCommit`, so they never overtake a preceding write.
+from one task, which alternates between a turn of queued events and timers, and a short slice of bulk work: execution
+or signature checks. A vote therefore waits for one slice, however long the backlog is. Store reads run in worker
+threads. Outgoing effects pass through `GroupCommit`, so they never overtake a preceding write.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from prometheus_client import CollectorRegistry, Histogram
 
 from sequencer.crypto.signatures import Verifier
 from sequencer.node.group_commit import DURATION_BUCKETS, GroupCommit
+from sequencer.node.inbox import Inbox
 from sequencer.store.interface import Store
 from sequencer.types.attestation import ExecutorVote
 from sequencer.types.commitment import Commitment
@@ -54,66 +56,27 @@ from sequencer.types.events import (
 from sequencer.types.evidence import Evidence
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.genesis import ItemRules
-from sequencer.types.item import CheckedItem, check_items
+from sequencer.types.item import CheckedItem, check_item
 from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.primitives import Instant, ValidatorIndex
 
-MAX_INBOX_EVENTS = 256
-"""The queue length at which the network and RPC clients must wait."""
 MAX_TURN_EVENTS = 64
 MAX_TURN_MS = 10
 """After this time, a turn starts no further event and yields to other tasks."""
-CHECK_CHUNK_ITEMS = 256
-"""Items per call to a signature-checking thread, which is about 15 ms of work."""
-CHECK_THREADS = 2
+CHECK_SLICE_SECONDS = 0.003
+"""After this time, a slice checks no further item."""
+ADMISSION_SLICE_INTERVAL = 4
+"""New transactions go first in one of this many slices, so that peers' batches cannot shut out this node's clients."""
 LOAD_THREADS = 1
 MAX_PENDING_SUBMISSIONS = 512
+MAX_PENDING_SUBMISSION_BYTES = 64 << 20
 _ROUNDING_SECONDS = 0.000_5
 """Added to deadlines so that the clock, truncated to milliseconds, has reached the timer."""
 
 LoadEffect: TypeAlias = LoadBlocks | LoadBatches | LoadSnapshot | LoadSnapshotChunk
+_CheckQueue: TypeAlias = deque[tuple[CheckItems, list[CheckedItem]]]
+"""Requested checks, each with its results so far."""
 _T = TypeVar("_T")
-
-
-class Inbox:
-    """The replica's FIFO event queue, with many producers and one consumer."""
-
-    def __init__(self) -> None:
-        self.waits = 0
-        """The number of times that a producer waited for capacity."""
-        self._events: deque[Event] = deque()
-        self._consumer = trio.lowlevel.ParkingLot()
-        self._producers = trio.lowlevel.ParkingLot()
-
-    def __len__(self) -> int:
-        return len(self._events)
-
-    def put_nowait(self, event: Event) -> None:
-        """Queue an event even if the inbox is full. Use this only for results that the replica has requested."""
-        self._events.append(event)
-        self._consumer.unpark()
-
-    async def put(self, event: Event) -> None:
-        """Queue an external event, waiting while the inbox is full."""
-        while len(self._events) >= MAX_INBOX_EVENTS:
-            self.waits += 1
-            await self._producers.park()
-        self.put_nowait(event)
-
-    def pop(self) -> Event | None:
-        """Return the oldest event, or None if there is none."""
-        if not self._events:
-            return None
-        event = self._events.popleft()
-        if len(self._events) < MAX_INBOX_EVENTS:
-            self._producers.unpark()
-        return event
-
-    async def wait(self, deadline: float) -> None:
-        """Wait until an event is queued or trio's clock reaches `deadline`."""
-        with trio.move_on_at(deadline):
-            while not self._events:
-                await self._consumer.park()
 
 
 def _read_clocks() -> Instant:
@@ -162,7 +125,7 @@ class EffectSink(Protocol):
 
 
 class TooManyRequests(Exception):
-    """`MAX_PENDING_SUBMISSIONS` client submissions are already waiting for a result."""
+    """The submissions that wait for a result have reached their limit in count or bytes."""
 
 
 class Driver:
@@ -188,7 +151,10 @@ class Driver:
         self._pending: dict[int, trio.Event] = {}
         self._results: dict[int, tuple[SubmissionResult, ...]] = {}
         self._last_request = 0
-        self._check_limiter = trio.CapacityLimiter(CHECK_THREADS)
+        self._pending_bytes = 0
+        self._is_executing = False
+        self._batch_checks: _CheckQueue = deque()
+        self._admission_checks: _CheckQueue = deque()
         self._load_limiter = trio.CapacityLimiter(LOAD_THREADS)
         self._snapshots: deque[SaveSnapshot] = deque(maxlen=1)
         """The snapshot to save next. A newer one replaces it if the disk falls behind."""
@@ -211,10 +177,20 @@ class Driver:
     async def _drive(self) -> None:
         self._dispatch(self._core.start(_read_clocks()))
         while True:
-            await self.inbox.wait(self._get_deadline())
-            with self._turn_seconds.time():
-                self._run_turn()
-            await self.group_commit.wait_for_capacity()
+            if not self._has_bulk_work:
+                await self.inbox.wait(self._get_deadline())
+            if self.inbox or self._get_deadline() <= trio.current_time():
+                with self._turn_seconds.time():
+                    self._run_turn()
+                await self.group_commit.wait_for_capacity()
+            if self._has_bulk_work:
+                with self._turn_seconds.time():
+                    self._run_slice()
+                await self.group_commit.wait_for_capacity()
+
+    @property
+    def _has_bulk_work(self) -> bool:
+        return bool(self._is_executing or self._batch_checks or self._admission_checks)
 
     def _get_deadline(self) -> float:
         timer = self._core.get_timer()
@@ -241,15 +217,39 @@ class Driver:
         self.counters["turns"] += 1
         self._dispatch(effects)
 
+    def _run_slice(self) -> None:
+        """Do some bulk work, preferring the work that is closest to completion."""
+        self.counters["slices"] += 1
+        if self._admission_checks and self.counters["slices"] % ADMISSION_SLICE_INTERVAL == 0:
+            self._check(self._admission_checks)
+        elif self._is_executing:
+            self._is_executing = False
+            self._dispatch(self._core.handle(Continued(), _read_clocks()))
+        else:
+            self._check(self._batch_checks or self._admission_checks)
+
+    def _check(self, queue: _CheckQueue) -> None:
+        """Decode items and verify their signatures for one slice, and report the checks that are complete."""
+        deadline = time.perf_counter() + CHECK_SLICE_SECONDS
+        while queue:
+            check, results = queue[0]
+            if len(results) < len(check.items):
+                results.append(check_item(check.items[len(results)], self._rules, self._verifier))
+            else:
+                queue.popleft()
+                self._dispatch(self._core.handle(ItemsChecked(check.request, tuple(results)), _read_clocks()))
+            if time.perf_counter() >= deadline:
+                return
+
     def _dispatch(self, effects: Sequence[Effect]) -> None:
         """Start effects that do not depend on the disk, and submit the others to the group commit."""
         outgoing = []
         for effect in effects:
             match effect:
                 case Continue():
-                    self.inbox.put_nowait(Continued())
-                case CheckItems(request, items):
-                    self._start(self._check, request, items)
+                    self._is_executing = True
+                case CheckItems():
+                    (self._batch_checks if effect.is_batch else self._admission_checks).append((effect, []))
                 case _:
                     outgoing.append(effect)
         self.group_commit.submit(outgoing)
@@ -291,14 +291,6 @@ class Driver:
         assert self._nursery is not None
         self._nursery.start_soon(work, *arguments)
 
-    async def _check(self, request: int, items: tuple[bytes, ...]) -> None:
-        """Decode items and verify their signatures in worker threads."""
-        results: list[CheckedItem] = []
-        for start in range(0, len(items), CHECK_CHUNK_ITEMS):
-            work = partial(check_items, items[start : start + CHECK_CHUNK_ITEMS], self._rules, self._verifier)
-            results.extend(await run_abandonable(work, self._check_limiter))
-        self.inbox.put_nowait(ItemsChecked(request, tuple(results)))
-
     async def _load(self, effect: LoadEffect) -> None:
         work = partial(self._read, effect)
         self.inbox.put_nowait(await trio.to_thread.run_sync(work, limiter=self._load_limiter))
@@ -326,18 +318,21 @@ class Driver:
 
     async def submit(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
         """Submit a client's items and return one result per item. Raises `TooManyRequests` under overload."""
-        if len(self._pending) >= MAX_PENDING_SUBMISSIONS:
+        if len(self._pending) >= MAX_PENDING_SUBMISSIONS or self._pending_bytes >= MAX_PENDING_SUBMISSION_BYTES:
             self.counters["submissions_rejected"] += 1
             raise TooManyRequests
         self._last_request += 1
         request, done = self._last_request, trio.Event()
+        size = sum(map(len, items))
         self._pending[request] = done
+        self._pending_bytes += size
         try:
-            await self.inbox.put(ItemsSubmitted(request, tuple(items)))
+            self.inbox.put_nowait(ItemsSubmitted(request, tuple(items)))
             await done.wait()
             return self._results[request]
         finally:
             del self._pending[request]
+            self._pending_bytes -= size
             self._results.pop(request, None)
 
     def _respond(self, request: int, submissions: tuple[SubmissionResult, ...]) -> None:

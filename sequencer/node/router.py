@@ -17,9 +17,9 @@ from structlog.typing import FilteringBoundLogger
 from p2p.network import FollowerDown, FollowerUp, GossipArrived, MessageArrived, Network, PeerDown, PeerUp
 from p2p.protocols import BAN_SECONDS, ChannelName
 from sequencer.errors import DecodeError, PeerError
-from sequencer.node.driver import Inbox
 from sequencer.node.follower_server import FollowerServer
 from sequencer.node.gossip import GossipBatcher
+from sequencer.node.inbox import Inbox
 from sequencer.node.logs import WireRecorder
 from sequencer.node.peer_limiter import PeerLimiter
 from sequencer.node.verdict_gossip import VerdictGossip

@@ -125,8 +125,6 @@ class Components:
             self.recovered.anchor,
         )
         self.delivery = DeliveryQueue(self.committee.seed, head, self.lanes)
-        self.checks: ItemChecks = ItemChecks() if previous is None else previous.checks
-        self.pipeline = ExecutionPipeline(self.engine, self.delivery, self.checks)
         evidence = recovery.evidence if previous is None else previous.evidence.held
         self.evidence: EvidencePool = EvidencePool(genesis, config.index, config.verifier, evidence, self.lanes.freeze)
         add_to_lane = self.lanes.add_item if lane_signer is not None else None
@@ -138,6 +136,8 @@ class Components:
             self.relay.rebind(self.engine.outboxes, add_to_lane)
             self.mempool.rebind(self.engine, add_to_lane)
             self.attestations.rebind(self.engine, add_certificate)
+            self.checks.release_all()
+        self.pipeline = ExecutionPipeline(self.engine, self.delivery, self.checks)
 
     def _on_replayed(self, block: FinalizedBlock, executed: ExecutedBlock) -> None:
         self.certifier.on_replayed(executed)
@@ -164,6 +164,7 @@ class Components:
             add_to_lane,
             config.is_gossip_enabled,
         )
+        self.checks: ItemChecks = ItemChecks(self.mempool.by_bytes)
         inclusion = RankedInclusion(config.index, self.committee.size, add_to_lane, DELIVERY_HEIGHTS_PER_RANK)
         max_lag = genesis.parameters.max_delivery_lag
         self.relay = MessageRelay(self.engine.outboxes, genesis.item_rules.executor_sets, inclusion, max_lag)
@@ -183,6 +184,7 @@ class Components:
 
     def _reuse_long_lived(self, previous: Components) -> None:
         self.mempool = previous.mempool
+        self.checks = previous.checks
         self.relay = previous.relay
         self.attestations = previous.attestations
         self.block_sync = previous.block_sync

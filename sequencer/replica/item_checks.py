@@ -1,7 +1,8 @@
 """Track the stateless item checks that the replica delegates to its driver.
 
 Decoding items and verifying their signatures is slow, so the replica emits a numbered `CheckItems` effect and later
-receives an `ItemsChecked` event. Batches are checked on arrival, and the results are cached until execution.
+receives an `ItemsChecked` event. Batches are checked on arrival, and the results are cached until execution. An item
+is not checked again while the mempool or a cached batch holds the same bytes.
 
 An item is a log entry, such as a bundle (an atomic cross-rollup transaction). A lane is one validator's hash chain of
 batches.
@@ -9,20 +10,19 @@ batches.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TypeAlias
 
 from sequencer.types.batch import Batch, decode_payload
-from sequencer.types.effects import CheckItems
+from sequencer.types.effects import CheckItems, OutputQueue
 from sequencer.types.item import CheckedItem
-from sequencer.types.primitives import Digest, TableBounds
+from sequencer.types.primitives import Digest, TableBounds, ValidatorIndex
 
-MAX_SUBMISSION_CHECKS = 1_024
-"""The limit on concurrent checks of client requests. Further requests are rejected."""
 MAX_CHECKED_BATCHES = 16_384
 """The size of the result cache. The oldest batch is evicted and checked again if it is needed."""
-MAX_GOSSIP_CHECKS = 256
-"""The limit on concurrent checks of gossip messages. Further messages are dropped."""
+MAX_CHECKED_BYTES = 64 << 20
+"""The limit on the payloads of those batches."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,90 +30,128 @@ class BatchCheck:
     """A check of the items in a lane's batch."""
 
     digest: Digest
+    lane: ValidatorIndex
     items: tuple[bytes, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class SubmissionCheck:
-    """A check of the items in a client request."""
+    """A check of the prefix of a client request that fits the admission window."""
 
     request: int
     items: tuple[bytes, ...]
+    weight: int
+    """The capacity reserved in that window."""
+    excess: int
+    """The number of items after the prefix."""
 
 
 @dataclass(frozen=True, slots=True)
 class GossipCheck:
-    """A check of the items in a gossip message."""
+    """A check of the prefix of a gossip message that fits the admission window."""
 
     items: tuple[bytes, ...]
+    weight: int
 
 
 Check: TypeAlias = BatchCheck | SubmissionCheck | GossipCheck
+CompletedCheck: TypeAlias = tuple[Check, list[CheckedItem]]
 CheckedBatch: TypeAlias = tuple[tuple[bytes, CheckedItem], ...]
 
 
 class ItemChecks:
     """The checks in progress and the cached results for batches."""
 
-    def __init__(self) -> None:
+    def __init__(self, admitted: Mapping[bytes, CheckedItem], max_bytes: int = MAX_CHECKED_BYTES) -> None:
+        """`admitted` is a live view of the mempool's transactions by their encoding."""
+        self._admitted = admitted
+        self._max_bytes = max_bytes
         self._next_request = 1
-        self._open: dict[int, Check] = {}
-        self._counts: dict[type, int] = {}
+        self._open: dict[int, tuple[Check, dict[bytes, CheckedItem], tuple[bytes, ...]]] = {}
+        """Each check in progress, with the results that were known and the items passed to the driver."""
         self._batches: dict[Digest, CheckedBatch | None] = {}
+        self._batched: dict[bytes, CheckedItem] = {}
+        """The same results by item. The key is not the id, because an id does not cover the signatures."""
+        self._evictable: dict[Digest, int] = {}
+        """The payload size of each batch outside the block that executes next, oldest first."""
+        self._evictable_bytes = 0
+        self.output: OutputQueue[CheckItems] = OutputQueue()
 
     def get_bounds(self) -> TableBounds:
         """Return the size and limit of each table (I11)."""
         return {
-            "submissions_checked": (self._counts.get(SubmissionCheck, 0), MAX_SUBMISSION_CHECKS),
-            "gossip_checked": (self._counts.get(GossipCheck, 0), MAX_GOSSIP_CHECKS),
-            "batches_checked": (len(self._batches), MAX_CHECKED_BATCHES),
+            "batches_checked": (len(self._evictable), MAX_CHECKED_BATCHES),
+            "batches_checked_bytes": (self._evictable_bytes, self._max_bytes),
         }
 
-    def check_batch(self, batch: Batch) -> CheckItems | None:
-        """Request a check of the batch. Return None if it is empty or a check was already requested."""
+    def check_batch(self, batch: Batch) -> None:
+        """Check a batch ahead of its execution, unless a check was already requested."""
         if batch.digest in self._batches:
-            return None
-        if len(self._batches) >= MAX_CHECKED_BATCHES:
-            del self._batches[next(iter(self._batches))]
-        items = decode_payload(batch.payload)
-        if not items:
-            self._batches[batch.digest] = ()
-            return None
-        self._batches[batch.digest] = None
-        return self._start(BatchCheck(batch.digest, items))
+            return
+        self._start_batch(batch)
+        self._evictable[batch.digest] = len(batch.payload)
+        self._evictable_bytes += len(batch.payload)
+        while len(self._evictable) > MAX_CHECKED_BATCHES or self._evictable_bytes > self._max_bytes:
+            self.release(next(iter(self._evictable)))
 
-    def check_submission(self, request: int, items: tuple[bytes, ...]) -> CheckItems | None:
-        """Request a check of a client's items. Return None if too many are in progress."""
-        if self._counts.get(SubmissionCheck, 0) >= MAX_SUBMISSION_CHECKS:
-            return None
-        return self._start(SubmissionCheck(request, items))
+    def require_batch(self, batch: Batch) -> CheckedBatch | None:
+        """Return the (bytes, result) pairs of a batch of the next block, or None while they are being checked.
 
-    def check_gossip(self, items: tuple[bytes, ...]) -> CheckItems | None:
-        """Request a check of gossiped items. Return None if too many are in progress."""
-        if self._counts.get(GossipCheck, 0) >= MAX_GOSSIP_CHECKS:
-            return None
-        return self._start(GossipCheck(items))
+        The results stay until `release`, so that a block larger than the cache can execute.
+        """
+        self._evictable_bytes -= self._evictable.pop(batch.digest, 0)
+        if batch.digest not in self._batches:
+            self._start_batch(batch)
+        return self._batches[batch.digest]
 
-    def on_checked(self, request: int, results: tuple[CheckedItem, ...]) -> Check | None:
-        """Record the results and return the completed check, or None if they match no request."""
-        check = self._open.pop(request, None)
-        if check is None or len(results) != len(check.items):
-            return None
-        self._counts[type(check)] -= 1
-        if isinstance(check, BatchCheck) and check.digest in self._batches:
-            self._batches[check.digest] = tuple(zip(check.items, results, strict=True))
-        return check
+    def start(self, check: Check) -> CompletedCheck | None:
+        """Complete the check if all results are known. Otherwise request the missing ones and return None."""
+        known: dict[bytes, CheckedItem] = {}
+        missing: dict[bytes, None] = {}
+        for item in check.items:
+            result = self._admitted.get(item) or self._batched.get(item)
+            if result is None:
+                missing[item] = None
+            else:
+                known[item] = result
+        if not missing:
+            return self._complete(check, known)
+        effect = CheckItems(self._next_request, tuple(missing), is_batch=isinstance(check, BatchCheck))
+        self._next_request += 1
+        self._open[effect.request] = check, known, effect.items
+        self.output.append(effect)
+        return None
 
-    def get_batch(self, digest: Digest) -> CheckedBatch | None:
-        """Return the (bytes, result) pair of each item in a batch, or None if the results are not available."""
-        return self._batches.get(digest)
+    def on_checked(self, request: int, results: tuple[CheckedItem, ...]) -> CompletedCheck | None:
+        """Return the completed check with one result per item, or None if nothing is waiting for the results."""
+        if request not in self._open:
+            return None
+        check, known, missing = self._open.pop(request)
+        if len(results) != len(missing):
+            return None
+        known.update(zip(missing, results, strict=True))
+        return self._complete(check, known)
 
     def release(self, digest: Digest) -> None:
         """Evict the results of a batch that was executed or discarded."""
-        self._batches.pop(digest, None)
+        self._evictable_bytes -= self._evictable.pop(digest, 0)
+        for item, _ in self._batches.pop(digest, None) or ():
+            self._batched.pop(item, None)
 
-    def _start(self, check: Check) -> CheckItems:
-        request, self._next_request = self._next_request, self._next_request + 1
-        self._open[request] = check
-        self._counts[type(check)] = self._counts.get(type(check), 0) + 1
-        return CheckItems(request, check.items)
+    def release_all(self) -> None:
+        """Evict all batches, because a snapshot has replaced the lanes that would release them."""
+        for digest in list(self._batches):
+            self.release(digest)
+
+    def _start_batch(self, batch: Batch) -> None:
+        self._batches[batch.digest] = None
+        self.start(BatchCheck(batch.digest, batch.header.lane, decode_payload(batch.payload)))
+
+    def _complete(self, check: Check, known: dict[bytes, CheckedItem]) -> CompletedCheck | None:
+        results = [known[item] for item in check.items]
+        if isinstance(check, BatchCheck):
+            if check.digest not in self._batches:
+                return None
+            self._batches[check.digest] = tuple(zip(check.items, results, strict=True))
+            self._batched.update(known)
+        return check, results

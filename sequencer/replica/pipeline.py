@@ -19,7 +19,6 @@ from sequencer.lanes.spam import ItemClass
 from sequencer.ordering.delivery import DeliveryQueue
 from sequencer.replica.item_checks import CheckedBatch, ItemChecks
 from sequencer.types.block import BlockHeader, FinalizedBlock
-from sequencer.types.effects import CheckItems, OutputQueue
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.item import INVALID_ITEM_KIND, CheckedItem, ItemKind, SignedBundle, get_work
 from sequencer.types.leaves import get_envelope_kind
@@ -67,7 +66,7 @@ def find_capacity_rejections(executed: ExecutedBlock) -> frozenset[Digest]:
     return frozenset(result.item_id for result in executed.results if result.reason in _CAPACITY_REASONS)
 
 
-MAX_WORK_PER_SLICE = 256
+MAX_WORK_PER_SLICE = 64
 """The work budget of one slice in units of `get_work`. A small bundle costs one unit."""
 MAX_BLOCKS_PER_SLICE = 8
 
@@ -92,8 +91,6 @@ class ExecutionPipeline:
         self._checked: tuple[CheckedBatch, ...] = ()
         self._work = 0
         """The total work of the current block, cached because a block can contain 100,000 items."""
-        self.output: OutputQueue[CheckItems] = OutputQueue()
-        """Item checks that the next block needs and that were not yet requested."""
         self.delivered: BlockHeader = engine.header
         """The header of the latest block taken from the delivery queue."""
         self.has_more = False
@@ -132,11 +129,9 @@ class ExecutionPipeline:
             self.delivered = self._block.header
         if self._engine.is_busy:
             return True
-        checked = [self._checks.get_batch(batch.digest) for batch in self._block.batches]
+        checked = [self._checks.require_batch(batch) for batch in self._block.batches]
         ready = tuple(batch for batch in checked if batch is not None)
         if len(ready) < len(checked):
-            requests = (self._checks.check_batch(batch) for batch in self._block.batches)
-            self.output.extend(request for request in requests if request is not None)
             return False
         self._checked = ready
         self._work = sum(get_work(item) for batch in ready for _, item in batch)

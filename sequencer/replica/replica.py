@@ -17,13 +17,12 @@ observer is a validator that lost its record of signed votes and no longer signs
 from __future__ import annotations
 
 from sequencer.consensus.finality import FinalizedHeader
-from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.errors import LocalError, PeerError
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.mempool.tables import DroppedTx
 from sequencer.replica.components import Components
 from sequencer.replica.config import ReplicaConfig
-from sequencer.replica.item_checks import BatchCheck, GossipCheck, SubmissionCheck
+from sequencer.replica.item_checks import BatchCheck, CompletedCheck, GossipCheck, SubmissionCheck
 from sequencer.replica.statistics import ReplicaStatistics, collect_bounds, collect_statistics
 from sequencer.replica.step_loop import StepLoop
 from sequencer.types import effects as out
@@ -32,8 +31,7 @@ from sequencer.types.batch import Batch
 from sequencer.types.block import Proposal
 from sequencer.types.commitment import CommitmentCertificate, CommitmentVote
 from sequencer.types.evidence import Evidence, SignedDigest
-from sequencer.types.item import CheckedItem, SignedBundle
-from sequencer.types.outcome import Reason, Rejection
+from sequencer.types.item import SignedBundle
 from sequencer.types.peer_messages import (
     PROTOCOL_VERSION,
     Batches,
@@ -210,11 +208,11 @@ class Replica:
             case events.Continued():
                 self._step_loop.on_continued()
             case events.ItemsChecked(request, results):
-                return self._on_items_checked(request, results, now)
+                return self._on_checked(self._checks.on_checked(request, results), now)
             case events.ItemsSubmitted(request, items):
-                self._on_items_submitted(request, items, effects)
+                self._on_items_submitted(request, items, now)
             case events.ItemsGossiped(items):
-                self._on_items_gossiped(items, effects)
+                self._on_items_gossiped(items, now)
             case events.ExecutorVotesReceived(votes):
                 self._components.attestations.on_votes(votes)
             case events.BlocksLoaded():
@@ -347,41 +345,36 @@ class Replica:
                 self._consensus.on_certificate(block.finalization, now)
         self._consensus.on_finalized_chain(FinalizedHeader(blocks[-1].header, blocks[-1].finalization), now)
 
-    def _on_items_submitted(self, request: int, items: tuple[bytes, ...], effects: list[out.Effect]) -> None:
-        check = self._checks.check_submission(request, items)
-        if check is not None:
-            effects.append(check)
-            return
-        self._submissions_rejected += 1
-        rejection = Rejection(Reason.QUEUE_FULL, "item", "too many requests are being checked")
-        effects.append(
-            out.RespondToSubmission(
-                request,
-                tuple(
-                    out.SubmissionResult(out.SubmissionStatus.REJECTED, hash_tagged(Tag.ITEM, item), rejection)
-                    for item in items
-                ),
-            )
-        )
+    def _on_items_submitted(self, request: int, items: tuple[bytes, ...], now: Instant) -> None:
+        """Check the prefix of a request that fits the admission window. The rest is never decoded (O6)."""
+        count, weight = self._mempool.client_window.reserve(items, self._mempool.by_bytes)
+        self._submissions_rejected += count < len(items)
+        self._on_checked(self._checks.start(SubmissionCheck(request, items[:count], weight, len(items) - count)), now)
 
-    def _on_items_gossiped(self, items: tuple[bytes, ...], effects: list[out.Effect]) -> None:
+    def _on_items_gossiped(self, items: tuple[bytes, ...], now: Instant) -> None:
         if self._config.is_gossip_enabled:
-            _append(effects, self._checks.check_gossip(items))
+            count, weight = self._mempool.gossip_window.reserve(items, self._mempool.by_bytes)
+            self._on_checked(self._checks.start(GossipCheck(items[:count], weight)), now)
 
-    def _on_items_checked(self, request: int, results: tuple[CheckedItem, ...], now: Instant) -> bool:
+    def _on_checked(self, completed: CompletedCheck | None, now: Instant) -> bool:
         """Pass check results to the waiting component. Return whether the step loop needs to run."""
-        match self._checks.on_checked(request, results):
-            case SubmissionCheck(client_request, items):
-                self._mempool.on_submitted(client_request, items, results, now)
-            case GossipCheck():
+        if completed is None:
+            return False
+        check, results = completed
+        match check:
+            case SubmissionCheck(request, items, weight, excess):
+                self._mempool.client_window.release(weight)
+                self._mempool.on_submitted(request, items, results, now, excess)
+            case GossipCheck(_, weight):
+                self._mempool.gossip_window.release(weight)
                 self._mempool.on_gossiped(results, now)
                 self._components.relay.on_gossiped(results)
-            case BatchCheck():
+            case BatchCheck(_, lane):
+                if lane == self._config.index:
+                    self._mempool.restore(results, now)
                 self._components.attestations.on_batch(results)
                 # A finalized block may have been waiting for this check.
-                return self._components.pipeline.lag > 0 or self._consensus.is_due(now)
-            case None:
-                pass
+                return lane == self._config.index or self._components.pipeline.lag > 0 or self._consensus.is_due(now)
         return True
 
 

@@ -50,6 +50,7 @@ class StepLoop:
     def run(self, effects: list[out.Effect], now: Instant) -> None:
         """Advance all components and append their effects to `effects`."""
         components, lag = self._components, self._advance(effects, now)
+        effects.extend(components.checks.output.drain())
         self._poll_sync(effects, now)
         effects.extend(components.lanes.output.effects.drain())
         self._collect_consensus(effects, now)
@@ -75,7 +76,7 @@ class StepLoop:
         """Run lanes, consensus and execution to a fixed point. Return the number of unexecuted finalized blocks."""
         components = self._components
         while True:
-            self._advance_lanes(effects, now)
+            self._advance_lanes(now)
             progressed, lag = self._enqueue_finalized(now), components.pipeline.lag
             if lag and not self._is_continuing:
                 finished = self._advance_execution(effects, now)
@@ -143,13 +144,13 @@ class StepLoop:
             return timer
         return get_earliest(timer, components.block_sync.get_timer(self._blocked_since_ms))
 
-    def _advance_lanes(self, effects: list[out.Effect], now: Instant) -> None:
+    def _advance_lanes(self, now: Instant) -> None:
         components = self._components
         components.lanes.on_timer(now)
         if components.lanes.output.availability_changed:
             components.lanes.output.availability_changed = False
-            checks = map(components.checks.check_batch, components.lanes.output.new_batches.drain())
-            effects.extend(check for check in checks if check is not None)
+            for batch in components.lanes.output.new_batches.drain():
+                components.checks.check_batch(batch)
             components.mempool.on_batched(components.lanes.output.batched_items.drain())
             components.consensus.recheck(now)
         elif components.consensus.is_due(now):
@@ -158,8 +159,8 @@ class StepLoop:
     def _enqueue_finalized(self, now: Instant) -> bool:
         finalized = self._components.consensus.output.finalized.drain()
         for entry in finalized:
-            if self._components.lanes.on_finalized(entry.header.cut, now):
-                self._components.mempool.on_lane_finalized(now)
+            self._components.lanes.on_finalized(entry.header.cut, now)
+            self._components.mempool.on_finalized(entry.header.height, now)
             self._components.delivery.add(entry.header, entry.finalization)
         return bool(finalized)
 
@@ -169,7 +170,6 @@ class StepLoop:
         for done in pipeline.advance(self._get_block_sources(), now):
             self._on_executed(done, effects, now)
             finished += 1
-        effects.extend(pipeline.output.drain())
         if pipeline.has_more:
             self._is_continuing = True
             effects.append(out.Continue())

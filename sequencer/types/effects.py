@@ -122,6 +122,8 @@ class CheckItems:
 
     request: int
     items: tuple[bytes, ...]
+    is_batch: bool = False
+    """Whether the items are already in a batch. Such checks take priority over those of new transactions."""
 
 
 @dataclass(frozen=True, slots=True)

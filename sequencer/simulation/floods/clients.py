@@ -26,14 +26,15 @@ def submit_with_sequence_gaps(harness: FloodHarness) -> None:
             request += 1
             items = tuple(harness.make_item(account, channel, sequence) for sequence in range(1, 26))
             harness.victim.submit(request, items)
-        harness.advance(20)
+            if channel % 8 == 7:  # A larger burst would exceed the admission window.
+                harness.advance(10)
 
 
 def submit_faster_than_batching(harness: FloodHarness) -> None:
-    """Submit requests faster than the victim seals batches. Each response waits until its batch is durable."""
+    """Repeat transactions faster than the victim seals batches. Each response waits until its batch is durable."""
+    items = [harness.make_item(account, 0, 0) for account in range(ACCOUNTS)]
     for request in range(9_000):
-        account, channel = request % ACCOUNTS, request // ACCOUNTS % CHANNELS
-        harness.victim.submit(request + 1, (harness.make_item(account, channel, request // (ACCOUNTS * CHANNELS)),))
+        harness.victim.submit(request + 1, (items[request % ACCOUNTS],))
         if request % 500 == 0:
             harness.advance(20)
 
@@ -45,7 +46,7 @@ def submit_large_transactions(harness: FloodHarness) -> None:
         [(min(victim, peer), max(victim, peer)) for peer in harness.lanes if peer != victim]
     )
     request = 0
-    for sequence in range(2):
+    for sequence in (1, 2, 0):  # Parked transactions fill the mempool, and number 0 releases them into the lane.
         for account in range(ACCOUNTS):
             for channel in range(CHANNELS):
                 request += 1
@@ -56,8 +57,8 @@ def submit_large_transactions(harness: FloodHarness) -> None:
 
 
 def gossip_burst(harness: FloodHarness) -> None:
-    """Deliver 1,000 gossip messages before any of them can be validated."""
+    """Deliver 2,000 gossip messages before any of them can be validated."""
     item = harness.make_item(0, 0, 5)
-    for _ in range(1_000):
+    for _ in range(2_000):
         harness.victim.on_gossip((item,))
     harness.check_bounds()

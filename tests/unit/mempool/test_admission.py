@@ -48,13 +48,11 @@ def test_request_with_several_items_gets_one_response_in_item_order() -> None:
     assert [s.status for s in response.submissions] == [ACCEPTED, REJECTED, ACCEPTED, ACCEPTED]
 
 
-def test_transaction_resubmitted_after_batching_is_accepted_on_execution() -> None:
+def test_O5_transaction_resubmitted_after_batching_is_accepted_without_a_second_copy() -> None:
     pool, bundle = MempoolHarness(), make_bundle()
     pool.submit(bundle)
     pool.batch(bundle)
-    assert pool.submit(bundle) == []
-    pool.execute(bundle, own=(bundle,))
-    assert [s.status for response in pool.responses() for s in response.submissions] == [SubmissionStatus.ACCEPTED]
+    assert ([s.status for s in pool.submit(bundle)], pool.in_lane) == ([ACCEPTED], [bundle.id])
 
 
 def test_request_that_times_out_reports_held() -> None:

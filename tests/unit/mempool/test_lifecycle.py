@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from itertools import pairwise
-
 import pytest
 
-from sequencer.mempool.mempool import MAX_GOSSIP_ATTEMPTS, compute_rank
+from sequencer.mempool.mempool import compute_channel_rank, compute_rank
 from sequencer.mempool.tables import MAX_DROPPED_TXS, DroppedTx, DroppedTxs, DropReason
 from sequencer.types.item import SignedBundle
 from sequencer.types.outcome import Reason, Rejection
-from tests.support.committee import PARAMETERS, at
+from tests.support.committee import PARAMETERS
 from tests.support.mempool import ALICE, BOB, FEE, MempoolHarness, make_bundle
 
 GOSSIP_MS = PARAMETERS.gossip_delay_ms
@@ -19,8 +17,8 @@ RANK_MS = PARAMETERS.rank_delay_ms
 
 def find_ranked(rank: int, payer: bytes = ALICE) -> SignedBundle:
     """Return a bundle for which validator 0 has this rank."""
-    candidates = (make_bundle(0, payer, label=label) for label in range(1, 1_000))
-    return next(bundle for bundle in candidates if compute_rank(bundle.id, 0, 4) == rank)
+    candidates = (make_bundle(0, payer, channel) for channel in range(16))
+    return next(bundle for bundle in candidates if compute_channel_rank(bundle.bundle, 0, 4) == rank)
 
 
 # Execution
@@ -50,14 +48,12 @@ def test_A6_transaction_ordered_before_its_predecessor_is_requeued() -> None:
 
 def test_A6_requeued_transaction_waits_for_its_predecessor() -> None:
     pool = MempoolHarness()
-    second = make_bundle(1)
-    pool.accounts.sequences[ALICE, 0] = 1
-    pool.submit(second)
-    pool.accounts.sequences[ALICE, 0] = 0
-    pool.execute(own=(second,))
-    before = list(pool.in_lane)
-    pool.execute(make_bundle(0))
-    assert (before, pool.in_lane) == ([second.id], [second.id, second.id])
+    first, second = make_bundle(0), make_bundle(1)
+    pool.submit(first, second)
+    pool.execute(own=(first, second), rejected=(first,))
+    assert (pool.in_lane, pool.mempool.client_window.backlog) == ([first.id, second.id], 0)
+    pool.execute(first)
+    assert pool.in_lane == [first.id, second.id, second.id]
 
 
 def test_A17_ordered_but_unfunded_transaction_is_not_requeued() -> None:
@@ -131,30 +127,37 @@ def test_full_table_of_dropped_transactions_evicts_the_oldest() -> None:
 # Gossip
 
 
-def test_validator_gossips_a_pending_transaction_after_the_gossip_delay() -> None:
-    pool, bundle = MempoolHarness(), make_bundle()
-    pool.submit(bundle)
-    pool.advance_to(GOSSIP_MS - 1)
-    early = pool.published()
-    pool.advance_to(GOSSIP_MS)
-    assert (early, pool.published()) == ([], [bundle.item_bytes])
+def run_empty_blocks(pool: MempoolHarness, until_ms: int) -> list[int]:
+    """Execute an empty block every 100 ms, and return the time of each gossiped transaction."""
+    times = []
+    for now_ms in range(pool.now_ms, until_ms, 100):
+        pool.advance_to(now_ms)
+        pool.execute()
+        times.extend([now_ms] * len(pool.published()))
+    return times
 
 
-def test_transaction_in_an_advancing_lane_is_not_gossiped() -> None:
+def test_O7_transaction_that_blocks_leave_out_is_gossiped_at_doubling_intervals() -> None:
+    pool = MempoolHarness()
+    pool.submit(make_bundle(0), make_bundle(2))
+    assert run_empty_blocks(pool, 5 * GOSSIP_MS) == [GOSSIP_MS, 2 * GOSSIP_MS, 4 * GOSSIP_MS]
+
+
+def test_O7_transaction_in_an_advancing_lane_is_not_gossiped() -> None:
+    pool, bundles = MempoolHarness(), [make_bundle(sequence) for sequence in range(5)]
+    pool.submit(*bundles)
+    for bundle in bundles:
+        assert run_empty_blocks(pool, pool.now_ms + GOSSIP_MS) == []
+        pool.execute(bundle, own=(bundle,))
+
+
+def test_O7_nothing_is_gossiped_during_a_stall_or_while_catching_up_after_it() -> None:
     pool = MempoolHarness()
     pool.submit(make_bundle())
-    pool.mempool.on_lane_finalized(at(GOSSIP_MS - 1))
-    pool.advance_to(2 * GOSSIP_MS - 2)
+    pool.advance_to(50 * GOSSIP_MS)
+    for _ in range(50):
+        pool.execute()
     assert pool.published() == []
-
-
-def test_transaction_in_a_stalled_lane_is_gossiped() -> None:
-    pool, bundle = MempoolHarness(), make_bundle()
-    pool.submit(bundle)
-    pool.mempool.on_lane_finalized(at(GOSSIP_MS - 1))
-    pool.advance_to(GOSSIP_MS)
-    pool.advance_to(2 * GOSSIP_MS - 1)
-    assert pool.published() == [bundle.item_bytes]
 
 
 def test_full_node_gossips_immediately() -> None:
@@ -218,29 +221,16 @@ def test_executed_transaction_is_not_gossiped() -> None:
     assert pool.published() == []
 
 
-def test_validator_stops_gossiping_at_the_attempt_limit() -> None:
-    pool = MempoolHarness()
-    pool.submit(make_bundle(1))
-    times = []
-    for now_ms in range(0, 100_000, 500):
-        pool.advance_to(now_ms)
-        times.extend([now_ms] * len(pool.published()))
-    gaps = [later - earlier for earlier, later in pairwise(times)]
-    assert (len(times), gaps) == (MAX_GOSSIP_ATTEMPTS, [GOSSIP_MS, 2 * GOSSIP_MS])
-
-
 def test_nothing_is_published_when_gossip_is_disabled() -> None:
     pool = MempoolHarness(is_gossip=False)
     pool.submit(make_bundle())
-    pool.advance_to(100_000)
-    assert pool.published() == []
+    assert run_empty_blocks(pool, 5 * GOSSIP_MS) == []
 
 
 def test_transaction_received_by_gossip_is_not_gossiped_again() -> None:
     pool = MempoolHarness()
-    pool.gossip(make_bundle(1))
-    pool.advance_to(100_000)
-    assert pool.published() == []
+    pool.gossip(make_bundle())
+    assert run_empty_blocks(pool, 5 * GOSSIP_MS) == []
 
 
 @pytest.mark.parametrize("rank", [0, 1, 2, 3])

@@ -12,9 +12,9 @@ from structlog.testing import LogCapture
 from p2p.memory import MemoryHub
 from p2p.network import LocalHost, MessageArrived, NetworkConfig, RemoteHost, RemotePeer
 from sequencer.devnet.network import DevnetConfig, generate_network
-from sequencer.node.driver import Inbox
 from sequencer.node.follower_server import FollowerServer
 from sequencer.node.gossip import GossipBatcher
+from sequencer.node.inbox import Inbox
 from sequencer.node.logs import WireRecorder
 from sequencer.node.peer_limiter import RESPONSE_BURST_BYTES, PeerLimiter
 from sequencer.node.router import MessageRouter

@@ -82,8 +82,8 @@ def test_L2b_lane_backlog_from_a_partition_is_executed_after_healing() -> None:
         cluster.submit(0, make_bundle(cluster.genesis, number, payer), request=sequence + 1)
         cluster.run(cluster.now_ms + 25)
     cluster.heal()
-    cluster.run(60_000, lambda: count_committed(cluster, 3) >= 68)
-    assert count_committed(cluster, 3) >= 68  # The mempool admits 17 sequences for each of four payers.
+    cluster.run(60_000, lambda: count_committed(cluster, 3) == 90)
+    assert count_committed(cluster, 3) == 90
     assert_prefixes(cluster)
 
 

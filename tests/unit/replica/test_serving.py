@@ -2,15 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
-from sequencer.replica.item_checks import (
-    MAX_CHECKED_BATCHES,
-    MAX_GOSSIP_CHECKS,
-    MAX_SUBMISSION_CHECKS,
-    BatchCheck,
-    ItemChecks,
-)
 from sequencer.sync.servers import MAX_RESPONSE_BYTES, BlockServer
 from sequencer.types.batch import Batch
 from sequencer.types.block import FinalizedBlock
@@ -119,59 +110,6 @@ def test_R2_response_is_empty_if_even_the_headers_do_not_fit() -> None:
 
 def test_loaded_blocks_without_a_request_are_dropped() -> None:
     assert BlockServer().on_loaded(BlocksLoaded(7, (), None)) is None
-
-
-# Item checks
-
-
-def test_submission_check_beyond_the_limit_is_rejected_until_one_completes() -> None:
-    checks = ItemChecks()
-    first = [checks.check_submission(number, (b"x",)) for number in range(MAX_SUBMISSION_CHECKS)]
-    rejected = checks.check_submission(0, (b"x",))
-    assert first[0] is not None
-    checks.on_checked(first[0].request, (MALFORMED,))
-    assert (rejected, checks.check_submission(0, (b"x",)) is None) == (None, False)
-
-
-def test_gossip_check_beyond_the_limit_is_dropped() -> None:
-    checks = ItemChecks()
-    started = [checks.check_gossip((b"x",)) for _ in range(MAX_GOSSIP_CHECKS + 1)]
-    assert started.count(None) == 1
-
-
-def test_batch_is_checked_once() -> None:
-    checks, batch = ItemChecks(), GROUP.batch(1, 1)
-    assert (checks.check_batch(batch) is None, checks.check_batch(batch) is None) == (False, True)
-
-
-def test_batch_without_items_needs_no_check() -> None:
-    checks, batch = ItemChecks(), replace(GROUP.batch(1, 1), payload=b"noise")
-    assert (checks.check_batch(batch), checks.get_batch(batch.digest)) == (None, ())
-
-
-def test_batch_results_are_cached_until_released() -> None:
-    checks, batch = ItemChecks(), GROUP.batch(1, 1)
-    check = checks.check_batch(batch)
-    assert check is not None
-    assert isinstance(checks.on_checked(check.request, (MALFORMED,)), BatchCheck)
-    before = checks.get_batch(batch.digest)
-    checks.release(batch.digest)
-    assert (before, checks.get_batch(batch.digest)) == (((b"x", MALFORMED),), None)
-
-
-def test_results_of_the_wrong_length_are_ignored() -> None:
-    checks, batch = ItemChecks(), GROUP.batch(1, 1)
-    check = checks.check_batch(batch)
-    assert check is not None
-    assert (checks.on_checked(check.request, ()), checks.get_batch(batch.digest)) == (None, None)
-
-
-def test_I11_full_result_cache_evicts_the_oldest_batch() -> None:
-    checks = ItemChecks()
-    batches = [replace(GROUP.batch(1, number + 1), payload=b"noise") for number in range(MAX_CHECKED_BATCHES + 1)]
-    for batch in batches:
-        checks.check_batch(batch)
-    assert (checks.get_batch(batches[0].digest), checks.get_batch(batches[1].digest)) == (None, ())
 
 
 # Batches that are no longer in memory

@@ -1,0 +1,102 @@
+"""An adaptive limit on the work that a node has admitted but not yet executed (O6).
+
+The limit works like the congestion window of delay-based TCP. The time from admission to execution plays the part of
+the round-trip time. The window grows while that latency is close to the network's base latency, and shrinks when
+transactions queue, whichever resource they queue for. Sizes are in units of weight, which covers count and bytes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Sequence
+
+from sequencer.types.parameters import MAX_ITEM_BYTES
+
+BYTES_PER_WEIGHT = 4_096
+"""Carrying this many bytes costs a validator about as much as one small transaction."""
+MIN_LIMIT = 32
+INITIAL_LIMIT = 256
+MAX_LIMIT = 8_192
+ADDITIVE_INCREASE = 4
+"""Added in each round, so that nodes that share a bottleneck converge to equal windows."""
+TARGET_QUEUE_MS = 400
+"""The queueing delay that the window aims for under overload."""
+MIN_RETRY_MS = 20
+MAX_RETRY_MS = 500
+
+
+def compute_weight(item: bytes) -> int:
+    """Return how much of the window an encoded item occupies."""
+    return 1 + len(item) // BYTES_PER_WEIGHT
+
+
+class AdmissionWindow:
+    """The backlog from one source of transactions, and its current limit."""
+
+    def __init__(self, limit: int = INITIAL_LIMIT) -> None:
+        self.limit = limit
+        self.checking = 0
+        """The weight of the items whose stateless checks are in progress."""
+        self.backlog = 0
+        """The weight of the unexecuted transactions, other than those parked behind a sequence gap."""
+        self._initial_limit = self._highest_limit = limit
+        self._base_ms: int | None = None
+        """The estimated time from admission to finality without load."""
+        self._latency_ms = 0
+        self._round_started_ms = 0
+        self._round_peak = 0
+
+    @property
+    def max_checking(self) -> int:
+        """The bound on `checking`. The last item of a prefix may overshoot, so that large items do not starve."""
+        return self._highest_limit + MAX_ITEM_BYTES // BYTES_PER_WEIGHT
+
+    @property
+    def retry_after_ms(self) -> int:
+        """The time in which about a quarter of the backlog executes."""
+        return min(max(self._latency_ms // 4, MIN_RETRY_MS), MAX_RETRY_MS)
+
+    def reserve(self, items: Sequence[bytes], known: Container[bytes]) -> tuple[int, int]:
+        """Reserve capacity for the longest prefix that fits, and return its length and weight.
+
+        `known` items are free, because they cause no new work. Pass the weight to `release` after the checks.
+        """
+        count, weight, capacity = 0, 0, self.limit - self.backlog - self.checking
+        for item in items:
+            if item not in known:
+                if weight >= capacity:
+                    break
+                weight += compute_weight(item[:MAX_ITEM_BYTES])  # An oversize item is rejected unread.
+            count += 1
+        self.checking += weight
+        self._round_peak = max(self._round_peak, self.backlog + self.checking)
+        return count, weight
+
+    def release(self, weight: int) -> None:
+        """End a reservation."""
+        self.checking -= weight
+
+    def on_executed(self, entered_ms: Sequence[int], finalized_ms: int, now_ms: int) -> None:
+        """Adapt the limit to a block, given the times at which its transactions entered the backlog.
+
+        The limit changes once per round. A round ends when a transaction admitted under the current limit executes.
+        """
+        newest_ms = max(entered_ms)
+        # Execution lag stays out of the base, or a node that falls behind would learn to tolerate long queues.
+        ordering_ms = finalized_ms - newest_ms
+        if ordering_ms < 0:
+            return  # Another node had the transaction ordered before this one admitted it.
+        self._base_ms = ordering_ms if self._base_ms is None else min(self._base_ms, ordering_ms)
+        if newest_ms < self._round_started_ms:
+            return
+        if self.limit == MIN_LIMIT:
+            # So small a backlog cannot explain the delay, so the network itself has become slower.
+            self._base_ms = (self._base_ms + ordering_ms) // 2
+        self._latency_ms = max(1, now_ms - sum(entered_ms) // len(entered_ms))
+        # The base is a best case. A typical transaction also waits for the next proposal.
+        target_ms = self._base_ms * 3 // 2 + TARGET_QUEUE_MS
+        ideal = self.limit * target_ms // self._latency_ms
+        # Low latency says nothing about a window that was not used.
+        ceiling = max(self.limit, self._initial_limit, 2 * min(self._round_peak, self.limit))
+        self.limit = max(MIN_LIMIT, min((self.limit + ideal) // 2 + ADDITIVE_INCREASE, ceiling, MAX_LIMIT))
+        self._highest_limit = max(self._highest_limit, self.limit)
+        self._round_started_ms, self._round_peak = now_ms, 0

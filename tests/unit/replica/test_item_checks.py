@@ -1,0 +1,80 @@
+"""Sharing and eviction of the results of stateless item checks."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from sequencer.replica.item_checks import MAX_CHECKED_BATCHES, GossipCheck, ItemChecks
+from sequencer.types.batch import Batch, BatchHeader, encode_payload
+from sequencer.types.outcome import Reason, Rejection
+from tests.support.mempool import make_bundle
+
+MALFORMED = Rejection(Reason.MALFORMED, "item")
+
+
+def make_batch(position: int, *items: bytes) -> Batch:
+    payload = encode_payload(items) if items else b"noise"
+    return Batch(BatchHeader(0, 1, position, bytes(32), bytes(32), len(payload), len(items)), bytes(64), payload)
+
+
+def complete(checks: ItemChecks) -> list[bytes]:
+    """Respond to all requests and return the items that they named."""
+    requests = checks.output.drain()
+    for request in requests:
+        checks.on_checked(request.request, (MALFORMED,) * len(request.items))
+    return [item for request in requests for item in request.items]
+
+
+def test_batch_is_checked_once_and_cached_until_released() -> None:
+    checks, batch = ItemChecks({}), make_batch(1, b"x")
+    checks.check_batch(batch)
+    checks.check_batch(batch)
+    assert (complete(checks), checks.require_batch(batch)) == ([b"x"], ((b"x", MALFORMED),))
+    checks.release(batch.digest)
+    assert checks.require_batch(batch) is None
+
+
+def test_batch_without_items_needs_no_check() -> None:
+    assert ItemChecks({}).require_batch(make_batch(1)) == ()
+
+
+def test_items_known_from_the_mempool_or_another_batch_are_not_checked_again() -> None:
+    signed = make_bundle()
+    checks, batch = ItemChecks({signed.item_bytes: signed}), make_batch(2, b"y", signed.item_bytes, b"x", b"y")
+    checks.check_batch(make_batch(1, b"x"))
+    complete(checks)
+    checks.check_batch(batch)
+    assert complete(checks) == [b"y"]
+    assert [result for _, result in checks.require_batch(batch) or ()] == [MALFORMED, signed, MALFORMED, MALFORMED]
+
+
+def test_known_bundle_with_another_signature_is_checked() -> None:
+    signed = make_bundle()
+    checks, forged = ItemChecks({signed.item_bytes: signed}), replace(signed, signatures=(b"f" * 64,)).item_bytes
+    assert (checks.start(GossipCheck((forged,), 1)), complete(checks)) == (None, [forged])
+
+
+def test_results_of_the_wrong_length_are_ignored() -> None:
+    checks, batch = ItemChecks({}), make_batch(1, b"x")
+    checks.check_batch(batch)
+    assert (checks.on_checked(checks.output.drain()[0].request, ()), checks.require_batch(batch)) == (None, None)
+
+
+def test_I11_cache_at_the_count_limit_evicts_the_oldest_batch() -> None:
+    checks, oldest = ItemChecks({}), make_batch(1, b"x")
+    checks.check_batch(oldest)
+    complete(checks)
+    for number in range(MAX_CHECKED_BATCHES):
+        checks.check_batch(make_batch(number + 2))
+    assert checks.require_batch(oldest) is None
+
+
+def test_I11_cache_at_the_byte_limit_evicts_but_a_larger_block_still_completes() -> None:
+    checks, block = ItemChecks({}, max_bytes=150), [make_batch(n, bytes([n]) * 100) for n in (1, 2, 3)]
+    for batch in block:
+        checks.check_batch(batch)
+    complete(checks)
+    assert [checks.require_batch(batch) is None for batch in block] == [True, True, False]
+    checks.check_batch(make_batch(4, bytes(100)))
+    complete(checks)
+    assert all(map(checks.require_batch, block))
