@@ -22,8 +22,10 @@ from sequencer.types.item import CheckedItem, get_work
 from sequencer.types.outcome import ItemResult
 from sequencer.types.primitives import SYSTEM_NAMESPACE, RollupId
 
-WORK_PER_FLUSH = 256
-"""The step size that `BlockRun.end` uses for any remaining work."""
+WORK_PER_FLUSH = 512
+"""The work after which buffered writes are hashed. Larger flushes share more tree nodes but make a step longer."""
+WRITES_PER_WORK = 8
+"""The number of written keys that a step hashes per unit of its budget."""
 OUTCOMES_PER_WORK = 16
 """The number of outcomes that a step hashes per unit of its budget."""
 
@@ -51,6 +53,9 @@ class BlockRun:
         self.vms = vms
         self._system = Journal(states[SYSTEM_NAMESPACE])
         self._context = BlockContext(header.height, header.time_ms)
+        self._unflushed_work = 0
+        self._due_flushes: list[RollupId] = []
+        """The namespaces whose writes must be hashed before execution continues."""
         self._is_executed = False
         """Whether all items, re-evaluations and timeouts have been processed."""
         self.is_done = False
@@ -63,21 +68,35 @@ class BlockRun:
         return len(self.results) == len(self._items)
 
     def step(self, max_work: int) -> None:
-        """Do `max_work` units of work, exceeding that by at most one bundle, and flush the writes.
+        """Execute or hash for `max_work` units of work, exceeding that by at most one bundle or one flush."""
+        remaining = max_work
+        while remaining > 0:
+            if self._due_flushes:
+                remaining -= self._flush(self._due_flushes.pop()) // WRITES_PER_WORK
+            elif not self._is_executed:
+                remaining -= self._execute(remaining)
+            else:
+                self.is_done = self.leaves.hash_outcomes(remaining * OUTCOMES_PER_WORK)
+                return
+
+    def _execute(self, max_work: int) -> int:
+        """Process re-evaluations, items or a timeout, in that order of priority, and return the work done.
 
         Re-evaluating pending bundles counts as work, because one certificate can release thousands of them.
         """
-        remaining = max_work
-        while remaining > 0 and not self._is_executed:
-            if self._coordinator.has_queued_items:
-                remaining -= self._coordinator.process_queue(remaining)
-            elif not self.has_all_items:
-                remaining -= self._apply_items(remaining)
-            else:
-                self._is_executed = not self._coordinator.time_out_next()
-                remaining -= 1
-        self._flush()
-        self.is_done = self._is_executed and self.leaves.hash_outcomes(max_work * OUTCOMES_PER_WORK)
+        if self._coordinator.has_queued_items:
+            work = self._coordinator.process_queue(max_work)
+        elif not self.has_all_items:
+            work = self._apply_items(max_work)
+        elif self._coordinator.time_out_next():
+            work = 1
+        else:
+            work, self._is_executed = 0, True
+        self._unflushed_work += work
+        if self._unflushed_work >= WORK_PER_FLUSH or (self._is_executed and self._unflushed_work):
+            self.leaves.flush(self._coordinator.decided)
+            self._unflushed_work, self._due_flushes = 0, [SYSTEM_NAMESPACE, *self.vms]
+        return work
 
     def _apply_items(self, max_work: int) -> int:
         """Apply items until the budget is spent or pending items need re-evaluation, and return the work done."""
@@ -96,21 +115,18 @@ class BlockRun:
         """Finish the remaining work, end the block in every VM and record the new outbox roots (A19)."""
         while not self.is_done:
             self.step(WORK_PER_FLUSH)
-        for vm in self.vms.values():
-            vm.end_block(self._context)
-        self._flush()
-        self._outboxes.close_height(self.header.height, self._system)
-        self._flush_system()
-
-    def _flush(self) -> None:
-        """Hash the new decisions and writes now, so that the end of the block does not become one long step."""
-        self.leaves.flush(self._coordinator.decided)
         for rollup, vm in self.vms.items():
-            if writes := vm.flush():
-                self.states[rollup] = vm.snapshot()
-                self._outboxes.apply_writes(rollup, writes)
-        self._flush_system()
+            vm.end_block(self._context)
+            self._flush(rollup)
+        self._outboxes.close_height(self.header.height, self._system)
+        self._flush(SYSTEM_NAMESPACE)
 
-    def _flush_system(self) -> None:
-        if self._system.flush():
-            self.states[SYSTEM_NAMESPACE] = self._system.base
+    def _flush(self, namespace: RollupId) -> int:
+        """Merge a namespace's buffered writes into its state tree and return their number."""
+        if namespace == SYSTEM_NAMESPACE:
+            writes = self._system.flush()
+            self.states[namespace] = self._system.base
+        elif writes := self.vms[namespace].flush():
+            self.states[namespace] = self.vms[namespace].snapshot()
+            self._outboxes.apply_writes(namespace, writes)
+        return len(writes)

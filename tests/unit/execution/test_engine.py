@@ -12,7 +12,7 @@ from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.crypto.merkle import compute_root
 from sequencer.errors import LocalError
 from sequencer.execution.engine import history
-from sequencer.execution.engine.block_run import OUTCOMES_PER_WORK
+from sequencer.execution.engine.block_run import OUTCOMES_PER_WORK, WORK_PER_FLUSH
 from sequencer.execution.engine.commitments import compute_namespace_entries, compute_outcome_root
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.history import PROOF_HEIGHTS
@@ -203,6 +203,13 @@ def test_history_over_its_byte_limit_evicts_the_oldest_heights(
     assert harness.engine.read_state(41 - retained, GAMMA, "kv/a").value == bytes([40 - retained]) * 1_000
     with pytest.raises(LocalError, match="height 10"):
         harness.engine.read_state(10, GAMMA, "kv/a")
+
+
+def test_flushes_within_a_block_do_not_change_its_result() -> None:
+    harness = EngineHarness()
+    legs = [make_leg(GAMMA, set_key(f"kv/{number % 100}", number % 3)) for number in range(WORK_PER_FLUSH + 50)]
+    items = [harness.check(harness.make_bundle(leg, LEG)) for leg in legs]
+    assert harness.execute_items(items, step_work=7) == EngineHarness().execute_items(items, step_work=len(items))
 
 
 def test_outcomes_of_a_large_block_are_hashed_in_several_steps() -> None:
