@@ -47,11 +47,16 @@ class RateLimiter:
 
     def acquire(self, key: str, cost: float, now: float) -> float:
         """Charge `key` and return 0. If it has too few tokens, charge nothing and return the seconds to wait."""
-        bucket = self._buckets.setdefault(key, TokenBucket(self._rate, self._burst))
-        self._buckets.move_to_end(key)
-        if len(self._buckets) > self._max_keys:
-            self._buckets.popitem(last=False)
+        bucket = self.get_bucket(key)
         delay = bucket.get_delay(now, cost)
         if not delay:
             bucket.charge(cost, now)
         return delay
+
+    def get_bucket(self, key: str) -> TokenBucket:
+        """Return the bucket of `key` and mark it as recently used."""
+        bucket = self._buckets.setdefault(key, TokenBucket(self._rate, self._burst))
+        self._buckets.move_to_end(key)
+        if len(self._buckets) > self._max_keys:
+            self._buckets.popitem(last=False)
+        return bucket

@@ -22,7 +22,7 @@ from sequencer.node.group_commit import DURATION_BUCKETS, GroupCommit
 from sequencer.node.inbox import Inbox
 from sequencer.store.interface import Store
 from sequencer.types.attestation import ExecutorVote
-from sequencer.types.commitment import Commitment
+from sequencer.types.commitment import Commitment, CommitmentCertificate
 from sequencer.types.effects import (
     BanPeer,
     Broadcast,
@@ -113,7 +113,7 @@ class EffectSink(Protocol):
 
     def on_executed(self, block: ExecutedBlock) -> None: ...
 
-    def on_certified(self, height: int) -> None: ...
+    def on_certified(self, certificate: CommitmentCertificate) -> None: ...
 
     def on_evidence(self, evidence: Evidence) -> None: ...
 
@@ -279,7 +279,7 @@ class Driver:
             case StoreExecution(block):
                 self._sink.on_executed(block)
             case StoreCommitmentCertificate(certificate):
-                self._sink.on_certified(certificate.height)
+                self._sink.on_certified(certificate)
             case StoreEvidence(evidence):
                 self._sink.on_evidence(evidence)
             case BanPeer(peer, reason):

@@ -17,10 +17,11 @@ from prometheus_client import CollectorRegistry, Histogram
 from structlog.typing import FilteringBoundLogger
 
 from sequencer.node.gossip import GossipBatcher
+from sequencer.node.recent_blocks import RecentBlocks
 from sequencer.node.router import MessageRouter
 from sequencer.node.verdict_gossip import VerdictGossip
 from sequencer.types.attestation import ExecutorVote
-from sequencer.types.commitment import Commitment
+from sequencer.types.commitment import Commitment, CommitmentCertificate
 from sequencer.types.evidence import Evidence, compute_evidence_id
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.outcome import Status
@@ -46,6 +47,7 @@ class Publisher:
         """The digest of this node's execution result at that height."""
         self.update_count = 0
         """The number of blocks, certificates and peer snapshots stored since startup."""
+        self.recent = RecentBlocks()
         self._router = router
         self._gossip = gossip
         self._verdicts = verdicts
@@ -79,12 +81,14 @@ class Publisher:
         if block.header.height <= self.height:
             return  # This block was replayed during recovery.
         self.height, self.commitment = block.header.height, block.commitment.digest
+        self.recent.add_block(block)
         self._notify()
         self._block_latency.observe(max(0.0, time.time() - block.header.time_ms / 1000))
         self._block_items.observe(len(block.results))
         self._log_block(block)
 
-    def on_certified(self, height: Height) -> None:
+    def on_certified(self, certificate: CommitmentCertificate) -> None:
+        self.recent.add_certificate(certificate)
         self._notify()
 
     def on_evidence(self, evidence: Evidence) -> None:
@@ -98,6 +102,7 @@ class Publisher:
 
     def on_installed(self, commitment: Commitment) -> None:
         self.height, self.commitment = commitment.height, commitment.digest
+        self.recent = RecentBlocks()
         self._notify()
         self._log.info("snapshot_installed", height=commitment.height, commitment=commitment.digest.hex())
 

@@ -1,6 +1,6 @@
 """The node's implementation of `RpcBackend`, the interface through which the RPC server reads and submits data.
 
-Blocks, receipts and certificates are read from the store in worker threads. State is read from the replica's execution
+Receipts and all but the newest blocks are read from the store in worker threads. State is read from the execution
 engine on the trio thread, so a query never sees a half-handled event. The engine can be ahead of the disk, so most
 queries are capped at the publisher's height, which is the highest height that is durable.
 
@@ -192,7 +192,10 @@ class NodeBackend:
         return await self._read(build_stored_receipt, self._reader, bundle_id)
 
     async def get_blocks(self, from_height: Height, until_height: Height) -> tuple[BlockRecord, ...]:
+        await trio.lowlevel.checkpoint()
         until = min(until_height, from_height + MAX_BLOCKS_PER_QUERY, self._publisher.height + 1)
+        if from_height in self._publisher.recent:
+            return tuple(map(self._publisher.recent.get_record, range(from_height, until)))
         return await self._read(_read_blocks, self._reader, from_height, until)
 
     async def get_items(self, height: Height) -> tuple[bytes, ...] | None:
@@ -202,6 +205,8 @@ class NodeBackend:
         return await self._read(_read_items, self._reader, height)
 
     async def get_certificate(self, from_height: Height) -> CommitmentCertificate | None:
+        if from_height in self._publisher.recent or from_height > self._publisher.height:
+            return self._publisher.recent.get_certificate_covering(from_height)
         return await self._read(self._reader.get_certificate_covering, from_height)
 
     async def get_state(self, rollup: RollupId, key: str, height: Height | None) -> StateReading:

@@ -1,4 +1,4 @@
-"""The ASGI application, which routes `POST /` (JSON-RPC), `GET /events`, `GET /health` and `GET /metrics`.
+"""The routes: `POST /` (JSON-RPC), `GET /events`, `/health` and `/metrics`, and two WebSockets.
 
 Every request passes the cross-site guard. Before a JSON-RPC body reaches the dispatcher, this module also enforces the
 per-address rate limit and the limits on body size and concurrency.
@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 
+import h11
 import trio
 from prometheus_client import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
 from starlette.applications import Starlette
@@ -16,16 +18,26 @@ from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import JSONResponse, Response
 from starlette.routing import Route
+from wsproto import ConnectionType, WSConnection
+from wsproto.events import AcceptConnection
+from wsproto.utilities import RemoteProtocolError
 
 from p2p.rate_limit import RateLimiter
 from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.stream import BLOCKS_PATH, MAX_REQUEST_BYTES, SUBMIT_PATH, ErrorMessage
+from sequencer.api.websocket import ByteStream, DisconnectedError, WebSocket
+from sequencer.codec import encode
+from sequencer.errors import DecodeError
 from sequencer.rpc.backend import RpcBackend, UnavailableError
+from sequencer.rpc.block_feed import BlockFeed
+from sequencer.rpc.bulk_submission import BulkSubmission
 from sequencer.rpc.connections import EVENTS_PATH
 from sequencer.rpc.dispatch import RpcDispatcher, encode_error
 from sequencer.rpc.events import EventStream, read_start_height
 from sequencer.rpc.guard import HttpError, RequestGuard
-from sequencer.rpc.limits import MAX_ADDRESSES, CapacityCounter, RpcLimits
+from sequencer.rpc.limits import MAX_ADDRESSES, CapacityCounter, RpcLimits, Throttle
 from sequencer.rpc.metrics import RpcMetrics
+from sequencer.types.primitives import SYSTEM_NAMESPACE, RollupId
 
 RouteHandler = Callable[[Request], Awaitable[Response]]
 
@@ -49,6 +61,9 @@ class RpcApplication:
         self._bodies = CapacityCounter(limits.body_budget_bytes)
         self._requests = CapacityCounter(limits.max_requests)
         self._streams = CapacityCounter(limits.max_streams)
+        self._stream_limiter = RateLimiter(limits.stream_rate_per_second, limits.stream_rate_per_second, MAX_ADDRESSES)
+        self._submission = BulkSubmission(backend, limits)
+        self._feed = BlockFeed(backend)
         self._metrics = metrics
         metrics.streams.set_function(lambda: self._streams.used)
         self.asgi = Starlette(
@@ -86,6 +101,7 @@ class RpcApplication:
     async def _handle_http_error(self, request: Request, error: Exception) -> Response:
         status = error.status_code if isinstance(error, HTTPException) else 500
         text = "unknown route or method; use POST / for JSON-RPC, or GET /events, /health or /metrics"
+        text += ", or open a WebSocket to /submit or /blocks"
         return self._reject(HttpError(status, text))
 
     async def _handle_rpc(self, request: Request) -> Response:
@@ -147,9 +163,49 @@ class RpcApplication:
         if request.method == "HEAD":  # A response without a body has no backpressure and cannot detect a disconnect.
             raise HttpError(405, "the event stream does not support HEAD; use GET")
         start = read_start_height(request)
-        if not self._streams.try_acquire():
-            raise HttpError(503, "too many event streams", ErrorCode.UNAVAILABLE, {"limit": "max_streams"})
+        self._acquire_stream()
         return EventStream(self._backend, start, self._streams.release)
+
+    def _acquire_stream(self) -> None:
+        if not self._streams.try_acquire():
+            raise HttpError(503, "too many open streams", ErrorCode.UNAVAILABLE, {"limit": "max_streams"})
+
+    async def serve_websocket(self, request: Request, stream: ByteStream) -> None:
+        """Respond to an upgrade request, and serve the WebSocket until it ends."""
+        address = request.client.host if request.client else ""
+        try:
+            self._guard.check(request)
+            self._charge_http(address, 1)
+            socket = _read_handshake(request, stream)
+            self._acquire_stream()
+        except HttpError as error:
+            await _send_response(stream, self._reject(error))
+            return
+        try:
+            await socket.send_event(AcceptConnection())
+            throttle = Throttle(self._stream_limiter, address)
+            if request.scope["path"] == SUBMIT_PATH:
+                await self._submission.serve(socket, throttle)
+            else:
+                start = max(read_start_height(request), 1)
+                await self._feed.serve(socket, throttle, start, self._read_namespace(request))
+        except* DisconnectedError:
+            pass
+        except* (RpcError, DecodeError, UnavailableError, trio.TooSlowError) as errors:
+            failure = _to_rpc_error(errors.exceptions[0])
+            self._metrics.errors.labels(int(failure.code)).inc()
+            with suppress(DisconnectedError):
+                await socket.send(encode(ErrorMessage(encode_error(failure).encode())))
+        finally:
+            self._streams.release()
+        await socket.send_close()
+
+    def _read_namespace(self, request: Request) -> RollupId:
+        known = [str(SYSTEM_NAMESPACE), *(str(rollup.id) for rollup in self._backend.genesis.rollups)]
+        namespace = request.query_params.get("namespace", known[0])
+        if namespace not in known:
+            raise DecodeError("$.namespace", "must be 0 or the id of a rollup; seq_rollups lists them")
+        return int(namespace)
 
     async def _handle_health(self, request: Request) -> Response:
         """Return 200 if the node has a block and reports no alarm or halt. Otherwise return 503 with the reason."""
@@ -165,6 +221,32 @@ class RpcApplication:
 
     async def _handle_metrics(self, request: Request) -> Response:
         return Response(generate_latest(self._metrics.registry), media_type=CONTENT_TYPE_PLAIN_0_0_4)
+
+
+def _read_handshake(request: Request, stream: ByteStream) -> WebSocket:
+    """Return a WebSocket that is ready to be accepted, or raise `HttpError`."""
+    if request.scope["path"] not in (SUBMIT_PATH, BLOCKS_PATH):
+        raise HttpError(404, f"unknown WebSocket route; use {SUBMIT_PATH} or {BLOCKS_PATH}")
+    protocol = WSConnection(ConnectionType.SERVER)
+    try:
+        protocol.initiate_upgrade_connection(request.headers.raw, request.scope["path"])
+    except (RemoteProtocolError, UnicodeError) as error:
+        raise HttpError(400, f"invalid WebSocket handshake: {error}") from None
+    next(protocol.events())  # This event only repeats the request.
+    return WebSocket(stream, protocol, MAX_REQUEST_BYTES)
+
+
+async def _send_response(stream: ByteStream, response: Response) -> None:
+    head = h11.Connection(h11.SERVER).send(h11.Response(status_code=response.status_code, headers=response.raw_headers))
+    await stream.send_all(head + response.body)
+
+
+def _to_rpc_error(error: Exception) -> RpcError:
+    if isinstance(error, RpcError):
+        return error
+    if isinstance(error, DecodeError):
+        return RpcError(ErrorCode.INVALID_PARAMS, str(error), {"path": error.path, "detail": error.reason})
+    return RpcError(ErrorCode.UNAVAILABLE, str(error) or "timed out; reconnect and resend unanswered requests")
 
 
 async def _receive(request: Request) -> tuple[bytes, bool]:

@@ -80,7 +80,7 @@ class RpcBackend(Protocol):
         """Submit 1..1,000 items and return one result for each, in order.
 
         The call returns once every item is accepted (in a durable batch), held in the mempool or rejected. Cancelling
-        it does not withdraw the items.
+        it does not withdraw the items. `UnavailableError` means that none of them was submitted.
         """
 
     async def simulate_bundle(self, item: bytes, is_signed: bool) -> tuple[Height, DryRunResult]:

@@ -3,6 +3,7 @@
 Hypercorn parses HTTP, but it does not limit the number of connections, it shields blocked writes from cancellation, and
 its idle timer stops after a pipelined request or an HTTP/2 upgrade. `serve_rpc` therefore accepts connections through
 `ConnectionManager`, which caps their number, allows only HTTP/1 and gives each connection its own deadline.
+WebSockets bypass hypercorn after the request headers, which avoids its per-message queues and its compression.
 """
 
 from __future__ import annotations
@@ -10,8 +11,11 @@ from __future__ import annotations
 import logging
 import math
 from collections import OrderedDict
+from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import TypeAlias, cast
 
+import h11
 import trio
 from hypercorn.app_wrappers import ASGIWrapper
 from hypercorn.config import Config
@@ -20,7 +24,8 @@ from hypercorn.protocol.h11 import H2CProtocolRequiredError, H2ProtocolAssumedEr
 from hypercorn.trio.tcp_server import TCPServer
 from hypercorn.trio.worker_context import WorkerContext
 from hypercorn.typing import ASGIFramework
-from starlette.types import ASGIApp, Receive, Scope, Send
+from starlette.requests import Request
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from sequencer.rpc.limits import RpcLimits
 from sequencer.rpc.metrics import RpcMetrics
@@ -29,6 +34,8 @@ _LOG = logging.getLogger(__name__)
 
 EVENTS_PATH = "/events"
 """The only route whose response has no deadline."""
+MAX_DISCARDED_BYTES = 64 << 20
+"""How much of an unwanted request body is read so that the client can receive the response."""
 
 ClientAddress: TypeAlias = tuple[str, int]
 
@@ -65,8 +72,26 @@ class WriteTimeoutStream:
         await trio.lowlevel.cancel_shielded_checkpoint()
 
 
+WebSocketHandler: TypeAlias = Callable[[Request, WriteTimeoutStream], Awaitable[None]]
+
+
+class _UpgradingProtocol(H11Protocol):
+    """Hands the connection to `on_websocket` on an upgrade request. Hypercorn does not read in the meantime."""
+
+    on_websocket: Callable[[h11.Request], Awaitable[None]]
+
+    async def _create_stream(self, request: h11.Request) -> None:
+        upgrade = dict(request.headers).get(b"upgrade", b"")
+        if request.method.upper() == b"GET" and b"websocket" in upgrade.lower():
+            await self.on_websocket(request)
+        else:
+            await super()._create_stream(request)
+
+
 class Http1Server(TCPServer):
     """Hypercorn's connection handler, without the protocol wrapper that would upgrade to HTTP/2."""
+
+    on_websocket: Callable[[h11.Request], Awaitable[None]]
 
     @property  # type: ignore[override] # an H11Protocol takes the same calls as its wrapper
     def protocol(self) -> H11Protocol:
@@ -74,7 +99,18 @@ class Http1Server(TCPServer):
 
     @protocol.setter
     def protocol(self, wrapper: ProtocolWrapper) -> None:
-        self._protocol = cast(H11Protocol, wrapper.protocol)
+        self._protocol = _UpgradingProtocol(
+            self.app,
+            self.config,
+            self.context,
+            wrapper.task_group,
+            wrapper.state,
+            wrapper.ssl,
+            wrapper.client,
+            wrapper.server,
+            wrapper.send,
+        )
+        self._protocol.on_websocket = self.on_websocket
 
 
 class HttpConnection:
@@ -90,12 +126,45 @@ class HttpConnection:
         self.scope.deadline = trio.current_time() + seconds
 
 
+class _LingeringExchange:
+    """Wraps a request's ASGI callables to discard any unread body before the response ends.
+
+    Hypercorn deadlocks if a response ends while its queue of body chunks is full. Many clients also read the response
+    only after they have written the whole body.
+    """
+
+    def __init__(self, receive: Receive, send: Send, connection: HttpConnection, linger_seconds: float) -> None:
+        self._receive = receive
+        self._send = send
+        self._connection = connection
+        self._linger_seconds = linger_seconds
+        self._has_more_body = True
+
+    async def receive(self) -> Message:
+        message = await self._receive()
+        self._has_more_body = message.get("more_body", False)
+        return message
+
+    async def send(self, message: Message) -> None:
+        if self._has_more_body and message["type"] == "http.response.body" and not message.get("more_body"):
+            await self._send({**message, "more_body": True})
+            self._connection.extend(self._linger_seconds)
+            discarded = 0
+            while self._has_more_body:
+                discarded += len((await self.receive()).get("body", b""))
+                if discarded > MAX_DISCARDED_BYTES:
+                    self._connection.scope.cancel()
+            message = {**message, "body": b""}
+        await self._send(message)
+
+
 class ConnectionManager:
     """Serves an ASGI application on a bounded number of connections. When full, it evicts the longest idle one."""
 
-    def __init__(self, app: ASGIApp, limits: RpcLimits, metrics: RpcMetrics) -> None:
+    def __init__(self, app: ASGIApp, on_websocket: WebSocketHandler, limits: RpcLimits, metrics: RpcMetrics) -> None:
         self._app = ASGIWrapper(cast(ASGIFramework, self._track))
         self._inner = app
+        self._on_websocket = on_websocket
         self._limits = limits
         self._config = make_config(limits)
         self._context = WorkerContext(None)
@@ -120,7 +189,7 @@ class ConnectionManager:
         connection = self._idle[client] = HttpConnection(stream, self._limits.max_idle_seconds)
         try:
             with connection.scope:
-                await self._serve_http1(stream)
+                await self._serve_http1(stream, client)
         except Exception:  # noqa: BLE001 # One connection must not stop the server.
             self._metrics.connections_broken.inc()
             _LOG.debug("connection ended by an error in the HTTP library", exc_info=True)
@@ -129,11 +198,33 @@ class ConnectionManager:
             self._busy.pop(client, None)
             stream.close()
 
-    async def _serve_http1(self, stream: WriteTimeoutStream) -> None:
+    async def _serve_http1(self, stream: WriteTimeoutStream, client: ClientAddress) -> None:
+        server = Http1Server(self._app, self._config, self._context, {}, stream)  # type: ignore[arg-type] # duck-typed
+        server.on_websocket = partial(self._upgrade, client)
         try:
-            await Http1Server(self._app, self._config, self._context, {}, stream)  # type: ignore[arg-type] # duck-typed
+            await server
         except* (H2CProtocolRequiredError, H2ProtocolAssumedError):
             self._metrics.connections_dropped.inc()
+
+    async def _upgrade(self, client: ClientAddress, request: h11.Request) -> None:
+        """Serve a WebSocket and then end the connection."""
+        connection = self._idle.pop(client, None) or self._busy.get(client)
+        if connection is None:  # The connection has just been evicted.
+            return
+        self._busy[client] = connection
+        connection.extend(math.inf)
+        path, _, query = request.target.partition(b"?")
+        scope = {
+            "type": "http",
+            "method": "GET",
+            "http_version": request.http_version.decode(),
+            "path": path.decode("latin-1"),
+            "query_string": query,
+            "headers": list(request.headers),
+            "client": client,
+        }
+        await self._on_websocket(Request(scope), connection.stream)
+        connection.scope.cancel()
 
     def _ensure_capacity(self) -> bool:
         """Evict the longest idle connection if necessary, and return whether a new connection fits."""
@@ -154,8 +245,9 @@ class ConnectionManager:
             return
         self._busy[client] = connection
         connection.extend(self._get_busy_seconds(scope))
+        exchange = _LingeringExchange(receive, send, connection, self._limits.max_request_seconds)
         try:
-            await self._inner(scope, receive, send)
+            await self._inner(scope, exchange.receive, exchange.send)
         finally:
             connection.extend(self._limits.max_idle_seconds)
             if self._busy.pop(client, None) is not None:

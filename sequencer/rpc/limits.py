@@ -4,13 +4,21 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+import trio
+
+from p2p.rate_limit import RateLimiter
+
 MAX_ADDRESSES = 4_096
 """The number of IP addresses that the rate limiter tracks. The least recently used is evicted first."""
+MESSAGE_UNITS = 25
+"""The fixed cost of a WebSocket message under `RpcLimits.stream_rate_per_second`."""
+REJECTION_UNITS = 25
+"""The extra cost of an invalid item, which takes a signature check but pays no fee."""
 
 
 @dataclass(frozen=True, slots=True)
 class RpcLimits:
-    """Limits on all clients together, except the rate limit, which applies per IP address."""
+    """Limits on all clients together, except the rate limits, which apply per IP address."""
 
     max_connections: int = 640
     """At the limit, the longest idle connection is closed. If none is idle, the new connection is closed."""
@@ -31,7 +39,13 @@ class RpcLimits:
     max_requests: int = 64
     """Concurrent JSON-RPC requests, counting a batch as one (HTTP 503)."""
     max_streams: int = 64
-    """Concurrent event streams (HTTP 503)."""
+    """Concurrent event streams and WebSockets (HTTP 503)."""
+    max_submit_idle_seconds: float = 60.0
+    """The time allowed for the next complete request on `/submit`."""
+    submit_budget_bytes: int = 32 << 20
+    """The total size of the unanswered requests on `/submit`. Further requests get the code RETRY."""
+    stream_rate_per_second: float = 64_000.0
+    """The refill rate and capacity of the token bucket for WebSockets. An item and a KiB each cost one unit."""
     rate_per_second: float = 2_000.0
     """The token bucket's refill rate. A request, a call, a transaction and a KiB of body each cost one unit."""
     rate_burst: float = 8_000.0
@@ -39,6 +53,22 @@ class RpcLimits:
     max_batch_calls: int = 100
     max_response_bytes: int = 2 << 20
     """A soft limit of about 20 ms of work. Lists are truncated, and further calls of a batch get error -32005."""
+
+
+class Throttle:
+    """The rate limit of one address on WebSockets, which delays messages instead of rejecting them."""
+
+    def __init__(self, limiter: RateLimiter, address: str) -> None:
+        self._limiter = limiter
+        self._address = address
+
+    def charge(self, units: int) -> None:
+        self._limiter.get_bucket(self._address).charge(units, trio.current_time())
+
+    async def wait(self) -> None:
+        """Wait for as long as the address needs to repay its current debt, if it has any."""
+        if delay := self._limiter.get_bucket(self._address).get_delay(trio.current_time()):
+            await trio.sleep(delay)
 
 
 class CapacityCounter:

@@ -62,7 +62,7 @@ async def serve_rpc(
         listeners = await trio.open_tcp_listeners(address.port, host=address.host, backlog=LISTEN_BACKLOG)
     except OSError as error:
         raise LocalError(f"cannot listen on {address.host} port {address.port}: {error.strerror or error}") from None
-    connections = ConnectionManager(application.asgi, limits, metrics)
+    connections = ConnectionManager(application.asgi, application.serve_websocket, limits, metrics)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(dispatcher.watch_invariants)
         nursery.start_soon(connections.serve, listeners)

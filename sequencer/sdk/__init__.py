@@ -12,5 +12,18 @@ Example:
 
 from sequencer.sdk.builder import Account, BundleBuilder, conditional, operation, sign_bundle
 from sequencer.sdk.client import Client
+from sequencer.sdk.send_queue import Completion, Fate
+from sequencer.sdk.sender import Sender, open_sender
 
-__all__ = ["Account", "BundleBuilder", "Client", "conditional", "operation", "sign_bundle"]
+__all__ = [
+    "Account",
+    "BundleBuilder",
+    "Client",
+    "Completion",
+    "Fate",
+    "Sender",
+    "conditional",
+    "open_sender",
+    "operation",
+    "sign_bundle",
+]

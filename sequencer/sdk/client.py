@@ -44,20 +44,21 @@ from sequencer.light import (
     verify_receipt,
     verify_state_proof,
 )
-from sequencer.sdk.errors import NotFinalError, RejectedError, ResponseError, UnreachableError
+from sequencer.sdk.block_stream import follow_blocks
+from sequencer.sdk.errors import DEADLINE, NotFinalError, RejectedError, ResponseError, UnreachableError
 from sequencer.sdk.finality import FinalBlock, FinalityVerifier
-from sequencer.sdk.transport import MAX_RESPONSE_BYTES, Endpoint, Params, RpcCaller
+from sequencer.sdk.transport import MAX_RESPONSE_BYTES, Backoff, Endpoint, Params, RpcCaller
 from sequencer.types.attestation import VerdictAttestation
 from sequencer.types.bundle import Bundle
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import SignedBundle
-from sequencer.types.primitives import SYSTEM_NAMESPACE, Address, Digest, Height
+from sequencer.types.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId
 
 DEFAULT_FAILOVER_SECONDS = 3.0
 POLL_SECONDS = 0.05
 DEFAULT_WAIT_SECONDS = 30.0
-_RETRYABLE_CODES = (ErrorCode.UNAVAILABLE, ErrorCode.LIMIT_EXCEEDED)
-"""Errors after which a retry, or another node, may succeed."""
+LOSS_EVIDENCE_BLOCKS = 2
+"""How many further blocks must be certified without an overdue transaction before it is resent."""
 
 
 class Client(RpcCaller):
@@ -80,20 +81,21 @@ class Client(RpcCaller):
             max_response_bytes: A node that sends a larger response is treated as unreachable.
         """
         self.failover_seconds = failover_seconds
-        self._endpoints = [Endpoint(url, max_response_bytes) for url in ([urls] if isinstance(urls, str) else urls)]
-        if not self._endpoints:
+        self.endpoints = [Endpoint(url, max_response_bytes) for url in ([urls] if isinstance(urls, str) else urls)]
+        if not self.endpoints:
             raise LocalError("a client needs at least one URL")
         self._current = 0
         self._genesis = genesis
 
     async def aclose(self) -> None:
         """Close all connections."""
-        for endpoint in self._endpoints:
+        for endpoint in self.endpoints:
             await endpoint.aclose()
 
     @property
-    def endpoint_count(self) -> int:
-        return len(self._endpoints)
+    def endpoint(self) -> Endpoint:
+        """The node that is currently in use."""
+        return self.endpoints[self._current]
 
     @property
     def genesis(self) -> Genesis:
@@ -119,9 +121,9 @@ class Client(RpcCaller):
     async def call(self, method: str, parameters: Params) -> Any:
         """Try each node once and return the first response. A call may reach several nodes, which is harmless."""
         failure = UnreachableError("no endpoint")
-        for _ in self._endpoints:
+        for _ in self.endpoints:
             try:
-                return await self._endpoints[self._current].call(method, parameters)
+                return await self.endpoint.call(method, parameters)
             except UnreachableError as error:
                 failure = error
                 self.switch_endpoint()
@@ -129,7 +131,7 @@ class Client(RpcCaller):
 
     def switch_endpoint(self) -> None:
         """Use the next node from now on."""
-        self._current = (self._current + 1) % len(self._endpoints)
+        self._current = (self._current + 1) % len(self.endpoints)
 
     async def get_status(self) -> StatusResponse:
         """Return the status of the current node."""
@@ -211,44 +213,25 @@ class Client(RpcCaller):
     async def send_and_wait(self, signed: SignedBundle, seconds: float = DEFAULT_WAIT_SECONDS) -> VerifiedReceipt:
         """Submit a transaction, wait until it is final, and return the verified receipt (COMMIT or ABORT).
 
-        The same bytes are resent to the next node every `failover_seconds`. The sequence number prevents a second
-        execution.
+        An overloaded node is retried with backoff. Once a node has taken the transaction, it is resent to the next one
+        only on evidence of loss: the node fails, or the chain still advances without the transaction after
+        `failover_seconds`. The sequence number prevents a second execution.
 
         Raises:
-            RejectedError: The transaction was rejected before any node accepted it.
-            UnreachableError: No node responded to the first attempt.
-            NotFinalError: The transaction is not final after `seconds`.
+            RejectedError: No node has the transaction. The reason is `DEADLINE` if none had capacity in `seconds`.
+            UnreachableError: No node accepted a connection.
+            NotFinalError: The transaction is not final after `seconds`, but a node may have it.
         """
-        is_sent = False
+        submission = _Submission(self, signed)
         with trio.move_on_after(seconds):
             while True:
-                with trio.move_on_after(self.failover_seconds):
-                    is_sent = await self._send_once(signed, is_sent)
-                    return await self._poll_receipt(signed.id)
-                self.switch_endpoint()
-        raise NotFinalError(signed.id, seconds)
-
-    async def _send_once(self, signed: SignedBundle, is_sent: bool) -> bool:
-        """Submit once and return whether any node may now have the transaction.
-
-        `is_sent` is the previous result. While it is true, failures are ignored, because the earlier copy can still
-        commit.
-        """
-        try:
-            await self.send(signed)
-        except RejectedError as error:
-            is_known = error.reason == "DUPLICATE" or (error.reason == "SEQUENCE_USED" and "record" in error.data)
-            if not (is_known or is_sent):
-                raise
-        except UnreachableError:
-            if not is_sent:
-                raise
-        except ResponseError as error:
-            if error.code not in _RETRYABLE_CODES:
-                raise
-            self.switch_endpoint()
-            return is_sent or error.code != ErrorCode.LIMIT_EXCEEDED
-        return True
+                await submission.submit()
+                if (receipt := await submission.wait_unless_lost()) is not None:
+                    return receipt
+        if submission.is_exposed:
+            raise NotFinalError(signed.id, seconds)
+        message = f"no node had capacity for the transaction within {seconds:g} s; send it again later"
+        raise RejectedError(ErrorCode.LIMIT_EXCEEDED, message, {"reason": DEADLINE})
 
     async def wait_for_final(self, bundle_id: Digest, seconds: float = DEFAULT_WAIT_SECONDS) -> VerifiedReceipt:
         """Return the verified receipt of a submitted transaction, or raise `NotFinalError` after `seconds`."""
@@ -274,20 +257,19 @@ class Client(RpcCaller):
         """Return up to 100 blocks from `start` and the latest certificate, unverified."""
         return await self.request(methods.GET_BLOCKS, methods.BlocksParams(start))
 
-    async def follow_final(self, start: Height, poll_seconds: float = POLL_SECONDS) -> AsyncGenerator[FinalBlock, None]:
+    def follow_final(self, start: Height, namespace: RollupId | None = None) -> AsyncGenerator[FinalBlock, None]:
         """Yield each block from `start` once it is verified as final. Use `contextlib.aclosing` to stop.
 
+        A node pushes the blocks. If it fails, stalls for `failover_seconds` or sends invalid data, the stream resumes
+        on the next node. With a rollup's id as `namespace`, blocks list only that rollup's leaves.
+
         Raises:
-            ResponseError: The blocks have been pruned.
-            VerificationError: Every node returned invalid data.
+            ResponseError: The reachable nodes have pruned the next block (see `data["oldest_height"]`).
+            VerificationError, DecodeError: The reachable nodes sent invalid data.
         """
-        follower = BlockFollower(self, start)
-        while True:
-            final = await follower.poll()
-            for block in final:
-                yield block
-            if not final:
-                await trio.sleep(poll_seconds)
+        verifier = FinalityVerifier(self.genesis, verify_ed25519, max(start, 1), namespace or SYSTEM_NAMESPACE)
+        endpoints = self.endpoints[self._current :] + self.endpoints[: self._current]
+        return follow_blocks(endpoints, verifier, self.failover_seconds)
 
 
 def _check_matches_request(proven: VerifiedFile, request: methods.ProofParams, genesis: Genesis) -> None:
@@ -321,50 +303,87 @@ def _check_matches_request(proven: VerifiedFile, request: methods.ProofParams, g
             raise VerificationError(f"the proof is not for the requested {field}", check=f"request.{field}")
 
 
-class BlockFollower:
-    """Downloads blocks for `Client.follow_final` and verifies their finality."""
+class _Submission:
+    """The attempts of one `Client.send_and_wait`. It calls nodes directly, because it must notice every failure."""
 
-    def __init__(self, client: Client, start: Height) -> None:
+    def __init__(self, client: Client, signed: SignedBundle) -> None:
+        self.is_exposed = False
+        """Whether a node may have the transaction. A rejection then proves nothing, as that copy can still commit."""
         self._client = client
-        self._tracker = FinalityVerifier(client.genesis, verify_ed25519, start)
-        self._failures = 0
-        self._deadline = trio.current_time() + self._client.failover_seconds
-
-    async def poll(self) -> tuple[FinalBlock, ...]:
-        """Make one request and return the blocks that have become final.
-
-        The follower fails over if the node is busy, is unreachable, returns invalid data, or shows no progress for
-        `failover_seconds`. It raises the same errors as `Client.follow_final`.
-        """
-        try:
-            final = await self._read()
-        except (UnreachableError, ResponseError) as error:
-            if isinstance(error, ResponseError) and error.code not in _RETRYABLE_CODES:
-                raise
-            self._fail_over()
-            return ()
-        except (VerificationError, DecodeError):
-            self._failures += 1
-            if self._failures > self._client.endpoint_count:
-                raise
-            self._fail_over()
-            return ()
-        if final:
-            self._failures, self._deadline = 0, trio.current_time() + self._client.failover_seconds
-        elif trio.current_time() >= self._deadline:
-            self._fail_over()
-        return final
+        self._signed = signed
+        self._endpoint = client.endpoint
+        self._backoff = Backoff()
 
     def _fail_over(self) -> None:
-        self._tracker.reset()
-        self._client.switch_endpoint()
-        self._deadline = trio.current_time() + self._client.failover_seconds
+        if self._client.endpoint is self._endpoint:  # A concurrent call may have switched already.
+            self._client.switch_endpoint()
+        self._endpoint = self._client.endpoint
 
-    async def _read(self) -> tuple[FinalBlock, ...]:
-        page = await self._client.get_blocks(self._tracker.next_height)
-        for block in page.blocks:
-            self._tracker.add_block(block)
-        # The latest certificate may be far beyond this page, so the page's own last certificate is tried first.
-        last = next((block.certificate for block in reversed(page.blocks) if block.certificate is not None), None)
-        certificates = [certificate.bytes for certificate in (last, page.certificate) if certificate is not None]
-        return tuple(block for certificate in certificates for block in self._tracker.add_certificate(certificate))
+    async def submit(self) -> None:
+        """Send the transaction until a node has it or may have it."""
+        parameters = methods.SendParams(RawTransaction(self._signed.item_bytes))
+        unreachable: set[Endpoint] = set()
+        failover_at = trio.current_time() + self._client.failover_seconds
+        while True:
+            was_exposed, self.is_exposed = self.is_exposed, True  # This holds if the call is cancelled.
+            try:
+                with trio.move_on_after(self._client.failover_seconds):
+                    await self._endpoint.request(methods.SEND_TRANSACTION, parameters)
+                return
+            except RejectedError as error:
+                is_known = error.reason == "DUPLICATE" or (error.reason == "SEQUENCE_USED" and "record" in error.data)
+                if is_known or was_exposed:
+                    return
+                raise
+            except UnreachableError as error:
+                self.is_exposed = was_exposed or error.check != "connect"
+                unreachable.add(self._endpoint)
+                if not self.is_exposed and len(unreachable) == len(self._client.endpoints):
+                    raise
+                self._fail_over()
+            except ResponseError as error:
+                if not (error.is_retryable or was_exposed):
+                    raise
+                is_discarded = error.code == ErrorCode.LIMIT_EXCEEDED or "limit" in error.data
+                self.is_exposed = was_exposed or not is_discarded
+                if trio.current_time() >= failover_at:
+                    failover_at = trio.current_time() + self._client.failover_seconds
+                    self._fail_over()
+            await trio.sleep(self._backoff.next_delay())
+
+    async def wait_unless_lost(self) -> VerifiedReceipt | None:
+        """Return the verified receipt, or None on evidence of loss.
+
+        Once the transaction is overdue, the nodes are polled in turn, because the first may be cut off from the chain.
+        """
+        holder, is_overdue = self._endpoint, False
+        heights: dict[Endpoint, Height] = {}
+        while True:
+            try:
+                with trio.move_on_after(self._client.failover_seconds):
+                    return await self._poll(heights if is_overdue else None)
+            except (VerificationError, DecodeError, UnreachableError, ResponseError):
+                await trio.sleep(self._backoff.next_delay())
+                if self._endpoint is holder:
+                    self._fail_over()
+                    return None
+            is_overdue = True
+            self._fail_over()
+
+    async def _poll(self, heights: dict[Endpoint, Height] | None) -> VerifiedReceipt | None:
+        """Poll one node. Given each node's first observed height, return None once the chain has advanced from it."""
+        endpoint, bundle_id = self._endpoint, self._signed.id
+        while True:
+            try:
+                receipt = await endpoint.request(methods.GET_TRANSACTION_RECEIPT, methods.IdParams(bundle_id))
+                if receipt.proof is not None:
+                    return self._client.verify_receipt(receipt.proof, bundle_id)
+                if heights is not None and (receipt.height is None or receipt.status == "inadmissible"):
+                    height = (await endpoint.request(methods.STATUS, methods.NoParams())).certified_height
+                    if height >= heights.setdefault(endpoint, height) + LOSS_EVIDENCE_BLOCKS:
+                        return None
+            except ResponseError as error:
+                if not error.is_retryable:
+                    raise
+                await trio.sleep(self._backoff.next_delay())
+            await trio.sleep(POLL_SECONDS if heights is None else self._backoff.next_delay())

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from sequencer.api.errors import ErrorCode
 from sequencer.errors import SequencerError
 from sequencer.types.primitives import Digest
+
+DEADLINE = "DEADLINE"
+"""The reason that the SDK reports when it gives up on a transaction."""
 
 
 class ClientError(SequencerError):
@@ -25,13 +29,18 @@ class ResponseError(ClientError):
         self.message = message
         self.data = data
 
+    @property
+    def is_retryable(self) -> bool:
+        """Whether the same request may succeed later or on another node."""
+        return self.code in (ErrorCode.UNAVAILABLE, ErrorCode.LIMIT_EXCEEDED)
+
 
 class RejectedError(ResponseError):
-    """A node rejected the transaction."""
+    """A node rejected the transaction, or none had capacity for it in time."""
 
     @property
     def reason(self) -> str:
-        """A value of `sequencer.types.outcome.Reason`, such as `BAD_SIGNATURE`."""
+        """A value of `sequencer.types.outcome.Reason`, such as `BAD_SIGNATURE`, or `DEADLINE`."""
         return str(self.data.get("reason", ""))
 
     @property

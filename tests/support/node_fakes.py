@@ -13,7 +13,7 @@ from sequencer.store.interface import StoreEffect
 from sequencer.types.attestation import ExecutorVote
 from sequencer.types.batch import Batch
 from sequencer.types.block import FinalizedBlock
-from sequencer.types.commitment import Commitment
+from sequencer.types.commitment import Commitment, CommitmentCertificate
 from sequencer.types.effects import Effect, LoadBatches, LoadSnapshot, LoadSnapshotChunk, SaveSnapshot, Send
 from sequencer.types.events import BatchesLoaded, BlocksLoaded, Event, SnapshotChunkLoaded, SnapshotLoaded
 from sequencer.types.evidence import Evidence
@@ -140,8 +140,8 @@ class RecordingSink:
     def on_executed(self, block: ExecutedBlock) -> None:
         self.lines.append(f"executed {block.header.height}")
 
-    def on_certified(self, height: int) -> None:
-        self.lines.append(f"certified {height}")
+    def on_certified(self, certificate: CommitmentCertificate) -> None:
+        self.lines.append(f"certified {certificate.height}")
 
     def on_evidence(self, evidence: Evidence) -> None:
         self.lines.append(f"evidence {evidence.kind.rule}")

@@ -112,6 +112,13 @@ async def test_oversized_body_gets_413_with_or_without_content_length(server: Ru
     assert (announced.status_code, chunked.status_code) == (413, 413)
 
 
+@pytest.mark.parametrize(("headers", "status"), [({}, 413), ({"origin": "https://evil.example"}, 403)])
+async def test_client_that_writes_a_huge_body_before_reading_gets_the_error(
+    server: RunningServer, headers: dict[str, str], status: int
+) -> None:
+    assert (await server.post(bytes(20 << 20), **headers)).status_code == status
+
+
 async def test_oversized_header_is_rejected(server: RunningServer) -> None:
     async with connect(server.port) as stream:
         await stream.send_all(b"POST / HTTP/1.1\r\nX: " + b"a" * 40_000)

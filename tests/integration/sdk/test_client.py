@@ -42,13 +42,12 @@ async def server(nursery: trio.Nursery) -> RunningServer:
 
 @asynccontextmanager
 async def producing_blocks(node: InMemoryBackend) -> AsyncIterator[None]:
-    """Produce a block in the background whenever a transaction is pending."""
+    """Produce a block every 20 ms in the background."""
 
     async def run() -> None:
         while True:
-            if node.pending:
-                node.advance()
-            await trio.lowlevel.checkpoint()
+            node.advance()
+            await trio.sleep(0.02)
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(run)
@@ -209,7 +208,7 @@ async def test_dev_account_seed_controls_a_funded_address(server: RunningServer)
 async def collect(client: Client, start: int, count: int) -> list[int]:
     """Return the heights of the first proven blocks."""
     heights: list[int] = []
-    async with aclosing(client.follow_final(start, poll_seconds=0.01)) as blocks:
+    async with aclosing(client.follow_final(start)) as blocks:
         async for block in blocks:
             heights.append(block.height)
             if len(heights) == count:

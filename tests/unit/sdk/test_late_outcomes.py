@@ -1,13 +1,12 @@
-"""Tests of the finality tracker with bundles on external rollups, which are decided after they are ordered."""
+"""Tests of the finality verifier with bundles on external rollups, which are decided after they are ordered."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
-from sequencer.codec import encode
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.rpc.backend import BlockRecord
-from sequencer.rpc.methods.blocks import make_block_response
+from sequencer.rpc.block_feed import make_block_message
 from sequencer.sdk.finality import FinalityVerifier
 from sequencer.types.attestation import (
     ExecutorVote,
@@ -22,7 +21,7 @@ from sequencer.types.outcome import Status
 from tests.support.execution import ALPHA, sign_certificate
 from tests.support.external_rollups import EXTERNAL_GENESIS, ExternalHarness, write_leg, yes_verdict
 from tests.support.rpc_backend import ALICE, InMemoryBackend, make_genesis, make_transfer
-from tests.unit.sdk.test_finality import certify, list_blocks, replace_first
+from tests.unit.sdk.test_finality import call_first_inadmissible, finalize, list_blocks
 
 DELTA = 4
 WITHIN = 6
@@ -58,10 +57,8 @@ async def make_chain() -> tuple[InMemoryBackend, bytes]:
 
 async def test_bundle_is_pending_when_ordered_and_aborted_when_it_times_out() -> None:
     node, waiting_id = await make_chain()
-    tracker = FinalityVerifier(GENESIS, verify_ed25519)
-    for block in list_blocks(node):
-        tracker.add_block(block)
-    final = tracker.add_certificate(certify_last_block(node))
+    verifier = FinalityVerifier(GENESIS, verify_ed25519)
+    final = finalize(verifier, list_blocks(node), GENESIS)
     assert [entry.status for entry in final[0].transactions] == [Status.PENDING, Status.COMMIT]
     assert [entry.status for entry in final[2].transactions] == [Status.COMMIT]
     (late,) = final[WITHIN].transactions
@@ -73,10 +70,8 @@ async def test_late_outcome_is_accepted_after_a_false_inadmissible_status() -> N
     """An unproven status from a Byzantine node must not invalidate later blocks from honest nodes."""
     node, waiting_id = await make_chain()
     blocks = list_blocks(node)
-    tracker = FinalityVerifier(GENESIS, verify_ed25519)
-    for block in (replace_first(blocks[0], "results", status="inadmissible"), *blocks[1:]):
-        tracker.add_block(block)
-    final = tracker.add_certificate(certify_last_block(node))
+    verifier = FinalityVerifier(GENESIS, verify_ed25519)
+    final = finalize(verifier, [call_first_inadmissible(blocks[0]), *blocks[1:]], GENESIS)
     assert [entry.item_id for entry in final[WITHIN].transactions] == [waiting_id]
 
 
@@ -86,27 +81,21 @@ def test_bundle_decided_by_a_later_item_of_its_own_block_is_final() -> None:
     second = chain.bundle(write_leg(ALPHA, "x", value=2))
     chain.run(first)
     chain.run(second, yes_verdict(first))
-    tracker = FinalityVerifier(EXTERNAL_GENESIS, verify_ed25519)
-    for block in chain.blocks:
-        tracker.add_block(make_block_response(BlockRecord(block, None), EXTERNAL_GENESIS))
+    verifier = FinalityVerifier(EXTERNAL_GENESIS, verify_ed25519)
+    for block in chain.blocks[:-1]:
+        verifier.add(make_block_message(BlockRecord(block, None)))
     certificate = sign_certificate(chain.blocks[-1].commitment, genesis=EXTERNAL_GENESIS)
-    final = tracker.add_certificate(encode(certificate))
+    final = verifier.add(make_block_message(BlockRecord(chain.blocks[-1], certificate)))
     late = [entry for entry in final[1].transactions if entry.index is None]
     assert {(entry.item_id, entry.status) for entry in late} == {(first.id, Status.COMMIT), (second.id, Status.COMMIT)}
 
 
 async def test_late_outcome_is_reported_after_a_reset() -> None:
     node, waiting_id = await make_chain()
-    tracker = FinalityVerifier(GENESIS, verify_ed25519)
+    verifier = FinalityVerifier(GENESIS, verify_ed25519)
     for _ in range(2):
-        for block in list_blocks(node)[tracker.next_height - 1 :]:
-            tracker.add_block(block)
-        tracker.reset()
-    for block in list_blocks(node):
-        tracker.add_block(block)
-    final = tracker.add_certificate(certify_last_block(node))
+        for block in list_blocks(node)[verifier.next_height - 1 :]:
+            verifier.add(block)
+        verifier.reset()
+    final = finalize(verifier, list_blocks(node), GENESIS)
     assert [entry.item_id for entry in final[WITHIN].transactions] == [waiting_id]
-
-
-def certify_last_block(node: InMemoryBackend) -> bytes:
-    return certify(node, WITHIN + 1, genesis=GENESIS)

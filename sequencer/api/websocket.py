@@ -1,0 +1,90 @@
+"""Binary WebSocket messages over a trio stream, for both the RPC server and the SDK.
+
+wsproto implements the protocol. This adapter has no background task and no queue, so a slow reader exerts TCP
+backpressure, and an async generator can own a connection.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Protocol
+
+import trio
+from wsproto import WSConnection, events
+from wsproto.utilities import ProtocolError
+
+from sequencer.errors import DecodeError, SequencerError
+
+READ_BYTES = 256 << 10
+EXTRA_FRAME_SECONDS = 0.005
+"""The pause after a ping, pong or fragment. Callers limit the rate of whole messages only."""
+
+_FAILURES = (trio.BrokenResourceError, trio.ClosedResourceError, ProtocolError)
+
+
+class ByteStream(Protocol):
+    """The part of `trio.abc.Stream` that a WebSocket needs."""
+
+    async def receive_some(self, max_bytes: int) -> bytes | bytearray: ...
+
+    async def send_all(self, data: bytes) -> None: ...
+
+
+class DisconnectedError(SequencerError):
+    """The connection was closed or broke. Every method of `WebSocket` except `send_close` may raise this."""
+
+
+class WebSocket:
+    """One end of a connection. Many tasks may send, but only one may receive. The caller closes the stream."""
+
+    def __init__(self, stream: ByteStream, protocol: WSConnection, max_message_bytes: int) -> None:
+        self._stream = stream
+        self._protocol = protocol
+        self._max_message_bytes = max_message_bytes
+        self._send_lock = trio.StrictFIFOLock()
+
+    async def send(self, message: bytes) -> None:
+        await self.send_event(events.BytesMessage(message))
+
+    async def receive(self) -> bytes:
+        """Return the next message, or raise `DecodeError` if it is text or too large. Close after a cancellation."""
+        message = bytearray()
+        while True:
+            match event := await self.receive_event():
+                case events.BytesMessage():
+                    message += event.data
+                    if len(message) > self._max_message_bytes:
+                        raise DecodeError("message", f"must have at most {self._max_message_bytes} bytes")
+                    if event.message_finished:
+                        return bytes(message)
+                    if not event.frame_finished:
+                        continue
+                case events.TextMessage():
+                    raise DecodeError("message", "must be binary, not text")
+                case events.CloseConnection():
+                    raise DisconnectedError(f"the connection was closed with code {event.code}")
+                case events.Ping():
+                    await self.send_event(event.response())
+            await trio.sleep(EXTRA_FRAME_SECONDS)
+
+    async def send_close(self) -> None:
+        with suppress(DisconnectedError):
+            await self.send_event(events.CloseConnection(1000))
+
+    async def send_event(self, event: events.Event) -> None:
+        try:
+            async with self._send_lock:
+                await self._stream.send_all(self._protocol.send(event))
+        except _FAILURES as error:
+            raise DisconnectedError(str(error)) from None
+
+    async def receive_event(self) -> events.Event:
+        try:
+            while (event := next(self._protocol.events(), None)) is None:
+                data = await self._stream.receive_some(READ_BYTES)
+                if not data:
+                    raise DisconnectedError("the connection was closed")
+                self._protocol.receive_data(bytes(data))
+        except _FAILURES as error:
+            raise DisconnectedError(str(error)) from None
+        return event

@@ -1,0 +1,96 @@
+"""The `/blocks` WebSocket, which pushes each block as soon as a certificate (a quorum's signatures) covers it.
+
+Subscribers share a cache of encoded messages. Each has only a height and the message that it is writing, so nothing
+queues up for a slow reader. A namespace is a rollup's part of a block, except that namespace 0 lists all items.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from typing import TypeAlias
+from weakref import WeakValueDictionary
+
+import trio
+
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.stream import BlockMessage, UndecidedItem
+from sequencer.api.websocket import WebSocket
+from sequencer.codec import encode
+from sequencer.errors import DecodeError
+from sequencer.execution.engine.commitments import compute_namespace_entries
+from sequencer.rpc.backend import BlockRecord, RpcBackend
+from sequencer.rpc.limits import MESSAGE_UNITS, Throttle
+from sequencer.types.outcome import Status
+from sequencer.types.primitives import SYSTEM_NAMESPACE, Height, RollupId
+
+MAX_CACHED_MESSAGES = 256
+MAX_CACHED_BYTES = 16 << 20
+_UNDECIDED = (Status.INADMISSIBLE, Status.PENDING)
+_Key: TypeAlias = tuple[Height, RollupId]
+
+
+class BlockFeed:
+    """Serves all block subscribers of one node."""
+
+    def __init__(self, backend: RpcBackend) -> None:
+        self._backend = backend
+        self._cache: OrderedDict[_Key, bytes] = OrderedDict()
+        self._cached_bytes = 0
+        self._locks: WeakValueDictionary[_Key, trio.Lock] = WeakValueDictionary()
+
+    async def serve(self, socket: WebSocket, throttle: Throttle, start: Height, namespace: RollupId) -> None:
+        """Send blocks from `start` until the client disconnects. A pruned height raises `RpcError`."""
+        await self._check_retained(start)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._push, socket, throttle, start, namespace)
+            await socket.receive()
+            raise DecodeError("message", "is not expected on this route; send transactions to /submit")
+
+    async def _push(self, socket: WebSocket, throttle: Throttle, height: Height, namespace: RollupId) -> None:
+        update_count = 0
+        while True:
+            if await self._backend.get_certificate(height) is not None:
+                if (message := await self._get_message(height, namespace)) is not None:
+                    throttle.charge(MESSAGE_UNITS + len(message) // 1024)
+                    await socket.send(message)
+                    await throttle.wait()
+                    height += 1
+                    continue
+                await self._check_retained(height)
+            update_count = await self._backend.wait_for_update(update_count)
+
+    async def _check_retained(self, height: Height) -> None:
+        status = await self._backend.get_status()
+        if height < status.oldest_height:
+            message = f"from: height {height} is pruned; start at {status.oldest_height} or use another node"
+            data = {"reason": "pruned", "oldest_height": status.oldest_height, "height": status.height}
+            raise RpcError(ErrorCode.NOT_FOUND, message, data)
+
+    async def _get_message(self, height: Height, namespace: RollupId) -> bytes | None:
+        key = (height, namespace)
+        async with self._locks.setdefault(key, trio.Lock()):  # Subscribers wake together, and only one should encode.
+            message = self._cache.get(key)
+            if message is None and (message := await self._encode(height, namespace)) is not None:
+                self._cache[key] = message
+                self._cached_bytes += len(message)
+                while len(self._cache) > MAX_CACHED_MESSAGES or self._cached_bytes > MAX_CACHED_BYTES:
+                    self._cached_bytes -= len(self._cache.popitem(last=False)[1])
+            return message
+
+    async def _encode(self, height: Height, namespace: RollupId) -> bytes | None:
+        records = await self._backend.get_blocks(height, height + 1)
+        return encode(make_block_message(records[0], namespace)) if records else None
+
+
+def make_block_message(record: BlockRecord, namespace: RollupId = SYSTEM_NAMESPACE) -> BlockMessage:
+    """Return the message for the subscribers of one namespace."""
+    block = record.block
+    results = block.results if namespace == SYSTEM_NAMESPACE else ()
+    return BlockMessage(
+        commitment=block.commitment,
+        certificate=record.certificate,
+        entries=compute_namespace_entries(block.namespaces),
+        leaves=next((entry.leaves for entry in block.namespaces if entry.namespace == namespace), ()),
+        outcomes=block.outcomes,
+        undecided=tuple(UndecidedItem(r.index, r.status, r.reason) for r in results if r.status in _UNDECIDED),
+    )

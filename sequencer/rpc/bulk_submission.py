@@ -1,0 +1,89 @@
+"""The `/submit` WebSocket, which passes pipelined requests of encoded transactions (items) to the node."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+import trio
+
+from sequencer.api.stream import MAX_PIPELINED_REQUESTS, ItemRejection, SubmitCode, SubmitRequest, SubmitResponse
+from sequencer.api.websocket import DisconnectedError, WebSocket
+from sequencer.codec import decode, encode
+from sequencer.errors import DecodeError
+from sequencer.rpc.backend import RpcBackend, UnavailableError
+from sequencer.rpc.limits import MESSAGE_UNITS, REJECTION_UNITS, CapacityCounter, RpcLimits, Throttle
+from sequencer.types.effects import SubmissionResult, SubmissionStatus
+from sequencer.types.outcome import Reason
+
+MAX_DETAIL_CHARACTERS = 200
+
+
+class BulkSubmission:
+    """Serves all submitting connections of one node."""
+
+    def __init__(self, backend: RpcBackend, limits: RpcLimits) -> None:
+        self._backend = backend
+        self._limits = limits
+        self._budget = CapacityCounter(limits.submit_budget_bytes)
+
+    async def serve(self, socket: WebSocket, throttle: Throttle) -> None:
+        """Handle requests until the connection ends with `DisconnectedError`, `DecodeError` or `TooSlowError`."""
+        slots = trio.Semaphore(MAX_PIPELINED_REQUESTS)
+        async with trio.open_nursery() as nursery:
+            try:
+                while True:
+                    await slots.acquire()  # This checkpoint also lets the previous request reach the node first.
+                    with trio.fail_after(self._limits.max_submit_idle_seconds):
+                        data = await socket.receive()
+                    await throttle.wait()
+                    throttle.charge(MESSAGE_UNITS + len(data) // 1024)
+                    request = decode(data, SubmitRequest, "request")
+                    throttle.charge(len(request.items))
+                    if self._budget.try_acquire(len(data)):
+                        nursery.start_soon(self._respond, socket, throttle, slots, request, len(data))
+                    else:
+                        await socket.send(encode(_make_retry_response(request)))
+                        slots.release()
+            except (DisconnectedError, DecodeError) as error:
+                failure = error  # Open requests finish first, or a client could evade the charge for invalid items.
+        raise failure
+
+    async def _respond(
+        self, socket: WebSocket, throttle: Throttle, slots: trio.Semaphore, request: SubmitRequest, size: int
+    ) -> None:
+        try:
+            response = await self._submit(request)
+            throttle.charge(REJECTION_UNITS * len(response.rejections))
+            with suppress(DisconnectedError):
+                await socket.send(encode(response))
+        finally:
+            self._budget.release(size)
+            slots.release()
+
+    async def _submit(self, request: SubmitRequest) -> SubmitResponse:
+        try:
+            with trio.fail_after(self._limits.max_request_seconds):
+                results = await self._backend.submit_items(request.items) if request.items else ()
+        except UnavailableError:
+            return _make_retry_response(request)
+        return _make_response(request, results)
+
+
+def _make_retry_response(request: SubmitRequest) -> SubmitResponse:
+    return SubmitResponse(request.id, bytes([SubmitCode.RETRY]) * len(request.items), ())
+
+
+def _make_response(request: SubmitRequest, results: Sequence[SubmissionResult]) -> SubmitResponse:
+    codes, rejections = bytearray(), []
+    for position, result in enumerate(results):
+        rejection = result.rejection
+        if rejection is None:
+            codes.append(SubmitCode.ACCEPTED if result.status is SubmissionStatus.ACCEPTED else SubmitCode.HELD)
+        elif rejection.reason is Reason.QUEUE_FULL:
+            codes.append(SubmitCode.RETRY)
+        else:
+            codes.append(SubmitCode.REJECTED)
+            detail = rejection.detail[:MAX_DETAIL_CHARACTERS]
+            rejections.append(ItemRejection(position, rejection.reason.value, rejection.path, detail))
+    return SubmitResponse(request.id, bytes(codes), tuple(rejections))

@@ -1,0 +1,53 @@
+"""The verified stream of final blocks behind `Client.follow_final`, which resumes on another node after a failure."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Sequence
+from itertools import cycle
+
+import trio
+
+from sequencer.api.stream import BLOCKS_PATH, BlockMessage
+from sequencer.errors import DecodeError, VerificationError
+from sequencer.sdk.errors import ResponseError, UnreachableError
+from sequencer.sdk.finality import FinalBlock, FinalityVerifier
+from sequencer.sdk.transport import Backoff, Connection, Endpoint
+
+MAX_STALL_SECONDS = 30.0
+
+
+async def follow_blocks(
+    endpoints: Sequence[Endpoint], verifier: FinalityVerifier, failover_seconds: float
+) -> AsyncGenerator[FinalBlock, None]:
+    """Yield every block from the verifier's next height exactly once. `Client.follow_final` lists the errors."""
+    backoff, stall_seconds = Backoff(), failover_seconds
+    faulty: set[Endpoint] = set()  # The nodes that cannot serve the next height.
+    for endpoint in cycle(endpoints):
+        verifier.reset()
+        target = f"{BLOCKS_PATH}?from={verifier.next_height}&namespace={verifier.namespace}"
+        try:
+            async with await endpoint.connect(target, stall_seconds) as connection:
+                while True:
+                    for block in await _receive_final(connection, verifier, stall_seconds):
+                        yield block
+                    faulty.clear()
+                    backoff.reset()
+                    stall_seconds = failover_seconds
+        except trio.TooSlowError:
+            faulty.clear()  # This node may yet deliver the block, given more time.
+            stall_seconds = max(failover_seconds, min(2 * stall_seconds, MAX_STALL_SECONDS))
+        except UnreachableError:
+            pass
+        except (ResponseError, VerificationError, DecodeError) as error:
+            if not (isinstance(error, ResponseError) and error.is_retryable):
+                if endpoint in faulty:  # Every other node has had its turn since this one first failed.
+                    raise
+                faulty.add(endpoint)
+        await trio.sleep(backoff.next_delay())
+
+
+async def _receive_final(connection: Connection, verifier: FinalityVerifier, seconds: float) -> tuple[FinalBlock, ...]:
+    with trio.fail_after(seconds):
+        while not (final := verifier.add(await connection.receive(BlockMessage))):
+            pass
+        return final

@@ -1,0 +1,381 @@
+"""The retry rules of `Sender`: which transactions go to which node, when they are resent, and how they end.
+
+This module does no I/O. A channel is one of a payer's series of sequence numbers. It uses one node at a time and is
+part of at most one unanswered request, so its transactions arrive in order even if some have to be retried.
+
+A transaction is *exposed* once a node may have it, because the node said so or because its response was lost. An
+exposed transaction can be ordered at any later time, so it is never reported as rejected.
+"""
+
+from __future__ import annotations
+
+import enum
+import math
+from bisect import insort
+from collections import OrderedDict
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from itertools import takewhile
+from operator import attrgetter
+from typing import Any
+
+from msgspec import Struct
+
+from sequencer.api.stream import MAX_REQUEST_BYTES, MAX_REQUEST_ITEMS, SubmitCode, SubmitRequest, SubmitResponse
+from sequencer.errors import DecodeError, LocalError
+from sequencer.mempool.mempool import MAX_SUCCESSORS
+from sequencer.sdk.errors import DEADLINE
+from sequencer.sdk.finality import FinalBlock
+from sequencer.sdk.transport import Backoff
+from sequencer.types.outcome import Reason, Status
+from sequencer.types.parameters import MAX_ITEM_BYTES
+from sequencer.types.primitives import Address, Digest, Height
+
+PREDECESSOR = "PREDECESSOR"
+CLOSED = "CLOSED"
+
+REQUEST_INTERVAL_SECONDS = 0.04
+"""The minimum time between requests to a node. A quiet sender never waits, and a busy one sends larger requests."""
+MIN_TARGET_BYTES = 16 << 10
+MAX_TARGET_BYTES = MAX_REQUEST_BYTES - MAX_ITEM_BYTES - 8 * MAX_REQUEST_ITEMS
+"""Leaves space for the item that crosses the target and for the framing."""
+AVOID_SECONDS = 10.0
+"""How long a node gets no further channels after it has failed to make progress."""
+MAX_BLOCK_GAP_SECONDS = 1.0
+"""The part of a gap between blocks that counts as the chain advancing."""
+BUSY_NODE_FACTOR = 4
+"""A node gets this many times longer to order a transaction while it is ordering others."""
+MAX_IDLE_CHANNELS = 65_536
+
+_get_sequence = attrgetter("sequence")
+
+
+class Fate(enum.Enum):
+    """How a transaction ended."""
+
+    FINAL = "final"
+    """A verified certificate proves that it committed or aborted."""
+    REJECTED = "rejected"
+    """It was never sent, or every node that received it reported discarding it. Its sequence number is not consumed."""
+    UNKNOWN = "unknown"
+    """It may have been ordered or may still be. `Client.wait_for_final` can keep waiting."""
+
+
+class Completion(Struct, frozen=True):
+    """The end of one transaction. `status` and `height` are set only if it is final."""
+
+    id: Digest
+    tag: Any
+    """The value that the caller queued with the transaction."""
+    fate: Fate
+    status: Status | None
+    reason: str
+    """The abort reason, a node's rejection `Reason`, "DEADLINE", "PREDECESSOR" or "CLOSED". Empty for a commit."""
+    height: Height | None
+
+
+@dataclass(slots=True, eq=False)
+class _Transaction:
+    item: bytes
+    id: Digest
+    sequence: int
+    tag: object
+    channel: _Channel
+    queued_at: float
+    is_exposed: bool = False
+    is_in_flight: bool = False
+    is_ordered: bool = False
+
+
+@dataclass(slots=True, eq=False)
+class _Channel:
+    home: int
+    """The index of the preferred node."""
+    node: NodeQueue
+    transactions: list[_Transaction] = field(default_factory=list)
+    """The open transactions that are not yet ordered, by sequence number."""
+    is_in_flight: bool = False
+
+
+class NodeQueue:
+    """The sender's state for one node."""
+
+    def __init__(self, index: int) -> None:
+        self.index = index
+        self.ready: OrderedDict[_Channel, None] = OrderedDict()
+        """The channels that may have something to send, in service order."""
+        self.requests: dict[int, list[_Transaction]] = {}
+        """The unanswered requests by id."""
+        self.sent: OrderedDict[_Transaction, float] = OrderedDict()
+        """The transactions that the node is presumed to have, with the chain time at which they were sent."""
+        self.last_ordered = -math.inf
+        """The chain time at which one of them was last ordered."""
+        self.next_request_at = -math.inf
+        self.target_bytes = MAX_TARGET_BYTES
+        """The size at which a request is full. It halves on overload and doubles on success."""
+        self.backoff = Backoff()
+        self.overloaded_since = math.inf
+        self.avoid_until = -math.inf
+        self.is_reachable = True
+
+
+class SendQueue:
+    """The open transactions of a `Sender`. Times are seconds on a monotonic clock."""
+
+    def __init__(
+        self,
+        node_count: int,
+        on_done: Callable[[Completion], None],
+        on_ready: Callable[[NodeQueue], None],
+        *,
+        accept_seconds: float,
+        final_seconds: float,
+        failover_seconds: float,
+    ) -> None:
+        self.nodes = [NodeQueue(index) for index in range(node_count)]
+        self.size_bytes = 0
+        self._on_done = on_done
+        self._on_ready = on_ready
+        self._accept_seconds = min(accept_seconds, final_seconds)
+        self._final_seconds = final_seconds
+        self._failover_seconds = failover_seconds
+        self._open: OrderedDict[Digest, _Transaction] = OrderedDict()
+        self._channels: dict[tuple[Address, int], _Channel] = {}
+        self._last_request = 0
+        self._chain_time = 0.0
+        """A clock that runs only while blocks arrive, so that a stalled network is no evidence of loss."""
+        self._last_block_at: float | None = None
+
+    def __len__(self) -> int:
+        return len(self._open)
+
+    def add(
+        self, item: bytes, item_id: Digest, key: tuple[Address, int], sequence: int, tag: object, now: float
+    ) -> None:
+        """Queue a transaction of the (payer, channel) `key`. Raise `LocalError` if it is oversized or already open."""
+        if len(item) > MAX_ITEM_BYTES:
+            raise LocalError(f"item: has {len(item)} bytes, at most {MAX_ITEM_BYTES} are allowed", check="item.size")
+        if item_id in self._open:
+            raise LocalError(f"{item_id.hex()} is already queued; wait for its completion", check="item.id")
+        channel = self._channels.get(key)
+        if channel is None:
+            home = len(self._channels) % len(self.nodes)
+            channel = self._channels[key] = _Channel(home, self.nodes[home])
+        if not channel.transactions and not channel.is_in_flight:
+            channel.node = self._choose_node(channel.home, now)
+        transaction = self._open[item_id] = _Transaction(item, item_id, sequence, tag, channel, now)
+        self.size_bytes += len(item)
+        insort(channel.transactions, transaction, key=_get_sequence)
+        self._schedule(channel)
+
+    def pop_request(self, node: NodeQueue, now: float) -> SubmitRequest | None:
+        """Return the node's next request, which counts as sent from now on, or None if there is nothing to send."""
+        batch: list[_Transaction] = []
+        size = 0
+        is_full = False
+        while node.ready and not is_full:
+            channel, _ = node.ready.popitem(last=False)
+            for transaction in channel.transactions[: MAX_SUCCESSORS + 1]:  # A mempool admits no more than these.
+                if transaction not in node.sent and not is_full:
+                    node.sent[transaction] = self._chain_time
+                    transaction.is_in_flight = channel.is_in_flight = True
+                    batch.append(transaction)
+                    size += len(transaction.item)
+                    is_full = size >= node.target_bytes or len(batch) == MAX_REQUEST_ITEMS
+        if not batch:
+            return None
+        node.next_request_at = now + REQUEST_INTERVAL_SECONDS
+        return self.make_request(node, batch)
+
+    def make_request(self, node: NodeQueue, batch: Sequence[_Transaction] = ()) -> SubmitRequest:
+        """Register a request, by default an empty one that serves as a keep-alive."""
+        self._last_request += 1
+        node.requests[self._last_request] = list(batch)
+        return SubmitRequest(self._last_request, tuple(transaction.item for transaction in batch))
+
+    def on_response(self, node: NodeQueue, response: SubmitResponse, now: float) -> None:
+        """Apply a response, or raise `DecodeError` if it matches no request."""
+        batch = node.requests.get(response.id)
+        if batch is None or len(batch) != len(response.codes):
+            raise DecodeError("response", "must have the id of an open request and one code per item")
+        del node.requests[response.id]
+        reasons = {r.position: r.reason for r in response.rejections if r.reason != Reason.DUPLICATE}
+        retried, rejected = [], []
+        for position, (transaction, code) in enumerate(zip(batch, response.codes, strict=True)):
+            transaction.is_in_flight = transaction.channel.is_in_flight = False
+            if code == SubmitCode.RETRY:
+                node.sent.pop(transaction, None)
+                retried.append(transaction)
+            elif position in reasons and not transaction.is_exposed:
+                rejected.append((transaction, reasons[position]))
+            else:
+                transaction.is_exposed = True
+        for channel in dict.fromkeys(transaction.channel for transaction in batch):
+            self._schedule(channel)
+        for transaction in reversed(retried):
+            if transaction.channel in node.ready:
+                node.ready.move_to_end(transaction.channel, last=False)
+        if batch:
+            self._adapt_rate(node, len(batch), len(retried), now)
+        for transaction, reason in rejected:
+            if reason == Reason.SEQUENCE_USED:  # The same transaction may have used it before this sender started.
+                self._end(transaction, Fate.UNKNOWN, reason)
+            else:
+                self._reject(transaction, reason)
+        for transaction in retried:
+            self._check_deadlines(transaction, now)
+
+    def on_disconnected(self, node: NodeQueue, now: float) -> None:
+        """Move the node's channels to the next node, where everything that is not yet ordered is sent again."""
+        node.is_reachable = False
+        in_flight = [transaction for batch in node.requests.values() for transaction in batch]
+        node.requests.clear()
+        for transaction in in_flight:
+            transaction.is_exposed = True
+            transaction.is_in_flight = transaction.channel.is_in_flight = False
+        for channel in dict.fromkeys(transaction.channel for transaction in (*node.sent, *in_flight)) | node.ready:
+            self._fail_over(channel, now)
+
+    def on_block(self, block: FinalBlock, now: float) -> None:
+        """Complete the transactions that a verified block decides."""
+        if self._last_block_at is not None:
+            self._chain_time += min(now - self._last_block_at, MAX_BLOCK_GAP_SECONDS)
+        self._last_block_at = now
+        for result in block.transactions:
+            transaction = self._open.get(result.item_id)
+            if transaction is None:
+                continue
+            transaction.is_exposed = True
+            if result.status is Status.INADMISSIBLE:
+                continue  # This copy consumed nothing, and the node orders it again if it was merely too early.
+            transaction.channel.node.last_ordered = self._chain_time
+            self._unlink(transaction)
+            transaction.is_ordered = True
+            if result.status is not Status.PENDING:
+                self._end(transaction, Fate.FINAL, result.reason, result.status, block.height)
+
+    def on_timer(self, now: float) -> list[NodeQueue]:
+        """Apply the deadlines and resend lost transactions. Return the unresponsive nodes, to be disconnected."""
+        for transaction in list(takewhile(lambda t: now >= t.queued_at + self._accept_seconds, self._open.values())):
+            self._check_deadlines(transaction, now)
+        if len(self._channels) > len(self._open) + MAX_IDLE_CHANNELS:
+            self._channels = {key: channel for key, channel in self._channels.items() if channel.transactions}
+        unresponsive = []
+        for node in self.nodes:
+            lost = self._find_lost(node)
+            if any(transaction.is_in_flight for transaction in lost):
+                unresponsive.append(node)
+            for channel in dict.fromkeys(transaction.channel for transaction in lost):
+                if not channel.is_in_flight:
+                    self._fail_over(channel, now)
+            if lost and self._is_stalled(node):
+                node.avoid_until = now + AVOID_SECONDS
+        return unresponsive
+
+    def close(self) -> None:
+        """End all open transactions."""
+        for transaction in list(self._open.values()):
+            is_unknown = transaction.is_exposed or transaction.is_in_flight
+            self._end(transaction, Fate.UNKNOWN if is_unknown else Fate.REJECTED, CLOSED)
+
+    def _is_stalled(self, node: NodeQueue) -> bool:
+        return self._chain_time - node.last_ordered >= self._failover_seconds
+
+    def _find_lost(self, node: NodeQueue) -> list[_Transaction]:
+        """Return the transactions without which the chain has advanced for too long."""
+        limit = self._chain_time - self._failover_seconds * (1 if self._is_stalled(node) else BUSY_NODE_FACTOR)
+        return list(takewhile(lambda transaction: node.sent[transaction] <= limit, node.sent))
+
+    def _adapt_rate(self, node: NodeQueue, sent: int, retried: int, now: float) -> None:
+        if retried < sent:
+            node.backoff.reset()
+            node.overloaded_since = math.inf
+        if not retried:
+            node.target_bytes = min(2 * node.target_bytes, MAX_TARGET_BYTES)
+            return
+        node.target_bytes = max(node.target_bytes // 2, MIN_TARGET_BYTES)
+        node.next_request_at = max(node.next_request_at, now + node.backoff.next_delay())
+        node.overloaded_since = min(node.overloaded_since, now)
+        if now - node.overloaded_since >= self._failover_seconds:
+            # The node may be cut off from its peers. Channels of which it has nothing can move without duplicates.
+            node.avoid_until, node.overloaded_since = now + AVOID_SECONDS, math.inf
+            for channel in [channel for channel in node.ready if node.sent.keys().isdisjoint(channel.transactions)]:
+                self._fail_over(channel, now)
+
+    def _choose_node(self, first: int, now: float) -> NodeQueue:
+        """Return the first healthy node from index `first`, or else the first reachable one, or else any."""
+        node = self.nodes[first]
+        if node.is_reachable and now >= node.avoid_until:
+            return node
+        return min(self.nodes[first:] + self.nodes[:first], key=lambda n: (not n.is_reachable, now < n.avoid_until))
+
+    def _fail_over(self, channel: _Channel, now: float) -> None:
+        channel.node.ready.pop(channel, None)
+        for transaction in channel.transactions:
+            channel.node.sent.pop(transaction, None)
+        channel.node = self._choose_node((channel.node.index + 1) % len(self.nodes), now)
+        self._schedule(channel)
+
+    def _schedule(self, channel: _Channel) -> None:
+        node = channel.node
+        if not channel.transactions:
+            node.ready.pop(channel, None)
+        elif not channel.is_in_flight:
+            if not node.ready:
+                self._on_ready(node)
+            node.ready[channel] = None
+
+    def _check_deadlines(self, transaction: _Transaction, now: float) -> None:
+        age = now - transaction.queued_at
+        if age < self._accept_seconds or not self._is_open(transaction):
+            return
+        if transaction.is_exposed or transaction.is_in_flight:
+            if age >= self._final_seconds:
+                self._end(transaction, Fate.UNKNOWN, DEADLINE)
+            return
+        # Giving up would strand a successor that a node already holds, so the gap is retried for as long as possible.
+        is_needed = any(later.is_exposed or later.is_in_flight for later in _get_successors(transaction))
+        if not is_needed or age >= self._final_seconds:
+            self._reject(transaction, DEADLINE)
+
+    def _reject(self, transaction: _Transaction, reason: str) -> None:
+        """Reject a transaction and its unsent successors, which could not execute without it."""
+        if self._is_open(transaction):
+            unsent = [later for later in _get_successors(transaction) if not (later.is_exposed or later.is_in_flight)]
+            for ended in (transaction, *unsent):  # All are removed first, because a callback may queue them again.
+                self._remove(ended)
+            self._on_done(Completion(transaction.id, transaction.tag, Fate.REJECTED, None, reason, None))
+            for later in unsent:
+                self._on_done(Completion(later.id, later.tag, Fate.REJECTED, None, PREDECESSOR, None))
+
+    def _end(
+        self,
+        transaction: _Transaction,
+        fate: Fate,
+        reason: str,
+        status: Status | None = None,
+        height: int | None = None,
+    ) -> None:
+        if self._is_open(transaction):
+            self._remove(transaction)
+            self._on_done(Completion(transaction.id, transaction.tag, fate, status, reason, height))
+
+    def _is_open(self, transaction: _Transaction) -> bool:
+        return self._open.get(transaction.id) is transaction
+
+    def _remove(self, transaction: _Transaction) -> None:
+        del self._open[transaction.id]
+        self.size_bytes -= len(transaction.item)
+        self._unlink(transaction)
+
+    def _unlink(self, transaction: _Transaction) -> None:
+        """Take a transaction out of its channel, which lets a later one be sent."""
+        if not transaction.is_ordered:
+            channel = transaction.channel
+            channel.transactions.remove(transaction)
+            channel.node.sent.pop(transaction, None)
+            self._schedule(channel)
+
+
+def _get_successors(transaction: _Transaction) -> list[_Transaction]:
+    return [other for other in transaction.channel.transactions if other.sequence > transaction.sequence]

@@ -1,0 +1,197 @@
+"""A pipelined sender for thousands of transactions per second.
+
+The sender submits over one WebSocket per node and learns outcomes from the verified block stream. This module runs the
+connections, and `send_queue` holds the retry rules.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable
+from contextlib import aclosing, asynccontextmanager
+
+import trio
+
+from sequencer.api.stream import MAX_PIPELINED_REQUESTS, SUBMIT_PATH, SubmitResponse
+from sequencer.errors import DecodeError, LocalError
+from sequencer.sdk.client import DEFAULT_WAIT_SECONDS, Client
+from sequencer.sdk.errors import ClientError
+from sequencer.sdk.finality import FinalBlock
+from sequencer.sdk.send_queue import Completion, NodeQueue, SendQueue
+from sequencer.sdk.transport import RESPONSE_TIMEOUT_SECONDS, Backoff, Connection
+from sequencer.types.item import SignedBundle
+from sequencer.types.primitives import Address, Digest, Height
+
+KEEP_ALIVE_SECONDS = 5.0
+TIMER_SECONDS = 0.1
+
+
+@asynccontextmanager
+async def open_sender(
+    client: Client,
+    on_done: Callable[[Completion], None],
+    on_block: Callable[[FinalBlock], None] | None = None,
+    *,
+    accept_seconds: float = 10.0,
+    final_seconds: float = DEFAULT_WAIT_SECONDS,
+    max_transactions: int = 65_536,
+    max_bytes: int = 64 << 20,
+) -> AsyncIterator[Sender]:
+    """Run a sender in a nursery. Leaving the block ends all open transactions, so call `Sender.drain` first.
+
+    Args:
+        client: Provides the nodes, the genesis and `failover_seconds`.
+        on_done: Called exactly once for each queued transaction.
+        on_block: Called for each final block, before the completions that it causes.
+        accept_seconds: A transaction that no node has taken this long after it was queued ends as rejected.
+        final_seconds: Any other transaction that is not final this long after it was queued ends as unknown.
+        max_transactions: The limit on open transactions.
+        max_bytes: The total size of open transactions at which the queue is full.
+
+    Raises:
+        UnreachableError: No node responded at the start.
+        ExceptionGroup: The body, a callback or `Client.follow_final` raised an exception.
+    """
+    status = await client.get_status()
+    sender = Sender(client, on_done, accept_seconds, final_seconds, max_transactions, max_bytes)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(sender.run, max(status.certified_height + 1, status.oldest_height), on_block)
+        yield sender
+        nursery.cancel_scope.cancel()
+
+
+class Sender:
+    """A bounded queue of transactions on their way to finality. Create it with `open_sender`.
+
+    Queue each payer's channel in sequence order. After a rejection, continue from the rejected sequence number.
+    """
+
+    def __init__(
+        self,
+        client: Client,
+        on_done: Callable[[Completion], None],
+        accept_seconds: float,
+        final_seconds: float,
+        max_transactions: int,
+        max_bytes: int,
+    ) -> None:
+        self._client = client
+        self._on_done = on_done
+        self._max_transactions = max_transactions
+        self._max_bytes = max_bytes
+        self._queue = SendQueue(
+            len(client.endpoints),
+            self._complete,
+            self._wake_writer,
+            accept_seconds=accept_seconds,
+            final_seconds=final_seconds,
+            failover_seconds=client.failover_seconds,
+        )
+        self._writers = {node: trio.lowlevel.ParkingLot() for node in self._queue.nodes}
+        self._connections: dict[NodeQueue, trio.CancelScope] = {}
+        self._completed = trio.lowlevel.ParkingLot()
+        self._is_closed = False
+
+    def __len__(self) -> int:
+        """Return the number of open transactions."""
+        return len(self._queue)
+
+    @property
+    def is_full(self) -> bool:
+        return len(self._queue) >= self._max_transactions or self._queue.size_bytes >= self._max_bytes
+
+    async def send(self, signed: SignedBundle, tag: object = None) -> None:
+        """Like `send_nowait`, but wait while the queue is full."""
+        await trio.lowlevel.checkpoint()
+        while self.is_full:
+            await self._completed.park()
+        self.send_nowait(signed, tag)
+
+    def send_nowait(self, signed: SignedBundle, tag: object = None) -> None:
+        """Queue a transaction. Its `Completion` will carry `tag`.
+
+        Raises:
+            trio.WouldBlock: The queue is full.
+            LocalError: The transaction is oversized or already open, or the sender is closed.
+        """
+        bundle = signed.bundle
+        self.send_raw_nowait(signed.item_bytes, signed.id, bundle.payer, bundle.channel, bundle.sequence, tag)
+
+    def send_raw_nowait(
+        self, item: bytes, item_id: Digest, payer: Address, channel: int, sequence: int, tag: object = None
+    ) -> None:
+        """Like `send_nowait` for an encoded transaction. The other arguments must match its contents."""
+        if self._is_closed:
+            raise LocalError("the sender is closed; use it inside `async with open_sender(...)`")
+        if self.is_full:
+            raise trio.WouldBlock
+        self._queue.add(item, item_id, (payer, channel), sequence, tag, trio.current_time())
+
+    async def drain(self) -> None:
+        """Wait until every queued transaction has ended."""
+        await trio.lowlevel.checkpoint()
+        while self._queue:
+            await self._completed.park()
+
+    async def run(self, start: Height, on_block: Callable[[FinalBlock], None] | None) -> None:
+        """Send, and follow the chain from `start`, until cancelled. `open_sender` calls this."""
+        try:
+            async with trio.open_nursery() as nursery, aclosing(self._client.follow_final(start)) as blocks:
+                nursery.start_soon(self._run_timer)
+                for node in self._queue.nodes:
+                    nursery.start_soon(self._stay_connected, node)
+                async for block in blocks:
+                    if on_block is not None:
+                        on_block(block)
+                    self._queue.on_block(block, trio.current_time())
+        finally:
+            self._is_closed = True
+            self._queue.close()
+
+    def _complete(self, completion: Completion) -> None:
+        if self._completed:
+            self._completed.unpark_all()
+        self._on_done(completion)
+
+    def _wake_writer(self, node: NodeQueue) -> None:
+        self._writers[node].unpark_all()
+
+    async def _run_timer(self) -> None:
+        while True:
+            await trio.sleep(TIMER_SECONDS)
+            for node in self._queue.on_timer(trio.current_time()):
+                self._connections[node].cancel()
+
+    async def _stay_connected(self, node: NodeQueue) -> None:
+        endpoint, backoff = self._client.endpoints[node.index], Backoff()
+        while True:
+            try:
+                connection = await endpoint.connect(SUBMIT_PATH, self._client.failover_seconds)
+                async with connection, trio.open_nursery() as nursery:
+                    node.is_reachable = True
+                    self._connections[node] = nursery.cancel_scope
+                    nursery.start_soon(self._write, node, connection)
+                    while True:
+                        with trio.fail_after(KEEP_ALIVE_SECONDS + RESPONSE_TIMEOUT_SECONDS):
+                            response = await connection.receive(SubmitResponse)
+                        self._queue.on_response(node, response, trio.current_time())
+                        self._wake_writer(node)
+                        backoff.reset()
+            except* (ClientError, DecodeError, trio.TooSlowError):
+                pass
+            self._queue.on_disconnected(node, trio.current_time())
+            await trio.sleep(backoff.next_delay())
+
+    async def _write(self, node: NodeQueue, connection: Connection) -> None:
+        keep_alive_at = trio.current_time() + KEEP_ALIVE_SECONDS
+        while True:
+            now = trio.current_time()
+            if now < node.next_request_at:
+                await trio.sleep_until(node.next_request_at)
+            elif len(node.requests) >= MAX_PIPELINED_REQUESTS:
+                await self._writers[node].park()
+            elif (request := self._queue.pop_request(node, now)) is not None or now >= keep_alive_at:
+                await connection.send(request or self._queue.make_request(node))
+                keep_alive_at = now + KEEP_ALIVE_SECONDS
+            else:
+                with trio.move_on_at(keep_alive_at):
+                    await self._writers[node].park()
