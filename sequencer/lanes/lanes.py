@@ -174,14 +174,12 @@ class Lanes:
             lane, tip, floor, ordered_sources, now_ms + self._get_fetch_delay(lane, tip), is_delivery=True
         )
 
-    def on_finalized(self, cut: Cut, now: Instant) -> bool:
-        """Advance the floors to a finalized cut. Return whether this validator's lane advanced (L3)."""
-        has_own_lane_advanced = False
+    def on_finalized(self, cut: Cut, now: Instant) -> None:
+        """Advance the floors to a finalized cut (L3)."""
         self._reputation.on_block()
         for index, tip in enumerate(cut):
             lane = self._state.lanes[index]
             if tip.position > lane.floor.position:
-                has_own_lane_advanced |= index == self._own_index
                 lane.advance_floor(tip)
                 self._state.haves[index].prune(tip.position)
                 self.output.availability_changed = True
@@ -189,7 +187,6 @@ class Lanes:
                 unreported = tip.position - self._reported_floors[index]
                 if unreported * FLOOR_REPORTS_PER_WINDOW >= self._parameters.lane_window:
                     self._state.dirty[index] = None  # The owner needs the new floor to keep pushing (L2).
-        return has_own_lane_advanced
 
     def on_executed(self, items: Iterable[tuple[ValidatorIndex, ItemClass]]) -> None:
         """Update spam throttling with the lane and class of each item in the next executed block (L9)."""

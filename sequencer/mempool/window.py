@@ -88,7 +88,7 @@ class AdmissionWindow:
         self._base_ms = ordering_ms if self._base_ms is None else min(self._base_ms, ordering_ms)
         if newest_ms < self._round_started_ms:
             return
-        if self.limit == MIN_LIMIT:
+        if self.limit < MIN_LIMIT * 3 // 2:
             # So small a backlog cannot explain the delay, so the network itself has become slower.
             self._base_ms = (self._base_ms + ordering_ms) // 2
         self._latency_ms = max(1, now_ms - sum(entered_ms) // len(entered_ms))

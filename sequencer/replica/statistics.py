@@ -67,6 +67,8 @@ class ReplicaStatistics:
     """Whether the node proposes only empty blocks because too many checkpoints are uncertified."""
     delivery_lag: int
     """The number of finalized blocks that have not been executed."""
+    admission_limit: int
+    admission_backlog: int
     mempool_size: int
     gossip_published: int
     gossip_received: int
@@ -100,6 +102,8 @@ def collect_statistics(components: Components, submissions_rejected: int, messag
         certified_height=components.certifier.certified_height,
         is_halted=components.certifier.is_halted,
         delivery_lag=components.pipeline.lag,
+        admission_limit=components.mempool.client_window.limit,
+        admission_backlog=components.mempool.client_window.backlog,
         mempool_size=components.mempool.size,
         gossip_published=mempool.gossip_published,
         gossip_received=mempool.gossip_received,

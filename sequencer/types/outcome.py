@@ -63,7 +63,7 @@ class Reason(str, enum.Enum):
     DUPLICATE = "DUPLICATE"
     """The log already contains the certificate, or the mempool already contains the bundle."""
     QUEUE_FULL = "QUEUE_FULL"
-    """The mempool has no capacity left, either overall or for this payer's channel or sequence number."""
+    """The node has no capacity left, overall or for this channel or sequence number. The client should retry (O6)."""
 
 
 @dataclass(frozen=True, slots=True)

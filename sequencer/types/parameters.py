@@ -75,7 +75,7 @@ class Parameters(WireStruct, frozen=True):
     fetch_retry_ms: Annotated[int, Meta(ge=1, le=_MINUTE_MS)] = 500
     """T_FETCH: the time after which a request is retried with other peers."""
     gossip_delay_ms: Annotated[int, Meta(ge=1, le=_HOUR_MS)] = 2_000
-    """T_GOSSIP: an accepted transaction that is not final after this time is gossiped to other validators."""
+    """T_GOSSIP: a validator gossips its transactions once blocks have left out its lane for this long (O7)."""
     rank_delay_ms: Annotated[int, Meta(ge=0, le=_HOUR_MS)] = 1_000
     """Validators take turns to include a gossiped item. The one with rank j waits j times this long."""
     commitment_interval_ms: Annotated[int, Meta(ge=1, le=_HOUR_MS)] = 200

@@ -27,7 +27,7 @@ def submit_with_sequence_gaps(harness: FloodHarness) -> None:
             items = tuple(harness.make_item(account, channel, sequence) for sequence in range(1, 26))
             harness.victim.submit(request, items)
             if channel % 8 == 7:  # A larger burst would exceed the admission window.
-                harness.advance(10)
+                harness.advance(20)
 
 
 def submit_faster_than_batching(harness: FloodHarness) -> None:

@@ -205,3 +205,19 @@ async def test_large_backlog_is_handled_in_several_turns(nursery: trio.Nursery) 
     nursery.start_soon(driver.run)
     await wait_until(lambda: len(core.events) == 200)
     assert driver.counters["turns"] >= 4
+
+
+async def test_execution_precedes_batch_checks_which_precede_admission_checks(nursery: trio.Nursery) -> None:
+    core = ScriptedCore(first=[CheckItems(1, ()), CheckItems(2, (), is_batch=True), Continue()])
+    nursery.start_soon(make_driver(core, GatedStore(), RecordingSink()).run)
+    await wait_until(lambda: len(core.events) == 3)
+    assert core.events == [Continued(), ItemsChecked(2, ()), ItemsChecked(1, ())]
+
+
+async def test_endless_execution_starves_neither_events_nor_admission(nursery: trio.Nursery) -> None:
+    core = ScriptedCore(lambda event: [Continue()], first=[CheckItems(1, ()), Continue()])
+    driver = make_driver(core, GatedStore(), RecordingSink())
+    nursery.start_soon(driver.run)
+    await wait_until(lambda: ItemsChecked(1, ()) in core.events)
+    driver.inbox.put_nowait(PeerConnected(1))
+    await wait_until(lambda: PeerConnected(1) in core.events)

@@ -1,0 +1,116 @@
+"""The admission window's control loop, and the backlog that the mempool reports to it (O6)."""
+
+from __future__ import annotations
+
+import random
+from collections import deque
+from statistics import median
+
+import pytest
+
+from sequencer.mempool.window import INITIAL_LIMIT, AdmissionWindow
+from tests.support.mempool import ALICE, BOB, MempoolHarness, make_bundle
+
+BLOCK_MS = 100
+
+
+class OverloadModel:
+    """A window that is always full, in front of a network with a fixed delay and a fixed capacity."""
+
+    def __init__(self) -> None:
+        self._window = AdmissionWindow()
+        self._queue: deque[int] = deque()
+        self._now_ms = 0
+
+    def run(self, per_second: int, delay_ms: int, seconds: int = 90) -> tuple[float, float]:
+        """Return the utilization and the median queueing delay in ms during the last ten seconds."""
+        delays, end_ms = [], self._now_ms + seconds * 1000
+        while self._now_ms < end_ms:
+            self._window.backlog = len(self._queue)
+            count, weight = self._window.reserve([b"x"] * (3 * per_second * BLOCK_MS // 1000), ())
+            self._window.release(weight)
+            self._queue.extend([self._now_ms] * count)
+            self._now_ms += BLOCK_MS
+            block = [
+                self._queue.popleft()
+                for _ in range(per_second * BLOCK_MS // 1000)
+                if self._queue and self._queue[0] + delay_ms <= self._now_ms
+            ]
+            if block:
+                self._window.on_executed(block, self._now_ms, self._now_ms)
+            if self._now_ms > end_ms - 10_000:
+                delays += [self._now_ms - entered_ms - delay_ms for entered_ms in block]
+        return len(delays) / (10 * per_second), median(delays)
+
+
+@pytest.mark.parametrize("per_second", [100, 3_000])
+@pytest.mark.parametrize("delay_ms", [100, 1_000])
+def test_O6_window_uses_the_capacity_with_a_short_queue(per_second: int, delay_ms: int) -> None:
+    utilization, queue_ms = OverloadModel().run(per_second, delay_ms)
+    assert utilization > 0.95
+    assert queue_ms <= 600 + delay_ms // 2
+
+
+def test_O6_window_shrinks_when_the_machine_slows_down() -> None:
+    model = OverloadModel()
+    model.run(2_000, 100, seconds=20)
+    assert model.run(300, 100, seconds=30)[1] <= 600
+
+
+def test_O6_window_recovers_when_the_network_delay_rises() -> None:
+    model = OverloadModel()
+    model.run(1_000, 100, seconds=20)
+    assert model.run(1_000, 1_200)[0] > 0.95
+
+
+def test_O6_unused_window_does_not_grow() -> None:
+    window = AdmissionWindow()
+    for now_ms in range(0, 10_000, 100):
+        window.release(window.reserve([b"x"], ())[1])
+        window.on_executed([now_ms], now_ms + 10, now_ms + 10)
+    assert window.limit == INITIAL_LIMIT
+
+
+def test_O6_prefix_counts_bytes_and_ends_at_the_first_unknown_item_that_does_not_fit() -> None:
+    large = bytes(60_000)
+    assert AdmissionWindow(20).reserve([large, large, b"known", b"small", b"known"], {b"known"}) == (3, 30)
+
+
+def test_O6_contiguous_sequences_are_not_limited_per_channel() -> None:
+    pool, bundles = MempoolHarness(), [make_bundle(sequence) for sequence in range(500)]
+    pool.submit(*bundles)
+    assert pool.in_lane == [bundle.id for bundle in bundles]
+
+
+def test_O6_transactions_count_only_while_no_gap_precedes_them() -> None:
+    pool = MempoolHarness()
+    pool.has_capacity, window = False, pool.mempool.client_window
+    pool.submit(make_bundle(1), make_bundle(2))
+    assert window.backlog == 0
+    pool.submit(make_bundle(0, valid_until=1))
+    assert window.backlog == 3
+    pool.execute()
+    assert window.backlog == 0
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_O6_backlog_drains_after_random_gaps_replacements_and_expiries(seed: int) -> None:
+    rng, pool, bundles = random.Random(seed), MempoolHarness(), {}
+    for step in range(300):
+        pool.has_capacity = step >= 250 or rng.random() < 0.7
+        pool.advance_to(step * 200)
+        for _ in range(3 if step < 250 else 0):
+            payer = rng.choice((ALICE, BOB))
+            sequence = pool.accounts.get_sequence(payer, 0) + rng.randrange(5)
+            bundle = make_bundle(sequence, payer, valid_until=step + rng.choice((1, 3, 1_000)))
+            bundles[bundle.id] = bundle
+            (pool.submit if rng.random() < 0.7 else pool.gossip)(bundle)
+        own, pool.in_lane = tuple(bundles[item_id] for item_id in pool.in_lane[:3]), pool.in_lane[3:]
+        expected, consumed = {payer: pool.accounts.get_sequence(payer, 0) for payer in (ALICE, BOB)}, []
+        for signed in own:
+            if signed.bundle.sequence == expected[signed.bundle.payer] and step < signed.bundle.valid_until:
+                expected[signed.bundle.payer] += 1
+                consumed.append(signed)
+        pool.execute(*consumed, own=own)
+    assert (pool.mempool.client_window.backlog, pool.mempool.gossip_window.backlog) == (0, 0)
+    assert all(signed.bundle.sequence > expected[signed.bundle.payer] for signed in pool.mempool.by_bytes.values())

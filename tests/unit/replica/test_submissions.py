@@ -1,0 +1,80 @@
+"""Backpressure, and the guarantees of each submission status across a crash (O5, O6, O7)."""
+
+from __future__ import annotations
+
+import pytest
+
+from sequencer.mempool.mempool import INITIAL_GOSSIP_LIMIT
+from sequencer.mempool.window import INITIAL_LIMIT
+from sequencer.types.effects import CheckItems, PublishItems, RespondToSubmission, StoreExecution, SubmissionStatus
+from sequencer.types.events import ItemsGossiped
+from sequencer.types.outcome import Reason
+from tests.support.replicas import ReplicaCluster, make_bundle
+
+LINKS = ((0, 1), (0, 2), (0, 3))
+
+
+def list_ordered(cluster: ReplicaCluster) -> list[bytes]:
+    return [result.item_id for effect in cluster.find(3, StoreExecution) for result in effect.block.results]
+
+
+def list_statuses(cluster: ReplicaCluster) -> list[SubmissionStatus]:
+    return [result.status for response in cluster.find(0, RespondToSubmission) for result in response.submissions]
+
+
+def count_checked(cluster: ReplicaCluster, index: int) -> int:
+    return sum(len(check.items) for check in cluster.find(index, CheckItems))
+
+
+def test_O6_excess_is_rejected_unchecked_and_a_retry_orders_and_checks_everything_once() -> None:
+    cluster = ReplicaCluster()
+    bundles = [make_bundle(cluster.genesis, sequence) for sequence in range(INITIAL_LIMIT + 20)]
+    cluster.submit(0, *bundles)
+    cluster.run(1_000)
+    assert list_statuses(cluster) == [SubmissionStatus.ACCEPTED] * INITIAL_LIMIT + [SubmissionStatus.REJECTED] * 20
+    last = cluster.find(0, RespondToSubmission)[0].submissions[-1]
+    assert last.rejection is not None
+    assert (last.rejection.reason, last.retry_after_ms > 0) == (Reason.QUEUE_FULL, True)
+    cluster.submit(0, *bundles[INITIAL_LIMIT:], request=2)
+    cluster.run(2_000)
+    assert list_ordered(cluster) == [bundle.id for bundle in bundles]
+    assert [count_checked(cluster, index) for index in range(4)] == [len(bundles)] * 4
+
+
+def test_O6_gossip_flood_is_cut_off_and_does_not_shut_out_clients() -> None:
+    cluster = ReplicaCluster()
+    cluster.handle(0, ItemsGossiped(tuple(b"%d" % number for number in range(2 * INITIAL_GOSSIP_LIMIT))))
+    cluster.submit(0, make_bundle(cluster.genesis, 0))
+    cluster.run(500)
+    assert count_checked(cluster, 0) == INITIAL_GOSSIP_LIMIT + 1
+    assert list_statuses(cluster) == [SubmissionStatus.ACCEPTED]
+
+
+@pytest.mark.parametrize("is_resent", [False, True])
+def test_O5_accepted_transaction_that_no_peer_received_is_ordered_once_after_a_crash(is_resent: bool) -> None:
+    cluster = ReplicaCluster()
+    cluster.disconnect(*LINKS)
+    accepted, held = make_bundle(cluster.genesis, 0), make_bundle(cluster.genesis, 2)
+    cluster.submit(0, accepted, held)
+    cluster.run(1_000, lambda: bool(list_statuses(cluster)))
+    assert list_statuses(cluster) == [SubmissionStatus.ACCEPTED, SubmissionStatus.HELD]
+    replica = cluster.restart(0)
+    if is_resent:
+        cluster.submit(0, accepted)
+    cluster.run(1_500)
+    assert (replica.is_pending(accepted.id), replica.is_pending(held.id)) == (True, False)
+    cluster.disconnect(*LINKS)
+    cluster.heal()
+    cluster.run(6_000)
+    assert list_ordered(cluster) == [accepted.id]
+
+
+def test_O7_stalled_chain_causes_no_gossip_and_no_duplicates() -> None:
+    cluster = ReplicaCluster()
+    cluster.disconnect(*LINKS, (1, 2), (1, 3))
+    bundle = make_bundle(cluster.genesis, 0)
+    cluster.submit(0, bundle)
+    cluster.run(10_000)
+    cluster.heal()
+    cluster.run(16_000)
+    assert (cluster.find(0, PublishItems), list_ordered(cluster)) == ([], [bundle.id])
