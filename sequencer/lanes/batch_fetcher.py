@@ -19,11 +19,13 @@ MAX_BATCH_FETCHES = 64
 """Limit on concurrent fetches. The caller must repeat a request that did not fit."""
 PEERS_PER_ATTEMPT = 2
 MAX_REQUESTS_PER_PEER = 8
-"""Limit on in-flight requests per peer. Further requests wait for the next retry."""
+"""Limit on in-flight requests per peer. Further requests wait until a fetch ends, or for the next retry."""
 MAX_DELIVERY_ATTEMPTS = 64
 """Attempts before a fetch for delivery ends. They suffice to try every peer of the largest committee."""
 MAX_VOTE_ATTEMPTS = 8
 """Attempts before a fetch for a vote ends. The limit is low because the leader may have invented the tip."""
+
+FindMissing = Callable[[ValidatorIndex, Tip, Position], Tip | None]
 
 
 @dataclass(slots=True)
@@ -42,12 +44,18 @@ class _BatchFetch:
     """The recipients of the last attempt."""
     needs_recheck: bool = False
     """Whether batches of this lane have arrived since the last poll."""
+    is_postponed: bool = False
+    """Whether the last attempt sent nothing, because its peers had too many requests in flight."""
     is_stale: bool = False
     """Whether the fetch was for a vote in a view that has ended."""
 
     @property
     def max_attempts(self) -> int:
         return MAX_DELIVERY_ATTEMPTS if self.is_delivery else MAX_VOTE_ATTEMPTS
+
+    def is_due(self, missing: Tip, now_ms: int) -> bool:
+        """Return whether to send a request, because the delay has passed or a response has made progress."""
+        return self.due_ms <= now_ms or (self.attempts > 0 and self.requested != missing)
 
     def is_in_flight(self, missing: Tip, now_ms: int) -> bool:
         """Return whether a request for `missing` has been sent and has not timed out."""
@@ -115,13 +123,28 @@ class BatchFetcher:
         matching = (fetch for key, fetch in self._fetches.items() if key[0] == lane and fetch.requested == tip)
         return min((_compute_low(fetch) for fetch in matching), default=None)
 
-    def poll(self, find_missing: Callable[[ValidatorIndex, Tip, Position], Tip | None], now_ms: int) -> list[Send]:
+    def poll(self, find_missing: FindMissing, now_ms: int) -> list[Send]:
         """Return the requests that are due, and remove completed or exhausted fetches.
 
         `find_missing(lane, tip, floor)` returns the highest batch that is still missing, or None.
         """
         if not self._fetches:
             return []
+        before = len(self._fetches)
+        sends = self._poll_due(find_missing, now_ms)
+        if len(self._fetches) < before:
+            self._resume_postponed(now_ms)
+            sends += self._poll_due(find_missing, now_ms)
+        return sends
+
+    def _resume_postponed(self, now_ms: int) -> None:
+        """Make the postponed attempts due again, because their peers may now have capacity."""
+        for fetch in self._fetches.values():
+            if fetch.is_postponed:
+                fetch.is_postponed, fetch.due_ms = False, now_ms
+                fetch.attempts -= 1
+
+    def _poll_due(self, find_missing: FindMissing, now_ms: int) -> list[Send]:
         sends: list[Send] = []
         due = [key for key, fetch in self._fetches.items() if fetch.due_ms <= now_ms or fetch.needs_recheck]
         load = self.count_requests(now_ms) if due else Counter()
@@ -132,7 +155,7 @@ class BatchFetcher:
                 if missing is None and fetch.is_delivery and fetch.peers:
                     self._last_responsive[key[0]] = fetch.peers
                 del self._fetches[key]
-            elif not fetch.is_in_flight(missing, now_ms) and not self._coalesce(key[0], fetch, missing, now_ms):
+            elif fetch.is_due(missing, now_ms) and not self._coalesce(key[0], fetch, missing, now_ms):
                 sends.extend(self._send_requests(key[0], fetch, missing, load, now_ms))
             fetch.needs_recheck = False
         return sends
@@ -143,9 +166,9 @@ class BatchFetcher:
             fetch.is_stale = not fetch.is_delivery
 
     def on_batches_received(self, lane: ValidatorIndex) -> None:
-        """Mark the lane's started fetches for a recheck at the next poll."""
+        """Mark the lane's fetches for a recheck at the next poll."""
         for (fetch_lane, _), fetch in self._fetches.items():
-            fetch.needs_recheck |= fetch_lane == lane and fetch.attempts > 0
+            fetch.needs_recheck |= fetch_lane == lane
 
     def get_timer(self) -> int | None:
         """Return the monotonic time in ms of the next attempt, or None."""
@@ -176,6 +199,7 @@ class BatchFetcher:
         first = fetch.attempts * PEERS_PER_ATTEMPT
         candidates = {fetch.sources[(first + step) % len(fetch.sources)] for step in range(PEERS_PER_ATTEMPT)}
         fetch.peers = tuple(peer for peer in sorted(candidates) if load[peer] < MAX_REQUESTS_PER_PEER)
+        fetch.is_postponed = not fetch.peers
         fetch.attempts += 1
         fetch.due_ms = now_ms + self._retry_ms
         self.postponed += len(candidates) - len(fetch.peers)

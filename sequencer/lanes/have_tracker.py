@@ -53,9 +53,9 @@ class HaveTracker:
         self.holders = frozenset(
             peer for peer, tips in self._tips.items() if any(tip.position >= position for tip in tips)
         )
-        for peer in sorted(self._tips):
-            remaining = [tip for tip in self._tips[peer] if tip.position > position]
-            self._tips[peer] = deque(remaining, maxlen=MAX_HAVES_PER_PEER)
+        for tips in self._tips.values():
+            for finalized in [tip for tip in tips if tip.position <= position]:
+                tips.remove(finalized)
         self._supported = self._weakly_held = None
 
     def get_supported_position(self, lane: Lane, own_index: ValidatorIndex | None) -> Position:

@@ -165,13 +165,13 @@ class Lanes:
         return self._state.lanes[lane].get_chain(tip, floor)
 
     def fetch_for_delivery(
-        self, lane: ValidatorIndex, tip: Tip, floor: Position, sources: Sequence[ValidatorIndex], now_ms: int
+        self, lane: ValidatorIndex, tip: Tip, floor: Position, sources: Sequence[ValidatorIndex], due_ms: int
     ) -> None:
         """Fetch a finalized block's batches, preferring the peers that announced them (L6, O1)."""
         holders = self._state.haves[lane].holders
         ordered_sources = sorted(sources, key=lambda peer: peer not in holders)
         self._fetcher.request(
-            lane, tip, floor, ordered_sources, now_ms + self._get_fetch_delay(lane, tip), is_delivery=True
+            lane, tip, floor, ordered_sources, due_ms + self._get_fetch_delay(lane, tip), is_delivery=True
         )
 
     def on_finalized(self, cut: Cut, now: Instant) -> None:

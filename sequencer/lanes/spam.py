@@ -56,17 +56,18 @@ class SpamWindow:
         self._lanes = lanes
         self._base = base
         self._computed: tuple[Height, tuple[int, ...]] | None = None
-        self._blocks: deque[Counter[tuple[ValidatorIndex, ItemClass]]] = deque()
+        self._totals: deque[Counter[tuple[ValidatorIndex, ItemClass]]] = deque([Counter()])
+        """Running totals at height `_base` and at each later one. A window is the difference of two."""
 
     @property
     def executed(self) -> Height:
         """The height of the newest recorded block."""
-        return self._base + len(self._blocks)
+        return self._base + self.size
 
     @property
     def size(self) -> int:
         """The number of recorded blocks."""
-        return len(self._blocks)
+        return len(self._totals) - 1
 
     @property
     def max_size(self) -> int:
@@ -75,9 +76,11 @@ class SpamWindow:
 
     def on_executed(self, items: Iterable[tuple[ValidatorIndex, ItemClass]]) -> None:
         """Record the lane and class of each item in the next executed block."""
-        self._blocks.append(Counter(items))
-        if len(self._blocks) > self.max_size:
-            self._blocks.popleft()
+        totals = self._totals[-1].copy()
+        totals.update(items)
+        self._totals.append(totals)
+        if self.size > self.max_size:
+            self._totals.popleft()
             self._base += 1
 
     def get_limits(self, parent: Height) -> LaneLimits:
@@ -101,9 +104,7 @@ class SpamWindow:
         return LaneLimits(self._computed[1], self._computed[1])
 
     def _compute_limits(self, first: Height, last: Height) -> tuple[int, ...]:
-        counts: Counter[tuple[ValidatorIndex, ItemClass]] = Counter()
-        for height in range(first, last + 1):
-            counts.update(self._blocks[height - self._base - 1])
+        counts = self._totals[last - self._base] - self._totals[first - 1 - self._base]
         relayed = sum(counts[lane, ItemClass.RELAYED] for lane in range(self._lanes))
         return tuple(
             THROTTLED_ADVANCE if _is_spam(counts, lane, relayed) else self._max_advance for lane in range(self._lanes)

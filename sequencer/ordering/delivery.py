@@ -19,6 +19,8 @@ from sequencer.types.vote import Certificate
 
 MAX_PREFETCH_BLOCKS = 8
 """While a block is stalled, batches are also fetched for this many later blocks, so that the round trips overlap."""
+BACKLOG_FETCH_DELAY_MS = 250
+"""With a longer backlog, block sync is downloading the same batches in bulk, so fetches start this much later (R2)."""
 
 
 class BatchSource(Protocol):
@@ -28,9 +30,9 @@ class BatchSource(Protocol):
         """Return the batches (floor, tip] in position order, or None if one is missing."""
 
     def fetch_for_delivery(
-        self, lane: ValidatorIndex, tip: Tip, floor: Position, sources: Sequence[ValidatorIndex], now_ms: int
+        self, lane: ValidatorIndex, tip: Tip, floor: Position, sources: Sequence[ValidatorIndex], due_ms: int
     ) -> None:
-        """Request the batches (floor, tip] from `sources`."""
+        """Request the batches (floor, tip] from `sources`, no earlier than `due_ms`."""
 
 
 class DeliveryQueue:
@@ -85,15 +87,16 @@ class DeliveryQueue:
     ) -> None:
         if self.blocked_since_ms is None:
             self.blocked_since_ms = now.mono_ms
+        due_ms = now.mono_ms + (BACKLOG_FETCH_DELAY_MS if self.lag > MAX_PREFETCH_BLOCKS else 0)
         for lane, batches in enumerate(lanes):
             if batches is None:
-                self._source.fetch_for_delivery(lane, header.cut[lane], self._cut[lane].position, sources, now.mono_ms)
+                self._source.fetch_for_delivery(lane, header.cut[lane], self._cut[lane].position, sources, due_ms)
         for (before, _), (later, _) in pairwise(islice(self._waiting, MAX_PREFETCH_BLOCKS + 1)):
             if later.height > self._prefetched_height:
                 self._prefetched_height = later.height
-                self._prefetch(before.cut, later.cut, sources, now)
+                self._prefetch(before.cut, later.cut, sources, due_ms)
 
-    def _prefetch(self, before: Cut, cut: Cut, sources: Sequence[ValidatorIndex], now: Instant) -> None:
+    def _prefetch(self, before: Cut, cut: Cut, sources: Sequence[ValidatorIndex], due_ms: int) -> None:
         for lane, (floor, tip) in enumerate(zip(before, cut, strict=True)):
             if tip != floor and self._source.get_chain(lane, tip, floor.position) is None:
-                self._source.fetch_for_delivery(lane, tip, floor.position, sources, now.mono_ms)
+                self._source.fetch_for_delivery(lane, tip, floor.position, sources, due_ms)

@@ -24,7 +24,7 @@ from sequencer.types.primitives import Digest, Height, Instant, ValidatorIndex
 from sequencer.types.vote import VoteKind
 
 MIN_BEHIND_HEIGHTS = 8
-"""A validator starts syncing when a peer is this many blocks ahead."""
+"""A validator starts syncing when a peer is this many blocks ahead, or this many blocks wait for missing data."""
 MIN_BLOCKED_MS = 1_000
 """A node also starts syncing when a finalized block has lacked data for this long."""
 RESPONSE_TIMEOUT_MS = 2_000
@@ -57,6 +57,8 @@ class BlockSync:
         """Peers with an abandoned request. One late response from each is still accepted."""
         self._last_peer: ValidatorIndex = -1
         self._retry_ms = 0
+        self._requested_at: Height | None = None
+        """The delivered height at the time of the last request."""
         self._pruned: set[ValidatorIndex] = set()
         self._pruned_at: Height = 0
         self.backward_sync = BackwardSync()
@@ -99,6 +101,10 @@ class BlockSync:
         if self.rotation is not None:
             return self._follow(self.rotation, delivered, finalized > delivered, is_blocked, now)
         self._pending = None
+        has_backlog = blocked_since_ms is not None and finalized >= delivered + MIN_BEHIND_HEIGHTS
+        if has_backlog and delivered != self._requested_at:
+            # Headers arrive faster than blocks, so a node that knows the newest header can still be far behind.
+            return self._request_from_next_peer(delivered, is_blocked, now)
         limit = max(delivered, finalized) + MIN_BEHIND_HEIGHTS
         is_behind = self._highest >= limit and max(self._heights.values(), default=0) >= limit
         if not (is_blocked or is_behind) or now.mono_ms < self._retry_ms:
@@ -262,6 +268,7 @@ class BlockSync:
     def _make_request(self, peer: ValidatorIndex, delivered: Height, now: Instant) -> Send:
         start = self.backward_sync.find_start(delivered)
         self._pending = _PendingRequest(peer, start, now.mono_ms + RESPONSE_TIMEOUT_MS)
+        self._requested_at = delivered
         self.requests_sent += 1
         return Send(peer, SyncRequest(start, MAX_SYNC_BLOCKS))
 

@@ -33,7 +33,7 @@ class FakeBatchSource:
         return found
 
     def fetch_for_delivery(
-        self, lane: ValidatorIndex, tip: Tip, floor: Position, sources: Sequence[ValidatorIndex], now_ms: int
+        self, lane: ValidatorIndex, tip: Tip, floor: Position, sources: Sequence[ValidatorIndex], due_ms: int
     ) -> None:
         self.requests.append((lane, tip, floor, tuple(sources)))
 

@@ -1,0 +1,77 @@
+"""Latency, message counts and catch-up with the default parameters, in virtual time."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import pytest
+
+from sequencer.types import effects as out
+from sequencer.types.parameters import Parameters
+from sequencer.types.peer_messages import GetBatches, Have
+from tests.support.committee import make_genesis
+from tests.support.replicas import HOP_MS, ReplicaCluster, is_executed, make_bundle
+
+DEFAULTS = Parameters()
+
+
+class LoadedCluster(ReplicaCluster):
+    """Four validators, each with its own client."""
+
+    def __init__(self) -> None:
+        super().__init__(make_genesis(parameters=DEFAULTS))
+        self._submitted: Counter[int] = Counter()
+
+    def load(self, duration_ms: int, validators: int = 4) -> None:
+        """Send each of the first validators two transactions per batch interval."""
+        step_ms = DEFAULTS.batch_interval_ms // 2 // validators
+        for step in range(duration_ms // step_ms):
+            index = step % validators
+            sequence, channel = divmod(self._submitted[index], 8)
+            self.submit(index, make_bundle(self.genesis, sequence, index, channel), request=self.now_ms)
+            self._submitted[index] += 1
+            self.run(self.now_ms + step_ms)
+
+    def count_sent(self, index: int) -> Counter[type]:
+        sent: list[out.Send | out.Broadcast] = [*self.find(index, out.Send), *self.find(index, out.Broadcast)]
+        return Counter(type(effect.message) for effect in sent)
+
+
+def test_L1_P4_E2_quiet_network_certifies_a_transaction_without_waiting_for_a_timer() -> None:
+    cluster = LoadedCluster()
+    cluster.run(DEFAULTS.idle_ms + 10 * HOP_MS)
+    bundle = make_bundle(cluster.genesis, 0)
+    cluster.submit(0, bundle)
+    cluster.run(cluster.now_ms + 7 * HOP_MS)
+    assert is_executed(cluster, bundle.id)
+    assert cluster.find(0, out.StoreCommitmentCertificate)[-1].certificate.height == cluster.heights[0]
+
+
+def test_P4_L4_busy_network_makes_one_block_and_one_have_per_pace_interval() -> None:
+    cluster = LoadedCluster()
+    cluster.load(20 * DEFAULTS.pace_ms)
+    sent = cluster.count_sent(0)
+    assert 18 <= cluster.heights[0] <= 21
+    assert sent[Have] <= cluster.heights[0] + 2
+    assert sent[GetBatches] == 0
+
+
+def test_T5_dead_validator_does_not_lower_the_block_rate() -> None:
+    cluster = LoadedCluster()
+    cluster.stop(3)
+    cluster.load(3_000, validators=3)
+    before = cluster.heights[0]
+    cluster.load(20 * DEFAULTS.pace_ms, validators=3)
+    assert cluster.heights[0] - before >= 18
+
+
+@pytest.mark.parametrize("outage_ms", [1_000, 3_000, 25_000])
+def test_R2_L6_validator_restarted_under_load_catches_up_without_waiting_for_a_retry(outage_ms: int) -> None:
+    cluster = LoadedCluster()
+    cluster.load(500)
+    disk = cluster.stop(3)
+    cluster.load(outage_ms, validators=3)
+    target = cluster.heights[0]
+    cluster.start(3, disk.recover())
+    cluster.load(DEFAULTS.fetch_retry_ms // 2, validators=3)
+    assert cluster.heights[3] >= target
