@@ -1,18 +1,20 @@
-"""The commands that run prepared traffic against a devnet: `example` and `load`."""
+"""The commands that run prepared traffic against a devnet: `example`, `load` and `bench`."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from importlib import import_module
-from typing import Annotated, Any, Literal
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from typer import Argument, Exit, Option
 
-from sequencer.cli.common import DEFAULT_RPC_URL, ExitCode, JsonFlag, RpcUrl, resolve_url
+from sequencer.cli.common import DEFAULT_RPC_URL, CommandError, ExitCode, JsonFlag, RpcUrl, reject_options, resolve_url
 from sequencer.cli.output import print_diagnostic, print_result
 from sequencer.devnet.ready import read_published
 
-MAX_MISMATCHES_SHOWN = 10
+if TYPE_CHECKING:
+    from sequencer.devnet.load.tracker import LoadReport
 
 
 def example(
@@ -61,19 +63,87 @@ def load(
     """
     import trio
 
-    from sequencer.devnet.load.runner import LoadTest
-    from sequencer.devnet.load.tracker import LoadReport
-
-    def print_progress(second: int, report: LoadReport) -> None:
-        if not as_json:
-            print_diagnostic(f"{second:>4} s   sent {report.sent}   final {report.final}")
+    from sequencer.devnet.load.generator import Phase
+    from sequencer.devnet.load.mixed import run_mixed_load
 
     if not urls:
         validators = (read_published() or {}).get("validators")
         urls = [validator["rpc"] for validator in validators] if isinstance(validators, list) else [DEFAULT_RPC_URL]
-    report = trio.run(LoadTest(urls, rate, seconds, bundles, print_progress).run)
-    for mismatch in report.mismatches[:MAX_MISMATCHES_SHOWN]:
-        print_diagnostic(f"unexpected outcome: {mismatch}", "red")
+    report = trio.run(run_mixed_load, urls, Phase(rate, seconds), bundles, None if as_json else _print_progress)
     print_result(report.to_json(), as_json)
-    if not report.is_clean:
+    _require_clean([report.load])
+    if report.bundles_partial:
+        raise Exit(ExitCode.CHECK_FAILED)
+
+
+def bench(
+    workload: Annotated[
+        Literal["transfer", "bundle", "data"], Option(help="Transfers, two-leg bundles or 512-byte data entries.")
+    ] = "transfer",
+    rate: Annotated[
+        float | None, Option(metavar="N", help="Transactions per second (default 500), or entries (default 5,000).")
+    ] = None,
+    seconds: Annotated[float, Option(metavar="N", help="Duration of the run, or of each step of a sweep.")] = 10,
+    accounts: Annotated[int, Option(metavar="N", help="Number of accounts that send and receive.")] = 10_000,
+    validators: Annotated[int, Option(metavar="N", help="Number of validators.")] = 4,
+    sweep: Annotated[bool, Option("--sweep", help="Search for the peak rate, starting at --rate.")] = False,
+    chart: Annotated[
+        Path | None, Option(metavar="FILE", help="File for the sweep's chart (default bench-WORKLOAD.svg).")
+    ] = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Measure throughput, latency and cost on a new devnet.
+
+    The validators use default settings and fsync. Latency runs from the scheduled send to a verified certificate. Exits
+    with 1 if an outcome is missing or unexpected, or if a sweep finds no rate that the network sustains.
+    """
+    from sequencer.devnet.bench.chart import draw_chart
+    from sequencer.devnet.bench.network import bench_network
+    from sequencer.devnet.bench.sweep import find_peak, run_sweep
+    from sequencer.devnet.bench.workloads import WORKLOADS
+    from sequencer.devnet.load.generator import Phase
+
+    phase = Phase(WORKLOADS[workload].default_rate if rate is None else rate, seconds)
+    settings = {"workload": workload, "validators": validators, "accounts": accounts}
+    if not sweep:
+        reject_options("requires --sweep", chart=chart)
+        with bench_network(workload, accounts, validators) as network:
+            report = network.run(phase, on_second=None if as_json else _print_progress)
+        print_result(settings | report.to_json(), as_json)
+        _require_clean(report.phases)
+        return
+
+    chart = chart or Path(f"bench-{workload}.svg")
+    if not chart.parent.is_dir():
+        raise CommandError(f"--chart: the directory {chart.parent} does not exist; create it first")
+    steps = []
+    with bench_network(workload, accounts, validators) as network:
+        for step in run_sweep(network.run, phase):
+            steps.append(step)
+            if as_json:
+                print_result({"event": "step", **step.to_json()}, as_json)
+            else:
+                fields = step.to_json()
+                shown = ("rate", "final_per_s", "p50_ms", "p99_ms", "rejected")
+                print_diagnostic("  ".join(f"{name} {fields[name]!s:<8}" for name in shown))
+    chart.write_text(draw_chart(steps, WORKLOADS[workload].unit, f"{validators} validators, {accounts:,} accounts"))
+    peak = find_peak(steps)
+    summary = {"peak_per_s": peak.load.final_per_s if peak else None, "chart": str(chart)}
+    print_result(settings | (peak or steps[-1]).to_json() | summary, as_json)
+    _require_clean([step.load for step in steps])
+    if peak is None:
+        raise Exit(ExitCode.CHECK_FAILED)
+
+
+def _print_progress(second: int, report: LoadReport) -> None:
+    print_diagnostic(f"{second:>4} s   sent {report.sent}   final {report.final}   rejected {report.rejected}")
+
+
+def _require_clean(reports: Sequence[LoadReport]) -> None:
+    for report in reports:
+        for mismatch in report.mismatches:
+            print_diagnostic(f"unexpected outcome: {mismatch}", "red")
+        if report.unknown:
+            print_diagnostic(f"{report.unknown} outcomes are unknown at the rate {report.rate:g}", "red")
+    if not all(report.is_clean for report in reports):
         raise Exit(ExitCode.CHECK_FAILED)

@@ -1,7 +1,7 @@
 """The funded accounts and initial rollup state of a generated genesis.
 
 Every account gets a fee balance, and a balance of each asset on every rollup that supports transfers. Rollups that
-support swaps also get funded pools.
+support swaps also get funded pools. A benchmark adds many unnamed accounts, which hold only `LOAD_ASSET`.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ LOAD_ACCOUNTS = 16
 HOT_ACCOUNT = "hot"
 """An account that many load test bundles spend from, to create contention."""
 ASSETS = ("copper", "gold", "silver")
+LOAD_ASSET = "gold"
 POOLS = (("gold", "silver"), ("copper", "silver"))
 
 USER_FEE_BALANCE = 1_000_000_000
@@ -40,22 +41,21 @@ def make_accounts(derive_seed: Callable[[str], bytes]) -> tuple[DevAccount, ...]
     return tuple(DevAccount(name, Ed25519Signer(seed).public_key, seed) for name, seed in seeds.items())
 
 
-def make_fee_balances(accounts: Sequence[DevAccount]) -> tuple[tuple[Address, int], ...]:
+def make_fee_balances(accounts: Sequence[DevAccount], unnamed: Sequence[Address] = ()) -> tuple[tuple[Address, int], ...]:
     """Return (address, fee balance) pairs, sorted as the genesis requires."""
-    return tuple(
-        sorted(
-            (account.address, USER_FEE_BALANCE if is_user_account(account) else LOAD_FEE_BALANCE)
-            for account in accounts
-        )
-    )
+    balances = dict.fromkeys(unnamed, LOAD_FEE_BALANCE)
+    for account in accounts:
+        balances[account.address] = USER_FEE_BALANCE if is_user_account(account) else LOAD_FEE_BALANCE
+    return tuple(sorted(balances.items()))
 
 
-def make_rollup_state(vm: str, accounts: Sequence[DevAccount]) -> tuple[tuple[str, StateValue], ...]:
+def make_rollup_state(vm: str, accounts: Sequence[DevAccount], unnamed: Sequence[Address] = ()) -> tuple[tuple[str, StateValue], ...]:
     """Return a rollup's initial state, sorted by key. Raise `LocalError` if the VM is unknown."""
     operations = get_operations(vm)
     state: dict[str, StateValue] = {}
     if "transfer" in operations:
         state.update(_make_balances(accounts))
+        state.update((make_balance_key(LOAD_ASSET, address), LOAD_BALANCE) for address in unnamed)
     if "swap" in operations:
         state.update(_make_pools())
     return tuple(sorted(state.items()))

@@ -41,6 +41,7 @@ from sequencer.node.home import (
     write_settings,
 )
 from sequencer.types.genesis import Genesis
+from sequencer.types.primitives import Address
 
 CONFIG_FILE = "devnet.json"
 GENESIS_FILE = "genesis.bin"
@@ -73,12 +74,12 @@ def is_devnet(directory: Path) -> bool:
     return (directory / CONFIG_FILE).is_file()
 
 
-def create(directory: Path, config: DevnetConfig, options: RunOptions) -> tuple[Home, ...]:
+def create(directory: Path, config: DevnetConfig, options: RunOptions, funded: Sequence[Address] = ()) -> tuple[Home, ...]:
     """Create a devnet and return the homes of its validators, executors and full nodes, in that order.
 
     `devnet.json` is written last, so that an incomplete directory is never resumed.
     """
-    network = generate_network(config)
+    network = generate_network(config, funded=funded)
     genesis, executors = network.genesis, network.executors
     names = [validator.name for validator in genesis.validators] + [executor.config.name for executor in executors]
     base_settings = make_settings([*names, *name_full_nodes(options.full_nodes)], options)

@@ -23,6 +23,7 @@ from sequencer.errors import LocalError
 from sequencer.node.home import NodeKeys, NodeSettings, compute_peer_ids, write_home
 from sequencer.types.genesis import Genesis, GenesisValidator, HostAddress, Rollup, RollupKind
 from sequencer.types.parameters import Parameters
+from sequencer.types.primitives import Address
 
 MAX_LOCAL_VALIDATORS = 32
 SEEDED_GENESIS_TIME_MS = 1_767_225_600_000
@@ -74,10 +75,12 @@ def generate_network(
     config: DevnetConfig,
     validators: Sequence[Endpoints] | None = None,
     executor_configs: Sequence[ExecutorConfig] | None = None,
+    funded: Sequence[Address] = (),
 ) -> NetworkSpec:
     """Generate a network in memory. Raise `LocalError` if the configuration is invalid.
 
-    By default, validators listen on free loopback ports and executors are named after their rollups.
+    By default, validators listen on free loopback ports and executors are named after their rollups. The genesis
+    gives balances to the `funded` addresses as well as to the named accounts.
     """
     if not 1 <= config.validators <= MAX_LOCAL_VALIDATORS:
         raise LocalError(f"--validators: expected 1..{MAX_LOCAL_VALIDATORS}, got {config.validators}")
@@ -95,8 +98,8 @@ def generate_network(
         time_ms=SEEDED_GENESIS_TIME_MS if config.seed is not None else time.time_ns() // 1_000_000,
         scheme=SCHEME,
         validators=tuple(_make_validator(validator, key) for validator, key in zip(validators, keys, strict=True)),
-        rollups=_make_rollups(config.rollups, accounts, executors),
-        fee_balances=make_fee_balances(accounts),
+        rollups=_make_rollups(config.rollups, accounts, funded, executors),
+        fee_balances=make_fee_balances(accounts, funded),
         parameters=_make_parameters(config.validators, config.retain_heights),
     )
     genesis.verify()
@@ -154,7 +157,7 @@ def _make_validator(validator: Endpoints, keys: NodeKeys) -> GenesisValidator:
     return GenesisValidator(validator.name, Ed25519Signer(keys.consensus).public_key, 1, *hosts)
 
 
-def _make_rollups(text: str, accounts: Sequence[DevAccount], executors: Sequence[ExecutorSpec]) -> tuple[Rollup, ...]:
+def _make_rollups(text: str, accounts: Sequence[DevAccount], funded: Sequence[Address], executors: Sequence[ExecutorSpec]) -> tuple[Rollup, ...]:
     configs = parse_rollups(text)
     if unknown := {executor.config.rollup for executor in executors} - {config.name for config in configs}:
         raise LocalError(f"--executors: unknown rollup {min(unknown)!r}; add it to --rollups")
@@ -166,7 +169,7 @@ def _make_rollups(text: str, accounts: Sequence[DevAccount], executors: Sequence
                 f"--executors: rollup {config.name!r} needs {config.executors} executors, got {len(members)}"
             )
         kind = RollupKind.EXTERNAL if members else RollupKind.EMBEDDED
-        state = make_rollup_state(config.vm, accounts)
+        state = make_rollup_state(config.vm, accounts, funded)
         rollups.append(Rollup(number, config.name, config.vm, kind, state, members))
     return tuple(rollups)
 

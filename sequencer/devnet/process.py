@@ -12,7 +12,7 @@ import os
 import signal
 import sys
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -22,11 +22,16 @@ import trio
 
 from sequencer.devnet.errors import DevnetError
 from sequencer.devnet.signals import STOP_SIGNALS
+from sequencer.api import methods
+from sequencer.sdk.errors import UnreachableError
+from sequencer.sdk.transport import Endpoint
 
 LISTEN_TIMEOUT_SECONDS = 60
+READY_TIMEOUT_SECONDS = 60
+"""Time allowed for the first block once all nodes are listening."""
 STOP_TIMEOUT_SECONDS = 5
 """Grace period between SIGTERM and SIGKILL."""
-POLL_SECONDS = 0.05
+POLL_SECONDS = 0.1
 MAX_REPORT_BYTES = 65_536
 MAX_DESCRIPTORS = 65_536
 """A child closes inherited file descriptors below this number."""
@@ -152,6 +157,46 @@ async def wait_until_listening(child: NodeProcess) -> None:
             report.get("error", "node_failed"),
         )
     child.rpc = report["rpc"]
+
+
+async def wait_until_ready(children: Sequence[NodeProcess], min_peers: int = 0) -> int:
+    """Wait until every node has executed a block and has `min_peers` validator connections. Return the greatest height.
+
+    Raises:
+        DevnetError: A node failed to start, exited or took too long.
+    """
+    async with trio.open_nursery() as nursery:
+        for child in children:
+            nursery.start_soon(wait_until_listening, child)
+
+    async def wait_for(child: NodeProcess) -> int:
+        async with Endpoint(child.rpc) as node:
+            while True:
+                require_running(children)
+                with suppress(UnreachableError):
+                    status = await node.request(methods.STATUS, methods.NoParams())
+                    if status.height > 0 and status.peers >= min_peers:
+                        return status.height
+                await trio.sleep(POLL_SECONDS)
+
+    with trio.move_on_after(READY_TIMEOUT_SECONDS):
+        return max([await wait_for(child) for child in children])
+    logs = children[0].home.parent / "*" / LOG_FILE
+    raise DevnetError(f"the network is not ready after {READY_TIMEOUT_SECONDS} s; see {logs}", "timeout")
+
+
+def require_running(children: Sequence[NodeProcess]) -> None:
+    """Raise `DevnetError` if a node has exited."""
+    for child in children:
+        if not child.is_running:
+            raise DevnetError(f"{child.name} {child.describe_exit()}; {read_log_tail(child.home)}", "node_failed")
+
+
+async def stop_nodes(children: Sequence[NodeProcess]) -> None:
+    """Stop all nodes concurrently."""
+    async with trio.open_nursery() as nursery:
+        for child in children:
+            nursery.start_soon(child.stop)
 
 
 def parse_report(line: bytes) -> dict[str, str]:

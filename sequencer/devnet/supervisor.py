@@ -19,14 +19,12 @@ from sequencer.api.results import StatusResponse
 from sequencer.devnet import ready
 from sequencer.devnet.blocks import BlockSummarizer, BlockSummary
 from sequencer.devnet.errors import DevnetError
-from sequencer.devnet.process import NodeProcess, read_log_tail, wait_until_listening
+from sequencer.devnet.process import NodeProcess, stop_nodes, wait_until_ready
 from sequencer.errors import SequencerError
 from sequencer.node.home import Home
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.transport import Endpoint
 
-READY_TIMEOUT_SECONDS = 60
-"""Time allowed for the first block once all nodes are listening."""
 POLL_SECONDS = 0.1
 BLOCKS_PER_REQUEST = 50
 
@@ -85,8 +83,9 @@ class Supervisor:
     async def run(self) -> None:
         """Run until cancelled, then stop every node. Raise `DevnetError` if the network fails to start."""
         try:
-            await self._wait_until_listening()
-            await self._wait_until_ready()
+            height = await wait_until_ready(self.children)
+            self._height = height if self.is_resumed else 0
+            self._announce()
             async with trio.open_nursery() as nursery:
                 for child in self.children:
                     nursery.start_soon(self._watch, child)
@@ -100,40 +99,12 @@ class Supervisor:
         for child in self.children:
             child.kill()
 
-    async def _wait_until_listening(self) -> None:
-        async with trio.open_nursery() as nursery:
-            for child in self.children:
-                nursery.start_soon(wait_until_listening, child)
-
-    async def _wait_until_ready(self) -> None:
-        with trio.move_on_after(READY_TIMEOUT_SECONDS) as timeout:
-            async with trio.open_nursery() as nursery:
-                for child in self.children:
-                    nursery.start_soon(self._wait_for_first_block, child)
-        if timeout.cancelled_caught:
-            raise DevnetError(f"no block within {READY_TIMEOUT_SECONDS} s; see {self.directory}/*/node.log", "timeout")
+    def _announce(self) -> None:
         self._ready = ready.make_ready(self.directory, self.homes, self.children)
         ready.publish(self._ready)
         if self.ready_file is not None:
             ready.write_ready(self.ready_file, self._ready)
         self.reporter.on_ready(self._ready, time.monotonic() - self.started_at)
-
-    async def _wait_for_first_block(self, child: NodeProcess) -> None:
-        """Wait until the node has executed a block. Raise `DevnetError` if it exits first."""
-        height = 0
-        async with Endpoint(child.rpc) as node:
-            while height < 1:
-                try:
-                    height = from_json(await node.call("seq_status", {}), StatusResponse).height
-                except UnreachableError:
-                    height = 0  # The node is busy or has exited.
-                if not child.is_running:
-                    raise DevnetError(
-                        f"{child.name} {child.describe_exit()}; {read_log_tail(child.home)}", "node_failed"
-                    )
-                await trio.sleep(POLL_SECONDS)
-        if self.is_resumed:
-            self._height = max(self._height, height)
 
     async def _watch(self, child: NodeProcess) -> None:
         """Report the node's exit. A normal shutdown cancels this task first."""
@@ -185,9 +156,7 @@ class Supervisor:
         self.reporter.on_block(summary)
 
     async def _stop(self) -> None:
-        async with trio.open_nursery() as nursery:
-            for child in self.children:
-                nursery.start_soon(child.stop)
+        await stop_nodes(self.children)
         if self._ready:
             ready.unpublish(self._ready)
             self.reporter.on_stopped(self._totals)

@@ -27,9 +27,9 @@ from sequencer.types.primitives import Address, Digest, Epoch, PublicKey, Rollup
 
 NAME_PATTERN = re.compile(r"\A[a-z][a-z0-9-]{0,31}\Z")
 """Matches the names of validators, rollups and executors."""
-MAX_GENESIS_ENTRIES = 60_000
+MAX_GENESIS_ENTRIES = 120_000
 """Limit on the fee balances, and on the initial state entries of each rollup."""
-MAX_GENESIS_BYTES = 16 << 20
+MAX_GENESIS_BYTES = 24 << 20
 MAX_EXECUTORS = 16
 """Limit on the executors of one external rollup."""
 MIN_DECISION_HEIGHTS = 5

@@ -1,4 +1,5 @@
-"""The load test behind `sequencer load`, which sends traffic at a fixed rate and checks every outcome.
+"""The load generator behind `sequencer load` and `sequencer bench`.
 
-`schedule` plans the transactions, `traffic` signs them, `runner` sends them and `tracker` counts the results.
+`traffic` signs transactions, `generator` sends them on schedule and `tracker` checks and counts their outcomes. `mixed`
+is the traffic and the atomicity check of `sequencer load`.
 """

@@ -1,205 +1,158 @@
-"""Track a load test's transactions from submission to finality.
+"""Check and count the outcomes of the load generator's transactions.
 
-The runner reports submissions, responses and final blocks to `TxTracker`, which chooses the transactions to retry and
-accumulates a `LoadReport`. This module performs no I/O.
-
-A bundle is an atomic group of legs, each a transaction on one rollup.
+A transaction counts as final only when a verified block contains its outcome. All counts are weighted, so a transaction
+with 120 data entries counts 120 times. Times are seconds on the caller's clock.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections import Counter
 from dataclasses import dataclass, field
+
+from msgspec import Struct
 
 from sequencer.devnet.load.traffic import LoadTx
 from sequencer.sdk.finality import FinalBlock
 from sequencer.types.outcome import Status
+from sequencer.types.primitives import Digest
 
-RESEND_SECONDS = 3.0
-MAX_ATTEMPTS = 4
+MAX_MISMATCHES = 10
+_DECIDED = (Status.COMMIT, Status.ABORT)
 
 
 @dataclass(slots=True)
 class LoadReport:
-    """The results of a load test. `final + rejected + unknown` equals `sent`."""
+    """The results of the transactions that were scheduled at `rate` during `seconds` from `started_at`."""
 
+    rate: float
+    seconds: float
+    started_at: float = 0.0
     sent: int = 0
     final: int = 0
     """Transactions with a verified outcome, whether commit or abort."""
-    rejected: int = 0
-    """Transactions that were rejected and that no endpoint accepted."""
-    bundles_committed: int = 0
-    bundles_aborted: int = 0
-    bundles_partial: int = 0
-    """Bundles whose effects differ between rollups or contradict their outcome."""
+    final_in_time: int = 0
+    """The part of `final` that was verified before the sending period ended."""
+    rejections: Counter[str] = field(default_factory=Counter)
+    """Transactions that no node accepted, by reason."""
     ordered: int = 0
-    """Occurrences of this run's transactions in blocks, including duplicates."""
-    ordered_distinct: int = 0
-    latencies_ms: list[float] = field(default_factory=list)
+    """Occurrences of the transactions in blocks, including duplicates."""
+    duplicates: int = 0
+    latencies_ms: Counter[float] = field(default_factory=Counter)
+    """A histogram with a resolution of 0.1 ms."""
     mismatches: list[str] = field(default_factory=list)
-    """Descriptions of transactions whose outcome was unexpected or could not be checked."""
+    """Descriptions of the first few transactions whose outcome was unexpected or could not be checked."""
+
+    @property
+    def rejected(self) -> int:
+        return self.rejections.total()
 
     @property
     def unknown(self) -> int:
-        """Transactions that were neither final nor rejected when the run ended."""
+        """Transactions that are neither final nor rejected."""
         return self.sent - self.final - self.rejected
 
     @property
+    def final_per_s(self) -> float:
+        """The throughput. It excludes the backlog that became final after the sending period."""
+        return round(self.final_in_time / self.seconds, 1)
+
+    @property
     def duplicates_pct(self) -> float:
-        """Percentage of the ordered transactions that were duplicates."""
-        return 100 * (self.ordered - self.ordered_distinct) / self.ordered if self.ordered else 0.0
+        """The percentage of the ordered transactions that had been ordered before."""
+        return round(100 * self.duplicates / self.ordered, 2) if self.ordered else 0.0
 
     @property
     def is_clean(self) -> bool:
-        """Whether the run had no unknown transactions, partial bundles or unexpected outcomes."""
-        return self.unknown == 0 and self.bundles_partial == 0 and not self.mismatches
+        """Whether every transaction was rejected or had the expected outcome."""
+        return self.unknown == 0 and not self.mismatches
+
+    def get_latency_ms(self, percentile: int) -> float | None:
+        """Return a nearest-rank percentile over all final transactions, or None if there are none."""
+        rank = self.latencies_ms.total() * percentile / 100
+        for latency, count in sorted(self.latencies_ms.items()):
+            rank -= count
+            if rank <= 0:
+                return latency
+        return None
+
+    def add_mismatch(self, tx_id: Digest, problem: str) -> None:
+        if len(self.mismatches) < MAX_MISMATCHES:
+            self.mismatches.append(f"0x{tx_id.hex()} {problem}".rstrip())
 
     def to_json(self) -> dict[str, object]:
-        """Return the result object of `load --json`."""
         return {
+            "rate": self.rate,
+            "seconds": self.seconds,
             "sent": self.sent,
             "final": self.final,
             "rejected": self.rejected,
             "unknown": self.unknown,
-            "bundles_committed": self.bundles_committed,
-            "bundles_aborted": self.bundles_aborted,
-            "bundles_partial": self.bundles_partial,
-            "p50_ms": compute_percentile(self.latencies_ms, 50),
-            "p99_ms": compute_percentile(self.latencies_ms, 99),
-            "duplicates_pct": round(self.duplicates_pct, 2),
+            "final_per_s": self.final_per_s,
+            "p50_ms": self.get_latency_ms(50),
+            "p99_ms": self.get_latency_ms(99),
+            "duplicates_pct": self.duplicates_pct,
+            "rejections": dict(self.rejections),
         }
 
 
-def compute_percentile(values: Sequence[float], percent: int) -> float | None:
-    """Return the nearest-rank percentile rounded to one decimal, or None if there are no values."""
-    if not values:
-        return None
-    ordered = sorted(values)
-    return round(ordered[max(0, -(-len(ordered) * percent // 100) - 1)], 1)
-
-
-@dataclass(slots=True)
-class TrackedTx:
-    """The submission state of one transaction."""
-
-    tx: LoadTx
-    endpoint: int
-    """Index of the endpoint for the current attempt."""
-    sent_at: float = 0.0
-    """Time of the latest attempt."""
-    attempts: int = 0
-    was_accepted: bool = False
-    """Whether any endpoint ever accepted the transaction, in which case it can still become final."""
-    is_held_by_endpoint: bool = False
-    """Whether the latest attempt was accepted."""
-    rejection: str = ""
-    """Reason code of the latest rejection, if any."""
+class _Record(Struct, gc=False):
+    report: LoadReport
+    scheduled_at: float
+    weight: int
+    expected: Status
+    is_rejected: bool = False
+    is_ordered: bool = False
     status: Status | None = None
-    """The verified outcome, once the transaction is final."""
-    height: int = 0
-    """Height at which the outcome was decided, or 0 before then."""
 
 
-@dataclass(slots=True)
 class TxTracker:
-    """Tracks transactions by id. All times are seconds since the start of the run."""
+    """Follows transactions by id and adds their results to the report under which they were sent."""
 
-    endpoint_count: int
-    report: LoadReport = field(default_factory=LoadReport)
-    _transactions: dict[bytes, TrackedTx] = field(default_factory=dict)
-    _outstanding: dict[bytes, TrackedTx] = field(default_factory=dict)
-    """Transactions that are not final yet."""
-    _ordered: set[bytes] = field(default_factory=set)
-    _unreachable: set[int] = field(default_factory=set)
+    def __init__(self) -> None:
+        self._records: dict[Digest, _Record] = {}
+        self.height = 0
+        """The height of the latest verified block."""
 
-    def add(self, tx: LoadTx) -> TrackedTx:
-        """Start tracking a transaction and count it as sent."""
-        tracked = TrackedTx(tx, tx.endpoint)
-        self._transactions[tx.signed.id] = self._outstanding[tx.signed.id] = tracked
-        self.report.sent += 1
-        return tracked
+    def on_sent(self, tx: LoadTx, report: LoadReport, scheduled_at: float) -> None:
+        """Count a new transaction, or a rejected one that fills another slot of the schedule."""
+        record = _Record(report, scheduled_at, tx.weight, tx.expected)
+        if previous := self._records.get(tx.id):
+            record.is_ordered, record.status = previous.is_ordered, previous.status
+        self._records[tx.id] = record
+        report.sent += tx.weight
 
-    def on_sent(self, tracked: TrackedTx, now: float) -> None:
-        tracked.sent_at = now
-        tracked.attempts += 1
-        tracked.is_held_by_endpoint = False
+    def on_rejected(self, tx: LoadTx, reason: str) -> None:
+        record = self._records[tx.id]
+        record.is_rejected = True
+        record.report.rejections[reason] += tx.weight
 
-    def on_rejected(self, tracked: TrackedTx, reason: str) -> None:
-        """Record a rejection, unless its reason shows that the network already has the transaction."""
-        is_known = reason == "DUPLICATE" or (reason == "SEQUENCE_USED" and tracked.attempts > 1)
-        if is_known:
-            self.on_accepted(tracked)
-        tracked.rejection = "" if is_known else reason
-
-    def on_accepted(self, tracked: TrackedTx) -> None:
-        tracked.was_accepted = tracked.is_held_by_endpoint = True
-
-    def on_probe(self, endpoint: int, *, is_reachable: bool) -> None:
-        """Record the result of an endpoint's health check."""
-        if is_reachable:
-            self._unreachable.discard(endpoint)
-        else:
-            self._unreachable.add(endpoint)
-
-    def on_final_block(self, block: FinalBlock, now: float) -> None:
-        """Record the outcomes and duplicates of this run's transactions in a final block."""
+    def on_block(self, block: FinalBlock, now: float) -> None:
+        """Record the outcomes and duplicates in a verified block."""
+        self.height = block.height
         for transaction in block.transactions:
-            tracked = self._transactions.get(transaction.item_id)
-            if tracked is None:
+            record = self._records.get(transaction.item_id)
+            if record is None:
                 continue
-            self.report.ordered += transaction.index is not None
-            self._ordered.add(transaction.item_id)
-            self.report.ordered_distinct = len(self._ordered)
-            if transaction.status in (Status.COMMIT, Status.ABORT) and tracked.status is None:
-                tracked.height = block.height
-                self._on_final(tracked, transaction.status, transaction.reason, now)
+            report, status = record.report, transaction.status
+            if transaction.index is not None:
+                report.ordered += record.weight
+                report.duplicates += record.weight * record.is_ordered
+                record.is_ordered = True
+            if status not in _DECIDED:
+                continue
+            if record.is_rejected or record.status is not None:
+                problem = "although it was rejected" if record.is_rejected else "twice"
+                report.add_mismatch(transaction.item_id, f"was executed {problem}")
+                continue
+            record.status = status
+            report.final += record.weight
+            if now <= report.started_at + report.seconds:
+                report.final_in_time += record.weight
+            report.latencies_ms[round((now - record.scheduled_at) * 10_000) / 10] += record.weight
+            if status is not record.expected:
+                report.add_mismatch(transaction.item_id, f"became {status.name} {transaction.reason}")
 
-    def _on_final(self, tracked: TrackedTx, status: Status, reason: str, now: float) -> None:
-        scheduled = tracked.tx.scheduled
-        tracked.status = status
-        del self._outstanding[tracked.tx.signed.id]
-        self.report.final += 1
-        self.report.latencies_ms.append((now - scheduled.at_seconds) * 1000)
-        is_committed = status is Status.COMMIT
-        if scheduled.kind.is_bundle:
-            self.report.bundles_committed += is_committed
-            self.report.bundles_aborted += not is_committed
-        if is_committed != scheduled.kind.must_commit:
-            self.report.mismatches.append(
-                f"{scheduled.kind.value} {tracked.tx.signed.id.hex()[:12]} became {status.name} {reason}".rstrip()
-            )
-
-    def reassign_overdue(self, now: float) -> list[TrackedTx]:
-        """Assign overdue transactions to their next endpoint and return them for resending.
-
-        A transaction held by a reachable endpoint is not resent, because duplicates would worsen congestion.
-        """
-        overdue = [
-            tracked
-            for tracked in self._outstanding.values()
-            if 0 < tracked.attempts < MAX_ATTEMPTS
-            and now - tracked.sent_at > RESEND_SECONDS
-            and not (tracked.is_held_by_endpoint and tracked.endpoint not in self._unreachable)
-        ]
-        for tracked in overdue:
-            tracked.endpoint = (tracked.endpoint + 1) % self.endpoint_count
-        return overdue
-
-    def close(self) -> None:
-        """Count the rejected transactions at the end of the run."""
-        self.report.rejected = sum(1 for tracked in self._outstanding.values() if _is_rejected(tracked))
-
-    @property
-    def is_done(self) -> bool:
-        """Whether every transaction is final or was rejected for a reason other than a full queue."""
-        return all(
-            _is_rejected(tracked) and tracked.rejection != "QUEUE_FULL" for tracked in self._outstanding.values()
-        )
-
-    def get_bundles(self) -> Iterable[TrackedTx]:
-        """Return all multi-leg transactions, including those without an outcome."""
-        return [tracked for tracked in self._transactions.values() if tracked.tx.scheduled.kind.is_bundle]
-
-
-def _is_rejected(tracked: TrackedTx) -> bool:
-    return bool(tracked.rejection) and not tracked.was_accepted
+    def get_status(self, tx_id: Digest) -> Status | None:
+        """Return the verified outcome of a transaction, if it has one."""
+        record = self._records.get(tx_id)
+        return record.status if record else None

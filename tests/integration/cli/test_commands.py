@@ -320,7 +320,7 @@ async def test_load_finalizes_every_transaction_with_the_expected_outcome(shell:
 async def test_load_exits_1_when_accepted_transactions_are_never_ordered(
     shell: Shell, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("sequencer.devnet.load.runner.DRAIN_TIMEOUT_SECONDS", 0.2)
+    monkeypatch.setattr("sequencer.devnet.load.generator.FINAL_SECONDS", 2)
     shell.node.is_ordering = False
     command = await shell.run_json("load", "--rate", "20", "--seconds", "1")
     assert (command.status, command.result["unknown"], command.result["final"]) == (1, 20, 0)

@@ -12,7 +12,7 @@ from sequencer.cli.init import parse_validators
 from sequencer.cli.main import main
 from sequencer.devnet.directory import DEFAULT_RPC_PORT, RunOptions, make_settings
 from sequencer.devnet.errors import DevnetError
-from sequencer.devnet.load.schedule import LoadSchedule
+from sequencer.devnet.load.generator import Phase
 from sequencer.devnet.network import DevnetConfig, generate_network, write_homes
 from sequencer.errors import LocalError
 from sequencer.node.home import NodeSettings, read_home
@@ -67,12 +67,15 @@ def test_validator_without_its_consensus_key_is_not_treated_as_a_full_node(tmp_p
 @pytest.mark.parametrize("seconds", [0.0, -3.0, float("nan"), float("inf")])
 def test_load_duration_must_be_positive_and_finite(seconds: float) -> None:
     with pytest.raises(LocalError, match="--seconds"):
-        LoadSchedule(50, seconds, 0.1, 4)
+        Phase(50, seconds)
 
 
 @pytest.mark.parametrize(
     ("arguments", "detail"),
     [
+        (["bench", "--accounts", "100001"], "--accounts"),
+        (["bench", "--rate", "0"], "--rate"),
+        (["bench", "--chart", "out.svg"], "--sweep"),
         (["simulate", "--workers", "0"], "--workers"),
         (["simulate", "--powers", "1,1", "--validators", "4"], "powers:"),
         (["simulate", "--powers", "1,1,1,0"], "4294967295"),

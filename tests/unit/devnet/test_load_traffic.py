@@ -1,4 +1,4 @@
-"""The schedule and the generated transactions of a load test."""
+"""The transactions of `sequencer load`, and the pool that signs transactions ahead."""
 
 from __future__ import annotations
 
@@ -7,113 +7,115 @@ from collections import Counter
 import pytest
 
 from sequencer.crypto.signatures import verify_ed25519
-from sequencer.devnet.load.schedule import LoadSchedule, TxKind
-from sequencer.devnet.load.traffic import LoadTx, TrafficGenerator
+from sequencer.devnet.load.mixed import MixedTraffic, TxKind, get_kind, is_partial
+from sequencer.devnet.load.traffic import TxPool
 from sequencer.devnet.network import DevnetConfig, NetworkSpec, generate_network
 from sequencer.devnet.rollups import DEFAULT_ROLLUPS
 from sequencer.errors import LocalError
 from sequencer.sdk.builder import Account
+from sequencer.types.bundle import Bundle
 from sequencer.types.item import SignedBundle, check_item
+from sequencer.types.outcome import Status
 
-COUNT = 400
-
-
-def count_kinds(schedule: LoadSchedule) -> Counter[TxKind]:
-    return Counter(schedule.get(number).kind for number in range(schedule.count))
-
-
-def test_schedule_has_the_requested_share_of_bundles() -> None:
-    kinds = count_kinds(LoadSchedule(200, 20, 0.1, 128))
-    assert kinds == {TxKind.PLAIN: 3_600, TxKind.BUNDLE: 320, TxKind.ABORTING: 40, TxKind.HOT: 40}
-
-
-def test_schedule_is_evenly_spaced_and_rotates_through_senders() -> None:
-    schedule = LoadSchedule(50, 2, 0, 7)
-    scheduled = [schedule.get(number) for number in range(schedule.count)]
-    assert [tx.at_seconds for tx in scheduled[:3]] == [0.0, 0.02, 0.04]
-    assert [tx.sender for tx in scheduled[:9]] == [0, 1, 2, 3, 4, 5, 6, 0, 1]
-
-
-def test_ten_bundles_include_every_kind() -> None:
-    assert set(count_kinds(LoadSchedule(100, 1, 0.1, 8))) == set(TxKind)
-
-
-@pytest.mark.parametrize(
-    ("rate", "seconds", "share"),
-    [(0, 1, 0.1), (-1, 1, 0.1), (20_000, 1, 0.1), (1, 0, 0.1), (10_000, 1_000, 0), (1, 1, 1.1)],
-)
-def test_out_of_range_schedule_is_rejected(rate: float, seconds: float, share: float) -> None:
-    with pytest.raises(LocalError):
-        LoadSchedule(rate, seconds, share, 8)
-
-
-def make_traffic(network: NetworkSpec, endpoint_count: int = 4) -> TrafficGenerator:
-    accounts = {account.name: Account(account.seed, account.name) for account in network.accounts}
-    return TrafficGenerator(network.genesis, accounts, {name: [0] * 16 for name in accounts}, endpoint_count)
-
-
-def make_transactions(network: NetworkSpec) -> list[LoadTx]:
-    traffic = make_traffic(network)
-    schedule = LoadSchedule(100, COUNT / 100, 0.5, len(traffic.senders))
-    return [traffic.make(schedule.get(number), 7) for number in range(COUNT)]
+COUNT = 200
+SHARE = 0.5
+FIRST_SEQUENCE = 3
 
 
 @pytest.fixture(scope="module")
 def network() -> NetworkSpec:
-    return generate_network(DevnetConfig(4, DEFAULT_ROLLUPS, 1, None))
+    return generate_network(DevnetConfig(1, DEFAULT_ROLLUPS, 1, None))
 
 
-def test_every_transaction_passes_the_stateless_checks(network: NetworkSpec) -> None:
-    rules = network.genesis.item_rules
-    checked = [check_item(tx.signed.item_bytes, rules, verify_ed25519) for tx in make_transactions(network)]
-    assert all(isinstance(item, SignedBundle) for item in checked)
+def make_traffic(network: NetworkSpec, share: float = SHARE) -> MixedTraffic:
+    accounts = {account.name: Account(account.seed, account.name) for account in network.accounts}
+    return MixedTraffic(network.genesis, accounts, dict.fromkeys(("load0", "load1"), (FIRST_SEQUENCE,) * 16), 7, share)
 
 
-def test_each_channel_has_consecutive_sequences_and_distinct_ids(network: NetworkSpec) -> None:
-    bundles = [tx.signed.bundle for tx in make_transactions(network)]
-    assert len({bundle.id for bundle in bundles}) == COUNT
-    slots = sorted((bundle.payer, bundle.channel, bundle.sequence) for bundle in bundles)
-    assert len(set(slots)) == COUNT
-    assert all(sequence == 0 or (payer, channel, sequence - 1) in slots for payer, channel, sequence in slots)
+def make_checked_bundles(network: NetworkSpec, traffic: MixedTraffic) -> list[tuple[TxKind, Bundle]]:
+    bundles = []
+    for number in range(COUNT):
+        signed = check_item(traffic.make(number, 1).item_bytes, network.genesis.item_rules, verify_ed25519)
+        assert isinstance(signed, SignedBundle)
+        bundles.append((get_kind(number, SHARE), signed.bundle))
+    return bundles
 
 
-def test_bundles_span_two_or_three_rollups_and_plain_transactions_one(network: NetworkSpec) -> None:
-    transactions = make_transactions(network)
-    sizes = {
-        kind: {len(tx.signed.bundle.rollups) for tx in transactions if tx.scheduled.kind is kind} for kind in TxKind
-    }
-    assert sizes[TxKind.PLAIN] == {1}
-    assert sizes[TxKind.BUNDLE] == {2, 3}
-    assert {rollup for tx in transactions for rollup in tx.signed.bundle.rollups} == {1, 2, 3}
+def test_traffic_has_the_requested_share_of_bundles() -> None:
+    kinds = Counter(get_kind(number, 0.1) for number in range(100))
+    assert kinds == {TxKind.PLAIN: 90, TxKind.BUNDLE: 8, TxKind.ABORTING: 1, TxKind.HOT: 1}
 
 
-def test_each_marker_belongs_to_one_leg(network: NetworkSpec) -> None:
-    markers = [(marker.rollup, marker.key) for tx in make_transactions(network) for marker in tx.markers]
-    assert len(set(markers)) == len(markers)
+def test_each_channel_continues_from_its_current_sequence(network: NetworkSpec) -> None:
+    sent: Counter[tuple[bytes, int]] = Counter()
+    for _, bundle in make_checked_bundles(network, make_traffic(network)):
+        assert bundle.sequence == FIRST_SEQUENCE + sent[bundle.payer, bundle.channel]
+        sent[bundle.payer, bundle.channel] += 1
+    assert len(sent) == 32
 
 
-def test_only_aborting_bundles_have_a_condition_and_only_hot_bundles_the_hot_signer(network: NetworkSpec) -> None:
+def test_kind_determines_the_rollups_conditions_and_signers(network: NetworkSpec) -> None:
     hot = next(account.address for account in network.accounts if account.name == "hot")
-    for tx in make_transactions(network):
-        bundle, kind = tx.signed.bundle, tx.scheduled.kind
+    bundles = make_checked_bundles(network, make_traffic(network))
+    assert {bundle.rollups for kind, bundle in bundles if kind is TxKind.PLAIN} == {(1,), (2,), (3,)}
+    assert {len(bundle.rollups) for kind, bundle in bundles if kind is TxKind.BUNDLE} == {2, 3}
+    for kind, bundle in bundles:
         assert sum(len(leg.conditions) for leg in bundle.legs) == (kind is TxKind.ABORTING)
         assert (hot in bundle.signers) == (kind is TxKind.HOT)
 
 
-def test_senders_are_spread_evenly_over_endpoints(network: NetworkSpec) -> None:
-    senders = make_traffic(network, 3).senders
-    shares = [sum(sender.endpoint == endpoint for sender in senders) for endpoint in range(3)]
-    assert max(shares) - min(shares) <= 1
-
-
-@pytest.mark.parametrize("rollups", ["solo", "a:key_value,b:key_value", "one:amm"])
-def test_transactions_are_valid_with_one_rollup_or_without_balances(rollups: str) -> None:
+@pytest.mark.parametrize("rollups", [DEFAULT_ROLLUPS, "solo", "a:key_value,b:key_value", "one:amm", "a:data,b"])
+def test_every_leg_of_a_bundle_has_its_own_marker(rollups: str) -> None:
     network = generate_network(DevnetConfig(1, rollups, 1, None))
-    for tx in make_transactions(network):
-        assert isinstance(check_item(tx.signed.item_bytes, network.genesis.item_rules, verify_ed25519), SignedBundle)
-        assert len(tx.signed.bundle.legs) >= (2 if tx.scheduled.kind.is_bundle else 1)
+    traffic = make_traffic(network)
+    legs = [len(bundle.legs) for kind, bundle in make_checked_bundles(network, traffic) if kind is not TxKind.PLAIN]
+    assert min(legs) == 2
+    assert len({(marker.rollup, marker.key) for markers in traffic.markers.values() for marker in markers}) == sum(legs)
 
 
 def test_network_without_load_accounts_is_rejected(network: NetworkSpec) -> None:
     with pytest.raises(LocalError, match="sequencer devnet"):
-        TrafficGenerator(network.genesis, {}, {}, 1)
+        MixedTraffic(network.genesis, {}, {}, 1, SHARE)
+
+
+@pytest.mark.parametrize(("rollups", "share"), [("alpha", 1.1), ("alpha:data", 0.1)])
+def test_impossible_share_of_bundles_is_rejected(rollups: str, share: float) -> None:
+    with pytest.raises(LocalError, match="--bundles"):
+        make_traffic(generate_network(DevnetConfig(1, rollups, 1, None)), share)
+
+
+def test_pool_supplies_rejected_transactions_first_and_in_order(network: NetworkSpec) -> None:
+    pool = TxPool(make_traffic(network))
+    pool.fill(4, 1)
+    first, _, third = (pool.pop(1) for _ in range(3))
+    pool.put(third)
+    pool.put(first)
+    assert [pool.pop(1).number for _ in range(4)] == [0, 2, 3, 4]
+
+
+def test_pool_signs_on_demand_beyond_its_memory_limit(network: NetworkSpec) -> None:
+    pool = TxPool(make_traffic(network), max_bytes=2_000)
+    pool.fill(20, 1)
+    assert 0 < pool.weight < 5
+    assert [pool.pop(1).number for _ in range(20)] == list(range(20))
+
+
+@pytest.mark.parametrize(
+    ("present", "status", "expected"),
+    [
+        ([True, True], Status.COMMIT, False),
+        ([False, False], Status.ABORT, False),
+        ([False, False], None, False),
+        ([True, True], None, False),
+        ([True, False], Status.COMMIT, True),
+        ([False, True], None, True),
+        ([False, False], Status.COMMIT, True),
+        ([True, True], Status.ABORT, True),
+    ],
+)
+def test_bundle_is_partial_if_markers_disagree_with_each_other_or_the_outcome(
+    present: list[bool], status: Status | None, expected: bool
+) -> None:
+    assert is_partial(present, status) is expected
+
+

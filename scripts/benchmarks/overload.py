@@ -1,0 +1,72 @@
+"""Overload four validators and check that they keep their throughput and then recover.
+
+The load runs at half the peak, at three times the peak, and at half the peak again, without a pause. The latency of the
+transactions sent 5 to 10 s after the overload is compared with the latency before it. With busy loops, the peak is
+measured again while they run, because they take CPU time from the validators.
+"""
+
+from __future__ import annotations
+
+import argparse
+import math
+import subprocess
+import sys
+from contextlib import ExitStack
+
+from sequencer.cli.output import print_result
+from sequencer.devnet.bench.network import bench_network
+from sequencer.devnet.bench.workloads import WORKLOADS
+from sequencer.devnet.load.generator import Phase
+
+BUSY_LOOP = "import os\nparent = os.getppid()\nwhile os.getppid() == parent: sum(range(100_000))"
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--peak", type=float, required=True, help="peak_per_s from `sequencer bench --sweep`")
+    parser.add_argument("--workload", choices=WORKLOADS, default="transfer")
+    parser.add_argument("--seconds", type=float, default=30, help="duration of the overload")
+    parser.add_argument("--busy-loops", type=int, default=0, help="number of processes that compete for the CPU")
+    parser.add_argument("--json", action="store_true")
+    options = parser.parse_args()
+
+    with bench_network(options.workload) as network, ExitStack() as loops:
+        for _ in range(options.busy_loops):
+            # Each loop gets its own session, like a validator, because Linux may share the CPU by session.
+            loop = loops.enter_context(subprocess.Popen([sys.executable, "-c", BUSY_LOOP], start_new_session=True))
+            loops.callback(loop.kill)
+        probes = network.run(Phase(options.peak, 10)).phases if options.busy_loops else []
+        peak = probes[0].final_per_s if probes else options.peak
+        normal = Phase(peak / 2, 5)
+        report = network.run(normal, Phase(3 * options.peak, options.seconds), normal, normal)
+
+    before, overload, _, after = report.phases
+    p50_before, p50_after = before.get_latency_ms(50), after.get_latency_ms(50)
+    phases = [*probes, *report.phases]
+    checks = {
+        "throughput": overload.final_per_s >= 0.8 * peak,
+        "duplicates": overload.duplicates_pct <= 5,
+        "outcomes": all(phase.is_clean for phase in phases),
+        "recovery": not after.rejected and (p50_after or math.inf) <= 1.5 * (p50_before or 0),
+    }
+    result = {
+        **overload.to_json(),
+        "pct_of_peak": round(100 * overload.final_per_s / options.peak, 1),
+        "busy_peak_per_s": peak if probes else None,
+        "pct_of_busy_peak": round(100 * overload.final_per_s / peak, 1) if probes else None,
+        "p50_before_ms": p50_before,
+        "p50_after_ms": p50_after,
+        "p99_before_ms": before.get_latency_ms(99),
+        "p99_after_ms": after.get_latency_ms(99),
+        "verify_us": report.verify_us,
+        "rss_mb": report.rss_mb,
+        "unknown_in_all_phases": sum(phase.unknown for phase in phases),
+        "mismatches": [mismatch for phase in phases for mismatch in phase.mismatches],
+        "failed_checks": [name for name, passed in checks.items() if not passed],
+    }
+    print_result(result, options.json)
+    return 0 if all(checks.values()) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

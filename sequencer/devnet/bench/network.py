@@ -1,0 +1,155 @@
+"""Start validators with default settings, put them under load and measure their CPU time and memory."""
+
+from __future__ import annotations
+
+import os
+import secrets
+import statistics
+import sys
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NoReturn
+
+import psutil
+import trio
+
+from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
+from sequencer.devnet.bench.workloads import WORKLOADS, BenchTraffic
+from sequencer.devnet.directory import RunOptions, create
+from sequencer.devnet.load.generator import LoadGenerator, Phase, ProgressCallback
+from sequencer.devnet.load.tracker import LoadReport
+from sequencer.devnet.network import DevnetConfig
+from sequencer.devnet.process import NodeProcess, fork_node, require_running, stop_nodes, wait_until_ready
+from sequencer.devnet.temporary import temporary_directory
+from sequencer.errors import LocalError
+from sequencer.sdk.builder import Account
+from sequencer.sdk.client import Client
+from sequencer.types.genesis import Genesis
+
+DEFAULT_ACCOUNTS = 10_000
+MAX_ACCOUNTS = 100_000
+ACCEPT_SECONDS = 2.0
+"""How long the SDK retries a transaction that overloaded validators reject."""
+RSS_SAMPLE_SECONDS = 0.25
+
+
+@dataclass(frozen=True, slots=True)
+class BenchReport:
+    """The results and cost of one run, including the wait for its last outcomes."""
+
+    phases: Sequence[LoadReport]
+    cpu_seconds: float
+    """User and system time of all threads, as the mean per validator."""
+    client_cpu_seconds: float
+    verify_us: float
+    """V, the CPU time of one Ed25519 verification."""
+    rss_mb: float
+    """The greatest resident memory sampled from any validator."""
+
+    @property
+    def load(self) -> LoadReport:
+        """The report of the only phase."""
+        (load,) = self.phases
+        return load
+
+    def to_json(self) -> dict[str, object]:
+        """Return the result of a run with one phase."""
+        final = self.load.final
+        return {
+            **self.load.to_json(),
+            "cpu_us_per_tx": round(1e6 * self.cpu_seconds / final, 1) if final else None,
+            "verify_us": self.verify_us,
+            "cpu_v_per_tx": round(1e6 * self.cpu_seconds / final / self.verify_us, 2) if final else None,
+            "client_cpu_us_per_tx": round(1e6 * self.client_cpu_seconds / final, 1) if final else None,
+            "rss_mb": self.rss_mb,
+        }
+
+
+@dataclass(frozen=True, slots=True)
+class BenchNetwork:
+    """Running validators and their load generator. The methods raise `DevnetError` if a validator has exited."""
+
+    genesis: Genesis
+    nodes: list[NodeProcess]
+    generator: LoadGenerator
+
+    def run(self, *phases: Phase, on_second: ProgressCallback = None) -> BenchReport:
+        """Sign the transactions, send them and wait for their outcomes."""
+        self.generator.presign(phases)
+        return trio.run(self._measure, phases, on_second)
+
+    def read_cpu_seconds(self) -> float:
+        """Return the mean CPU time that the validators have used since they started."""
+        times = [process.cpu_times() for process in self._get_processes()]
+        return statistics.fmean(entry.user + entry.system for entry in times)
+
+    def read_rss_mb(self) -> float:
+        """Return the resident memory of the largest validator."""
+        return round(max(int(process.memory_info().rss) for process in self._get_processes()) / 1e6, 1)
+
+    def _get_processes(self) -> list[psutil.Process]:
+        require_running(self.nodes)
+        return [psutil.Process(node.pid) for node in self.nodes]
+
+    async def _measure(self, phases: Sequence[Phase], on_second: ProgressCallback) -> BenchReport:
+        rss_mb = 0.0
+
+        async def sample_memory() -> None:
+            nonlocal rss_mb
+            while True:
+                rss_mb = max(rss_mb, self.read_rss_mb())
+                await trio.sleep(RSS_SAMPLE_SECONDS)
+
+        # V is measured before and after the load. Contention would inflate it and make the validators look cheaper.
+        verify_us = measure_verify_us()
+        async with Client([node.rpc for node in self.nodes], self.genesis) as client, trio.open_nursery() as nursery:
+            nursery.start_soon(sample_memory)
+            cpu, client_cpu = self.read_cpu_seconds(), time.process_time()
+            reports = await self.generator.run(client, phases, on_second)
+            cpu, client_cpu = self.read_cpu_seconds() - cpu, time.process_time() - client_cpu
+            nursery.cancel_scope.cancel()
+        return BenchReport(reports, cpu, client_cpu, round((verify_us + measure_verify_us()) / 2, 1), rss_mb)
+
+
+@contextmanager
+def bench_network(
+    workload: str = "transfer", accounts: int = DEFAULT_ACCOUNTS, validators: int = 4
+) -> Iterator[BenchNetwork]:
+    """Start a fully connected network in a temporary directory, and remove it on exit. Use outside `trio.run`."""
+    if not 2 <= accounts <= MAX_ACCOUNTS:
+        raise LocalError(f"--accounts: expected 2..{MAX_ACCOUNTS}, got {accounts}")
+    signers = [Account(secrets.token_bytes(32)) for _ in range(accounts)]
+    config = DevnetConfig(validators, WORKLOADS[workload].rollups, seed=None, retain_heights=None)
+    options = RunOptions(port=0, durability="fsync", is_gossip_enabled=True, disabled_lanes=(), allowed_peer_ids=())
+    with temporary_directory() as directory:
+        homes = create(directory, config, options, [signer.address for signer in signers])
+        genesis = homes[0].genesis
+        nodes = [fork_node(home.settings.name, home.path, exec_node) for home in homes]
+        try:
+            trio.run(wait_until_ready, nodes, validators - 1)
+            yield BenchNetwork(genesis, nodes, LoadGenerator(BenchTraffic(genesis, signers), ACCEPT_SECONDS))
+        finally:
+            trio.run(stop_nodes, nodes)
+
+
+def exec_node(home: Path) -> NoReturn:
+    """Replace a forked child with `sequencer node`, so that its memory includes none of the load generator's."""
+    arguments = ("node", "--home", str(home), "--stop-when-stdin-closes", "--json")
+    os.execv(sys.executable, (sys.executable, "-m", "sequencer", *arguments))
+
+
+def measure_verify_us() -> float:
+    """Return the CPU time of one Ed25519 verification in microseconds, as the median of several rounds."""
+    signer = Ed25519Signer(bytes(32))
+    messages = [number.to_bytes(64, "big") for number in range(200)]
+    cases = [(signer.public_key, message, signer.sign(message)) for message in messages]
+    rounds = []
+    for _ in range(9):
+        start = time.thread_time()
+        for case in cases:
+            verify_ed25519(*case)
+        rounds.append(time.thread_time() - start)
+    return round(1e6 * statistics.median(rounds) / len(cases), 1)

@@ -1,0 +1,53 @@
+"""`sequencer bench` against real validators."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import trio
+
+from sequencer.devnet.bench.network import BenchNetwork, bench_network
+from sequencer.devnet.load.generator import Phase
+from sequencer.devnet.load.mixed import wait_for_height
+from sequencer.sdk.client import Client
+
+
+@pytest.mark.parametrize(("workload", "rate"), [("transfer", 20), ("bundle", 20), ("data", 1_001)])
+def test_bench_accounts_for_every_transaction_and_removes_its_data(workload: str, rate: int, tmp_path: Path) -> None:
+    arguments = f"bench --workload {workload} --rate {rate} --seconds 1 --accounts 8 --validators 1 --json".split()
+    environment = {**os.environ, "TMPDIR": str(tmp_path)}
+    output = subprocess.check_output([sys.executable, "-m", "sequencer", *arguments], env=environment)
+    result = json.loads(output)
+    assert result["sent"] == result["final"] + result["rejected"] == rate
+    assert (result["unknown"], result["duplicates_pct"]) == (0, 0)
+    assert result["final_per_s"] <= result["final"]
+    assert all(result[name] > 0 for name in ("final", "p50_ms", "p99_ms", "cpu_us_per_tx", "verify_us", "rss_mb"))
+    assert list(tmp_path.iterdir()) == []
+
+
+async def count_executed(network: BenchNetwork, url: str) -> int:
+    """Sum the sequence numbers in a validator's state, which does not depend on the client's counts."""
+    async with Client(url) as client:
+        await wait_for_height(client, network.generator.tracker.height)
+        return sum([sum((await client.get_account(address)).sequences) for address, _ in network.genesis.fee_balances])
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+@pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")  # The children call exec at once.
+def test_overloaded_validators_lose_nothing_and_recover() -> None:
+    with bench_network(accounts=100) as network:
+        overload = network.run(Phase(30_000, 4)).load
+        assert (overload.unknown, overload.mismatches) == (0, [])
+        assert overload.rejected > 0
+        assert overload.final > 0
+        after = network.run(Phase(100, 2)).load
+        assert (after.unknown, after.mismatches) == (0, [])
+        assert after.final > 0
+        for node in network.nodes:
+            assert trio.run(count_executed, network, node.rpc) == overload.final + after.final

@@ -1,0 +1,96 @@
+"""The workloads, the peak search and the chart of `sequencer bench`."""
+
+from __future__ import annotations
+
+from collections import Counter
+from xml.etree import ElementTree
+
+import pytest
+
+from sequencer.crypto.signatures import verify_ed25519
+from sequencer.devnet.bench.chart import HEIGHT, WIDTH, draw_chart
+from sequencer.devnet.bench.network import MAX_ACCOUNTS, BenchReport
+from sequencer.devnet.bench.sweep import find_peak, run_sweep
+from sequencer.devnet.bench.workloads import WORKLOADS, BenchTraffic
+from sequencer.devnet.load.generator import Phase
+from sequencer.devnet.load.tracker import LoadReport
+from sequencer.devnet.network import DevnetConfig, generate_network
+from sequencer.sdk.builder import Account
+from sequencer.types.bundle import Bundle
+from sequencer.types.genesis import Genesis
+from sequencer.types.item import SignedBundle, check_item
+
+ACCOUNTS = [Account(bytes([number]) * 32) for number in range(5)]
+CAPACITY = 2_700
+
+
+def make_genesis(workload: str, funded: list[bytes]) -> Genesis:
+    return generate_network(DevnetConfig(1, WORKLOADS[workload].rollups, 1, None), funded=funded).genesis
+
+
+def make_weighted_bundles(workload: str, count: int, max_weight: int) -> list[tuple[int, Bundle]]:
+    genesis = make_genesis(workload, [account.address for account in ACCOUNTS])
+    traffic = BenchTraffic(genesis, ACCOUNTS)
+    bundles = []
+    for number in range(count):
+        tx = traffic.make(number, max_weight)
+        signed = check_item(tx.item_bytes, genesis.item_rules, verify_ed25519)
+        assert isinstance(signed, SignedBundle)
+        bundles.append((tx.weight, signed.bundle))
+    return bundles
+
+
+@pytest.mark.parametrize(("workload", "rollups"), [("transfer", (1,)), ("bundle", (1, 2))])
+def test_every_account_pays_every_other_account(workload: str, rollups: tuple[int, ...]) -> None:
+    bundles = make_weighted_bundles(workload, 150, 10)
+    assert {(weight, bundle.rollups) for weight, bundle in bundles} == {(1, rollups)}
+    payments = {(leg.signer, leg.operations[0].arguments[1]) for _, bundle in bundles for leg in bundle.legs}
+    assert payments == {(a.address, b.address) for a in ACCOUNTS for b in ACCOUNTS if a is not b}
+
+
+@pytest.mark.parametrize(("max_weight", "entries"), [(1, 1), (1_000, 120)])
+def test_data_transaction_counts_once_per_distinct_entry(max_weight: int, entries: int) -> None:
+    ((weight, bundle),) = make_weighted_bundles("data", 1, max_weight)
+    assert weight == entries
+    assert [len(entry) for entry in set(bundle.legs[0].entries)] == [512] * entries
+
+
+def test_genesis_with_the_most_accounts_is_valid() -> None:
+    genesis = make_genesis("bundle", [number.to_bytes(32, "big") for number in range(MAX_ACCOUNTS)])
+    assert len(Genesis.from_bytes(genesis.to_bytes()).fee_balances) > MAX_ACCOUNTS
+
+
+def measure_queue(phase: Phase) -> BenchReport:
+    """Model a network that rejects nothing and queues the load above its capacity."""
+    in_time = round(min(phase.rate, CAPACITY) * phase.seconds)
+    load = LoadReport(phase.rate, phase.seconds, sent=phase.count, final=phase.count, final_in_time=in_time)
+    load.latencies_ms = Counter({phase.rate / 10: 9, phase.rate / 3: 1})
+    return BenchReport([load], cpu_seconds=1, client_cpu_seconds=0, verify_us=50, rss_mb=100)
+
+
+@pytest.mark.parametrize("first_rate", [100, 500, 40_000])
+def test_sweep_finds_the_capacity_from_below_and_above(first_rate: int) -> None:
+    peak = find_peak(list(run_sweep(measure_queue, Phase(first_rate, 10))))
+    assert peak is not None
+    assert peak.load.final_per_s == CAPACITY
+    assert peak.load.rate < 1.12 * CAPACITY
+
+
+def test_sweep_ends_without_a_peak_when_transactions_are_lost() -> None:
+    steps = list(run_sweep(lambda _: BenchReport([LoadReport(5, 1, sent=5)], 1, 0, 50, 100), Phase(5, 1)))
+    assert (len(steps), find_peak(steps), steps[0].to_json()["cpu_us_per_tx"]) == (1, None, None)
+    assert "peak" not in draw_chart(steps, "Transfers", "")
+
+
+def test_cost_is_cpu_time_per_final_transaction() -> None:
+    result = BenchReport([LoadReport(9_000, 1, sent=9_000, final=5_000)], 1, 0, 50, 100).to_json()
+    assert (result["cpu_us_per_tx"], result["cpu_v_per_tx"]) == (200, 4)
+
+
+def test_chart_shows_the_peak_and_both_percentiles_of_every_step() -> None:
+    steps = list(run_sweep(measure_queue, Phase(500, 10)))
+    chart = ElementTree.fromstring(draw_chart(steps, "Transfers", "4 validators"))
+    dots = chart.findall("{*}circle")
+    assert len(dots) == 2 * len(steps) + 3  # The legend has three.
+    assert all(0 < int(dot.attrib["cx"]) < WIDTH and 0 < int(dot.attrib["cy"]) < HEIGHT for dot in dots)
+    assert "peak 2,700" in chart.itertext()
