@@ -41,7 +41,9 @@ def make_accounts(derive_seed: Callable[[str], bytes]) -> tuple[DevAccount, ...]
     return tuple(DevAccount(name, Ed25519Signer(seed).public_key, seed) for name, seed in seeds.items())
 
 
-def make_fee_balances(accounts: Sequence[DevAccount], unnamed: Sequence[Address] = ()) -> tuple[tuple[Address, int], ...]:
+def make_fee_balances(
+    accounts: Sequence[DevAccount], unnamed: Sequence[Address] = ()
+) -> tuple[tuple[Address, int], ...]:
     """Return (address, fee balance) pairs, sorted as the genesis requires."""
     balances = dict.fromkeys(unnamed, LOAD_FEE_BALANCE)
     for account in accounts:
@@ -49,7 +51,9 @@ def make_fee_balances(accounts: Sequence[DevAccount], unnamed: Sequence[Address]
     return tuple(sorted(balances.items()))
 
 
-def make_rollup_state(vm: str, accounts: Sequence[DevAccount], unnamed: Sequence[Address] = ()) -> tuple[tuple[str, StateValue], ...]:
+def make_rollup_state(
+    vm: str, accounts: Sequence[DevAccount], unnamed: Sequence[Address] = ()
+) -> tuple[tuple[str, StateValue], ...]:
     """Return a rollup's initial state, sorted by key. Raise `LocalError` if the VM is unknown."""
     operations = get_operations(vm)
     state: dict[str, StateValue] = {}

@@ -74,7 +74,9 @@ def is_devnet(directory: Path) -> bool:
     return (directory / CONFIG_FILE).is_file()
 
 
-def create(directory: Path, config: DevnetConfig, options: RunOptions, funded: Sequence[Address] = ()) -> tuple[Home, ...]:
+def create(
+    directory: Path, config: DevnetConfig, options: RunOptions, funded: Sequence[Address] = ()
+) -> tuple[Home, ...]:
     """Create a devnet and return the homes of its validators, executors and full nodes, in that order.
 
     `devnet.json` is written last, so that an incomplete directory is never resumed.

@@ -157,7 +157,9 @@ def _make_validator(validator: Endpoints, keys: NodeKeys) -> GenesisValidator:
     return GenesisValidator(validator.name, Ed25519Signer(keys.consensus).public_key, 1, *hosts)
 
 
-def _make_rollups(text: str, accounts: Sequence[DevAccount], funded: Sequence[Address], executors: Sequence[ExecutorSpec]) -> tuple[Rollup, ...]:
+def _make_rollups(
+    text: str, accounts: Sequence[DevAccount], funded: Sequence[Address], executors: Sequence[ExecutorSpec]
+) -> tuple[Rollup, ...]:
     configs = parse_rollups(text)
     if unknown := {executor.config.rollup for executor in executors} - {config.name for config in configs}:
         raise LocalError(f"--executors: unknown rollup {min(unknown)!r}; add it to --rollups")

@@ -20,9 +20,9 @@ from typing import NoReturn
 
 import trio
 
+from sequencer.api import methods
 from sequencer.devnet.errors import DevnetError
 from sequencer.devnet.signals import STOP_SIGNALS
-from sequencer.api import methods
 from sequencer.sdk.errors import UnreachableError
 from sequencer.sdk.transport import Endpoint
 

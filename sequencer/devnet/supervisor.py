@@ -14,15 +14,12 @@ from typing import Any, Protocol
 
 import trio
 
-from sequencer.api.encoding import from_json
-from sequencer.api.results import StatusResponse
 from sequencer.devnet import ready
 from sequencer.devnet.blocks import BlockSummarizer, BlockSummary
-from sequencer.devnet.errors import DevnetError
 from sequencer.devnet.process import NodeProcess, stop_nodes, wait_until_ready
 from sequencer.errors import SequencerError
 from sequencer.node.home import Home
-from sequencer.sdk.errors import ResponseError, UnreachableError
+from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.transport import Endpoint
 
 POLL_SECONDS = 0.1

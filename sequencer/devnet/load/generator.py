@@ -18,8 +18,8 @@ from sequencer.devnet.load.traffic import LoadTx, Traffic, TxPool
 from sequencer.errors import LocalError
 from sequencer.sdk.client import Client
 from sequencer.sdk.finality import FinalBlock
-from sequencer.sdk.sender import Completion, Fate, Sender, open_sender
-from sequencer.types.outcome import Reason
+from sequencer.sdk.send_queue import Completion, Fate
+from sequencer.sdk.sender import Sender, open_sender
 
 MAX_RATE = 1_000_000
 MAX_COUNT = 50_000_000
@@ -77,7 +77,9 @@ class LoadGenerator:
             weight += phase.count
             self._pool.fill(weight, phase.max_tx_weight)
 
-    async def run(self, client: Client, phases: Sequence[Phase], on_second: ProgressCallback = None) -> list[LoadReport]:
+    async def run(
+        self, client: Client, phases: Sequence[Phase], on_second: ProgressCallback = None
+    ) -> list[LoadReport]:
         """Run the phases without a pause, wait for the outstanding transactions and return a report per phase."""
         reports = []
         async with open_sender(
@@ -124,5 +126,4 @@ class LoadGenerator:
 
     def _on_rejected(self, tx: LoadTx, reason: str) -> None:
         self.tracker.on_rejected(tx, reason)
-        if reason != Reason.SEQUENCE_USED.value:
-            self._pool.put(tx)
+        self._pool.put(tx)

@@ -33,7 +33,9 @@ class LoadTx(Struct, frozen=True, gc=False):
     expected: Status
 
     @classmethod
-    def from_signed(cls, number: int, signed: SignedBundle, weight: int = 1, expected: Status = Status.COMMIT) -> LoadTx:
+    def from_signed(
+        cls, number: int, signed: SignedBundle, weight: int = 1, expected: Status = Status.COMMIT
+    ) -> LoadTx:
         body = signed.bundle
         return cls(number, signed.item_bytes, signed.id, body.payer, body.channel, body.sequence, weight, expected)
 

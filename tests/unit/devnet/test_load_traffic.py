@@ -117,5 +117,3 @@ def test_bundle_is_partial_if_markers_disagree_with_each_other_or_the_outcome(
     present: list[bool], status: Status | None, expected: bool
 ) -> None:
     assert is_partial(present, status) is expected
-
-
