@@ -13,6 +13,7 @@ from msgspec import Meta
 
 from sequencer.codec import U32, U64, WireStruct
 from sequencer.types.commitment import Commitment, CommitmentCertificate
+from sequencer.types.data_proof import DataProof
 from sequencer.types.outcome import OutcomeLeaf, Status
 
 SUBMIT_PATH = "/submit"
@@ -82,6 +83,8 @@ class BlockMessage(WireStruct, frozen=True, tag=2, tag_field="kind"):
     """All leaves under the outcome root."""
     undecided: tuple[UndecidedItem, ...]
     """Empty unless the namespace is 0."""
+    data: DataProof | None = None
+    """The entries published at this height. None unless the namespace is a data rollup (A23)."""
 
 
 class ErrorMessage(WireStruct, frozen=True, tag=0, tag_field="kind"):

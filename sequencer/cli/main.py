@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from sequencer import __version__
-from sequencer.cli import bundle, init, network, proof, query, simulate, workloads
+from sequencer.cli import bundle, data, init, network, proof, query, simulate, workloads
 from sequencer.cli.common import ExitCode, run_guarded
 from sequencer.cli.output import print_diagnostic
 
@@ -30,6 +30,7 @@ app.command()(workloads.bench)
 app.command()(simulate.simulate)
 app.add_typer(bundle.tx_app, name="tx")
 app.add_typer(bundle.bundle_app, name="bundle")
+app.add_typer(data.app, name="data")
 
 
 @app.callback(invoke_without_command=True)

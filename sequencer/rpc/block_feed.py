@@ -7,6 +7,7 @@ queues up for a slow reader. A namespace is a rollup's part of a block, except t
 from __future__ import annotations
 
 from collections import OrderedDict
+from dataclasses import replace
 from typing import TypeAlias
 from weakref import WeakValueDictionary
 
@@ -18,10 +19,13 @@ from sequencer.api.websocket import WebSocket
 from sequencer.codec import encode
 from sequencer.errors import DecodeError
 from sequencer.execution.engine.commitments import compute_namespace_entries
+from sequencer.execution.proofs import build_data_proof, list_decisions
 from sequencer.rpc.backend import BlockRecord, RpcBackend
 from sequencer.rpc.limits import MESSAGE_UNITS, Throttle
+from sequencer.types.data_proof import DataProof
+from sequencer.types.executed import ExecutedBlock
 from sequencer.types.outcome import Status
-from sequencer.types.primitives import SYSTEM_NAMESPACE, Height, RollupId
+from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
 
 MAX_CACHED_MESSAGES = 256
 MAX_CACHED_BYTES = 16 << 20
@@ -79,7 +83,28 @@ class BlockFeed:
 
     async def _encode(self, height: Height, namespace: RollupId) -> bytes | None:
         records = await self._backend.get_blocks(height, height + 1)
-        return encode(make_block_message(records[0], namespace)) if records else None
+        if not records:
+            return None
+        message = make_block_message(records[0], namespace)
+        if namespace in self._backend.genesis.item_rules.data_rollups:
+            message = replace(message, data=await self._prove_data(records[0].block, namespace))
+        return encode(message)
+
+    async def _prove_data(self, block: ExecutedBlock, rollup: RollupId) -> DataProof:
+        """Read the rollup's decided bundles from the blocks that ordered them, and prove their entries (A23)."""
+        decisions = list_decisions(block, rollup)
+        bundles: dict[Digest, bytes] = {}
+        for ordered in sorted({decision.ordered_height for decision in decisions}):
+            items = await self._backend.get_items(ordered)
+            if items is None:
+                height, status = block.header.height, await self._backend.get_status()
+                message = f"from: height {height} needs the data of height {ordered}, which is pruned; use another node"
+                oldest = max(height + 1, status.oldest_height)
+                data = {"reason": "pruned", "oldest_height": oldest, "height": status.height}
+                raise RpcError(ErrorCode.NOT_FOUND, message, data)
+            bundles |= {each.item_id: items[each.ordered_index] for each in decisions if each.ordered_height == ordered}
+        # Decoding a block's worth of bundles on the event loop would delay votes.
+        return await trio.to_thread.run_sync(build_data_proof, block, rollup, bundles)
 
 
 def make_block_message(record: BlockRecord, namespace: RollupId = SYSTEM_NAMESPACE) -> BlockMessage:

@@ -10,7 +10,7 @@ Example:
         receipt = await client.send_and_wait(sign_bundle(bundle, [alice]))
 """
 
-from sequencer.sdk.builder import Account, BundleBuilder, conditional, operation, sign_bundle
+from sequencer.sdk.builder import Account, BundleBuilder, conditional, operation, pack_entries, sign_bundle
 from sequencer.sdk.client import Client
 from sequencer.sdk.send_queue import Completion, Fate
 from sequencer.sdk.sender import Sender, open_sender
@@ -25,5 +25,6 @@ __all__ = [
     "conditional",
     "open_sender",
     "operation",
+    "pack_entries",
     "sign_bundle",
 ]

@@ -271,6 +271,14 @@ class Client(RpcCaller):
         endpoints = self.endpoints[self._current :] + self.endpoints[: self._current]
         return follow_blocks(endpoints, verifier, self.failover_seconds)
 
+    def follow_data(self, rollup: str, start: Height) -> AsyncGenerator[FinalBlock, None]:
+        """Like `follow_final`, with a data rollup's committed entries in each block's `publications` (A23).
+
+        The entries are proven to be complete, unaltered and in order. To resume, pass the last processed height plus 1.
+        A name that is not a data rollup raises `LocalError`.
+        """
+        return self.follow_final(start, self.genesis.get_data_rollup(rollup).id)
+
 
 def _check_matches_request(proven: VerifiedFile, request: methods.ProofParams, genesis: Genesis) -> None:
     """Raise `VerificationError` if a valid proof differs from the request in its kind, rollup, key, id or height."""

@@ -18,6 +18,7 @@ from sequencer.codec import U64, decode, encode
 from sequencer.crypto.merkle import compute_root
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError, PeerError, VerificationError
+from sequencer.light.data import Publication, verify_data
 from sequencer.types.commitment import Commitment, CommitmentCertificate
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import ItemKind
@@ -74,6 +75,8 @@ class FinalBlock:
     """The Merkle leaves of the followed namespace, proven to be complete and in order."""
     entries: tuple[NamespaceEntry, ...] = ()
     """One for each namespace that has leaves."""
+    publications: tuple[Publication, ...] = ()
+    """If a data rollup is followed, all its entries that committed at this height, in order (A23)."""
 
 
 class FinalityVerifier:
@@ -108,6 +111,7 @@ class FinalityVerifier:
         self._verify_chain(commitment)
         entries = tuple(map(_read_entry, message.entries))
         _verify_roots(message, entries, self.namespace)
+        publications = self._verify_data(message)
         transactions = _list_transactions(message, message.leaves if self.namespace == SYSTEM_NAMESPACE else ())
         if message.certificate is None:
             self._reserve(len(encode(message)) + _TRANSACTION_BYTES * len(transactions))
@@ -115,7 +119,9 @@ class FinalityVerifier:
             self._verify_certificate(message.certificate, commitment)
         height = commitment.height
         self._uncertified.append(
-            FinalBlock(height, commitment.time_ms, commitment.digest, 0, transactions, message.leaves, entries)
+            FinalBlock(
+                height, commitment.time_ms, commitment.digest, 0, transactions, message.leaves, entries, publications
+            )
         )
         self._parent = commitment
         self.next_height += 1
@@ -125,6 +131,13 @@ class FinalityVerifier:
         self._uncertified, self._uncertified_bytes = [], 0
         self._last_final = commitment
         return final
+
+    def _verify_data(self, message: BlockMessage) -> tuple[Publication, ...]:
+        if self.namespace not in self._genesis.item_rules.data_rollups:
+            return ()
+        if message.data is None:
+            raise VerificationError(f"data: is missing at height {message.commitment.height}", check="data")
+        return verify_data(message.data, self.namespace, message.commitment)
 
     def _reserve(self, size: int) -> None:
         self._uncertified_bytes += size

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import json
 import signal
+from contextlib import aclosing
 from pathlib import Path
 from typing import Any
 
 import pytest
+import trio
 
+from sequencer.sdk import Client
 from tests.support.devnet import DevnetProcess, start_devnet
 
 SMALL = ("--validators", "1", "--rollups", "alpha,gamma:key_value:executors=1")
@@ -58,3 +61,29 @@ def test_swap_and_guard_examples_pass_with_an_external_rollup(tmp_path: Path) ->
         assert guarded["passed"]
         assert guarded["aborted"].startswith("ABORT NO:delta:BELOW_MINIMUM")
         devnet.stop(signal.SIGINT)
+
+
+@pytest.mark.slow
+def test_A23_data_leg_that_an_executor_decided_is_served_from_disk_at_the_decision_height(tmp_path: Path) -> None:
+    home = ("--home", str(tmp_path / "net"))
+    legs = [
+        {"rollup": "feed", "signer": "alice", "entries": ["0xabcd"]},
+        {"rollup": "delta", "signer": "alice", "operations": []},
+    ]
+    (tmp_path / "draft.json").write_text(json.dumps({"payer": "alice", "legs": legs}))
+    with start_devnet(tmp_path, "--validators", "1", "--rollups", "feed:data,delta:executors=1", *home) as first:
+        joint = first.run_json("bundle", "send", str(tmp_path / "draft.json"))
+        assert joint["status"] == "committed"
+        last = first.run_json("data", "publish", "feed", "hello")
+        first.stop(signal.SIGINT)
+
+    async def read(url: str) -> list[tuple[bytes, ...]]:
+        async with Client(url) as client:
+            await client.fetch_genesis()
+            async with aclosing(client.follow_data("feed", joint["height"] + 1)) as stream:
+                blocks = [await anext(stream) for _ in range(joint["height"], last["height"])]
+        return [publication.entries for block in blocks for publication in block.publications]
+
+    with start_devnet(tmp_path, *home) as second:
+        assert trio.run(read, second.ready["rpc"]) == [(b"\xab\xcd",), (b"hello",)]
+        second.stop(signal.SIGINT)

@@ -1,0 +1,127 @@
+"""The `data` commands, which write and read a data rollup: a stream of opaque entries that validators only order."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterator
+from contextlib import aclosing
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+from typer import Argument, Option, Typer
+
+from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RpcUrl, read_file, resolve_url
+from sequencer.cli.output import print_result
+from sequencer.keys import read_passphrase
+
+if TYPE_CHECKING:
+    from sequencer.sdk.finality import FinalBlock
+
+MAX_INPUT_BYTES = 64 << 20
+
+RollupName = Annotated[str, Argument(metavar="ROLLUP", help="Name of a data rollup.")]
+
+app = Typer(help="Publish or follow the opaque entries of a data rollup.")
+
+
+@app.command()
+def publish(
+    rollup: RollupName,
+    texts: Annotated[list[str] | None, Argument(metavar="[TEXT]...", help="Entries as text.")] = None,
+    files: Annotated[list[Path] | None, Option("--file", metavar="FILE", help="A binary entry. Repeatable.")] = None,
+    lines: Annotated[Path | None, Option(metavar="FILE", help="One entry per non-empty line.")] = None,
+    sender: Annotated[str, Option("--from", metavar="ACCOUNT", help="Devnet account or key file that pays.")] = "alice",
+    passphrase_file: PassphraseFile = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Publish entries in order and wait until they are final.
+
+    Entries are packed into bundles of up to 64 KiB. One result is printed for each bundle once its receipt is verified.
+    """
+    import trio
+
+    from sequencer.api.encoding import to_hex
+    from sequencer.cli.wallet import open_wallet
+    from sequencer.sdk.builder import pack_entries
+    from sequencer.sdk.client import Client
+
+    groups = list(pack_entries(_read_entries(texts, files, lines)))
+
+    async def run() -> None:
+        async with Client(resolve_url(url)) as client:
+            wallet = await open_wallet(client, [sender], read_passphrase(passphrase_file))
+            client.genesis.get_data_rollup(rollup)
+            for entries in groups:
+                leg = {"rollup": rollup, "signer": sender, "entries": list(map(to_hex, entries))}
+                signed = wallet.sign(await wallet.complete({"payer": sender, "legs": [leg]}))
+                receipt = await client.send_and_wait(signed)
+                position = {"id": to_hex(signed.id), "height": receipt.decided_height}
+                print_result({**position, "entries": len(entries), "bytes": signed.bundle.data_bytes}, as_json)
+
+    trio.run(run)
+
+
+@app.command()
+def follow(
+    rollup: RollupName,
+    start: Annotated[int, Option("--from", metavar="HEIGHT", min=1, help="First height to read.")] = 1,
+    until: Annotated[int | None, Option(metavar="HEIGHT", help="Stop after this height.")] = None,
+    genesis: Annotated[Path | None, Option(metavar="FILE", help="Genesis to trust. Defaults to the node's.")] = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Print every committed entry in order, one per line.
+
+    Each height is verified against the validators' signatures. The command exits with 1 if the node omits, reorders,
+    alters or injects an entry.
+    """
+    import trio
+
+    from sequencer.sdk.client import Client
+    from sequencer.types.genesis import MAX_GENESIS_BYTES, Genesis
+
+    if until is not None and until < start:
+        raise CommandError(f"--until {until}: must be at least --from ({start})")
+    trusted = None if genesis is None else Genesis.from_bytes(read_file(genesis, MAX_GENESIS_BYTES))
+
+    async def run() -> None:
+        async with Client(resolve_url(url), trusted) as client:
+            # This also reports an unreachable node, for which the stream would wait indefinitely.
+            await client.fetch_genesis(None if trusted is None else trusted.chain_id)
+            async with aclosing(client.follow_data(rollup, start)) as blocks:
+                async for block in blocks:
+                    if block.publications:
+                        print("\n".join(_format_entries(block, as_json)), flush=True)
+                    if block.height == until:
+                        print_result({"next_height": block.height + 1}, as_json)
+                        return
+
+    trio.run(run)
+
+
+def _read_entries(texts: list[str] | None, files: list[Path] | None, lines: Path | None) -> list[bytes]:
+    if sum(map(bool, (texts, files, lines))) != 1:
+        raise CommandError("pass the entries in exactly one way: as TEXT arguments, with --file or with --lines")
+    if texts:
+        return list(map(os.fsencode, texts))
+    if lines is None:
+        return [read_file(file, MAX_INPUT_BYTES) for file in files or ()]
+    entries = [line for line in read_file(lines, MAX_INPUT_BYTES).splitlines() if line]
+    if not entries:
+        raise CommandError(f"--lines {lines}: the file has no entries; write one per line", "invalid_file")
+    return entries
+
+
+def _format_entries(block: FinalBlock, as_json: bool) -> Iterator[str]:
+    entries = ((publication, entry) for publication in block.publications for entry in publication.entries)
+    for index, (publication, entry) in enumerate(entries):
+        signer, data = "0x" + publication.signer.hex(), "0x" + entry.hex()
+        if as_json:
+            position = {"height": block.height, "index": index, "bundle": "0x" + publication.bundle_id.hex()}
+            yield json.dumps({**position, "signer": signer, "data": data}, separators=(",", ":"))
+        else:
+            # Entries are untrusted, so control characters must not reach the terminal.
+            is_text = entry.isascii() and entry.decode().isprintable()
+            yield f"{block.height}.{index}  {signer[:10]}  {json.dumps(entry.decode()) if is_text else data}"
