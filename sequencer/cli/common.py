@@ -26,6 +26,10 @@ RpcUrl = Annotated[
 PassphraseFile = Annotated[
     Path | None, Option(metavar="FILE", help="File with the passphrase for key files. Overrides $SEQUENCER_PASSPHRASE.")
 ]
+RetainBytes = Annotated[
+    int | None,
+    Option(metavar="N", min=1 << 20, max=2**63 - 1, help="Bytes of blocks that each node retains (default 2 GiB)."),
+]
 Rollups = Annotated[
     str | None,
     Option(

@@ -7,13 +7,14 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Sequence
+from dataclasses import replace
 from itertools import combinations
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 from typer import Option
 
-from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, Rollups, reject_options
+from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RetainBytes, Rollups, reject_options
 from sequencer.cli.output import print_result
 from sequencer.keys import read_passphrase
 
@@ -46,6 +47,7 @@ def init(
         str | None,
         Option(metavar="HOST:PORT", help=f"Full node's RPC address (default 127.0.0.1:{FULL_NODE_RPC_PORT})."),
     ] = None,
+    retain_bytes: RetainBytes = None,
     passphrase_file: PassphraseFile = None,
     as_json: JsonFlag = False,
 ) -> None:
@@ -54,22 +56,31 @@ def init(
     With --validators, DIR receives the genesis, the account keys and a home directory for each node. With --full-node,
     DIR itself is the node's home. A passphrase encrypts all generated keys.
     """
+    from sequencer.store.node_store import DEFAULT_RETAIN_BYTES
+
+    retain_bytes = retain_bytes or DEFAULT_RETAIN_BYTES
     passphrase = read_passphrase(passphrase_file)
     if full_node:
         reject_options("cannot be used with --full-node", validators=validators, rollups=rollups, executors=executors)
         if genesis is None:
             raise CommandError("--full-node requires --genesis FILE")
-        result = _init_full_node(home, name or "full0", genesis, peers, rpc, passphrase)
+        result = _init_full_node(home, name or "full0", genesis, peers, rpc, retain_bytes, passphrase)
     else:
         reject_options("requires --full-node", genesis=genesis, peers=peers, rpc=rpc)
         if validators is None:
             raise CommandError("pass --validators to create a network, or --full-node to join one")
-        result = _init_network(home, name or "network", validators, rollups, executors, passphrase)
+        result = _init_network(home, name or "network", validators, rollups, executors, retain_bytes, passphrase)
     print_result(result, as_json)
 
 
 def _init_network(
-    directory: Path, name: str, validators: str, rollups: str | None, executors: str | None, passphrase: bytes | None
+    directory: Path,
+    name: str,
+    validators: str,
+    rollups: str | None,
+    executors: str | None,
+    retain_bytes: int,
+    passphrase: bytes | None,
 ) -> dict[str, object]:
     from sequencer.devnet.directory import ACCOUNTS_DIRECTORY, GENESIS_FILE, write_network
     from sequencer.devnet.network import DevnetConfig, generate_network
@@ -88,6 +99,7 @@ def _init_network(
     for port, executor in enumerate(network.executors, FULL_NODE_RPC_PORT):
         config = executor.config
         settings.append(NodeSettings(config.name, f"127.0.0.1:{port}", open=config.open, executes=config.rollup))
+    settings = [replace(node, retain_bytes=retain_bytes) for node in settings]
     write_network(directory, network, settings, is_devnet=False, passphrase=passphrase)
     return {
         "chain_id": "0x" + network.genesis.chain_id.hex(),
@@ -98,7 +110,13 @@ def _init_network(
 
 
 def _init_full_node(
-    home: Path, name: str, genesis_file: Path, peers: str | None, rpc: str | None, passphrase: bytes | None
+    home: Path,
+    name: str,
+    genesis_file: Path,
+    peers: str | None,
+    rpc: str | None,
+    retain_bytes: int,
+    passphrase: bytes | None,
 ) -> dict[str, object]:
     from sequencer.devnet.network import make_full_node_keys
     from sequencer.node.home import NodeSettings, compute_peer_ids, read_genesis, validate_settings, write_home
@@ -108,7 +126,10 @@ def _init_full_node(
     if any(validator.name == name for validator in genesis.validators):
         raise CommandError(f"--name {name}: a validator already has this name")
     settings = NodeSettings(
-        name, rpc or f"127.0.0.1:{FULL_NODE_RPC_PORT}", peers=tuple(peers.split(",") if peers else ())
+        name,
+        rpc or f"127.0.0.1:{FULL_NODE_RPC_PORT}",
+        peers=tuple(peers.split(",") if peers else ()),
+        retain_bytes=retain_bytes,
     )
     validate_settings(settings)
     follows = [peer.name for peer in select_peers(genesis, None, settings.peers)]

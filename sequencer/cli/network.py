@@ -11,7 +11,16 @@ from typing import Annotated, Literal
 
 from typer import Exit, Option
 
-from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, Rollups, find_cause, get_reason, run_guarded
+from sequencer.cli.common import (
+    CommandError,
+    JsonFlag,
+    PassphraseFile,
+    RetainBytes,
+    Rollups,
+    find_cause,
+    get_reason,
+    run_guarded,
+)
 from sequencer.cli.output import print_diagnostic, print_json
 from sequencer.devnet.signals import defer_signals, run_until_signal
 from sequencer.devnet.temporary import temporary_directory
@@ -30,6 +39,7 @@ def devnet(
     port: Annotated[int | None, Option(metavar="N", help="First RPC port (default 8600); 0 picks free ports.")] = None,
     seed: Annotated[int | None, Option(metavar="N", help="Derive all keys from this seed.")] = None,
     retain: Annotated[int | None, Option(metavar="N", help="Number of blocks to retain before pruning.")] = None,
+    retain_bytes: RetainBytes = None,
     ready_file: Annotated[Path | None, Option(metavar="FILE", help="Describe the network here once it is up.")] = None,
     durability: Annotated[Literal["fsync", "os"], Option(help="Sync writes, or leave them to the OS.")] = "fsync",
     gossip: Annotated[bool, Option(help="Gossip transactions between nodes.")] = True,
@@ -74,6 +84,7 @@ def devnet(
             allowed_peer_ids=tuple(allow_peer or ()),
             full_nodes=full_nodes,
             behaviours=tuple(misbehave or ()),
+            retain_bytes=retain_bytes,
         )
         is_resumed = is_devnet(directory)
         if is_resumed:

@@ -179,6 +179,12 @@ def decode_untyped(data: bytes, path: str) -> object:
     return value
 
 
+def encode_array_header(length: int) -> bytes:
+    """Return the bytes that precede the encoded elements of an array."""
+    header: bytes = msgpack.Packer(buf_size=8).pack_array_header(length)
+    return header
+
+
 def check_size(data: bytes, max_bytes: int, path: str) -> None:
     """Raise `DecodeError` if `data` is longer than `max_bytes`."""
     if len(data) > max_bytes:

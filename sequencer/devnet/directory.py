@@ -40,6 +40,7 @@ from sequencer.node.home import (
     write_home,
     write_settings,
 )
+from sequencer.store.node_store import DEFAULT_RETAIN_BYTES
 from sequencer.types.genesis import Genesis
 from sequencer.types.primitives import Address
 
@@ -67,6 +68,8 @@ class RunOptions:
     """Minimum number of full nodes. Resuming a devnet never removes any."""
     behaviours: tuple[str, ...] = ()
     """`NAME=BEHAVIOUR` entries for executors that misbehave deliberately."""
+    retain_bytes: int | None = None
+    """None selects the default, or the previous setting of a resumed node."""
 
 
 def is_devnet(directory: Path) -> bool:
@@ -161,7 +164,13 @@ def resume(directory: Path, options: RunOptions) -> tuple[Home, ...]:
     )
     settings = assign_executors(base_settings, genesis, [home.keys for home in executors], options)
     resumed = [
-        replace(home, settings=replace(new, open=home.settings.open)) for home, new in zip(homes, settings, strict=True)
+        replace(
+            home,
+            settings=replace(
+                new, open=home.settings.open, retain_bytes=options.retain_bytes or home.settings.retain_bytes
+            ),
+        )
+        for home, new in zip(homes, settings, strict=True)
     ]
     for home in resumed:
         write_settings(home.path, home.settings)
@@ -220,6 +229,7 @@ def make_settings(
             options.is_gossip_enabled,
             name not in options.disabled_lanes,
             options.allowed_peer_ids,
+            retain_bytes=options.retain_bytes or DEFAULT_RETAIN_BYTES,
         )
         for name, port in zip(names, ports, strict=True)
     ]

@@ -32,7 +32,7 @@ from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.errors import DecodeError, LocalError
 from sequencer.keys import KeyFileError, read_key, write_key
 from sequencer.store.disk import Disk
-from sequencer.store.node_store import initialize_store
+from sequencer.store.node_store import DEFAULT_RETAIN_BYTES, MIN_RETAIN_BYTES, initialize_store
 from sequencer.types.genesis import Genesis
 
 SETTINGS_FILE = "node.json"
@@ -98,6 +98,8 @@ class NodeSettings:
     """One of `BEHAVIOURS`, or empty for an honest node."""
     log_level: str = "info"
     """The lowest level written to `events.jsonl`. `debug` adds one line per transaction."""
+    retain_bytes: int = DEFAULT_RETAIN_BYTES
+    """The size of the stored blocks above which the oldest are pruned, even within `retain_heights` (L7)."""
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -263,6 +265,8 @@ def validate_settings(settings: NodeSettings) -> None:
     for peer_id in settings.allowed_peer_ids:
         if not is_peer_id(peer_id):
             raise SettingsError("allowed_peer_ids", f"expected a libp2p peer id (12D3Koo… or Qm…), got {peer_id!r}")
+    if not MIN_RETAIN_BYTES <= settings.retain_bytes < 2**63:
+        raise SettingsError("retain_bytes", f"expected {MIN_RETAIN_BYTES} to 2^63 - 1, got {settings.retain_bytes}")
     if settings.behaviour and not settings.executes:
         raise SettingsError("behaviour", "this setting applies only to executors")
 

@@ -43,6 +43,7 @@ from sequencer.node.rpc_backend import NodeBackend
 from sequencer.node.verdict_gossip import VerdictGossip, make_verdict_validator
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
+from sequencer.replica.snapshot_schedule import SnapshotLimits
 from sequencer.rpc.server import RpcAddress, serve_rpc
 from sequencer.store.disk import Disk, Durability, SyncFile, sync_data
 from sequencer.store.node_store import NodeStore, StoreOptions
@@ -50,6 +51,8 @@ from sequencer.store.node_store import NodeStore, StoreOptions
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
+MIN_SNAPSHOTS_PER_RETENTION = 4
+"""Blocks above the second newest snapshot cannot be pruned, so several snapshots must fall within `retain_bytes`."""
 MAINTENANCE_SECONDS = 1.0
 """The interval at which the store indexes recent writes and prunes old ones."""
 
@@ -122,7 +125,9 @@ def unwrap_exception_group(error: BaseException) -> BaseException:
 
 def _open_store(home: Home, sync_file: SyncFile, *, is_validator: bool) -> NodeStore:
     disk = Disk(Durability(home.settings.durability), sync_file)
-    options = StoreOptions(retain_heights=home.genesis.parameters.retain_heights)
+    options = StoreOptions(
+        retain_heights=home.genesis.parameters.retain_heights, retain_bytes=home.settings.retain_bytes
+    )
     return NodeStore(home.path, disk, is_validator=is_validator, options=options)
 
 
@@ -136,6 +141,7 @@ def make_verdict_gossip(home: Home, network: Network) -> VerdictGossip:
 
 async def _load_replica(home: Home, index: int | None, store: NodeStore) -> Replica:
     """Recover the replica from the store. Blocks are replayed in a thread so that signals can still stop the node."""
+    snapshot_bytes = min(SnapshotLimits().max_bytes, home.settings.retain_bytes // MIN_SNAPSHOTS_PER_RETENTION)
     config = ReplicaConfig(
         home.genesis,
         index,
@@ -144,6 +150,7 @@ async def _load_replica(home: Home, index: int | None, store: NodeStore) -> Repl
         home.settings.is_lane_enabled,
         home.settings.is_gossip_enabled,
         executor=find_executor_identity(home),
+        snapshot_limits=SnapshotLimits(max_bytes=snapshot_bytes),
     )
     return await run_abandonable(lambda: Replica(config, store.load()))
 

@@ -8,6 +8,7 @@ A commitment holds the Merkle roots that result from executing a block.
 
 from __future__ import annotations
 
+import logging
 import time
 from collections import Counter
 from collections.abc import Sequence
@@ -131,6 +132,8 @@ class Publisher:
             aborted=counts[Status.ABORT],
             inadmissible=counts[Status.INADMISSIBLE],
         )
+        if not log.is_enabled_for(logging.DEBUG):
+            return
         for result in block.results:
             if result.status is not Status.INADMISSIBLE:
                 log.debug("item_executed", id=result.item_id.hex(), status=result.status.name, reason=result.reason)

@@ -6,10 +6,11 @@ Executors are dedicated nodes that run an external rollup in place of the valida
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from sequencer.crypto.signatures import Signer, Verifier
 from sequencer.interop.attester import ExecutorIdentity
+from sequencer.replica.snapshot_schedule import SnapshotLimits
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import CheckedItem, check_item
 from sequencer.types.primitives import RollupId, ValidatorIndex
@@ -36,14 +37,15 @@ class ReplicaConfig:
     """A memoized replacement for the stateless item checks, used when replaying stored blocks."""
     executor: ExecutorIdentity | None = None
     """Set if this full node is an executor of an external rollup (A9)."""
+    snapshot_limits: SnapshotLimits = field(default_factory=SnapshotLimits)
 
     @property
     def external_rollups(self) -> frozenset[RollupId]:
         """The external rollups that this node executes."""
         return frozenset() if self.executor is None else frozenset({self.executor.rollup})
 
-    def check_item(self, item: bytes) -> CheckedItem:
-        """Decode an item from a stored block and apply the stateless checks, including its signatures (A3)."""
+    def check_item(self, item: bytes, *, is_verified: bool = False) -> CheckedItem:
+        """Decode a stored item and apply the stateless checks, including its signatures unless `is_verified` (A3)."""
         if self.cached_check is not None:
             return self.cached_check(item)
-        return check_item(item, self.genesis.item_rules, self.verifier)
+        return check_item(item, self.genesis.item_rules, (lambda *_: True) if is_verified else self.verifier)

@@ -9,12 +9,13 @@ A lane is one validator's hash chain of batches.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from dataclasses import dataclass
 
 from sequencer.consensus.finality import Anchor
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.snapshot_schedule import SnapshotSchedule
 from sequencer.types.batch import decode_payload
 from sequencer.types.block import FinalizedBlock
 from sequencer.types.executed import ExecutedBlock
@@ -33,8 +34,8 @@ class StartupState:
     anchor: Anchor
     replayed: tuple[ExecutedBlock, ...]
     """The most recent replayed blocks in order of height."""
-    items_replayed: int
-    """The number of replayed items, which count towards the next snapshot."""
+    snapshot_schedule: SnapshotSchedule
+    """Includes the replayed blocks, which count towards the next snapshot."""
     own_tip: Tip | None
     """The latest batch in this validator's lane, or None if all of its batches have been delivered."""
     observer_reason: str | None
@@ -59,11 +60,11 @@ def recover(
         restored = _restore_engine(config, recovery)
     engine = restored
     replayed: deque[ExecutedBlock] = deque(maxlen=MAX_REINDEXED_BLOCKS)
-    items_replayed = 0
+    schedule = SnapshotSchedule(engine, config.genesis.parameters.snapshot_interval_heights, config.snapshot_limits)
     for block in recovery.blocks:
-        executed = execute_block(config, engine, block)
+        executed = execute_block(config, engine, block, recovery.get_admitted_items(block.header))
         replayed.append(executed)
-        items_replayed += len(executed.results)
+        schedule.record(block, executed)
         on_replayed(block, executed)
     head = engine.header
     # The store may have no block with a finalization: in a synced range only the last block needs one, and blocks below
@@ -74,16 +75,24 @@ def recover(
         engine,
         Anchor(head, finalized, recovery.finalization, recovery.headers),
         tuple(replayed),
-        items_replayed,
+        schedule,
         own_tip,
         recovery.observer_reason or observer_reason,
     )
 
 
-def execute_block(config: ReplicaConfig, engine: ExecutionEngine, block: FinalizedBlock) -> ExecutedBlock:
-    """Check and execute a whole stored block synchronously."""
+def execute_block(
+    config: ReplicaConfig, engine: ExecutionEngine, block: FinalizedBlock, admitted: Container[int] = ()
+) -> ExecutedBlock:
+    """Check and execute a whole stored block synchronously.
+
+    `admitted` holds the indices of items that this node admitted in an earlier execution of the same block. Admission
+    requires valid signatures, so those are not verified again. A finalized block can also contain forged items.
+    """
     items = [item for batch in block.batches for item in decode_payload(batch.payload)]
-    engine.begin(block.header, [(item, config.check_item(item)) for item in items])
+    engine.begin(
+        block.header, [(item, config.check_item(item, is_verified=i in admitted)) for i, item in enumerate(items)]
+    )
     while not engine.step(max(1, len(items))):
         pass
     return engine.finish()

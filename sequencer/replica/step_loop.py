@@ -25,9 +25,6 @@ from sequencer.types.item import SignedBundle
 from sequencer.types.primitives import Height, Instant, ValidatorIndex, get_earliest
 from sequencer.types.vote import Vote, VoteKind
 
-MAX_ITEMS_PER_SNAPSHOT = 10_000
-"""A snapshot is saved after this many items, which bounds the replay after a restart (about 0.4 ms per item)."""
-
 
 class StepLoop:
     """Moves results between components and determines the order of their effects."""
@@ -41,7 +38,6 @@ class StepLoop:
         self._is_continuing = False
         """Whether execution is paused until the driver responds to a `Continue` effect."""
         self._inferred_height: Height = 0
-        self._items_since_snapshot = components.recovered.items_replayed
 
     def on_continued(self) -> None:
         """Allow the next slice of execution."""
@@ -203,19 +199,11 @@ class StepLoop:
         self._components.mempool.on_executed(
             touched, own, self._components.engine.height, now, consumers, over_capacity
         )
-        self._items_since_snapshot += len(done.executed.results)
-        if self._is_snapshot_due():
-            self._items_since_snapshot = 0
-            engine = self._components.engine
-            effects.append(out.SaveSnapshot(engine.header, engine.take_snapshot(), engine.commitment))
-
-    def _is_snapshot_due(self) -> bool:
-        """Return whether the height is a multiple of the snapshot interval or many items have accumulated."""
-        is_at_height = (
-            self._components.engine.height % self._components.config.genesis.parameters.snapshot_interval_heights == 0
-        )
-        # mutant: no_snapshots
-        return is_at_height or self._items_since_snapshot >= MAX_ITEMS_PER_SNAPSHOT
+        engine, schedule = self._components.engine, self._components.recovered.snapshot_schedule
+        schedule.record(done.block, done.executed)
+        if schedule.is_due(engine):
+            schedule.reset(engine)
+            effects.append(out.SaveSnapshot(engine.header, engine.capture_snapshot(), engine.commitment))
 
     def _collect_consensus(self, effects: list[out.Effect], now: Instant) -> None:
         """Collect the consensus effects. A pending HAVE is sent along with a notarize or nullify vote (L4)."""

@@ -16,10 +16,10 @@ from __future__ import annotations
 
 from binascii import hexlify
 from collections import deque
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import lru_cache
 from hashlib import sha256
-from itertools import islice, takewhile
+from itertools import chain, islice, takewhile
 from typing import Any, TypeAlias
 
 import msgspec
@@ -53,6 +53,7 @@ _DIGEST_SLICES = [slice(index * DIGEST_BYTES, (index + 1) * DIGEST_BYTES) for in
 _BRANCH_MEMORY_BYTES = 750
 _BUCKET_OVERHEAD_BYTES = 40
 
+_split_bucket = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
 _decode_bucket = msgspec.msgpack.Decoder(tuple[tuple[str, Any], ...]).decode
 
 
@@ -107,7 +108,18 @@ class StateTree:
 
     def get_entries(self) -> list[StateEntry]:
         """Return all entries in tree order: buckets by path, and each bucket's entries by key."""
-        return _gather(self.node, [])
+        return _gather(self.node)
+
+    def iterate_encoded_entries(self) -> Iterator[msgspec.Raw]:
+        """Yield the encoding of each entry in tree order."""
+        return chain.from_iterable(map(_split_bucket, _list_buckets((self.node,), [])))
+
+    def estimate_entry_count(self) -> int:
+        """Extrapolate the number of entries from the subtree of one 256th of the paths."""
+        node, scale = self.node, 1
+        while isinstance(node, tuple) and scale < BRANCH_WIDTH**2:
+            node, scale = node[0], scale * BRANCH_WIDTH
+        return scale * len(_gather(node))
 
     def update(self, writes: Writes) -> StateTree:
         """Return a new version with `writes` applied. Each affected node is copied and hashed once."""
@@ -197,7 +209,7 @@ def _seal_drafts(drafts: list[_Draft], has_deletions: bool) -> None:
             else:
                 node, digest = _build_subtree(draft.items(), depth)
         elif has_deletions and _fits_in_bucket(draft[:-1]):
-            node, digest = _make_bucket(_gather(tuple(draft), []))
+            node, digest = _make_bucket(_gather(tuple(draft)))
         else:
             digests = draft[-1] = bytes(draft[-1])
             node, digest = tuple(draft), sha256(_NODE + digests).digest()
@@ -236,12 +248,15 @@ def _make_bucket(entries: Collection[StateEntry]) -> tuple[TreeNode, Digest]:
     return tagged[len(_BUCKET) :], sha256(tagged).digest()
 
 
-def _gather(node: TreeNode, found: list[StateEntry]) -> list[StateEntry]:
-    """Append every entry of the subtree to `found` and return it."""
-    if isinstance(node, bytes):
-        found += _decode_bucket(node)
-    else:
-        for child in node[:-1]:
-            if child is not EMPTY:
-                _gather(child, found)
+def _gather(node: TreeNode) -> list[StateEntry]:
+    return [entry for bucket in _list_buckets((node,), []) for entry in _decode_bucket(bucket)]
+
+
+def _list_buckets(nodes: Iterable[TreeNode], found: list[bytes]) -> list[bytes]:
+    """Append the non-empty buckets of the subtrees to `found` and return it."""
+    for node in nodes:
+        if isinstance(node, tuple):
+            _list_buckets(node[:-1], found)
+        elif node is not EMPTY:
+            found.append(node)
     return found

@@ -88,13 +88,14 @@ class Disk:
             write_all(file.fileno(), data)
             self.sync(file.fileno())
 
-    def replace(self, path: Path, data: bytes) -> None:
+    def replace(self, path: Path, *parts: bytes) -> None:
         """Atomically and durably create or replace the file at `path`."""
         temporary = path.with_name(path.name + ".tmp")
         with wrap_os_errors("write", temporary):
             descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
             try:
-                write_all(descriptor, data)
+                for part in parts:
+                    write_all(descriptor, part)
                 self.sync(descriptor)
             finally:
                 os.close(descriptor)

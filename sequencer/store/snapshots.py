@@ -94,8 +94,8 @@ class SnapshotStore:
         The newest two, the newest certified one, and up to two that peers are downloading are retained.
         """
         metadata = SnapshotMetadata(header, commitment, len(state), compute_chunk_digests(state))
-        body = encode(metadata)
-        self._disk.replace(self._get_path(header.height), encode_frame(FrameKind.SNAPSHOT_METADATA, body) + state)
+        frame = encode_frame(FrameKind.SNAPSHOT_METADATA, encode(metadata))
+        self._disk.replace(self._get_path(header.height), frame, state)
         by_height: dict[Height, SnapshotMetadata | None] = {**self._metadata, header.height: metadata}
         heights = sorted(by_height)
         provable = [height for height in heights if height <= certified_height]

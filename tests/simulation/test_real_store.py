@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from functools import cache
 from pathlib import Path
 from typing import NamedTuple
@@ -13,8 +12,6 @@ import pytest
 
 from sequencer.simulation.faults.disk import CORRUPTING_FAULTS
 from sequencer.simulation.faults.plan import ALL_FAULTS
-from sequencer.simulation.mutants.catalogue import VOTE_LOG_EDITS
-from sequencer.simulation.mutants.edits import apply_edits
 from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.runner import run_seed
 from sequencer.simulation.simulator import SeedResult
@@ -32,19 +29,11 @@ class SeedCase(NamedTuple):
 
 
 CASES = (SeedCase(26, 0), SeedCase(265, 1), SeedCase(132, 0), SeedCase(227, 0), SeedCase(237, 0), SeedCase(253, 1))
-"""Runs that together exercise all recovery paths. In seed 26, a restart needs votes that log rotation has copied."""
-
-RESTART_RULES = frozenset({"D1", "F5", "I9", "R1"})
-"""The rules that a validator can violate if it restarts without some of its durable records."""
+"""Runs that together exercise all recovery paths."""
 
 
-def run(case: SeedCase, homes: Path, *mutants: str) -> SeedResult:
-    @contextmanager
-    def mutate() -> Iterator[None]:
-        with real_stores(homes), apply_edits({name: VOTE_LOG_EDITS[name] for name in mutants}):
-            yield
-
-    return run_seed(case.seed, SimulationOptions(faults=FAULTS, byzantine=case.byzantine), mutate)
+def run(case: SeedCase, homes: Path) -> SeedResult:
+    return run_seed(case.seed, SimulationOptions(faults=FAULTS, byzantine=case.byzantine), lambda: real_stores(homes))
 
 
 class Run(NamedTuple):
@@ -85,9 +74,3 @@ def test_cases_cover_restart_state_sync_log_rotation_and_pruning(get_run: GetRun
                 rotation=is_first_segment_deleted(home / "votes"), prune=is_first_segment_deleted(home / "blocks")
             )
     assert all(seen[event] for event in ("restart", "state_sync", "rotation", "prune")), seen
-
-
-@pytest.mark.parametrize("name", VOTE_LOG_EDITS)
-def test_D1_vote_log_mutant_is_killed(name: str, tmp_path: Path) -> None:
-    results = (run(case, tmp_path / str(case.seed), name) for case in CASES)
-    assert any(violation.rule in RESTART_RULES for result in results for violation in result.violations)

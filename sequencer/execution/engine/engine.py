@@ -192,13 +192,17 @@ class ExecutionEngine(ExecutedState):
 
     def take_snapshot(self) -> bytes:
         """Return the canonical encoding of the state after the latest executed block."""
+        return bytes(self.capture_snapshot())
+
+    def capture_snapshot(self) -> EngineSnapshot:
+        """Return the state after the latest executed block without copying it. Later blocks do not change it."""
         latest, is_external = self._latest, self._config.is_external
         namespaces = tuple(
             NamespaceSnapshot(entry, None if is_external.get(entry.namespace) else latest.states[entry.namespace])
             for entry in latest.entries
         )
         external = tuple((rollup, state) for rollup, state in sorted(latest.states.items()) if is_external.get(rollup))
-        return EngineSnapshot(tuple(self._window.heights), namespaces, latest.pending, external).to_bytes()
+        return EngineSnapshot(tuple(self._window.heights), namespaces, latest.pending, external)
 
     @property
     def is_busy(self) -> bool:

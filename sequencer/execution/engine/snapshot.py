@@ -12,8 +12,9 @@ item (log entry) is unresolved until it and the earlier items that it conflicts 
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
-from itertools import pairwise
+from itertools import islice, pairwise
 from typing import Annotated, TypeAlias, TypeVar
 
 from msgspec import Meta
@@ -25,8 +26,8 @@ from sequencer.codec import (
     convert,
     decode,
     encode,
+    encode_array_header,
     join_chunks,
-    split_chunks,
 )
 from sequencer.errors import DecodeError, StoreError
 from sequencer.execution.atomicity.decisions import DEPENDENCY_HEIGHTS, DecidedHeight, is_complete_window
@@ -96,16 +97,30 @@ class EngineSnapshot:
     external_states: tuple[tuple[RollupId, StateTree], ...] = ()
     """The states of the external rollups that the writing node executes, sorted by rollup."""
 
-    def to_bytes(self) -> bytes:
-        """Return the canonical encoding, with state entries in tree order."""
-        wire = _WireSnapshot(
-            self.decided[-1].commitment.digest,
-            tuple(_WireHeight(height.commitment, split_chunks(height.outcomes)) for height in self.decided),
-            tuple(_dump_namespace(namespace) for namespace in self.namespaces),
-            split_chunks(self.pending),
-            tuple((rollup, state.root, split_chunks(state.get_entries())) for rollup, state in self.external_states),
+    def estimate_entry_count(self) -> int:
+        """Return the approximate number of entries in the states that every node holds."""
+        return sum(each.state.estimate_entry_count() for each in self.namespaces if each.state is not None)
+
+    def __bytes__(self) -> bytes:
+        """Return the canonical encoding of a `_WireSnapshot`, with state entries in tree order.
+
+        One call to the encoder would hold the GIL throughout and stall other threads. The snapshot is therefore encoded
+        in small parts, and `bytes.join` releases the GIL while it copies them.
+        """
+        decided = (_dump_array([encode(each.commitment)], _dump_chunks(each.outcomes)) for each in self.decided)
+        external = (
+            _dump_array([encode(rollup)], [encode(state.root)], _dump_chunks(state.iterate_encoded_entries()))
+            for rollup, state in self.external_states
         )
-        return encode(wire)
+        parts = _dump_array(
+            [encode(SNAPSHOT_FORMAT)],
+            [encode(self.decided[-1].commitment.digest)],
+            _dump_array(*decided),
+            _dump_array(*map(_dump_namespace, self.namespaces)),
+            _dump_chunks(self.pending),
+            _dump_array(*external),
+        )
+        return b"".join(parts)
 
     @classmethod
     def from_bytes(cls, data: bytes) -> EngineSnapshot:
@@ -162,10 +177,23 @@ def _find_problem(snapshot: EngineSnapshot, header: BlockHeader, genesis: Genesi
     return None
 
 
-def _dump_namespace(namespace: NamespaceSnapshot) -> _WireNamespace:
-    entry = namespace.entry
-    state = entry.state_root if namespace.state is None else split_chunks(namespace.state.get_entries())
-    return _WireNamespace(entry.namespace, entry.resolved_height, entry.receipt_root, entry.outbox_root, state)
+def _dump_array(*elements: list[bytes]) -> list[bytes]:
+    """Return the parts of an array's encoding, given the parts of each element."""
+    return [encode_array_header(len(elements)), *(part for element in elements for part in element)]
+
+
+def _dump_chunks(values: Iterable[object]) -> list[bytes]:
+    remaining, chunks = iter(values), []
+    while chunk := tuple(islice(remaining, CHUNK_LENGTH)):
+        chunks.append([encode(chunk)])
+    return _dump_array(*chunks)
+
+
+def _dump_namespace(namespace: NamespaceSnapshot) -> list[bytes]:
+    entry, tree = namespace.entry, namespace.state
+    fields = (entry.namespace, entry.resolved_height, entry.receipt_root, entry.outbox_root)
+    state = [encode(entry.state_root)] if tree is None else _dump_chunks(tree.iterate_encoded_entries())
+    return _dump_array(*([encode(field)] for field in fields), state)
 
 
 def read_namespace(value: object, path: str) -> NamespaceSnapshot:

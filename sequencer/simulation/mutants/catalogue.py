@@ -358,4 +358,4 @@ VOTE_LOG_EDITS = {
     "rotation_drops_votes": Edit("$_", "[]"),
     "torn_tail_not_truncated": DROP,
 }
-"""Bugs in the file-backed vote log, keyed by tag. They are run by the tests that simulate nodes on real files."""
+"""Bugs in the file-backed vote log, keyed by tag. Each has a directed test that restarts a real store."""

@@ -135,3 +135,10 @@ def test_passphrase_encrypts_validator_executor_account_and_full_node_keys(tmp_p
             read_key(path)
         assert raised.value.reason == "passphrase_required"
         assert len(read_key(path, b"secret")) == 32
+
+
+def test_retain_bytes_is_written_to_the_settings(genesis: Path, tmp_path: Path) -> None:
+    option = ("--retain-bytes", "5000000")
+    assert init(genesis, tmp_path / "full", *option) == 0
+    assert main(["init", "--validators", "a=10.0.0.1:21500", "--home", str(tmp_path / "net"), *option]) == 0
+    assert {read_home(tmp_path / home).settings.retain_bytes for home in ("full", "net/a")} == {5_000_000}

@@ -37,6 +37,7 @@ CONFIG = DevnetConfig(2, "alpha", 1, None)
         (["--validators", "0"], "--validators"),
         (["--disable-lane", "val9"], "--disable-lane val9"),
         (["--retain", "0"], "retain_heights"),
+        (["--retain-bytes", "5"], "--retain-bytes"),
     ],
 )
 def test_invalid_option_exits_2_and_is_named(

@@ -61,6 +61,13 @@ def test_restored_engine_proves_state_at_the_snapshot_height() -> None:
     assert restored.prove_state(3, ALPHA, "kv/a") == harness.engine.prove_state(3, ALPHA, "kv/a")
 
 
+def test_capture_is_unaffected_by_later_blocks() -> None:
+    harness = make_harness()
+    capture, expected = harness.engine.capture_snapshot(), harness.engine.take_snapshot()
+    harness.execute(harness.make_bundle(LEG))
+    assert bytes(capture) == expected != harness.engine.take_snapshot()
+
+
 def test_genesis_snapshot_can_be_restored() -> None:
     harness = EngineHarness()
     assert restore(harness, harness.engine.take_snapshot()).commitment == harness.engine.commitment

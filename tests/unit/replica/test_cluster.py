@@ -9,7 +9,7 @@ import pytest
 
 from sequencer.consensus import block_tree
 from sequencer.crypto.hashing import ZERO_DIGEST
-from sequencer.replica import step_loop
+from sequencer.replica.snapshot_schedule import SnapshotLimits
 from sequencer.types import effects as out
 from sequencer.types.block import Proposal
 from sequencer.types.outcome import Status
@@ -180,9 +180,9 @@ def test_R2_restart_without_a_stored_finalization_treats_the_snapshot_as_final()
     assert (hellos[-1].finalized_view, hellos[-1].finalized_digest) == (saved.header.view, saved.header.digest)
 
 
-def test_R2_item_count_triggers_a_snapshot_before_the_height_interval(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(step_loop, "MAX_ITEMS_PER_SNAPSHOT", 3)
-    cluster = ReplicaCluster()
+def test_R2_item_count_triggers_a_snapshot_before_the_height_interval() -> None:
+    cluster = ReplicaCluster(indices=(0, 2, 3))
+    cluster.start(1, snapshot_limits=SnapshotLimits(max_items=3))
     for number in range(8):
         cluster.submit(0, make_bundle(cluster.genesis, number), request=number + 1)
         cluster.run(cluster.now_ms + 400)

@@ -75,7 +75,7 @@ def omit_system_state(snapshot: bytes) -> bytes:
     rest, newest = read.namespaces[1:], read.decided[-1]
     fitting = replace(newest.commitment, exec_root=compute_exec_root([namespace.entry for namespace in rest]))
     decided = (*read.decided[:-1], newest._replace(commitment=fitting))
-    return replace(read, decided=decided, namespaces=rest).to_bytes()
+    return bytes(replace(read, decided=decided, namespaces=rest))
 
 
 INVALID = {

@@ -97,7 +97,7 @@ def injector(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest
 
     instrument(AppendFile, "write")
     instrument(AppendFile, "sync", lambda file: injector.on_synced(file.path))
-    instrument(Disk, "replace", lambda disk, path, data: injector.on_synced(path))
+    instrument(Disk, "replace", lambda disk, path, *parts: injector.on_synced(path))
     instrument(BlockIndex, "set_indexed_end")
     instrument(SegmentWriter, "remove")
     instrument(BlockStore, "prune")

@@ -121,6 +121,16 @@ def test_locked_home_cannot_be_opened_until_it_is_closed(tmp_path: Path) -> None
     open_store(home).close()
 
 
+@pytest.mark.parametrize("name", ["blocks", "snapshots"])
+def test_failed_opening_releases_the_home(tmp_path: Path, name: str) -> None:
+    home = make_home(tmp_path)
+    (home / name).touch()
+    with pytest.raises(StoreError):
+        open_store(home)
+    (home / name).unlink()
+    open_store(home).close()
+
+
 def test_D1_deleted_vote_log_makes_the_validator_an_observer(tmp_path: Path) -> None:
     home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(2)

@@ -246,8 +246,8 @@ def test_R2_crash_during_snapshot_installation_preserves_the_old_state(
     class Killed(BaseException):
         pass
 
-    def crash(disk: Disk, path: Path, data: bytes) -> None:
-        path.with_name(path.name + ".tmp").write_bytes(data[:-1])
+    def crash(disk: Disk, path: Path, *parts: bytes) -> None:
+        path.with_name(path.name + ".tmp").write_bytes(b"".join(parts)[:-1])
         raise Killed
 
     with monkeypatch.context() as patch:

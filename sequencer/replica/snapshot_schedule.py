@@ -1,0 +1,57 @@
+"""Decide after which blocks the step loop saves a snapshot of the execution state (R1, L7).
+
+Frequent snapshots shorten the replay after a restart and let the store prune earlier, but each costs time in proportion
+to the state. The schedule depends only on the chain and the limits, so nodes with equal limits choose equal heights.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.types.block import FinalizedBlock
+from sequencer.types.executed import ExecutedBlock
+
+STATE_ENTRIES_PER_ITEM = 8
+"""The number of state entries whose encoding is amortized over one item."""
+BLOCK_OVERHEAD_BYTES = 2_048
+ITEM_OVERHEAD_BYTES = 256
+"""Estimates of the headers, certificates and results that are stored in addition to the batch payloads."""
+
+
+@dataclass(frozen=True, slots=True)
+class SnapshotLimits:
+    """The amount of history after which a snapshot is due."""
+
+    min_items: int = 10_000
+    max_items: int = 100_000
+    """Between these bounds, the number of items grows with the state."""
+    max_bytes: int = 64 << 20
+
+
+class SnapshotSchedule:
+    """Counts the history since the latest snapshot."""
+
+    def __init__(self, engine: ExecutionEngine, interval_heights: int, limits: SnapshotLimits) -> None:
+        self._interval_heights = interval_heights
+        self._limits = limits
+        self._items = self._bytes = self._target_items = 0
+        self.reset(engine)
+
+    def record(self, block: FinalizedBlock, executed: ExecutedBlock) -> None:
+        """Count an executed or replayed block."""
+        self._items += len(executed.results)
+        self._bytes += BLOCK_OVERHEAD_BYTES + ITEM_OVERHEAD_BYTES * len(executed.results)
+        self._bytes += sum(len(batch.payload) for batch in block.batches)
+
+    def is_due(self, engine: ExecutionEngine) -> bool:
+        """Return whether the engine's current state should be saved."""
+        is_at_height = engine.height % self._interval_heights == 0
+        # mutant: no_snapshots
+        return is_at_height or self._bytes >= self._limits.max_bytes or self._items >= self._target_items
+
+    def reset(self, engine: ExecutionEngine) -> None:
+        """Start counting from the engine's current state."""
+        self._items = self._bytes = 0
+        amortized = engine.capture_snapshot().estimate_entry_count() // STATE_ENTRIES_PER_ITEM
+        self._target_items = min(max(amortized, self._limits.min_items), self._limits.max_items)

@@ -1,0 +1,65 @@
+"""Replay of stored blocks, and the snapshot schedule that limits its length."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from sequencer.crypto.signatures import verify_ed25519
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.recovery import recover
+from sequencer.replica.snapshot_schedule import SnapshotLimits, SnapshotSchedule
+from sequencer.types.batch import encode_payload
+from sequencer.types.block import FinalizedBlock
+from sequencer.types.outcome import ItemResult, Status
+from sequencer.types.recovery import EMPTY_RECOVERY
+from tests.support.execution import ALPHA, BOB, GENESIS, EngineHarness, make_child, make_leg, transfer
+from tests.support.store import ChainBuilder, make_batch, make_executed
+
+
+def test_R1_replay_verifies_only_the_items_that_were_not_admitted() -> None:
+    harness, verified = EngineHarness(), []
+    valid, other = (harness.check(harness.make_bundle(make_leg(ALPHA, transfer(BOB, 5))))[0] for _ in range(2))
+    forged = other[:-64] + bytes(64)
+    batch = replace(make_batch(0, 1), payload=encode_payload([valid, forged]))
+    block = FinalizedBlock(make_child(GENESIS.header), None, (batch,))
+
+    def verify(key: bytes, message: bytes, signature: bytes) -> bool:
+        verified.append(signature)
+        return verify_ed25519(key, message, signature)
+
+    stored = replace(EMPTY_RECOVERY, blocks=[block], get_admitted_items=lambda header: {0})
+    (executed,) = recover(ReplicaConfig(GENESIS, None, None, verify), stored, lambda *_: None).replayed
+    assert [result.reason for result in executed.results] == ["", "BAD_SIGNATURE"]
+    assert verified == [bytes(64)]
+
+
+@pytest.mark.parametrize(
+    ("entries", "limits", "expected"),
+    [
+        (0, SnapshotLimits(min_items=50), range(50, 51)),
+        (8_000, SnapshotLimits(min_items=50), range(500, 1_500)),
+        (8_000, SnapshotLimits(min_items=50, max_items=70), range(70, 71)),
+        (0, SnapshotLimits(max_bytes=1_000_000), range(19, 21)),
+    ],
+)
+def test_L7_snapshot_interval_follows_state_size_and_bytes(
+    entries: int, limits: SnapshotLimits, expected: range
+) -> None:
+    first, *others = GENESIS.rollups
+    first = replace(first, state=(*first.state, *((f"kv/{key}", 1) for key in range(entries))))
+    engine = ExecutionEngine(replace(GENESIS, rollups=(first, *others)))
+    engine.begin(make_child(engine.header), [])
+    engine.finish()
+    (block,) = ChainBuilder().grow(payload=bytes(50_000))
+    executed = make_executed(block, ItemResult(0, bytes(32), Status.COMMIT, "", 0))
+    schedule = SnapshotSchedule(engine, 1_000, limits if entries == 0 else replace(limits, max_bytes=2**40))
+    for _ in range(2):
+        blocks = 0
+        while not schedule.is_due(engine):
+            schedule.record(block, executed)
+            blocks += 1
+        assert blocks in expected
+        schedule.reset(engine)
