@@ -5,10 +5,12 @@ A validator runs three libp2p hosts, each with one channel: `votes` and `data` c
 
     libp2p_network
     ├── admission                 peer limits and bans
-    ├── host, dialer, connection  listening, dialing and handshakes
+    ├── host, dialer, connection  listening, dialing and keepalive
+    │   └── yamux, noise_socket   streams, flow control and encryption
     ├── peer                      combines a peer's sessions into up, message and down events
-    │   └── session               one channel over one connection, using framing and flow_control
-    └── gossip                    gossipsub on the open host, using gossip_router and gossip_topic
+    │   └── session               the messages of one channel over one connection
+    └── gossip, gossip_topic      validation and queues of gossip on the open host
 
+`libp2p_adapter` provides handshakes, protocol negotiation and gossipsub. It is the only module that imports libp2p.
 `protocols` holds the wire constants. specs/p2p.md specifies the protocol and lists the workarounds for py-libp2p 0.8.
 """

@@ -19,4 +19,8 @@ class ListenError(NetworkError):
 
 
 class ProtocolViolation(NetworkError):
-    """A peer sent an invalid record or exceeded a limit. The session closes its connection."""
+    """A peer sent an invalid frame or exceeded a limit, which closes its connection."""
+
+
+class ConnectionLost(NetworkError):
+    """The connection or stream has ended, or the peer does not support the protocol."""

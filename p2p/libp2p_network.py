@@ -8,6 +8,8 @@ followers, which are peers outside the validator set. Each new connection passes
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -20,10 +22,10 @@ from p2p.errors import ConfigurationError
 from p2p.gossip import GossipService
 from p2p.gossip_topic import Topic, make_topics
 from p2p.host import Host
-from p2p.network import NetworkConfig, NetworkEvent, NetworkStatistics, RemoteHost, RemotePeer
+from p2p.network import EventHandler, NetworkConfig, NetworkStatistics, RemoteHost, RemotePeer
 from p2p.peer import Peer
-from p2p.protocols import LIMITS, MAX_QUEUED_EVENTS, ChannelName, TopicName, get_protocol_id
-from p2p.session import Keepalive, Session
+from p2p.protocols import LIMITS, ChannelName, TopicName, get_protocol_id
+from p2p.session import Session
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
@@ -32,19 +34,18 @@ if TYPE_CHECKING:
 class Libp2pNetwork:
     """Owns a node's hosts, dialers, peers and gossip service. `Network` documents the public methods."""
 
+    _handler: EventHandler
+
     def __init__(self, config: NetworkConfig) -> None:
         self._config = config
         self._counters: Counter[str] = Counter()
         self._admission = AdmissionControl(config)
-        self._keepalive = Keepalive(config.heartbeat_seconds, config.silence_seconds)
-        self._events_send, self._events = trio.open_memory_channel[NetworkEvent](MAX_QUEUED_EVENTS)
-        self._hosts = {
-            channel: Host(local, get_protocol_id(channel, config.network_id), self._counters)
-            for channel, local in config.hosts.items()
-        }
+        self._hosts = {channel: Host(config, channel, self._counters) for channel in config.hosts}
+        self._unflushed: dict[Session, None] = {}
+        self._coalescing_depth = 0
         channels: tuple[ChannelName, ...] = ("votes", "data") if config.is_validator else ("open",)
-        self._peers = {peer.name: Peer(peer.name, channels, self._events_send) for peer in config.peers}
-        self._open_sessions: dict[str, Session] = {}
+        self._peers = {peer.name: Peer(peer.name, channels) for peer in config.peers}
+        self._gossip_connections: dict[str, Connection] = {}
         self._untrusted: dict[str, Connection] = {}
         self._followers: dict[str, Peer] = {}
         self._dialers: dict[str, list[Dialer]] = {}
@@ -57,15 +58,30 @@ class Libp2pNetwork:
                 self._hosts["open"], topics, self._is_banned, self.report_misbehaviour, self._counters, known
             )
 
-    @property
-    def events(self) -> trio.MemoryReceiveChannel[NetworkEvent]:
-        return self._events
-
     def send(self, name: str, channel: ChannelName, payload: bytes) -> bool:
         if len(payload) > LIMITS[channel].max_message_bytes:
             raise ConfigurationError(f"payload: {len(payload)} bytes exceed the limit of the {channel} channel")
         peer = self._peers.get(name) or self._followers.get(name)
-        return peer is not None and peer.send(channel, payload)
+        session = None if peer is None else peer.get_session(channel)
+        if session is None or not session.enqueue(payload):
+            return False
+        if self._coalescing_depth:
+            self._unflushed[session] = None
+        else:
+            session.flush()
+        return True
+
+    @contextmanager
+    def coalesce(self) -> Iterator[None]:
+        self._coalescing_depth += 1
+        try:
+            yield
+        finally:
+            self._coalescing_depth -= 1
+            if self._unflushed and not self._coalescing_depth:
+                for session in sorted(self._unflushed, key=lambda session: session.channel != "votes"):
+                    session.flush()
+                self._unflushed.clear()
 
     def broadcast(self, channel: ChannelName, payload: bytes) -> None:
         for name in self._peers:
@@ -97,16 +113,16 @@ class Libp2pNetwork:
     def get_listen_addresses(self) -> dict[ChannelName, str]:
         return {channel: host.address for channel, host in self._hosts.items()}
 
-    async def run(self, *, task_status: TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        async with self._events_send:
-            await self._bind_all()
-            async with trio.open_nursery() as nursery:
-                await self._start_hosts(nursery)
-                for peer in self._config.peers:
-                    nursery.start_soon(self._peers[peer.name].run)
-                    for channel in self._hosts:
-                        self._start_dialing(nursery, peer, channel)
-                task_status.started()
+    async def run(self, handler: EventHandler, *, task_status: TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        self._handler = handler
+        await self._bind_all()
+        async with trio.open_nursery() as nursery:
+            await self._start_hosts(nursery)
+            for peer in self._config.peers:
+                nursery.start_soon(self._peers[peer.name].run, handler)
+                for channel in self._hosts:
+                    self._start_dialing(nursery, peer, channel)
+            task_status.started()
 
     async def _bind_all(self) -> None:
         try:
@@ -121,7 +137,7 @@ class Libp2pNetwork:
         for channel, host in self._hosts.items():
             await nursery.start(host.run, partial(self._serve, channel))
         if self._gossip is not None:
-            await nursery.start(self._gossip.run, self._events_send)
+            await nursery.start(self._gossip.run, self._handler)
 
     def _start_dialing(self, nursery: trio.Nursery, peer: RemotePeer, channel: ChannelName) -> None:
         remote: RemoteHost = getattr(peer, channel)
@@ -166,18 +182,19 @@ class Libp2pNetwork:
         return session.was_usable
 
     async def _serve_gossip_peer(self, name: str, connection: Connection) -> bool:
-        """Serve the gossip connection between two validators, whose session only sends heartbeats."""
-        existing = self._open_sessions.get(name)
+        """Hold the gossip connection between two validators. It counts as usable if the peer did not reject it."""
+        existing = self._gossip_connections.get(name)
         if existing is not None:
             self._counters["duplicate_connection"] += 1
             existing.abort()
             return False
-        session = self._open_sessions[name] = self._create_session("open", connection)
+        self._gossip_connections[name] = connection
+        started = trio.current_time()
         try:
-            await session.run(lambda: None, is_passive=False)
+            await connection.wait_closed()
         finally:
-            del self._open_sessions[name]
-        return session.was_usable
+            del self._gossip_connections[name]
+        return trio.current_time() - started > self._config.heartbeat_seconds
 
     async def _serve_untrusted(self, connection: Connection) -> None:
         peer_id = connection.peer_id
@@ -190,7 +207,7 @@ class Libp2pNetwork:
         else:
             self._untrusted[peer_id] = connection
             try:
-                await self._serve_follower(Peer(peer_id, ("open",), self._events_send, is_follower=True), connection)
+                await self._serve_follower(Peer(peer_id, ("open",), is_follower=True), connection)
             finally:
                 del self._untrusted[peer_id]
 
@@ -200,17 +217,17 @@ class Libp2pNetwork:
         self._followers[peer.name] = peer
         try:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(peer.run_once)
+                nursery.start_soon(peer.run_once, self._handler)
                 await session.run(peer.notify, is_passive=True)
                 peer.notify()
-                if not session.was_usable:
+                if not peer.is_up:  # There is no down event to wait for.
                     nursery.cancel_scope.cancel()
         finally:
             del self._followers[peer.name]
 
     def _create_session(self, channel: ChannelName, connection: Connection) -> Session:
         protocol = get_protocol_id(channel, self._config.network_id)
-        return Session(connection, channel, protocol, self._keepalive, self._counters)
+        return Session(connection, channel, protocol, self._counters)
 
     def _is_banned(self, peer_id: str) -> bool:
         return self._admission.is_banned(peer_id, trio.current_time())

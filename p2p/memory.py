@@ -8,6 +8,8 @@ apply as in production. There are no rate limits, strikes do not lead to bans, a
 from __future__ import annotations
 
 from collections import Counter, deque
+from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING
 
 import trio
@@ -16,6 +18,7 @@ from p2p.addresses import compute_peer_id
 from p2p.errors import ConfigurationError
 from p2p.gossip_topic import is_subscribed
 from p2p.network import (
+    EventHandler,
     FollowerDown,
     FollowerUp,
     GossipArrived,
@@ -25,14 +28,16 @@ from p2p.network import (
     NetworkStatistics,
     PeerDown,
     PeerUp,
+    Source,
 )
-from p2p.protocols import LIMITS, MAX_GOSSIP_BYTES, MAX_QUEUED_EVENTS, ChannelName, TopicName
+from p2p.protocols import LIMITS, MAX_GOSSIP_BYTES, MAX_GOSSIP_INBOX, ChannelName, TopicName
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
 _VALIDATOR_CHANNELS: tuple[ChannelName, ...] = ("votes", "data")
 _FOLLOWER_CHANNELS: tuple[ChannelName, ...] = ("open",)
+_SOURCES: tuple[Source, ...] = ("votes", "data", "open", "items", "verdicts")
 
 
 class _Link:
@@ -49,9 +54,9 @@ class _Link:
         self.queued_bytes[channel] += len(payload)
         return True
 
-    def pop(self) -> tuple[ChannelName, bytes] | None:
+    def pop(self, has_capacity: Callable[[Source], bool]) -> tuple[ChannelName, bytes] | None:
         for channel, queue in self.queues.items():
-            if queue:
+            if queue and has_capacity(channel):
                 payload = queue.popleft()
                 self.queued_bytes[channel] -= len(payload)
                 return channel, payload
@@ -76,11 +81,6 @@ class MemoryNetwork:
         self._connection_events: deque[NetworkEvent] = deque()
         self._gossip: deque[GossipArrived] = deque()
         self._wake = trio.Event()
-        self._events_send, self._events = trio.open_memory_channel[NetworkEvent](MAX_QUEUED_EVENTS)
-
-    @property
-    def events(self) -> trio.MemoryReceiveChannel[NetworkEvent]:
-        return self._events
 
     def send(self, name: str, channel: ChannelName, payload: bytes) -> bool:
         if len(payload) > LIMITS[channel].max_message_bytes:
@@ -100,6 +100,9 @@ class MemoryNetwork:
     def broadcast(self, channel: ChannelName, payload: bytes) -> None:
         for name in tuple(self.outgoing):
             self.send(name, channel, payload)
+
+    def coalesce(self) -> AbstractContextManager[None]:
+        return nullcontext()
 
     def publish(self, data: bytes, topic: TopicName = "items") -> bool:
         if len(data) > MAX_GOSSIP_BYTES:
@@ -126,16 +129,15 @@ class MemoryNetwork:
     def get_listen_addresses(self) -> dict[ChannelName, str]:
         return {channel: host.address for channel, host in self.config.hosts.items()}
 
-    async def run(self, *, task_status: TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        with self._events_send:
-            self.is_running = True
-            self._hub.connect_all()
-            task_status.started()
-            try:
-                await self._deliver()
-            finally:
-                self.is_running = False
-                self._hub.disconnect_all(self.name)
+    async def run(self, handler: EventHandler, *, task_status: TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        self.is_running = True
+        self._hub.connect_all()
+        task_status.started()
+        try:
+            await self._deliver(handler)
+        finally:
+            self.is_running = False
+            self._hub.disconnect_all(self.name)
 
     def on_connected(self, name: str, outgoing: _Link, incoming: _Link) -> None:
         self.outgoing[name], self.incoming[name] = outgoing, incoming
@@ -153,7 +155,7 @@ class MemoryNetwork:
             self.counters["verdicts_invalid"] += 1
             self.report_misbehaviour(event.peer_id)
             return
-        if len(self._gossip) >= MAX_QUEUED_EVENTS:
+        if len(self._gossip) >= MAX_GOSSIP_INBOX:
             self._gossip.popleft()
             self.counters["gossip_dropped"] += 1
         self._gossip.append(event)
@@ -171,26 +173,34 @@ class MemoryNetwork:
         """Make the delivery task check for new events."""
         self._wake.set()
 
-    async def _deliver(self) -> None:
-        while True:
-            event = self._pop_event()
-            if event is None:
-                self._wake = trio.Event()
-                await self._wake.wait()
-            else:
-                await self._events_send.send(event)
+    async def _deliver(self, handler: EventHandler) -> None:
+        async def wake_on_capacity(source: Source) -> None:
+            await handler.wait_for_capacity(source)
+            self.wake()
 
-    def _pop_event(self) -> NetworkEvent | None:
+        while True:
+            while (event := self._pop_event(handler)) is not None:
+                handler.on_event(event)
+                await trio.lowlevel.checkpoint()
+            self._wake = trio.Event()
+            async with trio.open_nursery() as nursery:
+                for source in _SOURCES:
+                    if not handler.has_capacity(source):
+                        nursery.start_soon(wake_on_capacity, source)
+                await self._wake.wait()
+                nursery.cancel_scope.cancel()
+
+    def _pop_event(self, handler: EventHandler) -> NetworkEvent | None:
         # Connection events go first, because all queued messages belong to the newest connection.
         if self._connection_events:
             return self._connection_events.popleft()
         for name in tuple(self.incoming):
-            message = None if self._hub.is_held(name, self.name) else self.incoming[name].pop()
+            message = None if self._hub.is_held(name, self.name) else self.incoming[name].pop(handler.has_capacity)
             if message is not None:
                 # Rotate the links so that no peer starves another.
                 self.incoming[name] = self.incoming.pop(name)
                 return MessageArrived(name, *message)
-        return self._gossip.popleft() if self._gossip else None
+        return self._gossip.popleft() if self._gossip and handler.has_capacity(self._gossip[0].topic) else None
 
 
 class MemoryHub:

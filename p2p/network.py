@@ -8,12 +8,14 @@ Every implementation guarantees the following:
 * Senders are authenticated.
 * A peer's messages arrive between its `PeerUp` and `PeerDown`, exactly once, in order per channel and without gaps.
 * Both sides observe a disconnect, which loses an unknown suffix of the messages sent.
-* Sending never blocks, and all queues are bounded. A slow consumer of events applies backpressure to its peers.
+* Sending never blocks, and all queues are bounded.
+* A handler that is full for one channel applies backpressure to the senders on that channel only.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
@@ -175,6 +177,22 @@ class GossipArrived:
 
 
 NetworkEvent: TypeAlias = PeerUp | PeerDown | FollowerUp | FollowerDown | MessageArrived | GossipArrived
+Source: TypeAlias = ChannelName | TopicName
+
+
+class EventHandler(Protocol):
+    """Consumes a network's events. A subclass that queues them overrides the two capacity methods."""
+
+    def on_event(self, event: NetworkEvent) -> None:
+        """Handle an event in the network's own task. An exception stops the network."""
+
+    def has_capacity(self, source: Source) -> bool:
+        """Return whether the network may deliver another message from this channel or topic."""
+        return True
+
+    async def wait_for_capacity(self, source: Source) -> None:
+        """Wait until `has_capacity` is true."""
+        return
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,15 +212,11 @@ class NetworkStatistics:
 class Network(Protocol):
     """Direct messages and gossip between this node and its peers."""
 
-    @property
-    def events(self) -> trio.MemoryReceiveChannel[NetworkEvent]:
-        """The event stream, for a single consumer. It closes when `run` ends."""
-
     def send(self, name: str, channel: ChannelName, payload: bytes) -> bool:
-        """Queue `payload` for a peer, and return whether it was queued. Delivery is not guaranteed.
+        """Send `payload` now, or queue it if the peer is slow. Return whether it was accepted for sending.
 
-        Queuing fails if the peer is down, does not use the channel or has a full queue. A full `votes` queue also
-        disconnects the peer.
+        Sending fails if the peer is down, does not use the channel or has a full queue. A full `votes` or `data` queue
+        also disconnects the peer.
 
         Raises:
             ConfigurationError: The payload exceeds the channel's size limit.
@@ -210,6 +224,9 @@ class Network(Protocol):
 
     def broadcast(self, channel: ChannelName, payload: bytes) -> None:
         """Send to every connected validator."""
+
+    def coalesce(self) -> AbstractContextManager[None]:
+        """Combine the sends within the context into one write per connection, votes first. Do not await inside."""
 
     def publish(self, data: bytes, topic: TopicName = "items") -> bool:
         """Queue `data` for gossip, or return False if the topic is disabled or its queue is full.
@@ -232,7 +249,7 @@ class Network(Protocol):
     def get_listen_addresses(self) -> dict[ChannelName, str]:
         """Return the bound multiaddress of each host. This is valid once `run` has started."""
 
-    async def run(self, *, task_status: TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+    async def run(self, handler: EventHandler, *, task_status: TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Run until cancelled. The task counts as started once every host accepts connections.
 
         Raises:

@@ -12,7 +12,7 @@ from typing import TypeAlias
 
 import trio
 
-from p2p.network import FollowerDown, FollowerUp, MessageArrived, NetworkEvent, PeerDown, PeerUp
+from p2p.network import EventHandler, FollowerDown, FollowerUp, NetworkEvent, PeerDown, PeerUp
 from p2p.protocols import ChannelName
 from p2p.session import Session
 
@@ -22,22 +22,19 @@ _MakeEvent: TypeAlias = Callable[[str], NetworkEvent]
 class Peer:
     """One peer and its current session per channel."""
 
-    def __init__(
-        self,
-        name: str,
-        channels: tuple[ChannelName, ...],
-        events: trio.MemorySendChannel[NetworkEvent],
-        *,
-        is_follower: bool = False,
-    ) -> None:
+    def __init__(self, name: str, channels: tuple[ChannelName, ...], *, is_follower: bool = False) -> None:
         self.name = name
         self.channels = channels
-        self.is_up = False
-        self._events = events
         self._up: _MakeEvent = FollowerUp if is_follower else PeerUp
         self._down: _MakeEvent = FollowerDown if is_follower else PeerDown
         self._sessions: dict[ChannelName, Session] = {}
+        self._active: dict[ChannelName, Session] = {}
+        """The sessions that the latest up event announced. Empty while the peer is down."""
         self._changed = trio.Event()
+
+    @property
+    def is_up(self) -> bool:
+        return bool(self._active)
 
     def attach(self, session: Session) -> bool:
         """Register a session. If its channel already has one, abort that one and return False.
@@ -62,32 +59,32 @@ class Peer:
         """Signal that a session has changed state."""
         self._changed.set()
 
-    def send(self, channel: ChannelName, payload: bytes) -> bool:
-        """Queue a message, or return False if the peer is down or the queue is full."""
-        if not self.is_up or channel not in self.channels:
-            return False
-        return self._sessions[channel].send(payload) if channel in self._sessions else False
+    def get_session(self, channel: ChannelName) -> Session | None:
+        """Return the session to send on, or None if the peer is down or does not use the channel."""
+        return self._active.get(channel)
 
-    async def run(self) -> None:
+    async def run(self, handler: EventHandler) -> None:
         """Report successive connections until cancelled."""
         while True:
-            await self.run_once()
+            # Up and down events cannot be refused, so a peer that keeps reconnecting must wait here.
+            await handler.wait_for_capacity(self.channels[0])
+            await self.run_once(handler)
 
-    async def run_once(self) -> None:
+    async def run_once(self, handler: EventHandler) -> None:
         """Wait until the peer is up, deliver its messages until a session ends, and report it as down."""
         sessions = await self._wait_until_usable()
-        self.is_up = True
-        await self._events.send(self._up(self.name))
+        self._active = {session.channel: session for session in sessions}
+        handler.on_event(self._up(self.name))
         async with trio.open_nursery() as nursery:
             for session in sessions:
-                nursery.start_soon(self._deliver, session)
+                nursery.start_soon(session.deliver, self.name, handler)
             while not any(session.ended.is_set() for session in sessions):
                 await self._wait_for_change()
             nursery.cancel_scope.cancel()
-        self.is_up = False
+        self._active = {}
         for session in sessions:
             session.abort()
-        await self._events.send(self._down(self.name))
+        handler.on_event(self._down(self.name))
 
     async def _wait_until_usable(self) -> tuple[Session, ...]:
         while True:
@@ -99,9 +96,3 @@ class Peer:
     async def _wait_for_change(self) -> None:
         self._changed = trio.Event()
         await self._changed.wait()
-
-    async def _deliver(self, session: Session) -> None:
-        while True:
-            payload, credit = await session.receive()
-            await self._events.send(MessageArrived(self.name, session.channel, payload))
-            session.release(credit)

@@ -14,13 +14,6 @@ TopicName: TypeAlias = Literal["items", "verdicts"]
 
 MIN_NETWORK_ID_BYTES: Final = 8
 """The length of the network id prefix that appears in protocol ids."""
-MAX_RECORD_BYTES: Final = 65_507
-"""The largest record, including its header. With the 12-byte yamux header it fills one Noise message."""
-CREDIT_BYTES: Final = 256 << 10
-"""The flow-control window: unacknowledged bytes per connection and direction."""
-CREDIT_GRANT_BYTES: Final = 64 << 10
-"""A receiver sends an acknowledgement after consuming this many bytes."""
-READ_BYTES: Final = 256 << 10
 PARTIAL_MESSAGE_SECONDS: Final = 20.0
 """The time allowed between the first and last byte of a message, which stops slowloris attacks."""
 
@@ -55,14 +48,8 @@ MAX_STRIKES: Final = 3
 BAN_SECONDS: Final = 60.0
 MAX_BANS: Final = 1024
 
-MAX_QUEUED_EVENTS: Final = 1024
-"""Events that the node has not consumed. At this limit, sessions stop acknowledging data."""
-
-
 SESSION_BURST_SECONDS: Final = 4.0
 """The burst that an idle session may send, in seconds at its channel's rate limit."""
-MAX_CONTROL_RECORDS: Final = 4096
-"""Heartbeats and acknowledgements allowed per heartbeat interval. Flow control does not cover them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,14 +75,14 @@ class ChannelLimits:
 
 LIMITS: Final[dict[ChannelName, ChannelLimits]] = {
     "votes": ChannelLimits("votes", 1 << 20, 4 << 20, True, 500, 1 << 20),
-    "data": ChannelLimits("data", 4 << 20, 16 << 20, False, 500, 16 << 20),
+    "data": ChannelLimits("data", 4 << 20, 48 << 20, True, 500, 32 << 20),
     "open": ChannelLimits("follow", 4 << 20, 8 << 20, False, 20, 16 << 20),
 }
 
 
 def get_protocol_id(channel: ChannelName, network_id: bytes) -> str:
-    """Return a channel's protocol id, such as /sequencer/votes/1/0011223344556677."""
-    return f"/sequencer/{LIMITS[channel].path}/1/{network_id[:MIN_NETWORK_ID_BYTES].hex()}"
+    """Return a channel's protocol id, such as /sequencer/votes/2/0011223344556677."""
+    return f"/sequencer/{LIMITS[channel].path}/2/{network_id[:MIN_NETWORK_ID_BYTES].hex()}"
 
 
 def get_gossip_topic(topic: TopicName, network_id: bytes) -> str:

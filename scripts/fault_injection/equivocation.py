@@ -15,7 +15,7 @@ from typing import Any
 
 import trio
 
-from p2p.network import PeerDown, PeerUp
+from p2p.network import EventHandler, NetworkEvent, PeerDown, PeerUp
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.devnet.chaos.cluster import Cluster, wait_until
@@ -104,9 +104,10 @@ async def impersonate(home: Home, make_messages: Callable[[], Messages], *, expe
     network = make_libp2p_network(make_network_config(home, BYZANTINE_INDEX))
     connected, banned = trio.Event(), trio.Event()
 
-    async def watch_peers() -> None:
-        peers = set()
-        async for event in network.events:
+    peers = set()
+
+    class PeerWatcher(EventHandler):
+        def on_event(self, event: NetworkEvent) -> None:
             if isinstance(event, PeerUp):
                 peers.add(event.name)
             if isinstance(event, PeerDown) and event.name == "val0":
@@ -116,8 +117,7 @@ async def impersonate(home: Home, make_messages: Callable[[], Messages], *, expe
 
     with trio.fail_after(TIMEOUT_SECONDS):
         async with trio.open_nursery() as nursery:
-            await nursery.start(network.run)
-            nursery.start_soon(watch_peers)
+            await nursery.start(network.run, PeerWatcher())
             await connected.wait()
             # Connecting can take many views, so the messages are built afterwards.
             for recipient, message in await trio.to_thread.run_sync(make_messages):

@@ -11,6 +11,7 @@ from __future__ import annotations
 import time
 from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AbstractContextManager
 from functools import partial
 from typing import Protocol, TypeAlias, TypeVar
 
@@ -139,9 +140,10 @@ class Driver:
         rules: ItemRules,
         verifier: Verifier,
         registry: CollectorRegistry,
+        coalesce: Callable[[], AbstractContextManager[None]],
     ) -> None:
         self.inbox = Inbox()
-        self.group_commit = GroupCommit(store, self._release, registry)
+        self.group_commit = GroupCommit(store, self._release, registry, coalesce)
         self.counters: Counter[str] = Counter()
         self._core = core
         self._store = store

@@ -13,6 +13,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterable
+from contextlib import AbstractContextManager
 from queue import SimpleQueue
 
 import trio
@@ -35,7 +36,14 @@ DURATION_BUCKETS = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 
 class GroupCommit:
     """Writes store effects in groups, and calls `release` for every effect in submission order."""
 
-    def __init__(self, store: Store, release: Callable[[Effect], None], registry: CollectorRegistry) -> None:
+    def __init__(
+        self,
+        store: Store,
+        release: Callable[[Effect], None],
+        registry: CollectorRegistry,
+        coalesce: Callable[[], AbstractContextManager[None]],
+    ) -> None:
+        """Effects that become due together are released within one `coalesce` context, so they share socket writes."""
         self.waits = 0
         """The number of times that the backlog paused the replica."""
         self._write_seconds = Histogram(
@@ -46,6 +54,7 @@ class GroupCommit:
         )
         self._store = store
         self._release = release
+        self._coalesce = coalesce
         self._waiting: deque[Effect] = deque()
         """The unreleased effects. The first is always a write."""
         self._waiting_bytes = 0
@@ -58,13 +67,13 @@ class GroupCommit:
 
     def submit(self, effects: Iterable[Effect]) -> None:
         """Queue effects. An effect with no write ahead of it is released immediately."""
-        is_awaited = False
+        is_awaited, ready = False, []
         for effect in effects:
             if isinstance(effect, StoreEffect):
                 self._deferred.append(effect)
                 self._waiting_bytes += _count_payload_bytes(effect)
             elif not self._waiting:
-                self._release(effect)
+                ready.append(effect)
                 continue
             self._waiting.append(effect)
             is_awaited = is_awaited or not isinstance(effect, PersistBatch)
@@ -72,6 +81,7 @@ class GroupCommit:
         if self._deferred and is_due:
             self._queue.put(self._deferred)
             self._deferred = []
+        self._release_all(ready)
 
     async def wait_for_capacity(self) -> None:
         """Wait until the backlog is below its limits. This is always a trio checkpoint."""
@@ -112,6 +122,7 @@ class GroupCommit:
 
     def _on_written(self, count: int, seconds: float) -> None:
         """Release the oldest `count` writes and all effects that waited only for them."""
+        ready = []
         try:
             while self._waiting and not self._stopped.is_set():
                 effect = self._waiting[0]
@@ -120,11 +131,17 @@ class GroupCommit:
                         break
                     count -= 1
                     self._waiting_bytes -= _count_payload_bytes(effect)
-                self._release(self._waiting.popleft())
+                ready.append(self._waiting.popleft())
+            self._release_all(ready)
         except Exception as error:  # noqa: BLE001  # Raising in this callback would crash trio itself.
             self._fail(error)
         self._write_seconds.observe(seconds)
         self._drained.unpark_all()
+
+    def _release_all(self, effects: Iterable[Effect]) -> None:
+        with self._coalesce():
+            for effect in effects:
+                self._release(effect)
 
     def _fail(self, error: BaseException) -> None:
         self._failure = self._failure or error

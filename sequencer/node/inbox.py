@@ -71,10 +71,9 @@ class Inbox:
     def __len__(self) -> int:
         return sum(map(len, self._queues))
 
-    @property
-    def is_full(self) -> bool:
-        """Whether the network must stop reading. Queued transactions never cause this."""
-        return self._is_full(_Priority.CONTROL) or self._is_full(_Priority.DATA)
+    def has_capacity(self, *, is_bulk: bool) -> bool:
+        """Return whether the network may deliver a message. Batches pause only bulk channels, and transactions none."""
+        return not (self._is_full(_Priority.CONTROL) or (is_bulk and self._is_full(_Priority.DATA)))
 
     def _is_full(self, priority: _Priority) -> bool:
         return len(self._queues[priority]) >= MAX_INBOX_EVENTS or self._bytes[priority] >= MAX_INBOX_BYTES
@@ -88,16 +87,10 @@ class Inbox:
         self._bytes[priority] += size
         self._consumer.unpark()
 
-    async def wait_for_capacity(self) -> None:
-        """Wait while `is_full`."""
-        while self.is_full:
+    async def wait_for_capacity(self, *, is_bulk: bool) -> None:
+        while not self.has_capacity(is_bulk=is_bulk):
             self.waits += 1
             await self._producers.park()
-
-    async def put(self, event: Event) -> None:
-        """Queue a network event, waiting while the inbox is full."""
-        await self.wait_for_capacity()
-        self.put_nowait(event)
 
     def pop(self) -> Event | None:
         """Return the next event, or None if there is none."""
@@ -109,9 +102,10 @@ class Inbox:
         is_barrier = isinstance(self._queues[chosen][0].event, (PeerConnected, PeerDisconnected))
         if len(waiting) > 1 and (is_barrier or next(self._pops) % OLDEST_FIRST_INTERVAL == 0):
             chosen = min(waiting, key=lambda priority: self._queues[priority][0].arrival)
+        was_full = self._is_full(_Priority(chosen))
         _, size, event = self._queues[chosen].popleft()
         self._bytes[chosen] -= size
-        if self._producers and not self.is_full:
+        if was_full:
             self._producers.unpark_all()
         return event
 

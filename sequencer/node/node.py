@@ -181,7 +181,7 @@ async def _run_services(
     )
     registry = CollectorRegistry()
     publisher = Publisher(router, gossip, verdicts, log, replica.engine.commitment, registry)
-    driver = Driver(replica, store, publisher, genesis.item_rules, verify_ed25519, registry)
+    driver = Driver(replica, store, publisher, genesis.item_rules, verify_ed25519, registry, network.coalesce)
     counters = (driver.counters, followers.counters, router.counters, gossip.counters, verdicts.counters)
     registry.register(NodeCollector(genesis, replica, driver, store, network, followers, counters))
     backend = NodeBackend(
@@ -197,10 +197,9 @@ async def _run_services(
     )
     host, _, port = settings.rpc.rpartition(":")
     async with trio.open_nursery() as nursery:
-        await _start_network(nursery, network)
+        await _start_network(nursery, router, driver)
         rpc_port = await nursery.start(partial(serve_rpc, backend, RpcAddress(host, int(port)), registry=registry))
         for task in (
-            partial(router.run, driver.inbox),
             gossip.run,
             verdicts.run,
             partial(followers.run, publisher),
@@ -221,8 +220,8 @@ async def _maintain_store(store: NodeStore) -> None:
         await trio.to_thread.run_sync(store.maintain)
 
 
-async def _start_network(nursery: trio.Nursery, network: Network) -> None:
+async def _start_network(nursery: trio.Nursery, router: MessageRouter, driver: Driver) -> None:
     try:
-        await nursery.start(network.run)
+        await nursery.start(router.run, driver.inbox)
     except ListenError as error:
         raise PortBusyError(str(error)) from error

@@ -10,11 +10,22 @@ Executors are dedicated nodes that run an external rollup in place of the valida
 from __future__ import annotations
 
 from collections import Counter
+from typing import TYPE_CHECKING
 
 import trio
 from structlog.typing import FilteringBoundLogger
 
-from p2p.network import FollowerDown, FollowerUp, GossipArrived, MessageArrived, Network, PeerDown, PeerUp
+from p2p.network import (
+    FollowerDown,
+    FollowerUp,
+    GossipArrived,
+    MessageArrived,
+    Network,
+    NetworkEvent,
+    PeerDown,
+    PeerUp,
+    Source,
+)
 from p2p.protocols import BAN_SECONDS, ChannelName
 from sequencer.errors import DecodeError, PeerError
 from sequencer.node.follower_server import FollowerServer
@@ -41,9 +52,16 @@ from sequencer.types.peer_messages import (
 )
 from sequencer.types.primitives import ValidatorIndex
 
+if TYPE_CHECKING:
+    from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
+
+_BULK_SOURCES: tuple[Source, ...] = ("data", "open", "items")
+
 
 class MessageRouter:
     """Encodes a node's outgoing messages, and decodes and dispatches its incoming ones."""
+
+    _inbox: Inbox
 
     def __init__(
         self,
@@ -106,38 +124,47 @@ class MessageRouter:
             return "open"
         return "votes" if get_channel(message) is Channel.VOTES else "data"
 
-    async def run(self, inbox: Inbox) -> None:
-        """Dispatch network events until the network stops."""
-        async for event in self._network.events:
-            match event:
-                case PeerUp(name):
-                    self._banned.discard(name)
-                    self._limiters[name] = PeerLimiter(self.counters, len(self._indices) - 1)
-                    self._log.info("peer_connected", peer=name)
-                    await inbox.put(PeerConnected(self._indices[name]))
-                case PeerDown(name):
-                    del self._limiters[name]
-                    self._log.warning("peer_disconnected", peer=name)
-                    await inbox.put(PeerDisconnected(self._indices[name]))
-                case MessageArrived():
-                    await self._receive(event, inbox)
-                case GossipArrived(peer_id, data, "verdicts"):
-                    votes = self._verdicts.unpack(peer_id, data)
-                    if votes:
-                        await inbox.put(ExecutorVotesReceived(votes))
-                case GossipArrived(peer_id, data):
-                    items = self._gossip.unpack(peer_id, data)
-                    if items:
-                        await inbox.put(ItemsGossiped(items))
-                case FollowerUp(name):
-                    self._banned.discard(name)
-                    self.counters["followers_up"] += 1
-                case FollowerDown(name):
-                    self._banned.discard(name)
-                    self._followers.on_disconnected(name)
-                    self.counters["followers_down"] += 1
+    async def run(self, inbox: Inbox, *, task_status: TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Run the network, with this router as its event handler, until cancelled."""
+        self._inbox = inbox
+        await self._network.run(self, task_status=task_status)
 
-    async def _receive(self, event: MessageArrived, inbox: Inbox) -> None:
+    def has_capacity(self, source: Source) -> bool:
+        return self._inbox.has_capacity(is_bulk=source in _BULK_SOURCES)
+
+    async def wait_for_capacity(self, source: Source) -> None:
+        await self._inbox.wait_for_capacity(is_bulk=source in _BULK_SOURCES)
+
+    def on_event(self, event: NetworkEvent) -> None:
+        match event:
+            case PeerUp(name):
+                self._banned.discard(name)
+                self._limiters[name] = PeerLimiter(self.counters, len(self._indices) - 1)
+                self._log.info("peer_connected", peer=name)
+                self._inbox.put_nowait(PeerConnected(self._indices[name]))
+            case PeerDown(name):
+                del self._limiters[name]
+                self._log.warning("peer_disconnected", peer=name)
+                self._inbox.put_nowait(PeerDisconnected(self._indices[name]))
+            case MessageArrived():
+                self._receive(event)
+            case GossipArrived(peer_id, data, "verdicts"):
+                votes = self._verdicts.unpack(peer_id, data)
+                if votes:
+                    self._inbox.put_nowait(ExecutorVotesReceived(votes))
+            case GossipArrived(peer_id, data):
+                items = self._gossip.unpack(peer_id, data)
+                if items:
+                    self._inbox.put_nowait(ItemsGossiped(items))
+            case FollowerUp(name):
+                self._banned.discard(name)
+                self.counters["followers_up"] += 1
+            case FollowerDown(name):
+                self._banned.discard(name)
+                self._followers.on_disconnected(name)
+                self.counters["followers_down"] += 1
+
+    def _receive(self, event: MessageArrived) -> None:
         if event.name in self._banned:
             self.counters["messages_from_banned"] += 1
             return
@@ -155,7 +182,7 @@ class MessageRouter:
             return
         if self._recorder is not None:
             self._recorder.record(sender, message)
-        await inbox.put(MessageReceived(sender, message))
+        self._inbox.put_nowait(MessageReceived(sender, message))
 
     def _decode(self, event: MessageArrived) -> PeerMessage | None:
         """Return the decoded message, or None if it was filtered out. Raises `PeerError` if it is malformed."""

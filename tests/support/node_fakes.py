@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Sequence
+from contextlib import nullcontext
 
 import trio
 from prometheus_client import CollectorRegistry
@@ -159,4 +160,4 @@ def make_send(number: int) -> Send:
 
 def make_driver(core: ScriptedCore, store: GatedStore, sink: RecordingSink) -> Driver:
     rules = ItemRules(bytes(32), frozenset({1}), {}, 6)
-    return Driver(core, store, sink, rules, lambda key, message, signature: True, CollectorRegistry())
+    return Driver(core, store, sink, rules, lambda key, message, signature: True, CollectorRegistry(), nullcontext)

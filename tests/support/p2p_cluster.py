@@ -19,6 +19,7 @@ from p2p.host import Host
 from p2p.libp2p_network import Libp2pNetwork
 from p2p.network import LocalHost, MessageArrived, NetworkConfig, NetworkEvent, PeerUp, RemoteHost, RemotePeer
 from p2p.protocols import ChannelName
+from tests.support.event_log import EventLog
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -75,38 +76,22 @@ def make_config(
     )
 
 
-class RunningNetwork:
+class RunningNetwork(EventLog):
     """A running network and a log of its events."""
 
     def __init__(self, config: NetworkConfig) -> None:
+        super().__init__()
         self.network = Libp2pNetwork(config)
-        self.log: list[NetworkEvent] = []
         self._scope = trio.CancelScope()
         self._stopped = trio.Event()
-        self._changed = trio.Event()
-        self._resumed = trio.Event()
-        self._resumed.set()
         self._position = 0
 
     async def run(self, *, task_status: TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         try:
             with self._scope:
-                async with trio.open_nursery() as nursery:
-                    await nursery.start(self.network.run)
-                    task_status.started()
-                    async for event in self.network.events:
-                        self.log.append(event)
-                        self._changed.set()
-                        await self._resumed.wait()
+                await self.network.run(self, task_status=task_status)
         finally:
             self._stopped.set()
-
-    def pause(self) -> None:
-        """Stop consuming events after the next one, until `resume`."""
-        self._resumed = trio.Event()
-
-    def resume(self) -> None:
-        self._resumed.set()
 
     async def stop(self) -> None:
         """Close all sockets, as if the process had been killed."""
@@ -117,8 +102,7 @@ class RunningNetwork:
         """Wait until the events since the previous call satisfy `is_reached`, and return them."""
         with trio.fail_after(TIMEOUT_SECONDS):
             while not is_reached(self.log[self._position :]):
-                self._changed = trio.Event()
-                await self._changed.wait()
+                await self._changed.park()
         events = self.log[self._position :]
         self._position = len(self.log)
         return events
@@ -170,9 +154,10 @@ async def run_node(config: NetworkConfig) -> AsyncIterator[RunningNetwork]:
 
 
 @asynccontextmanager
-async def run_raw_host(seed: bytes, protocol: str) -> AsyncIterator[Host]:
+async def run_raw_host(seed: bytes, channel: ChannelName) -> AsyncIterator[Host]:
     """Run a host without sessions, so that a test can write arbitrary bytes."""
-    host = Host(LocalHost(seed, ANY_PORT), protocol, Counter())
+    local = LocalHost(seed, ANY_PORT)
+    host = Host(NetworkConfig("raw", NETWORK_ID, local, local, local, ()), channel, Counter())
     await host.bind()
     async with trio.open_nursery() as nursery:
         await nursery.start(host.run, _reject)

@@ -10,7 +10,7 @@ from typing import Any
 
 import trio
 
-from p2p.network import Network, PeerUp
+from p2p.network import Network
 from sequencer.cli.main import main
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.crypto.signatures import Ed25519Signer
@@ -19,7 +19,9 @@ from sequencer.node.identity import make_network_config
 from sequencer.types.peer_messages import encode_message
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from sequencer.types.vote import Vote, VoteKind
+from tests.support.event_log import EventLog
 from tests.support.node_cluster import NodeCluster
+from tests.support.waiting import wait_until
 
 FULL, BYZANTINE, HONEST = "full0", "val3", ("val0", "val1", "val2")
 VIEW_AHEAD = 10
@@ -30,20 +32,8 @@ async def connect_byzantine(cluster: NodeCluster, nursery: trio.Nursery) -> Netw
     """Join the network with val3's identity but no replica, and wait for all honest validators to connect."""
     home = read_home(cluster.get_home(BYZANTINE))
     network = cluster.hub.create(make_network_config(home, 3))
-    await nursery.start(network.run)
-    connected: set[str] = set()
-    all_up = trio.Event()
-
-    async def drain() -> None:
-        async for event in network.events:
-            if isinstance(event, PeerUp):
-                connected.add(event.name)
-            if connected >= set(HONEST):
-                all_up.set()
-
-    nursery.start_soon(drain)
-    with trio.fail_after(20):
-        await all_up.wait()
+    await nursery.start(network.run, EventLog())
+    await wait_until(lambda: set(network.get_statistics().peers_up) >= set(HONEST))
     return network
 
 

@@ -18,9 +18,9 @@ from p2p.network import (
     NetworkConfig,
     PeerUp,
 )
-from p2p.protocols import ChannelName, get_protocol_id
+from p2p.protocols import ChannelName
+from tests.support.event_log import EventLog
 from tests.support.p2p_cluster import (
-    NETWORK_ID,
     SEEDS,
     TIMEOUT_SECONDS,
     RunningNetwork,
@@ -52,7 +52,7 @@ async def test_busy_port_raises_an_error_with_the_address() -> None:
         busy.listen()
         address = f"/ip4/127.0.0.1/tcp/{busy.getsockname()[1]}"
         with pytest.raises(ListenError) as caught:
-            await Libp2pNetwork(make_config(1, 2, {}, {"data": address})).run()
+            await Libp2pNetwork(make_config(1, 2, {}, {"data": address})).run(EventLog())
         assert caught.value.address == address
 
 
@@ -61,7 +61,7 @@ async def test_port_of_another_libp2p_host_is_not_shared() -> None:
     async with run_node(make_config(1, 2, {})) as node:
         address = node.network.get_listen_addresses()["open"]
         with pytest.raises(ListenError):
-            await Libp2pNetwork(make_config(0, 2, {}, {"open": address})).run()
+            await Libp2pNetwork(make_config(0, 2, {}, {"open": address})).run(EventLog())
 
 
 async def test_all_hosts_accept_connections_after_startup() -> None:
@@ -143,8 +143,8 @@ async def test_closed_inbound_connections_leak_no_slots_or_tasks() -> None:
         for _ in range(12):
             await connect_until_closed(node, "votes", UNTRUSTED)
         await wait_until(lambda: trio.lowlevel.current_statistics().tasks_living <= before)
-        swarm = node.network._hosts["votes"]._swarm
-        assert swarm._inbound_limiter.borrowed_tokens == 0
+        swarm = node.network._hosts["votes"].libp2p._swarm
+        assert swarm.connections == {}
         assert swarm.auto_connector._recent_disconnects == {}
 
 
@@ -160,14 +160,23 @@ async def test_idle_handshakes_are_evicted_so_that_new_peers_can_connect() -> No
             await stream.aclose()
 
 
+async def test_dial_fails_if_the_host_has_another_identity() -> None:
+    async def serve(connection: Connection) -> bool:
+        return True
+
+    async with run_node(make_config(1, 2, {})) as node, run_raw_host(UNTRUSTED, "open") as host:
+        address = node.network.get_listen_addresses()["open"]
+        assert await host.dial(get_peer(1, "open", address), serve)
+        assert not await host.dial(get_peer(2, "open", address), serve)
+
+
 async def connect_until_closed(node: RunningNetwork, channel: ChannelName, seed: bytes) -> None:
     """Connect to a host with the key `seed`, and wait for the host to close the connection."""
-    protocol = get_protocol_id(channel, NETWORK_ID)
 
     async def serve(connection: Connection) -> bool:
         await connection.wait_closed()
         return True
 
-    async with run_raw_host(seed, protocol) as host:
+    async with run_raw_host(seed, channel) as host:
         with trio.fail_after(TIMEOUT_SECONDS):
             assert await host.dial(get_peer(1, channel, node.network.get_listen_addresses()[channel]), serve)

@@ -8,25 +8,26 @@ from dataclasses import replace
 
 import pytest
 import trio
-from libp2p.exceptions import BaseLibp2pError
 
 from p2p import session
-from p2p.connection import Connection, ConnectionLost, Stream
-from p2p.framing import RecordType, encode_record
+from p2p.connection import Connection
+from p2p.errors import ConnectionLost
 from p2p.network import MessageArrived, PeerDown, PeerUp
-from p2p.protocols import CREDIT_BYTES, LIMITS, ChannelName, get_protocol_id
+from p2p.protocols import LIMITS, ChannelName, get_protocol_id
+from p2p.session import LENGTH
+from p2p.yamux import MAX_STREAMS, Stream
 from tests.support.p2p_cluster import (
     NETWORK_ID,
     SEEDS,
     TIMEOUT_SECONDS,
     FreezableProxy,
-    RunningNetwork,
     get_peer,
     make_config,
     run_cluster,
     run_node,
     run_raw_host,
 )
+from tests.support.waiting import wait_until
 
 VOTES = get_protocol_id("votes", NETWORK_ID)
 
@@ -54,7 +55,7 @@ async def test_inbound_connection_skips_the_backoff_on_other_hosts() -> None:
     async def leave(connection: Connection) -> bool:
         return connection.is_outbound
 
-    async with run_node(long_backoff) as node, run_raw_host(SEEDS["open"][1], VOTES) as host:
+    async with run_node(long_backoff) as node, run_raw_host(SEEDS["open"][1], "open") as host:
         own = node.network.get_listen_addresses()["open"]
         with trio.fail_after(TIMEOUT_SECONDS):
             await node.wait_for_count("dial_failed", 3)
@@ -104,121 +105,75 @@ async def test_frozen_peer_is_disconnected_despite_pending_writes_and_reconnects
                 first.network.send("node1", "data", bytes(1 << 20))
             await first.wait_for_event(PeerDown("node1"))
             await second.wait_for_event(PeerDown("node0"))
-            assert first.count("data_silent") == 1
+            await wait_until(lambda: first.count("data_silent") + second.count("data_silent"))
             proxy.thaw()
             await first.wait_for_event(PeerUp("node1"))
         nursery.cancel_scope.cancel()
 
 
-async def test_silent_peer_is_disconnected() -> None:
+async def test_oversized_message_closes_the_connection_before_its_body_arrives() -> None:
 
-    async def keep_silent(connection: Connection, stream: Stream) -> None:
-        await connection.wait_closed()
+    async def announce(connection: Connection, stream: Stream) -> None:
+        await stream.write(LENGTH.pack(LIMITS["votes"].max_message_bytes + 1))
 
-    assert (await run_scripted_peer(keep_silent, silence_seconds=0.5)).count("votes_silent") == 1
-
-
-async def test_peer_that_sends_only_heartbeats_stays_connected() -> None:
-
-    async def send_heartbeats(connection: Connection, stream: Stream) -> None:
-        with trio.move_on_after(1.5):
-            while True:
-                await stream.write(encode_record(RecordType.HEARTBEAT))
-                with trio.move_on_after(0.1):
-                    await connection.wait_closed()
-                    pytest.fail("the peer was closed")
-
-    assert (await run_scripted_peer(send_heartbeats, silence_seconds=0.5)).count("votes_silent") == 0
+    await expect_violation(announce)
 
 
-@pytest.mark.parametrize(
-    "data",
-    [
-        b"\x03\xff\xff\xff",  # a record of 16 MiB
-        b"GET / HTTP/1.1\r\n\r\n",
-        b"\x01\x00\x00\x08" + b"\xff" * 8,  # an acknowledgement of unsent bytes
-    ],
-)
-async def test_invalid_record_closes_the_connection(data: bytes) -> None:
+async def test_forged_noise_message_closes_the_connection() -> None:
 
-    async def break_framing(connection: Connection, stream: Stream) -> None:
-        await stream.write(data)
-        await connection.wait_closed()
+    async def forge(connection: Connection, stream: Stream) -> None:
+        connection.muxer._socket._socket.send(b"\x00\x20" + bytes(32))
 
-    assert (await run_scripted_peer(break_framing)).count("votes_violation") == 1
+    await expect_violation(forge)
 
 
-@pytest.mark.parametrize("kind", [RecordType.LAST, RecordType.PIECE])
-async def test_exceeding_the_credit_or_message_size_closes_the_connection(kind: RecordType) -> None:
+async def test_sender_that_ignores_the_window_is_disconnected() -> None:
     """The peer has no data connection, so it never comes up and its messages are never consumed."""
-    sent = 0
 
     async def flood(connection: Connection, stream: Stream) -> None:
-        nonlocal sent
-        record = encode_record(kind, bytes(60_000))
-        with contextlib.suppress(ConnectionLost):
-            while True:
-                await stream.write(record)
-                sent += len(record)
+        stream._send_window = 1 << 30
+        await stream.write(bytes(2 * LIMITS["votes"].max_message_bytes))
 
-    assert (await run_scripted_peer(flood)).count("votes_violation") == 1
-    # The margin covers the socket buffers and one read.
-    assert sent < LIMITS["votes"].max_message_bytes + 32 * CREDIT_BYTES
-
-
-async def test_heartbeat_flood_closes_the_connection() -> None:
-    """Heartbeats need no credit, so flow control does not limit them."""
-
-    async def flood(connection: Connection, stream: Stream) -> None:
-        heartbeats = encode_record(RecordType.HEARTBEAT) * 1_000
-        with contextlib.suppress(ConnectionLost):
-            while True:
-                await stream.write(heartbeats)
-
-    assert (await run_scripted_peer(flood)).count("votes_violation") == 1
+    await expect_violation(flood)
 
 
 async def test_message_that_never_completes_closes_the_connection(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(session, "PARTIAL_MESSAGE_SECONDS", 0.5)
 
     async def trickle(connection: Connection, stream: Stream) -> None:
-        with contextlib.suppress(ConnectionLost):
-            while not connection.is_closed:
-                await stream.write(encode_record(RecordType.PIECE, b"x"))
-                with trio.move_on_after(0.1):
-                    await connection.wait_closed()
+        await stream.write(LENGTH.pack(1_000))
+        while True:
+            await stream.write(b"x")
+            with trio.move_on_after(0.1):
+                await connection.wait_closed()
 
-    assert (await run_scripted_peer(trickle)).count("votes_violation") == 1
+    await expect_violation(trickle)
 
 
 async def test_too_many_streams_close_the_connection() -> None:
 
     async def open_streams(connection: Connection, stream: Stream) -> None:
-        with contextlib.suppress(BaseLibp2pError):
-            for _ in range(100):
-                await connection._conn.new_stream()
-        await connection.wait_closed()
+        for _ in range(MAX_STREAMS):
+            connection.muxer.open_stream()
+        connection.muxer.flush()
 
-    assert (await run_scripted_peer(open_streams)).count("overloaded") == 1
+    await expect_violation(open_streams)
 
 
-async def run_scripted_peer(
-    act: Callable[[Connection, Stream], Awaitable[None]], silence_seconds: float = TIMEOUT_SECONDS
-) -> RunningNetwork:
-    """Connect to node 1's votes host as node 0, run `act` on the connection, and return node 1.
-
-    The default idle timeout is long, so that it does not interfere with `act`.
-    """
-    async with run_node(replace(make_config(1, 2, {}), silence_seconds=silence_seconds)) as node:
+async def expect_violation(act: Callable[[Connection, Stream], Awaitable[None]]) -> None:
+    """Connect to node 1's votes host as node 0, run `act`, and check that node 1 disconnects for a violation."""
+    async with run_node(replace(make_config(1, 2, {}), silence_seconds=TIMEOUT_SECONDS)) as node:
         address = node.network.get_listen_addresses()["votes"]
 
         async def serve(connection: Connection) -> bool:
             outgoing = await connection.open_stream(VOTES)
             await connection.accept_stream()
-            await act(connection, outgoing)
+            with contextlib.suppress(ConnectionLost):
+                await act(connection, outgoing)
+            await connection.wait_closed()
             return True
 
-        async with run_raw_host(SEEDS["votes"][0], VOTES) as host:
+        async with run_raw_host(SEEDS["votes"][0], "votes") as host:
             with trio.fail_after(TIMEOUT_SECONDS):
                 assert await host.dial(get_peer(1, "votes", address), serve)
-    return node
+        await node.wait_for_count("votes_violation")

@@ -24,15 +24,15 @@ from multiaddr import Multiaddr
 from trio.testing import wait_all_tasks_blocked
 
 from p2p import gossip
-from p2p.connection import Connection, ConnectionLost
-from p2p.gossip_router import MAX_PACKET_PARTS
+from p2p.connection import Connection
+from p2p.errors import ConnectionLost
+from p2p.libp2p_adapter import MAX_PACKET_PARTS
 from p2p.network import GossipArrived, PeerUp
 from p2p.protocols import (
     GOSSIP_FORWARDER_BURST_BYTES,
     GOSSIP_MESSAGE_COST_BYTES,
     GOSSIP_ORIGIN_BURST_BYTES,
     get_gossip_topic,
-    get_protocol_id,
 )
 from tests.support.p2p_cluster import (
     NETWORK_ID,
@@ -45,7 +45,6 @@ from tests.support.p2p_cluster import (
 )
 from tests.support.waiting import wait_until
 
-FOLLOW = get_protocol_id("open", NETWORK_ID)
 TOPIC = get_gossip_topic("items", NETWORK_ID)
 MESHSUB = "/meshsub/1.1.0"
 UNTRUSTED_SEED = bytes([77]) * 32
@@ -132,14 +131,14 @@ async def send_raw(node: RunningNetwork, data: bytes, protocol: str | None = MES
     written, done = trio.Event(), trio.Event()
 
     async def serve(connection: Connection) -> bool:
-        with suppress(ConnectionLost, BaseLibp2pError):
-            stream = await connection.open_stream(protocol) if protocol else await connection._conn.new_stream()
+        with suppress(ConnectionLost):
+            stream = await connection.open_stream(protocol) if protocol else connection.muxer.open_stream()
             await stream.write(data)
         written.set()
         await done.wait()
         return True
 
-    async with run_raw_host(UNTRUSTED_SEED, FOLLOW) as host, trio.open_nursery() as nursery:
+    async with run_raw_host(UNTRUSTED_SEED, "open") as host, trio.open_nursery() as nursery:
         nursery.start_soon(host.dial, get_peer(0, "open", node.network.get_listen_addresses()["open"]), serve)
         with trio.fail_after(TIMEOUT_SECONDS):
             await written.wait()
@@ -172,7 +171,7 @@ async def test_advertised_peer_record_is_not_stored() -> None:
         record = create_record(key, "/ip4/127.0.0.1/tcp/9")
         async with send_raw(node, encode_packet(senderRecord=record) + MALFORMED_PACKETS["broken_key"]):
             await wait_for_malformed(node)
-        store = node.network._hosts["open"].libp2p_host.get_peerstore()
+        store = node.network._hosts["open"].libp2p._host.get_peerstore()
         assert store.get_peer_record(ID.from_pubkey(key.public_key)) is None
 
 
@@ -185,7 +184,7 @@ async def test_identify_push_is_not_supported() -> None:
         rejected.set()
         return True
 
-    async with run_target() as node, run_raw_host(UNTRUSTED_SEED, FOLLOW) as host:
+    async with run_target() as node, run_raw_host(UNTRUSTED_SEED, "open") as host:
         assert await host.dial(get_peer(0, "open", node.network.get_listen_addresses()["open"]), serve)
         assert rejected.is_set()
 
@@ -240,14 +239,15 @@ async def test_resubscribing_does_not_resend_recent_messages() -> None:
         gossip = await connection.open_stream(MESHSUB)
         await gossip.write(on)
         await wait_until(lambda: b"recent" in received)
+        await gossip.write(encode_packet(control=rpc_pb2.ControlMessage(graft=[rpc_pb2.ControlGraft(topicID=TOPIC)])))
         await gossip.write((off + on) * 50 + MALFORMED_PACKETS["broken_key"])
         await wait_for_malformed(node)
         assert node.network.publish(b"newest")
         await wait_until(lambda: b"newest" in received)
         return True
 
-    async with run_target() as node, run_raw_host(UNTRUSTED_SEED, FOLLOW) as host:
-        host.libp2p_host.set_stream_handler(TProtocol(MESHSUB), listen)
+    async with run_target() as node, run_raw_host(UNTRUSTED_SEED, "open") as host:
+        host.libp2p._host.set_stream_handler(TProtocol(MESHSUB), listen)
         assert node.network.publish(b"recent")
         with trio.fail_after(TIMEOUT_SECONDS):
             assert await host.dial(get_peer(0, "open", node.network.get_listen_addresses()["open"]), serve)
@@ -297,7 +297,7 @@ async def test_gossip_streams_per_peer_are_limited() -> None:
             await node.wait_for_count("gossip_streams_rejected")
             return True
 
-        async with run_raw_host(UNTRUSTED_SEED, FOLLOW) as host:
+        async with run_raw_host(UNTRUSTED_SEED, "open") as host:
             with trio.fail_after(TIMEOUT_SECONDS):
                 assert await host.dial(get_peer(0, "open", node.network.get_listen_addresses()["open"]), serve)
 
@@ -305,7 +305,7 @@ async def test_gossip_streams_per_peer_are_limited() -> None:
 async def test_subscriber_that_never_accepts_a_stream_leaves_no_state() -> None:
     async with run_target() as node:
         assert node.network._gossip is not None
-        router = node.network._gossip._router
+        router = node.network._gossip._gossipsub._router
 
         async def serve(connection: Connection) -> bool:
             subscription = rpc_pb2.RPC.SubOpts(subscribe=True, topicid=TOPIC)
@@ -316,7 +316,7 @@ async def test_subscriber_that_never_accepts_a_stream_leaves_no_state() -> None:
                     await wait_until(lambda: router._pending_messages)
             return True
 
-        async with run_raw_host(UNTRUSTED_SEED, FOLLOW) as host:
+        async with run_raw_host(UNTRUSTED_SEED, "open") as host:
             with trio.fail_after(TIMEOUT_SECONDS):
                 assert await host.dial(get_peer(0, "open", node.network.get_listen_addresses()["open"]), serve)
                 await wait_until(lambda: not any(router._pending_messages.values()))

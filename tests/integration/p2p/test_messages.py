@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
+from unittest.mock import patch
+
 import pytest
 import trio
-from libp2p.stream_muxer.yamux import yamux
 
-from p2p import libp2p_network, session
-from p2p.connection import tune_socket
+from p2p import session
 from p2p.errors import ConfigurationError
-from p2p.framing import MAX_BODY_BYTES
-from p2p.network import MessageArrived, PeerDown
-from p2p.protocols import CREDIT_BYTES, LIMITS, MAX_RECORD_BYTES
+from p2p.network import MessageArrived, PeerDown, PeerUp
+from p2p.protocols import LIMITS, PARTIAL_MESSAGE_SECONDS
+from p2p.yamux import INITIAL_WINDOW_BYTES, MAX_BODY_BYTES
 from tests.support.p2p_cluster import TIMEOUT_SECONDS, run_cluster
+from tests.support.waiting import wait_until
 
 
 async def test_broadcast_burst_reaches_every_peer_in_order() -> None:
@@ -27,69 +28,82 @@ async def test_broadcast_burst_reaches_every_peer_in_order() -> None:
 
 async def test_messages_of_any_size_up_to_the_limit_arrive() -> None:
     async with run_cluster(2) as (first, second):
-        sizes = [0, 1, CREDIT_BYTES - 1, CREDIT_BYTES, 3 * CREDIT_BYTES + 7, LIMITS["data"].max_message_bytes]
+        sizes = [0, 1, MAX_BODY_BYTES, 3 * INITIAL_WINDOW_BYTES + 7, LIMITS["data"].max_message_bytes]
         assert all(first.network.send("node1", "data", bytes(size)) for size in sizes)
         assert [len(payload) for payload in await second.wait_for_messages(len(sizes))] == sizes
 
 
-async def test_bulk_transfer_in_both_directions_does_not_deadlock(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The yamux reader writes to answer a ping, so it stalls if the socket is full."""
-    monkeypatch.setattr(yamux, "RTT_MEASURE_INTERVAL", 0.01)
+async def test_bulk_transfer_in_both_directions_does_not_deadlock() -> None:
     async with run_cluster(2) as nodes:
-        started = trio.current_time()
-        # libp2p's first ping comes after half a second.
-        while trio.current_time() - started < 1.0:
-            for node, other in ((nodes[0], "node1"), (nodes[1], "node0")):
-                for number in range(8):
-                    assert node.network.send(other, "data", bytes([number]) * (1 << 20))
-            for node in nodes:
-                assert [payload[0] for payload in await node.wait_for_messages(8)] == list(range(8))
-        assert nodes[0].count("data_silent") == 0
+        sent = [bytes([number]) * (1 << 20) for number in range(16)]
+        for node in nodes:
+            for payload in sent:
+                node.network.broadcast("data", payload)
+        for node in nodes:
+            assert await node.wait_for_messages(len(sent)) == sent
 
 
-async def test_socket_buffers_hold_a_full_window_when_the_peer_does_not_read() -> None:
-    [listener] = await trio.open_tcp_listeners(0, host="127.0.0.1")
-    sender = tune_socket(await trio.open_tcp_stream("127.0.0.1", listener.socket.getsockname()[1]))
-    async with listener, sender, await listener.accept():
-        with trio.fail_after(TIMEOUT_SECONDS):
-            await sender.send_all(bytes(CREDIT_BYTES + MAX_RECORD_BYTES))
-
-
-async def test_vote_overtakes_queued_bulk_data() -> None:
+async def test_send_writes_without_awaiting_and_coalesced_sends_share_one_write() -> None:
     async with run_cluster(2) as (first, second):
+        socket = first.network._hosts["votes"].connections[0].muxer._socket
+        with patch.object(socket, "send", wraps=socket.send) as write:
+            first.network.send("node1", "votes", b"a")
+            assert write.call_count == 1
+            with first.network.coalesce():
+                first.network.send("node1", "votes", b"b")
+                first.network.broadcast("votes", b"c")
+            assert write.call_count == 2
+        assert await second.wait_for_messages(3) == [b"a", b"b", b"c"]
+
+
+async def test_votes_arrive_while_data_and_gossip_are_under_backpressure() -> None:
+    async with run_cluster(2) as (first, second):
+        second.pause("data")
+        second.pause("items")
         for _ in range(3):
             first.network.send("node1", "data", bytes(4 << 20))
+        first.network.publish(b"gossip")
+        await second.wait_for_count("items_received")
         first.network.send("node1", "votes", b"vote")
-        messages = await second.wait_for_messages(4)
-        assert messages.index(b"vote") < 3
-
-
-async def test_full_send_queue_rejects_messages_and_later_delivers_the_accepted_ones() -> None:
-    async with run_cluster(2) as (first, second):
-        second.pause()
-        accepted = 0
-        while first.network.send("node1", "data", bytes(1 << 20)):
-            accepted += 1
-        assert first.count("data_queue_full") == 1
-        assert accepted <= LIMITS["data"].max_queue_bytes // (1 << 20) + 1
+        assert await second.wait_for(bool) == [MessageArrived("node0", "votes", b"vote")]
         second.resume()
-        assert len(await second.wait_for_messages(accepted)) == accepted
+        await second.wait_for(lambda log: len(log) == 4)
 
 
-async def test_message_stalled_by_backpressure_is_not_a_violation(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The receiver pauses, so the sender runs out of credit in the middle of the sixth message."""
-    monkeypatch.setattr(session, "PARTIAL_MESSAGE_SECONDS", 0.3)
-    monkeypatch.setattr(libp2p_network, "MAX_QUEUED_EVENTS", 1)
+async def test_full_send_queue_reconnects_instead_of_leaving_a_gap() -> None:
     async with run_cluster(2) as (first, second):
-        second.pause()
-        sent = [bytes([number]) * MAX_BODY_BYTES for number in range(5)] + [bytes(3 * MAX_BODY_BYTES)]
+        second.pause("data")
+        payload = bytes(1 << 20)
+        while first.network.send("node1", "data", payload):
+            pass
+        assert first.count("data_queue_full") == 1
+        assert await second.wait_for(lambda log: len(log) == 2) == [PeerDown("node0"), PeerUp("node0")]
+
+
+async def test_messages_above_the_rate_limit_are_delayed_but_not_lost(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(session, "SESSION_BURST_SECONDS", 0.01)
+    async with run_cluster(2) as (first, second):
+        sent = [b"%d" % number for number in range(50)]
+        with first.network.coalesce():
+            for payload in sent:
+                first.network.send("node1", "votes", payload)
+        assert await second.wait_for_messages(len(sent)) == sent
+        assert second.count("votes_throttled") > 0
+
+
+async def test_message_stalled_by_backpressure_is_not_a_violation() -> None:
+    """The receiver pauses, so the window runs out in the middle of the second message."""
+    async with run_cluster(2) as (first, second):
+        second.pause("data")
+        sent = [b"first" * 100_000, bytes(LIMITS["data"].max_message_bytes)]
         for payload in sent:
             assert first.network.send("node1", "data", payload)
-        with trio.move_on_after(1):
-            await first.wait_for_event(PeerDown("node1"))
+        stalled = second.network._peers["node0"].get_session("data")
+        assert stalled is not None
+        await wait_until(lambda: stalled._incoming._receive_window == 0)
+        stalled.connection.on_heartbeat(2 * PARTIAL_MESSAGE_SECONDS)
         second.resume()
         assert await second.wait_for_messages(len(sent)) == sent
-        assert second.count("data_violation") == 0
 
 
 async def test_sending_an_oversized_message_raises() -> None:

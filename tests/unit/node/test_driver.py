@@ -68,10 +68,10 @@ async def test_effects_submitted_during_a_write_form_one_group_in_order(nursery:
     core = ScriptedCore(script)
     driver = make_driver(core, store, sink)
     nursery.start_soon(driver.run)
-    await driver.inbox.put(PeerConnected(1))
+    driver.inbox.put_nowait(PeerConnected(1))
     await wait_until(lambda: store.entered)
     for peer in range(2, 6):
-        await driver.inbox.put(PeerConnected(peer))
+        driver.inbox.put_nowait(PeerConnected(peer))
         await wait_until(partial(core.has_handled, peer))
     assert sink.lines == []
 
@@ -99,8 +99,8 @@ async def test_results_of_checks_and_loads_return_as_events_with_their_request_i
         lambda event: [CheckItems(7, (b"bad",)), LoadBlocks(8, 1, 5), Continue()] if event == PeerConnected(1) else []
     )
     driver = make_driver(core, GatedStore(), RecordingSink())
-    await driver.inbox.put(PeerConnected(1))
-    await driver.inbox.put(PeerConnected(2))
+    driver.inbox.put_nowait(PeerConnected(1))
+    driver.inbox.put_nowait(PeerConnected(2))
     nursery.start_soon(driver.run)
 
     await wait_until(lambda: len(core.events) == 5)
@@ -136,7 +136,7 @@ async def test_due_timer_fires_after_queued_events(nursery: trio.Nursery) -> Non
     core = ScriptedCore()
     core.timer = int(trio.current_time() * 1000) - 1
     driver = make_driver(core, GatedStore(), RecordingSink())
-    await driver.inbox.put(PeerConnected(1))
+    driver.inbox.put_nowait(PeerConnected(1))
     nursery.start_soon(driver.run)
     await wait_until(lambda: len(core.events) >= 2)
     core.timer = None
@@ -156,7 +156,8 @@ async def test_producer_blocks_while_the_inbox_is_full(autojump_clock: trio.test
     driver = make_driver(ScriptedCore(), GatedStore(), RecordingSink())
     with trio.move_on_after(0.05) as scope:
         for peer in range(1_000):
-            await driver.inbox.put(PeerConnected(peer))
+            await driver.inbox.wait_for_capacity(is_bulk=False)
+            driver.inbox.put_nowait(PeerConnected(peer))
     assert scope.cancelled_caught
     assert len(driver.inbox) == 256
 
@@ -201,7 +202,7 @@ async def test_large_backlog_is_handled_in_several_turns(nursery: trio.Nursery) 
     core = ScriptedCore()
     driver = make_driver(core, GatedStore(), RecordingSink())
     for _ in range(200):
-        await driver.inbox.put(ItemsGossiped((b"x",)))
+        driver.inbox.put_nowait(ItemsGossiped((b"x",)))
     nursery.start_soon(driver.run)
     await wait_until(lambda: len(core.events) == 200)
     assert driver.counters["turns"] >= 4

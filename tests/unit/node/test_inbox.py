@@ -35,9 +35,10 @@ def test_control_flood_does_not_starve_a_submission() -> None:
 
 def test_batches_fill_the_inbox_by_size() -> None:
     inbox = fill(*[BATCH] * (MAX_INBOX_BYTES // SIZE))
-    assert (inbox.is_full, inbox.pop(), inbox.is_full) == (True, BATCH, False)
+    assert inbox.has_capacity(is_bulk=False)
+    assert (inbox.has_capacity(is_bulk=True), inbox.pop(), inbox.has_capacity(is_bulk=True)) == (False, BATCH, True)
 
 
 def test_excess_gossip_is_dropped_without_pausing_the_network() -> None:
     inbox = fill(*[ItemsGossiped((b"x",))] * (MAX_INBOX_EVENTS + 1))
-    assert (len(inbox), inbox.is_full) == (MAX_INBOX_EVENTS, False)
+    assert (len(inbox), inbox.has_capacity(is_bulk=True)) == (MAX_INBOX_EVENTS, True)

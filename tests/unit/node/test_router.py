@@ -8,18 +8,20 @@ import pytest
 import trio
 from structlog import wrap_logger
 from structlog.testing import LogCapture
+from trio.testing import wait_all_tasks_blocked
 
 from p2p.memory import MemoryHub
 from p2p.network import LocalHost, MessageArrived, NetworkConfig, RemoteHost, RemotePeer
 from sequencer.devnet.network import DevnetConfig, generate_network
 from sequencer.node.follower_server import FollowerServer
 from sequencer.node.gossip import GossipBatcher
-from sequencer.node.inbox import Inbox
+from sequencer.node.inbox import MAX_INBOX_BYTES, Inbox
 from sequencer.node.logs import WireRecorder
 from sequencer.node.peer_limiter import RESPONSE_BURST_BYTES, PeerLimiter
 from sequencer.node.router import MessageRouter
 from sequencer.node.verdict_gossip import VerdictGossip, is_verdict_message
 from sequencer.types.attestation import ExecutorVote, HeartbeatAttestation
+from sequencer.types.batch import Batch, BatchHeader
 from sequencer.types.events import (
     ExecutorVotesReceived,
     ItemsGossiped,
@@ -41,6 +43,7 @@ from sequencer.types.peer_messages import (
     encode_message,
 )
 from sequencer.types.vote import Vote, VoteKind
+from tests.support.event_log import EventLog
 from tests.support.node_fakes import GatedStore
 from tests.support.waiting import wait_until
 
@@ -59,6 +62,7 @@ class RouterHarness:
         hub = MemoryHub()
         self.own, self.other = hub.create(make_config(0)), hub.create(make_config(1))
         self.inbox = Inbox()
+        self.other_events = EventLog()
         self.log, self.wire_log = LogCapture(), LogCapture()
         self.store = GatedStore()
         self.followers = FollowerServer(self.own, self.store)
@@ -77,9 +81,8 @@ class RouterHarness:
         return [entry["reason"] for entry in self.log.entries if entry["event"] == "peer_banned"]
 
     async def start(self, nursery: trio.Nursery) -> None:
-        await nursery.start(self.own.run)
-        await nursery.start(self.other.run)
-        nursery.start_soon(self.router.run, self.inbox)
+        await nursery.start(self.router.run, self.inbox)
+        await nursery.start(self.other.run, self.other_events)
         await wait_until(lambda: self.inbox)
         assert self.inbox.pop() == PeerConnected(1)
 
@@ -102,13 +105,29 @@ async def test_G4_message_is_decoded_and_attributed_to_the_authenticated_sender(
     nursery.cancel_scope.cancel()
 
 
+async def test_inbox_full_of_batches_pauses_only_the_data_channel(nursery: trio.Nursery, genesis: Genesis) -> None:
+    harness = RouterHarness(genesis)
+    await harness.start(nursery)
+    header = BatchHeader(0, 1, 1, bytes(32), bytes(32), MAX_INBOX_BYTES, 1)
+    batch = MessageReceived(1, Batch(header, bytes(64), bytes(MAX_INBOX_BYTES)))
+    harness.inbox.put_nowait(batch)
+    harness.other.send("val0", "data", encode_message(SyncRequest(1, 2)))
+    harness.other.send("val0", "votes", encode_message(MESSAGE))
+    await wait_all_tasks_blocked()
+    assert list(iter(harness.inbox.pop, None)) == [MessageReceived(1, MESSAGE), batch]
+    await wait_until(lambda: harness.inbox)
+    assert harness.inbox.pop() == MessageReceived(1, SyncRequest(1, 2))
+    nursery.cancel_scope.cancel()
+
+
 async def test_message_type_selects_the_channel(nursery: trio.Nursery, genesis: Genesis) -> None:
     harness = RouterHarness(genesis)
     await harness.start(nursery)
     harness.router.send(1, MESSAGE)
     harness.router.broadcast(SyncRequest(1, 2))
     arrived = {}
-    async for event in harness.other.events:
+    while True:
+        event = await harness.other_events.pop()
         channel = getattr(event, "channel", None)
         if channel is not None:
             arrived[channel] = decode_message(event.payload, Channel(channel))  # type: ignore[union-attr]  # has a channel
@@ -149,7 +168,7 @@ async def test_ban_is_logged_once_and_drops_queued_messages(nursery: trio.Nurser
     await harness.start(nursery)
     harness.router.ban(1, "first")
     harness.router.ban(1, "second")
-    await harness.router._receive(MessageArrived("val1", "votes", encode_message(MESSAGE)), harness.inbox)
+    harness.router.on_event(MessageArrived("val1", "votes", encode_message(MESSAGE)))
     assert harness.router.counters == {"peers_banned": 1, "messages_from_banned": 1}
     assert harness.get_logged_bans() == ["first"]
     nursery.cancel_scope.cancel()
@@ -264,7 +283,7 @@ async def test_non_request_from_a_follower_earns_a_strike_without_being_decoded(
     harness = RouterHarness(genesis)
     await harness.start(nursery)
     for payload in (encode_message(MESSAGE), encode_message(SyncResponse((), None)), b"no message"):
-        await harness.router._receive(MessageArrived("untrusted", "open", payload), harness.inbox)
+        harness.router.on_event(MessageArrived("untrusted", "open", payload))
     assert harness.own.strikes == {"untrusted": 3}
     assert harness.router.counters == {}
     nursery.cancel_scope.cancel()

@@ -46,4 +46,4 @@ def test_formatted_address_round_trips() -> None:
 
 
 def test_protocol_id_contains_the_network_id_prefix() -> None:
-    assert get_protocol_id("votes", bytes(range(16))) == "/sequencer/votes/1/0001020304050607"
+    assert get_protocol_id("votes", bytes(range(16))) == "/sequencer/votes/2/0001020304050607"

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from weakref import WeakKeyDictionary
 
 import pytest
 import trio
-from trio.testing import MockClock
+from trio.testing import MockClock, wait_all_tasks_blocked
 
 from p2p.errors import ConfigurationError
 from p2p.memory import MemoryHub, MemoryNetwork
@@ -24,9 +25,11 @@ from p2p.network import (
     RemotePeer,
 )
 from p2p.protocols import LIMITS
+from tests.support.event_log import EventLog
 
 ADDRESS = "/ip4/127.0.0.1/tcp/1"
 NAMES = ("a", "b", "c")
+LOGS: WeakKeyDictionary[MemoryNetwork, EventLog] = WeakKeyDictionary()
 
 
 def make_config(name: str) -> NetworkConfig:
@@ -36,12 +39,17 @@ def make_config(name: str) -> NetworkConfig:
     return NetworkConfig(name, b"network1", local, local, local, peers)
 
 
+async def start(nursery: trio.Nursery, network: MemoryNetwork) -> None:
+    LOGS[network] = EventLog()
+    await nursery.start(network.run, LOGS[network])
+
+
 @asynccontextmanager
 async def run_all(hub: MemoryHub) -> AsyncIterator[dict[str, MemoryNetwork]]:
     networks = {name: hub.create(make_config(name)) for name in NAMES}
     async with trio.open_nursery() as nursery:
         for network in networks.values():
-            await nursery.start(network.run)
+            await start(nursery, network)
         for network in networks.values():
             assert {type(event) for event in await receive(network, 2)} == {PeerUp}
         yield networks
@@ -50,7 +58,7 @@ async def run_all(hub: MemoryHub) -> AsyncIterator[dict[str, MemoryNetwork]]:
 
 async def receive(network: MemoryNetwork, count: int) -> list[NetworkEvent]:
     with trio.fail_after(5):
-        return [await network.events.receive() for _ in range(count)]
+        return [await LOGS[network].pop() for _ in range(count)]
 
 
 async def test_messages_arrive_in_order_with_the_sender_name() -> None:
@@ -92,14 +100,26 @@ async def test_full_votes_queue_resets_the_connection() -> None:
         assert await receive(networks["a"], 2) == [PeerDown("b"), PeerUp("b")]
 
 
-async def test_full_data_queue_drops_the_message_but_keeps_the_connection() -> None:
+async def test_full_data_queue_reconnects_instead_of_leaving_a_gap() -> None:
     hub = MemoryHub()
     async with run_all(hub) as networks:
-        hub.hold("a", "b")
-        size = LIMITS["data"].max_message_bytes
-        assert [networks["a"].send("b", "data", bytes(size)) for _ in range(5)] == [True] * 4 + [False]
+        payload = bytes(LIMITS["data"].max_message_bytes)
+        while networks["a"].send("b", "data", payload):
+            pass
         assert networks["a"].get_statistics().counters["data_queue_full"] == 1
-        assert networks["a"].get_statistics().peers_up == ("b", "c")
+        assert await receive(networks["b"], 2) == [PeerDown("a"), PeerUp("a")]
+
+
+async def test_backpressure_on_data_does_not_delay_votes() -> None:
+    async with run_all(MemoryHub()) as networks:
+        LOGS[networks["b"]].pause("data")
+        networks["a"].send("b", "data", b"batch")
+        await wait_all_tasks_blocked()
+        networks["a"].send("b", "votes", b"vote")
+        assert await receive(networks["b"], 1) == [MessageArrived("a", "votes", b"vote")]
+        await wait_all_tasks_blocked()
+        LOGS[networks["b"]].resume()
+        assert await receive(networks["b"], 1) == [MessageArrived("a", "data", b"batch")]
 
 
 async def test_running_endpoint_cannot_be_replaced() -> None:
@@ -113,13 +133,13 @@ async def test_peer_sees_an_endpoint_stop_and_restart() -> None:
     hub = MemoryHub()
     first, second = (hub.create(make_config(name)) for name in ("a", "b"))
     async with trio.open_nursery() as outer:
-        await outer.start(first.run)
+        await start(outer, first)
         async with trio.open_nursery() as inner:
-            await inner.start(second.run)
+            await start(inner, second)
             assert await receive(first, 1) == [PeerUp("b")]
             inner.cancel_scope.cancel()
         assert await receive(first, 1) == [PeerDown("b")]
-        await outer.start(hub.create(make_config("b")).run)
+        await start(outer, hub.create(make_config("b")))
         assert await receive(first, 1) == [PeerUp("b")]
         outer.cancel_scope.cancel()
 
@@ -141,7 +161,7 @@ async def test_gossip_reaches_peers_but_not_its_origin() -> None:
         [event] = await receive(networks["b"], 1)
         assert isinstance(event, GossipArrived)
         assert event.data == b"news"
-        assert networks["a"].events.statistics().current_buffer_used == 0
+        assert LOGS[networks["a"]].log == []
 
 
 async def test_invalid_verdict_is_dropped_and_gives_its_origin_a_strike() -> None:

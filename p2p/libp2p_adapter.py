@@ -1,0 +1,654 @@
+"""Everything that depends on py-libp2p. No other module may import it, which `lint-imports` enforces.
+
+`Libp2pHost` uses the library for the Noise handshake and protocol negotiation, and then moves each connection to this
+package's `Muxer`. `Gossipsub` runs the library's pubsub on those connections, hardened against untrusted peers.
+A packet is one length-prefixed gossipsub RPC.
+
+This module reads private attributes, overrides private methods and patches two globals. Review it whenever the pinned
+version of libp2p changes.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+import os
+import socket
+import time
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final, cast
+
+import trio
+from google.protobuf.message import DecodeError
+from libp2p import new_host
+from libp2p.abc import IMuxedConn, IMuxedStream, INetStream, ISubscriptionAPI
+from libp2p.connection_types import ConnectionType
+from libp2p.crypto.ed25519 import create_new_key_pair
+from libp2p.crypto.x25519 import create_new_key_pair as create_noise_key_pair
+from libp2p.custom_types import TProtocol
+from libp2p.exceptions import BaseLibp2pError
+from libp2p.host.basic_host import BasicHost
+from libp2p.identity.identify_push import ID_PUSH
+from libp2p.io.abc import Reader, ReadWriteCloser
+from libp2p.io.exceptions import IncompleteReadError, MessageTooLarge
+from libp2p.network.config import ConnectionConfig
+from libp2p.network.connection.raw_connection import RawConnection
+from libp2p.network.connection.swarm_connection import SwarmConn
+from libp2p.network.stream.net_stream import NetStream
+from libp2p.network.swarm import Swarm
+from libp2p.peer.envelope import Envelope
+from libp2p.peer.id import ID
+from libp2p.peer.peerstore import PeerStore
+from libp2p.protocol_muxer.multiselect import Multiselect
+from libp2p.protocol_muxer.multiselect_client import MultiselectClient
+from libp2p.protocol_muxer.multiselect_communicator import MultiselectCommunicator
+from libp2p.pubsub import pubsub
+from libp2p.pubsub.gossipsub import GossipSub
+from libp2p.pubsub.pb import rpc_pb2
+from libp2p.pubsub.pubsub import Pubsub
+from libp2p.pubsub.rpc_queue import RpcQueue
+from libp2p.security.noise.io import NoiseTransportReadWriter
+from libp2p.security.noise.transport import PROTOCOL_ID as NOISE_ID
+from libp2p.security.noise.transport import Transport as NoiseTransport
+from libp2p.security.secure_session import SecureSession
+from libp2p.stream_muxer.exceptions import MuxedConnUnavailable, MuxedStreamEOF, MuxedStreamReset
+from libp2p.stream_muxer.yamux.yamux import PROTOCOL_ID as YAMUX_ID
+from libp2p.tools.anyio_service import background_trio_service
+from libp2p.utils.varint import read_varint_prefixed_bytes_limited
+from multiaddr import Multiaddr
+from noise.exceptions import NoiseInvalidMessage
+
+from p2p.errors import ConnectionLost, ProtocolViolation
+from p2p.gossip_topic import GossipLimiter
+from p2p.noise_socket import READ_BYTES, NoiseSocket
+from p2p.protocols import MAX_GOSSIP_PEER_QUEUE, MAX_GOSSIP_PEER_QUEUE_BYTES, PARTIAL_MESSAGE_SECONDS
+from p2p.yamux import Muxer, Stream
+
+MAX_HANDSHAKE_BYTES: Final = 128 << 10
+"""The input that a handshake may read. libp2p does not limit the length of a protocol name."""
+NEGOTIATION_SECONDS: Final = 10
+CLOSE_SECONDS: Final = 2.0
+_MAX_CONNECTIONS: Final = 1_000_000
+"""High enough to disable libp2p's own limit."""
+
+MESSAGE_ID_BYTES: Final = 20
+MAX_STREAMS_PER_PEER: Final = 2
+"""Inbound gossip streams per peer: the current one and one that is closing."""
+_MAX_METADATA_BYTES: Final = 1 << 10
+"""The combined size of a message's origin, sequence number, topic, key and signature, which is normally 250 bytes."""
+MAX_PENDING_MESSAGES: Final = 8
+"""Messages buffered for a peer that has not accepted a stream yet. It can request the rest with IWANT."""
+MAX_IHAVE_IDS: Final = 256
+MAX_PACKET_BYTES: Final = 1 << 20
+"""This exceeds the message limit because other implementations answer a whole IWANT in one packet."""
+MAX_PACKET_PARTS: Final = 512
+"""Messages, subscriptions and control entries per packet. libp2p processes them all without yielding."""
+MAX_SENDER_RECORD_BYTES: Final = 4 << 10
+_PROTOCOL: Final = TProtocol("/meshsub/1.1.0")
+
+
+# Connections
+
+
+class Libp2pHost:
+    """An identity that authenticates connections and negotiates the protocols of their inbound streams."""
+
+    def __init__(self, seed: bytes, protocol: str, on_stream: Callable[[Stream], None], counters: Counter[str]) -> None:
+        """`on_stream` takes ownership of each inbound stream that selects `protocol`."""
+        _silence_libp2p()
+        self._host = _build_libp2p_host(seed)
+        self.peer_id = str(self._host.get_id())
+        self._swarm = cast(Swarm, self._host.get_network())
+        self._protocol = protocol
+        self._on_stream = on_stream
+        self._counters = counters
+        self._connections: dict[Muxer, SwarmConn] = {}
+        self._negotiate = self._swarm.common_stream_handler
+        self._swarm.set_stream_handler(self._handle_stream)
+        self._host.set_stream_handler(TProtocol(protocol), self._hand_over)
+
+    @asynccontextmanager
+    async def run(self) -> AsyncIterator[None]:
+        async with self._host.run([]):
+            await self._swarm.auto_connector.stop()
+            yield
+
+    async def upgrade(self, stream: trio.SocketStream, dialed_peer_id: str | None) -> tuple[str, Muxer]:
+        """Run the handshake, and return the authenticated peer id and a muxer that the caller must run and `release`.
+
+        Raises:
+            ConnectionLost: The handshake failed, or the peer is not the dialed one. The socket is then closed.
+        """
+        try:
+            peer_id, muxer = await self._handshake(stream, dialed_peer_id)
+            try:
+                direction = "outbound" if muxer.is_initiator else "inbound"
+                self._connections[muxer] = await self._swarm.add_conn(_MuxedConn(muxer, peer_id), direction)
+            except BaseException:
+                muxer.abort()
+                raise
+        except Exception as error:  # Malformed input can raise any exception.
+            raise ConnectionLost(f"handshake: {error}") from error
+        finally:
+            stream.socket.close()  # This has no effect once the muxer owns the descriptor.
+        return str(peer_id), muxer
+
+    async def _handshake(self, stream: trio.SocketStream, dialed_peer_id: str | None) -> tuple[ID, Muxer]:
+        expected = None if dialed_peer_id is None else ID.from_string(dialed_peer_id)
+        tcp, is_initiator = _HandshakeStream(stream), expected is not None
+        secure = await self._swarm.upgrader.upgrade_security(RawConnection(tcp, is_initiator), is_initiator, expected)
+        communicator, yamux = MultiselectCommunicator(secure), TProtocol(YAMUX_ID)
+        if is_initiator:
+            await MultiselectClient().select_one_of([yamux], communicator)
+        else:
+            await Multiselect({yamux: None}).negotiate(communicator)
+        assert isinstance(secure, SecureSession)
+        assert isinstance(secure.conn, NoiseTransportReadWriter)
+        # The peer may already have sent frames, so both layers hand over the bytes that they have read ahead.
+        noise = NoiseSocket(socket.socket(fileno=stream.socket.detach()), _Cipher(secure.conn), bytes(tcp.unread))
+        return secure.get_remote_peer(), Muxer(noise, is_initiator, secure._drain(None))
+
+    async def release(self, muxer: Muxer) -> None:
+        """Drop libp2p's state for a connection that has ended."""
+        conn = self._connections.pop(muxer)
+        with trio.CancelScope(shield=True), trio.move_on_after(CLOSE_SECONDS):
+            await conn.close()
+        # libp2p would otherwise remember every disconnected peer forever.
+        self._swarm.auto_connector.clear_cooldown(conn.muxed_conn.peer_id)
+
+    async def _handle_stream(self, stream: INetStream) -> None:
+        """Run libp2p's handler for an inbound stream. An uncaught exception would stop the whole host."""
+        try:
+            await self._negotiate(stream)
+        except Exception:  # noqa: BLE001  # Malformed input can raise any exception.
+            self._counters["stream_failed"] += 1
+            _unwrap(stream).muxer.abort()
+        if stream.get_protocol() != self._protocol:
+            _unwrap(stream).close()  # Some handlers leave a finished stream open.
+
+    async def _hand_over(self, stream: INetStream) -> None:
+        self._on_stream(_unwrap(stream))
+
+
+async def select_protocol(stream: Stream, protocol: str) -> None:
+    """Negotiate `protocol` on a new outbound stream. Raises `ConnectionLost` on failure."""
+    communicator = MultiselectCommunicator(_StreamIO(stream))
+    try:
+        await MultiselectClient().select_one_of([TProtocol(protocol)], communicator, NEGOTIATION_SECONDS)
+    except (BaseLibp2pError, ValueError) as error:  # ValueError includes invalid UTF-8 from the peer.
+        stream.close(reset=True)
+        raise ConnectionLost(f"open {protocol}: {error}") from error
+
+
+class _HandshakeStream(ReadWriteCloser):
+    """Buffers socket reads, because libp2p reads only a few bytes at a time."""
+
+    def __init__(self, stream: trio.SocketStream) -> None:
+        self.unread = bytearray()
+        self._stream = stream
+        self._total_bytes = 0
+
+    async def read(self, n: int | None = None) -> bytes:
+        if n != 0 and not self.unread:
+            if self._total_bytes >= MAX_HANDSHAKE_BYTES:
+                raise ProtocolViolation(f"handshake: longer than {MAX_HANDSHAKE_BYTES} bytes")
+            self.unread += await self._stream.receive_some(READ_BYTES)
+            self._total_bytes += len(self.unread)
+            if not self.unread:
+                raise ConnectionLost("read: the peer has closed the connection")
+        data = bytes(self.unread[:n])
+        del self.unread[:n]
+        return data
+
+    async def write(self, data: bytes) -> None:
+        await self._stream.send_all(data)
+
+    async def close(self) -> None:
+        await self._stream.aclose()
+
+    def get_remote_address(self) -> None:
+        return None
+
+
+class _Cipher:
+    """The cipher states that the handshake produced. They use OpenSSL's ChaCha20-Poly1305."""
+
+    def __init__(self, transport: NoiseTransportReadWriter) -> None:
+        self._state = transport.noise_state
+
+    def encrypt(self, plaintext: bytes) -> bytes:
+        return bytes(self._state.encrypt(plaintext))
+
+    def decrypt(self, ciphertext: bytes) -> bytes:
+        try:
+            return bytes(self._state.decrypt(ciphertext))
+        except NoiseInvalidMessage as error:
+            raise ProtocolViolation(f"noise: {error}") from error
+
+
+class _StreamIO(ReadWriteCloser):
+    """Presents a `Stream` with libp2p's exceptions."""
+
+    def __init__(self, stream: Stream) -> None:
+        self.stream = stream
+
+    async def read(self, n: int | None = None) -> bytes:
+        if n is not None and n > MAX_PACKET_BYTES:
+            self.stream.close(reset=True)  # Negotiation would buffer a protocol name of any announced length.
+        try:
+            return await self.stream.read(READ_BYTES if n is None else n)
+        except ConnectionLost as error:
+            raise (MuxedStreamReset if self.stream.is_closed else MuxedStreamEOF)(str(error)) from error
+
+    async def write(self, data: bytes) -> None:
+        try:
+            await self.stream.write(data)
+        except ConnectionLost as error:
+            raise MuxedStreamReset(str(error)) from error
+
+    async def close(self) -> None:
+        self.stream.close()
+
+    def get_remote_address(self) -> None:
+        return None
+
+
+class _MuxedStream(_StreamIO, IMuxedStream):
+    """Presents a `Stream` to libp2p's swarm."""
+
+    def __init__(self, stream: Stream, conn: IMuxedConn) -> None:
+        super().__init__(stream)
+        self.muxed_conn = conn
+
+    async def reset(self) -> None:
+        self.stream.close(reset=True)
+
+    def set_deadline(self, ttl: int) -> None:
+        raise NotImplementedError("use a trio cancel scope")
+
+    async def __aenter__(self) -> IMuxedStream:
+        return self
+
+
+def _unwrap(stream: INetStream) -> Stream:
+    return cast(_MuxedStream, cast(NetStream, stream).muxed_stream).stream
+
+
+class _MuxedConn(IMuxedConn):
+    """Presents a `Muxer` to libp2p's swarm. `Host` runs the muxer, because the swarm hides some exceptions."""
+
+    def __init__(self, muxer: Muxer, peer_id: ID) -> None:
+        self.peer_id = peer_id
+        self.event_started = trio.Event()
+        self._muxer = muxer
+        self._released = trio.Event()
+
+    @property
+    def is_initiator(self) -> bool:
+        return self._muxer.is_initiator
+
+    @property
+    def is_established(self) -> bool:
+        return not self.is_closed
+
+    @property
+    def is_closed(self) -> bool:
+        return self._muxer.closed.is_set()
+
+    async def start(self) -> None:
+        self.event_started.set()
+
+    async def close(self) -> None:
+        self._muxer.abort()
+        self._released.set()
+
+    async def open_stream(self) -> IMuxedStream:
+        try:
+            return _MuxedStream(self._muxer.open_stream(), self)
+        except ConnectionLost as error:
+            raise MuxedConnUnavailable(str(error)) from error
+
+    async def accept_stream(self) -> IMuxedStream:
+        try:
+            return _MuxedStream(await self._muxer.accept_stream(), self)
+        except ConnectionLost as error:
+            await self._released.wait()  # Otherwise the swarm would start a cleanup that `release` cannot wait for.
+            raise MuxedConnUnavailable(str(error)) from error
+
+    def get_transport_addresses(self) -> list[Multiaddr]:
+        return []
+
+    def get_connection_type(self) -> ConnectionType:
+        return ConnectionType.DIRECT
+
+
+class _RecordlessPeerStore(PeerStore):
+    """Discards the addresses that peers advertise. They are never dialed, and their size is unbounded."""
+
+    def consume_peer_record(self, envelope: Envelope, ttl: int) -> bool:
+        return True
+
+
+def _silence_libp2p() -> None:
+    """Suppress libp2p's logging, which prints several errors for each failed stream. Failures are counted instead."""
+    logging.getLogger("libp2p").setLevel(logging.CRITICAL)
+    logging.getLogger().addFilter(_is_not_from_libp2p)  # Some of its modules use the root logger.
+
+
+def _is_not_from_libp2p(record: logging.LogRecord) -> bool:
+    return f"{os.sep}libp2p{os.sep}" not in record.pathname
+
+
+def _build_libp2p_host(seed: bytes) -> BasicHost:
+    key_pair = create_new_key_pair(seed)
+    host = new_host(
+        key_pair=key_pair,
+        sec_opt={NOISE_ID: NoiseTransport(key_pair, noise_privkey=create_noise_key_pair().private_key)},
+        peerstore_opt=_RecordlessPeerStore(),
+        connection_config=ConnectionConfig(
+            max_connections=_MAX_CONNECTIONS,
+            min_connections=0,
+            low_watermark=0,
+            high_watermark=_MAX_CONNECTIONS,
+        ),
+    )
+    if not isinstance(host, BasicHost):
+        raise TypeError("expected libp2p's host to be a BasicHost")
+    host.remove_stream_handler(ID_PUSH)  # Identify push would store arbitrary data from peers.
+    network = host.get_network()
+    if isinstance(network, Swarm):
+        network.set_resource_manager(None)
+        for notifee in tuple(network.notifees):
+            # This notifee sends identify requests in a task whose failure ends the program.
+            # The Noise handshake makes them unnecessary.
+            if type(notifee).__module__ == BasicHost.__module__:
+                network.remove_notifee(notifee)
+    return host
+
+
+# Gossip
+
+
+@dataclass(frozen=True, slots=True)
+class SignedMessage:
+    """A gossip message with a verified signature of `origin`, received from `forwarder`. Both are peer ids."""
+
+    origin: str
+    forwarder: str
+    seqno: int
+    data: bytes
+
+
+class Gossipsub:
+    """Gossipsub 1.1 on one host, with a fixed set of topics."""
+
+    def __init__(
+        self,
+        host: Libp2pHost,
+        validators: Mapping[str, Callable[[SignedMessage], bool]],
+        forwarders: Mapping[str, GossipLimiter],
+        known: frozenset[str],
+        close_peer: Callable[[str], None],
+        counters: Counter[str],
+    ) -> None:
+        """Set up gossipsub on `host`.
+
+        Args:
+            validators: For each topic id, a function that receives each message and returns whether to forward it.
+            forwarders: For each topic id, the rate limit that applies before a signature is verified.
+            known: The peer ids that receive this node's messages even if they are outside the mesh.
+        """
+        # libp2p offers no options to replace these two.
+        vars(pubsub)["RpcQueue"] = PeerQueue
+        vars(pubsub)["read_varint_prefixed_bytes_limited"] = read_packet
+        self._topic_ids = tuple(validators)
+        self._router = HardenedRouter(known)
+        self._pubsub = _HardenedPubsub(
+            host._host,
+            self._router,
+            strict_signing=True,
+            msg_id_constructor=_compute_message_id,
+            validation_cache_ttl=-1,  # No caching: content rejected from one origin may be valid from another.
+            validation_cache_size=2,
+            max_inbound_rpc_size=MAX_PACKET_BYTES,
+            allowed_topics=set(validators),
+        )
+        self._pubsub.counters = counters
+        self._pubsub.streams = Counter()
+        self._pubsub.close_peer = close_peer
+        self._pubsub.forwarders = forwarders
+        # Starting from the clock keeps sequence numbers increasing across restarts.
+        self._pubsub.counter = time.time_ns() // 1_000_000
+        for topic_id, validate in validators.items():
+            self._pubsub.set_topic_validator(topic_id, partial(_validate, validate), False)
+
+    @asynccontextmanager
+    async def run(self) -> AsyncIterator[None]:
+        """Stay subscribed to the topics within the context. The host must already be running."""
+        try:
+            async with background_trio_service(self._pubsub), background_trio_service(self._router):
+                await self._pubsub.wait_until_ready()
+                async with trio.open_nursery() as nursery:
+                    for topic_id in self._topic_ids:
+                        nursery.start_soon(_drain, await self._pubsub.subscribe(topic_id))
+                    yield
+                    nursery.cancel_scope.cancel()
+        finally:
+            self._pubsub.seen_messages.stop()  # Stops the cache's background thread.
+
+    async def publish(self, topic_id: str, data: bytes) -> None:
+        await self._pubsub.publish(topic_id, data)
+
+    def count_subscribers(self, topic_id: str) -> int:
+        return len(self._pubsub.peer_topics.get(topic_id, ()))
+
+
+def _validate(validate: Callable[[SignedMessage], bool], forwarder: ID, message: rpc_pb2.Message) -> bool:
+    seqno = int.from_bytes(message.seqno, "big")
+    return validate(SignedMessage(str(ID(message.from_id)), str(forwarder), seqno, message.data))
+
+
+async def _drain(subscription: ISubscriptionAPI) -> None:
+    # The topic validator has delivered these messages. An unread subscription would log each one that it drops.
+    async for _ in subscription:
+        pass
+
+
+def _compute_message_id(message: rpc_pb2.Message) -> bytes:
+    # The id omits the origin, so the same content from several origins is deduplicated within a topic.
+    topics = "".join(f"{topic}\0" for topic in message.topicIDs)
+    return hashlib.sha256(topics.encode() + message.data).digest()[:MESSAGE_ID_BYTES]
+
+
+class _HardenedPubsub(Pubsub):
+    """Adds per-peer limits to libp2p's pubsub, and keeps a malformed message from stopping the service."""
+
+    counters: Counter[str]
+    forwarders: Mapping[str, GossipLimiter]
+    """The rate limit on forwarders, by topic id."""
+    streams: Counter[ID]
+    """The number of open inbound streams of each peer."""
+    close_peer: Callable[[str], None]
+
+    async def stream_handler(self, stream: INetStream) -> None:
+        """Limit the streams per peer, because each can buffer an incomplete packet."""
+        peer_id = stream.muxed_conn.peer_id
+        if self.streams[peer_id] >= MAX_STREAMS_PER_PEER:
+            self.counters["gossip_streams_rejected"] += 1
+            await stream.reset()
+            return
+        self.streams[peer_id] += 1
+        try:
+            await super().stream_handler(stream)
+        finally:
+            self.streams[peer_id] -= 1
+            if not self.streams[peer_id]:
+                del self.streams[peer_id]
+
+    async def _handle_new_peer(self, peer_id: ID) -> None:
+        """Handle a reconnection that is reported before the end of the previous connection."""
+        stream = self.peers.get(peer_id)
+        if stream is not None and stream.muxed_conn.is_closed:
+            # This also closes the new connection, so the peer reconnects with clean state.
+            self._handle_dead_peer(peer_id)
+            return
+        await super()._handle_new_peer(peer_id)
+
+    def _handle_dead_peer(self, peer_id: ID) -> None:
+        """Drop all state of a peer whose stream has ended, even if it never accepted an outbound stream.
+
+        Peers announce their subscriptions only once per connection, so a connection that is still open is reset.
+        """
+        super()._handle_dead_peer(peer_id)
+        if self._peer_is_connected(peer_id):
+            self.counters["gossip_connections_reset"] += 1
+            self.close_peer(str(peer_id))
+        else:
+            self.router.remove_peer(peer_id)
+
+    def handle_subscription(self, origin_id: ID, sub_message: rpc_pb2.RPC.SubOpts) -> None:
+        """Ignore unsubscriptions. Each resubscription would make libp2p resend all recent messages."""
+        if sub_message.subscribe:
+            super().handle_subscription(origin_id, sub_message)
+
+    def _is_subscribed_to_msg(self, msg: rpc_pb2.Message) -> bool:
+        """Ignore messages with several topics or oversized metadata, because the rate limits count only the payload."""
+        is_well_formed = len(msg.topicIDs) == 1 and msg.ByteSize() <= len(msg.data) + _MAX_METADATA_BYTES
+        return is_well_formed and super()._is_subscribed_to_msg(msg)
+
+    async def push_msg(self, msg_forwarder: ID, msg: rpc_pb2.Message) -> None:
+        is_own = msg_forwarder == self.my_id
+        budget = self.forwarders[msg.topicIDs[0]]
+        if not is_own and not budget.admit(str(msg_forwarder), len(msg.data), trio.current_time()):
+            self.counters["gossip_forwarder_over_budget"] += 1
+            return
+        try:
+            await super().push_msg(msg_forwarder, msg)
+        except Exception:  # noqa: BLE001  # A malformed key or signature can raise any exception.
+            self.counters["gossip_malformed"] += 1
+
+
+class PeerQueue(RpcQueue):
+    """A peer's send queue, bounded in bytes as well as in packets."""
+
+    def __init__(self) -> None:
+        super().__init__(MAX_GOSSIP_PEER_QUEUE)
+        self._waiting_bytes = 0
+
+    def push(self, rpc: rpc_pb2.RPC, priority: bool = False) -> bool:
+        size = rpc.ByteSize()
+        if self._waiting_bytes + size > MAX_GOSSIP_PEER_QUEUE_BYTES or not super().push(rpc, priority):
+            return False
+        self._waiting_bytes += size
+        return True
+
+    async def pop(self) -> rpc_pb2.RPC | None:
+        rpc = await super().pop()
+        self._waiting_bytes -= 0 if rpc is None else rpc.ByteSize()
+        return rpc
+
+
+class HardenedRouter(GossipSub):
+    """A gossipsub router that bounds the cost of control messages. `known` lists validators and allowed peers."""
+
+    def __init__(self, known: frozenset[str]) -> None:
+        super().__init__(
+            [_PROTOCOL],
+            degree=8,
+            degree_low=6,
+            degree_high=12,
+            heartbeat_interval=1,
+            spam_protection_enabled=False,  # Its limit of 10 messages per second drops legitimate bursts.
+            max_pending_messages_per_peer=MAX_PENDING_MESSAGES,
+        )
+        self._known = known
+        self._iwant_limiter = GossipLimiter()
+
+    def _get_peers_to_send(
+        self, topic_ids: Iterable[str], msg_forwarder: ID, origin: ID, msg_id: bytes | None = None
+    ) -> Iterable[ID]:
+        """Send this node's own messages to all known peers as well, because untrusted peers can fill the mesh."""
+        recipients = set(super()._get_peers_to_send(topic_ids, msg_forwarder, origin, msg_id))
+        if self.pubsub is not None and origin == self.pubsub.my_id:
+            subscribed = [self.pubsub.peer_topics.get(topic, set()) for topic in topic_ids]
+            recipients.update(peer for peer in set().union(*subscribed) if str(peer) in self._known)
+        return recipients
+
+    def _adapt_gossip_parameters(self) -> None:
+        """Disable adaptive tuning.
+
+        With few peers, libp2p would slow the heartbeat to one per minute, and so cache every message for five minutes.
+        """
+
+    async def handle_rpc(self, rpc: rpc_pb2.RPC, sender_peer_id: ID) -> None:
+        """Keep one control entry per type and subscribed topic. libp2p would store unknown topic names forever."""
+        control: Any = rpc.control
+        for entries in (control.graft, control.prune, control.ihave):
+            by_topic = {entry.topicID: entry for entry in entries if entry.topicID in self.mesh}
+            del entries[:]
+            entries.extend(by_topic.values())
+        await super().handle_rpc(rpc, sender_peer_id)
+
+    async def handle_ihave(self, ihave_msg: rpc_pb2.ControlIHave, sender_peer_id: ID) -> None:
+        """Request only a bounded number of the advertised messages."""
+        del ihave_msg.messageIDs[MAX_IHAVE_IDS:]
+        await super().handle_ihave(ihave_msg, sender_peer_id)
+
+    async def handle_prune(self, prune_msg: rpc_pb2.ControlPrune, sender_peer_id: ID) -> None:
+        """Ignore peer exchange, so that a peer cannot make this node dial arbitrary addresses."""
+        del prune_msg.peers[:]
+        await super().handle_prune(prune_msg, sender_peer_id)
+
+    async def handle_iwant(self, iwant_msg: rpc_pb2.ControlIWant, sender_peer_id: ID) -> None:
+        """Deduplicate and rate-limit requests. One packet could otherwise request a 64 KiB message 20,000 times."""
+        for message_id in dict.fromkeys(iwant_msg.messageIDs):
+            message = self.mcache.get(message_id)
+            if message is None:
+                continue
+            if not self._iwant_limiter.admit(str(sender_peer_id), len(message.data), trio.current_time()):
+                return
+            self.send_rpc(sender_peer_id, rpc_pb2.RPC(publish=[message]))
+
+
+class _PrefixedReader(Reader):
+    """Returns bytes that were already read, followed by the rest of the stream."""
+
+    def __init__(self, first: bytes, reader: Reader) -> None:
+        self._first = first
+        self._reader = reader
+
+    async def read(self, n: int | None = None) -> bytes:
+        first, self._first = self._first, b""
+        return first or await self._reader.read(n)
+
+
+async def read_packet(reader: Reader, max_bytes: int) -> bytes:
+    """Read the next packet, with a timeout that starts at its first byte.
+
+    Raises:
+        IncompleteReadError: The stream has ended.
+        MessageTooLarge: The packet exceeds a limit or timed out. libp2p handles this type by closing the stream.
+    """
+    first = await reader.read(1)
+    if not first:
+        raise IncompleteReadError("end of stream", expected_bytes=1, received_bytes=0)
+    with trio.move_on_after(PARTIAL_MESSAGE_SECONDS):
+        packet = await read_varint_prefixed_bytes_limited(_PrefixedReader(first, reader), max_bytes)
+        _verify_parts(packet)
+        return packet
+    raise MessageTooLarge(f"packet: incomplete after {PARTIAL_MESSAGE_SECONDS} s")
+
+
+def _verify_parts(packet: bytes) -> None:
+    try:
+        rpc: Any = rpc_pb2.RPC.FromString(packet)
+    except DecodeError:
+        return  # libp2p rejects the packet when it parses it.
+    repeated = [value for _, value in rpc.control.ListFields() if hasattr(value, "__len__")]
+    parts = len(rpc.publish) + len(rpc.subscriptions) + sum(map(len, repeated))
+    if parts > MAX_PACKET_PARTS or len(rpc.senderRecord) > MAX_SENDER_RECORD_BYTES:
+        raise MessageTooLarge(f"packet: {parts} parts and a sender record of {len(rpc.senderRecord)} bytes")

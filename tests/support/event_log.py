@@ -1,0 +1,39 @@
+"""A network event handler that records events and can apply backpressure."""
+
+from __future__ import annotations
+
+import trio
+
+from p2p.network import EventHandler, NetworkEvent, Source
+
+
+class EventLog(EventHandler):
+    def __init__(self) -> None:
+        self.log: list[NetworkEvent] = []
+        self._paused: set[Source] = set()
+        self._changed = trio.lowlevel.ParkingLot()
+
+    def on_event(self, event: NetworkEvent) -> None:
+        self.log.append(event)
+        self._changed.unpark_all()
+
+    def has_capacity(self, source: Source) -> bool:
+        return source not in self._paused
+
+    async def wait_for_capacity(self, source: Source) -> None:
+        while source in self._paused:
+            await self._changed.park()
+
+    def pause(self, source: Source) -> None:
+        """Accept no messages from a channel or topic until `resume`."""
+        self._paused.add(source)
+
+    def resume(self) -> None:
+        self._paused.clear()
+        self._changed.unpark_all()
+
+    async def pop(self) -> NetworkEvent:
+        """Wait for the oldest event and remove it."""
+        while not self.log:
+            await self._changed.park()
+        return self.log.pop(0)
