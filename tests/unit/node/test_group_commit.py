@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from dataclasses import replace
 
 import pytest
@@ -19,7 +20,7 @@ BATCHES = [PersistBatch(make_batch(lane, 1)) for lane in range(2)]
 
 async def test_D2_small_batches_share_one_write_that_precedes_the_next_message(nursery: trio.Nursery) -> None:
     store, released = GatedStore(), list[Effect]()
-    commit = GroupCommit(store, released.append, CollectorRegistry())
+    commit = GroupCommit(store, released.append, CollectorRegistry(), nullcontext)
     for batch in BATCHES:
         commit.submit([batch])
     assert commit._queue.empty()
@@ -32,7 +33,7 @@ async def test_D2_small_batches_share_one_write_that_precedes_the_next_message(n
 
 async def test_payload_backlog_blocks_until_it_is_written(nursery: trio.Nursery) -> None:
     store = GatedStore()
-    commit = GroupCommit(store, lambda effect: None, CollectorRegistry())
+    commit = GroupCommit(store, lambda effect: None, CollectorRegistry(), nullcontext)
     commit.submit([PersistBatch(replace(make_batch(0, 1), payload=bytes(MAX_PENDING_BYTES // 64)))] * 64)
     nursery.start_soon(commit.wait_for_capacity)
     await wait_until(lambda: commit.waits)
@@ -45,7 +46,7 @@ async def test_error_while_releasing_an_effect_is_raised_by_run() -> None:
     def fail(effect: Effect) -> None:
         raise KeyError
 
-    commit = GroupCommit(GatedStore(), fail, CollectorRegistry())
+    commit = GroupCommit(GatedStore(), fail, CollectorRegistry(), nullcontext)
     commit.submit([*BATCHES, make_send(1)])
     with pytest.raises(KeyError):
         await commit.run()
