@@ -31,7 +31,7 @@ class Publication:
 
 
 def verify_data(proof: DataProof, rollup: RollupId, commitment: Commitment) -> tuple[Publication, ...]:
-    """Return the rollup's publications in order, or raise `VerificationError`. The caller authenticates `commitment`."""
+    """Return the rollup's publications under a trusted commitment, in order, or raise `VerificationError`."""
     if proof.roots.namespace != rollup:
         raise VerificationError(f"data: is for rollup {proof.roots.namespace}, not {rollup}", check="data.rollup")
     if proof.path.compute_root(proof.roots.to_bytes()) != commitment.exec_root:
