@@ -1,25 +1,28 @@
 """Summarize blocks for the devnet's live output.
 
-`BlockSummarizer` reduces each block from the RPC API to a few counts. `BlockLog` formats the summaries and limits the
+`BlockSummarizer` reduces each block of the stream to a few counts. `BlockLog` formats the summaries and limits the
 output rate, so that neither a busy nor an idle network floods the terminal.
 """
 
 from __future__ import annotations
 
-from collections import OrderedDict
-from collections.abc import Iterator, Mapping, Sequence
+from collections import Counter, OrderedDict
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any
 
+from sequencer.sdk.finality import FinalBlock
 from sequencer.types.attestation import AttestationKind
 from sequencer.types.leaves import decode_leg_leaf, get_envelope_kind
-from sequencer.types.primitives import SYSTEM_NAMESPACE
+from sequencer.types.outcome import Status
+from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, RollupId
 
 MAX_LINES_PER_SECOND = 4
 IDLE_SECONDS = 10.0
 """Interval between log lines while all blocks are empty."""
 MAX_BUNDLES_SHOWN = 1
 """Number of bundles described individually in a log line."""
+MAX_DESCRIBED_LEGS = 32
+"""Bundles are described only in blocks with at most this many legs, because that takes an extra request."""
 MAX_REASON_LENGTH = 60
 MAX_PENDING_BUNDLES = 4_096
 CERTIFICATE_KINDS = frozenset(AttestationKind)
@@ -42,7 +45,7 @@ class BlockSummary:
     certificates: int
     """Executor certificates (verdicts, roots and heartbeats) that took effect."""
     bundles: tuple[str, ...]
-    """A short description of each multi-leg bundle decided in this block."""
+    """Short descriptions of multi-leg bundles decided in this block. Under load, most or all are omitted."""
 
     @property
     def is_empty(self) -> bool:
@@ -67,58 +70,59 @@ class BlockSummary:
 class BlockSummarizer:
     """Summarizes consecutive blocks, tracking bundles that are ordered in one block and decided in a later one."""
 
-    def __init__(self) -> None:
-        self._pending: OrderedDict[str, str] = OrderedDict()
+    def __init__(self, rollup_names: Mapping[RollupId, str]) -> None:
+        self._rollup_names = rollup_names
+        self._pending: OrderedDict[Digest, str] = OrderedDict()
         """Rollup names (`alpha+beta`) of undecided multi-leg bundles, by bundle id, oldest first."""
 
-    def summarize(self, block: Mapping[str, Any]) -> BlockSummary:
-        """Summarize one block of a `seq_getBlocks` response."""
-        transactions, certificates = _partition_statuses(block)
-        entries = [entry for entry in block["rollups"] if entry["id"] != SYSTEM_NAMESPACE and entry["leaves"]]
-        self._track_bundles(entries)
-        outcomes = [outcome["outcome"] for outcome in block["outcomes"]]
+    def summarize(self, block: FinalBlock, legs: Mapping[RollupId, Iterable[bytes]]) -> BlockSummary:
+        """Count a block's outcomes. Its bundles are described only if `legs` has their Merkle leaves."""
+        self._track_bundles(legs)
+        certificates = _find_certificates(block)
+        statuses = Counter(tx.status for tx in block.transactions if tx.index not in certificates)
         return BlockSummary(
-            block["height"],
-            tuple((entry["rollup"], len(entry["leaves"])) for entry in entries),
-            outcomes.count("COMMIT"),
-            outcomes.count("ABORT"),
-            transactions.count("inadmissible"),
-            transactions.count("pending"),
-            certificates.count("committed"),
-            tuple(self._describe_bundles(block["outcomes"])),
+            block.height,
+            tuple((self._rollup_names[rollup], count) for rollup, count in _count_legs(block).items()),
+            statuses[Status.COMMIT],
+            statuses[Status.ABORT],
+            statuses[Status.INADMISSIBLE],
+            statuses[Status.PENDING],
+            sum(block.transactions[index].status is Status.COMMIT for index in certificates),
+            tuple(self._describe_bundles(block)),
         )
 
-    def _track_bundles(self, entries: Sequence[Mapping[str, Any]]) -> None:
-        rollups: dict[str, list[str]] = {}
-        for entry in entries:
-            for leaf in entry["leaves"]:
-                bundle_id, _, leg_count, _ = decode_leg_leaf(bytes.fromhex(leaf[2:]))
-                if leg_count > 1:
-                    rollups.setdefault(f"0x{bundle_id.hex()}", []).append(entry["rollup"])
+    def _track_bundles(self, legs: Mapping[RollupId, Iterable[bytes]]) -> None:
+        rollups: dict[Digest, list[str]] = {}
+        for rollup, leaves in legs.items():
+            for leg in map(decode_leg_leaf, leaves):
+                if leg.leg_count > 1:
+                    rollups.setdefault(leg.bundle_id, []).append(self._rollup_names[rollup])
         for bundle, names in rollups.items():
             self._pending.setdefault(bundle, "+".join(dict.fromkeys(names)))
         while len(self._pending) > MAX_PENDING_BUNDLES:
             self._pending.popitem(last=False)
 
-    def _describe_bundles(self, outcomes: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+    def _describe_bundles(self, block: FinalBlock) -> Iterator[str]:
         """Yield text such as `9a31c2… alpha+beta committed` for each decided multi-leg bundle."""
-        for outcome in outcomes:
-            names = self._pending.pop(outcome["id"], None)
-            if names is not None:
-                label = "committed" if outcome["outcome"] == "COMMIT" else "aborted"
-                reason = f": {outcome['reason'][:MAX_REASON_LENGTH]}" if outcome["reason"] else ""
-                yield f"{outcome['id'][2:8]}… {names} {label}{reason}"
+        for tx in block.transactions:
+            if tx.item_id in self._pending and tx.status in (Status.COMMIT, Status.ABORT):
+                outcome = "committed" if tx.status is Status.COMMIT else f"aborted: {tx.reason[:MAX_REASON_LENGTH]}"
+                yield f"{tx.item_id.hex()[:6]}… {self._pending.pop(tx.item_id)} {outcome}"
 
 
-def _partition_statuses(block: Mapping[str, Any]) -> tuple[list[str], list[str]]:
-    """Return the statuses of the block's transactions and of its executor certificates."""
-    envelopes = [leaf for entry in block["rollups"] if entry["id"] == SYSTEM_NAMESPACE for leaf in entry["leaves"]]
-    transactions: list[str] = []
-    certificates: list[str] = []
-    for leaf, result in zip(envelopes, block["results"], strict=True):
-        is_certificate = get_envelope_kind(bytes.fromhex(leaf[2:])) in CERTIFICATE_KINDS
-        (certificates if is_certificate else transactions).append(result["status"])
-    return transactions, certificates
+def has_bundles_to_describe(block: FinalBlock) -> bool:
+    """Return whether a block is small and has more legs than transactions."""
+    legs = sum(_count_legs(block).values())
+    return legs <= MAX_DESCRIBED_LEGS and legs > len(block.leaves) - len(_find_certificates(block))
+
+
+def _count_legs(block: FinalBlock) -> dict[RollupId, int]:
+    return {entry.namespace: entry.leaf_count for entry in block.entries if entry.namespace != SYSTEM_NAMESPACE}
+
+
+def _find_certificates(block: FinalBlock) -> set[int]:
+    """Return the indices of the block's executor certificates."""
+    return {index for index, leaf in enumerate(block.leaves) if get_envelope_kind(leaf) in CERTIFICATE_KINDS}
 
 
 def format_block(timestamp: str, summary: BlockSummary) -> str:

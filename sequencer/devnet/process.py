@@ -64,10 +64,10 @@ class NodeProcess:
                 self._exit_code = os.waitstatus_to_exitcode(status)
         return self._exit_code is None
 
-    async def wait(self) -> None:
+    async def wait(self, poll_seconds: float = POLL_SECONDS) -> None:
         """Wait for the process to exit."""
         while self.is_running:  # noqa: ASYNC110 # trio cannot await a raw fork.
-            await trio.sleep(POLL_SECONDS)
+            await trio.sleep(poll_seconds)
 
     def describe_exit(self) -> str:
         """Describe the exit status as a phrase that follows the node's name."""

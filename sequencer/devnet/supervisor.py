@@ -7,23 +7,31 @@ exits to a `Reporter` supplied by the CLI. It never restarts a node, so that use
 from __future__ import annotations
 
 import time
+from collections import deque
 from collections.abc import Mapping, Sequence
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Protocol
 
 import trio
 
+from sequencer.api import methods
 from sequencer.devnet import ready
-from sequencer.devnet.blocks import BlockSummarizer, BlockSummary
+from sequencer.devnet.blocks import BlockSummarizer, BlockSummary, has_bundles_to_describe
 from sequencer.devnet.process import NodeProcess, stop_nodes, wait_until_ready
 from sequencer.errors import SequencerError
 from sequencer.node.home import Home
+from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError
-from sequencer.sdk.transport import Endpoint
+from sequencer.sdk.finality import FinalBlock
+from sequencer.types.primitives import SYSTEM_NAMESPACE, RollupId
 
-POLL_SECONDS = 0.1
-BLOCKS_PER_REQUEST = 50
+RETRY_SECONDS = 1.0
+EXIT_POLL_SECONDS = 0.5
+MAX_REQUESTS_PER_SECOND = 3
+"""Limit on requests for the legs of bundles. Everything else in the output comes from the block stream."""
+REQUEST_TIMEOUT_SECONDS = 2.0
 
 
 @dataclass(slots=True)
@@ -73,7 +81,7 @@ class Supervisor:
     _ready: dict[str, Any] = field(default_factory=dict)
     """Contents of the ready file, once it has been written."""
     _totals: Totals = field(default_factory=Totals)
-    _summarizer: BlockSummarizer = field(default_factory=BlockSummarizer)
+    _request_times: deque[float] = field(default_factory=lambda: deque(maxlen=MAX_REQUESTS_PER_SECOND))
     _height: int = 0
     """Height of the last reported block."""
 
@@ -105,7 +113,7 @@ class Supervisor:
 
     async def _watch(self, child: NodeProcess) -> None:
         """Report the node's exit. A normal shutdown cancels this task first."""
-        await child.wait()
+        await child.wait(EXIT_POLL_SECONDS)
         rollup = self.homes[self.children.index(child)].settings.executes
         remaining, has_quorum = self._check_executors(rollup) if rollup else self._check_validators()
         message = f"{child.describe_exit()}; {remaining} running, quorum {'intact' if has_quorum else 'lost'}"
@@ -124,28 +132,32 @@ class Supervisor:
         return f"{count} of {len(rollup.executors)} {name} executors", count >= rollup.executor_threshold
 
     async def _follow(self) -> None:
-        """Report each block once, switching to another node when a request fails."""
-        while True:
-            for child in self.children:
-                if child.is_running:
-                    await self._follow_one(child)
-            await trio.sleep(POLL_SECONDS)
+        """Report each certified block once. The SDK switches nodes when one fails."""
+        genesis = self.homes[0].genesis
+        summarizer = BlockSummarizer({rollup.id: rollup.name for rollup in genesis.rollups})
+        async with Client([child.rpc for child in self.children], genesis) as client:
+            while True:
+                try:
+                    async with aclosing(client.follow_final(self._height + 1)) as blocks:
+                        async for block in blocks:
+                            self._report_block(summarizer.summarize(block, await self._fetch_legs(client, block)))
+                except SequencerError as error:
+                    oldest = error.data.get("oldest_height") if isinstance(error, ResponseError) else None
+                    if isinstance(oldest, int) and oldest > self._height + 1:
+                        self._height = oldest - 1  # The nodes have pruned the blocks in between.
+                    else:
+                        await trio.sleep(RETRY_SECONDS)
 
-    async def _follow_one(self, child: NodeProcess) -> None:
-        """Poll one node for blocks until it exits or a request fails."""
-        try:
-            async with Endpoint(child.rpc) as node:
-                while child.is_running:
-                    request = {"from": self._height + 1, "until": self._height + 1 + BLOCKS_PER_REQUEST}
-                    response: Any = await node.call("seq_getBlocks", request)
-                    for block in response["blocks"]:
-                        self._report_block(self._summarizer.summarize(block))
-                    await trio.sleep(POLL_SECONDS)
-        except ResponseError as error:
-            oldest = error.data.get("oldest_height")  # Present if the requested block was pruned.
-            self._height = max(self._height, oldest - 1) if isinstance(oldest, int) else self._height
-        except SequencerError:
-            return
+    async def _fetch_legs(self, client: Client, block: FinalBlock) -> Mapping[RollupId, Sequence[bytes]]:
+        """Return the leaves that describe a block's bundles, or nothing if the network is busy."""
+        now, times = trio.current_time(), self._request_times
+        if has_bundles_to_describe(block) and (len(times) < MAX_REQUESTS_PER_SECOND or now - times[0] >= 1):
+            times.append(now)
+            with suppress(SequencerError), trio.move_on_after(REQUEST_TIMEOUT_SECONDS):
+                response = await client.request(methods.GET_BLOCK, methods.BlockParams(block.height))
+                return {entry.id: entry.leaves for entry in response.rollups if entry.id != SYSTEM_NAMESPACE}
+            client.switch_endpoint()
+        return {}
 
     def _report_block(self, summary: BlockSummary) -> None:
         self._height = summary.height

@@ -57,8 +57,11 @@ def test_each_node_process_listens_on_exactly_its_advertised_ports(devnet: Devne
     assert len({node.pid for node in devnet.nodes}) == 5
 
 
-def test_example_swap_passes(devnet: DevnetProcess) -> None:
+def test_example_swap_passes_and_appears_in_the_block_output(devnet: DevnetProcess) -> None:
     assert devnet.run_json("example", "swap")["passed"]
+    while not (bundles := devnet.wait_for_event("block")["bundles"]):
+        pass
+    assert "alpha+beta" in bundles[0]
 
 
 def test_example_message_passes(devnet: DevnetProcess) -> None:
