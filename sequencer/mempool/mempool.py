@@ -263,8 +263,8 @@ class Mempool:
         keys = dict.fromkeys(key for key in touched if key in self._channels)
         consumed = [entry for key in keys for entry in self._advance(key)]
         self._adapt_windows(consumed, height, now)
-        for entry in consumed:
-            self._drop_consumed(entry, consumers, height)
+        for done in consumed:
+            self._drop_consumed(done, consumers, height)
         for item_id in own_delivered:
             entry = self._entries.get(item_id)
             if entry is not None and entry.stage is not EntryStage.HELD:
