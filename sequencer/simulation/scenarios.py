@@ -183,9 +183,10 @@ def lost_push(harness: ScenarioHarness) -> bool:
         if isinstance(message, Batch) and (source, target) == (owner, victim) and not is_disconnected:
             is_disconnected = True
             harness.simulation.network.break_connection(min(owner, victim), max(owner, victim))
+            return LOST
         # Hold back proposals, or the victim's vote would get the batch ordered.
         is_early = harness.simulation.scheduler.now_us < 2_500_000
-        return LOST if is_disconnected and is_early and isinstance(message, Batch | Proposal) else None
+        return LOST if is_disconnected and is_early and isinstance(message, Proposal) else None
 
     harness.intercept(intercept)
     harness.submit(owner, make_item(harness, 0))

@@ -162,7 +162,7 @@ _DATA = (
         "L6",
         Edit(
             "$TIP = $_($E.$_, $_)",
-            "$MATCH; self.fetch($E.lane, $TIP, self._state.lanes[$E.lane].floor, (peer,), now.mono_ms)",
+            "$MATCH; self.fetch($E.lane, $TIP, self._state.lanes[$E.lane].floor, (peer,), 0)",
         ),
     ),
     Mutant(

@@ -7,6 +7,7 @@ from collections import Counter
 import pytest
 
 from sequencer.types import effects as out
+from sequencer.types.batch import Batch
 from sequencer.types.parameters import Parameters
 from sequencer.types.peer_messages import GetBatches, Have
 from tests.support.committee import make_genesis
@@ -75,3 +76,17 @@ def test_R2_L6_validator_restarted_under_load_catches_up_without_waiting_for_a_r
     cluster.start(3, disk.recover())
     cluster.load(DEFAULTS.fetch_retry_ms // 2, validators=3)
     assert cluster.heights[3] >= target
+
+
+@pytest.mark.parametrize("victims", [(1,), (1, 2)])
+def test_L2b_L6_batch_dropped_on_an_open_connection_is_ordered_with_one_validator_down(
+    victims: tuple[int, ...],
+) -> None:
+    cluster = LoadedCluster()
+    cluster.stop(3)
+    cluster.is_dropped = lambda source, target, message: (
+        isinstance(message, Batch) and source == 0 and target in victims
+    )
+    cluster.submit(0, make_bundle(cluster.genesis, 0))
+    cluster.run(5_000)
+    assert [replica.engine.header.cut[0].position for replica in cluster.replicas.values()] == [1, 1, 1]
