@@ -52,7 +52,7 @@ class FailureInfo(Struct, frozen=True):
 
 
 class SubmissionResponse(Struct, frozen=True, omit_defaults=True):
-    """The result for one transaction of a bulk submission. The last three fields describe a rejection."""
+    """The result for one transaction of a bulk submission. The last four fields describe a rejection."""
 
     id: Hex32 | None
     """None if the transaction's JSON was invalid."""
@@ -61,6 +61,8 @@ class SubmissionResponse(Struct, frozen=True, omit_defaults=True):
     reason: str = ""
     path: str = ""
     detail: str | None = None
+    retry_after_ms: int | None = None
+    """Set if and only if the node had no capacity, in which case `id` is None."""
 
 
 class SubmissionsResponse(Struct, frozen=True):

@@ -59,6 +59,8 @@ class SubmitResponse(WireStruct, frozen=True, tag=1, tag_field="kind"):
     codes: bytes
     """One `SubmitCode` per item."""
     rejections: tuple[ItemRejection, ...]
+    retry_after_ms: U32 = 0
+    """The suggested delay before resending the items with the code RETRY."""
 
 
 class UndecidedItem(NamedTuple):

@@ -25,6 +25,7 @@ from sequencer.api.results import (
     RollupStatus,
     StatusResponse,
 )
+from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import LocalError
 from sequencer.execution.atomicity.dry_run import dry_run_item
@@ -40,11 +41,13 @@ from sequencer.rpc.backend import (
     UnavailableError,
 )
 from sequencer.rpc.bundle_trace import BundleTrace
+from sequencer.rpc.limits import RETRY_AFTER_MS
 from sequencer.types.batch import decode_payload
 from sequencer.types.bundle import MAX_CHANNEL
 from sequencer.types.commitment import MAX_CHAIN_LENGTH
+from sequencer.types.effects import SubmissionResult, SubmissionStatus
 from sequencer.types.genesis import RollupKind
-from sequencer.types.outcome import Status
+from sequencer.types.outcome import Reason, Rejection, Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE
 
 if TYPE_CHECKING:
@@ -56,7 +59,6 @@ if TYPE_CHECKING:
     from sequencer.store.block_reader import BlockReader
     from sequencer.types.commitment import CommitmentCertificate
     from sequencer.types.cross_rollup import MessageDelivery
-    from sequencer.types.effects import SubmissionResult
     from sequencer.types.evidence import Evidence
     from sequencer.types.executed import ExecutedBlock
     from sequencer.types.genesis import Genesis
@@ -111,7 +113,8 @@ class NodeBackend:
         try:
             return await self._driver.submit(items)
         except TooManyRequests:
-            raise UnavailableError("too many submissions are queued; retry later") from None
+            rejection = Rejection(Reason.QUEUE_FULL, "item", "too many submissions are queued; retry later")
+            return (SubmissionResult(SubmissionStatus.REJECTED, ZERO_DIGEST, rejection, RETRY_AFTER_MS),) * len(items)
 
     async def simulate_bundle(self, item: bytes, is_signed: bool) -> tuple[Height, DryRunResult]:
         await self._wait_for_dry_run()

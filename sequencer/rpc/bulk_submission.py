@@ -12,7 +12,7 @@ from sequencer.api.websocket import DisconnectedError, WebSocket
 from sequencer.codec import decode, encode
 from sequencer.errors import DecodeError
 from sequencer.rpc.backend import RpcBackend, UnavailableError
-from sequencer.rpc.limits import MESSAGE_UNITS, REJECTION_UNITS, CapacityCounter, RpcLimits, Throttle
+from sequencer.rpc.limits import MESSAGE_UNITS, REJECTION_UNITS, RETRY_AFTER_MS, CapacityCounter, RpcLimits, Throttle
 from sequencer.types.effects import SubmissionResult, SubmissionStatus
 from sequencer.types.outcome import Reason
 
@@ -71,7 +71,7 @@ class BulkSubmission:
 
 
 def _make_retry_response(request: SubmitRequest) -> SubmitResponse:
-    return SubmitResponse(request.id, bytes([SubmitCode.RETRY]) * len(request.items), ())
+    return SubmitResponse(request.id, bytes([SubmitCode.RETRY]) * len(request.items), (), RETRY_AFTER_MS)
 
 
 def _make_response(request: SubmitRequest, results: Sequence[SubmissionResult]) -> SubmitResponse:
@@ -86,4 +86,5 @@ def _make_response(request: SubmitRequest, results: Sequence[SubmissionResult]) 
             codes.append(SubmitCode.REJECTED)
             detail = rejection.detail[:MAX_DETAIL_CHARACTERS]
             rejections.append(ItemRejection(position, rejection.reason.value, rejection.path, detail))
-    return SubmitResponse(request.id, bytes(codes), tuple(rejections))
+    retry_after_ms = results[-1].retry_after_ms if results else 0  # Overload rejects a suffix of the request.
+    return SubmitResponse(request.id, bytes(codes), tuple(rejections), retry_after_ms)

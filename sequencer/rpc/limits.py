@@ -10,6 +10,8 @@ from p2p.rate_limit import RateLimiter
 
 MAX_ADDRESSES = 4_096
 """The number of IP addresses that the rate limiter tracks. The least recently used is evicted first."""
+RETRY_AFTER_MS = 200
+"""The suggested delay for a submission that did not reach the mempool."""
 MESSAGE_UNITS = 25
 """The fixed cost of a WebSocket message under `RpcLimits.stream_rate_per_second`."""
 REJECTION_UNITS = 25

@@ -333,6 +333,7 @@ class _Submission:
         unreachable: set[Endpoint] = set()
         failover_at = trio.current_time() + self._client.failover_seconds
         while True:
+            hint_ms = 0
             was_exposed, self.is_exposed = self.is_exposed, True  # This holds if the call is cancelled.
             try:
                 with trio.move_on_after(self._client.failover_seconds):
@@ -352,12 +353,13 @@ class _Submission:
             except ResponseError as error:
                 if not (error.is_retryable or was_exposed):
                     raise
+                hint_ms = error.retry_after_ms
                 is_discarded = error.code == ErrorCode.LIMIT_EXCEEDED or "limit" in error.data
                 self.is_exposed = was_exposed or not is_discarded
                 if trio.current_time() >= failover_at:
                     failover_at = trio.current_time() + self._client.failover_seconds
                     self._fail_over()
-            await trio.sleep(self._backoff.next_delay())
+            await trio.sleep(self._backoff.next_delay(hint_ms))
 
     async def wait_unless_lost(self) -> VerifiedReceipt | None:
         """Return the verified receipt, or None on evidence of loss.
@@ -393,5 +395,5 @@ class _Submission:
             except ResponseError as error:
                 if not error.is_retryable:
                     raise
-                await trio.sleep(self._backoff.next_delay())
+                await trio.sleep(self._backoff.next_delay(error.retry_after_ms))
             await trio.sleep(POLL_SECONDS if heights is None else self._backoff.next_delay())

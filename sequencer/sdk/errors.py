@@ -34,6 +34,16 @@ class ResponseError(ClientError):
         """Whether the same request may succeed later or on another node."""
         return self.code in (ErrorCode.UNAVAILABLE, ErrorCode.LIMIT_EXCEEDED)
 
+    @property
+    def retry_after_ms(self) -> int:
+        """The delay that the node suggests before a retry, or 0."""
+        match self.data:
+            case {"retry_after_ms": int(milliseconds)}:
+                return milliseconds
+            case {"retry_after_seconds": int(seconds)}:
+                return 1000 * seconds
+        return 0
+
 
 class RejectedError(ResponseError):
     """A node rejected the transaction, or none had capacity for it in time."""

@@ -23,7 +23,6 @@ from msgspec import Struct
 
 from sequencer.api.stream import MAX_REQUEST_BYTES, MAX_REQUEST_ITEMS, SubmitCode, SubmitRequest, SubmitResponse
 from sequencer.errors import DecodeError, LocalError
-from sequencer.mempool.mempool import MAX_SUCCESSORS
 from sequencer.sdk.errors import DEADLINE
 from sequencer.sdk.finality import FinalBlock
 from sequencer.sdk.transport import Backoff
@@ -45,6 +44,8 @@ MAX_BLOCK_GAP_SECONDS = 1.0
 """The part of a gap between blocks that counts as the chain advancing."""
 BUSY_NODE_FACTOR = 4
 """A node gets this many times longer to order a transaction while it is ordering others."""
+MAX_CHANNEL_WINDOW = 4_096
+"""The limit on a channel's transactions that are sent but not yet ordered."""
 MAX_IDLE_CHANNELS = 65_536
 
 _get_sequence = attrgetter("sequence")
@@ -112,7 +113,7 @@ class NodeQueue:
         """The chain time at which one of them was last ordered."""
         self.next_request_at = -math.inf
         self.target_bytes = MAX_TARGET_BYTES
-        """The size at which a request is full. It halves on overload and doubles on success."""
+        """The size at which a request is full. It shrinks on overload and doubles on success."""
         self.backoff = Backoff()
         self.overloaded_since = math.inf
         self.avoid_until = -math.inf
@@ -175,7 +176,7 @@ class SendQueue:
         is_full = False
         while node.ready and not is_full:
             channel, _ = node.ready.popitem(last=False)
-            for transaction in channel.transactions[: MAX_SUCCESSORS + 1]:  # A mempool admits no more than these.
+            for transaction in channel.transactions[:MAX_CHANNEL_WINDOW]:
                 if transaction not in node.sent and not is_full:
                     node.sent[transaction] = self._chain_time
                     transaction.is_in_flight = channel.is_in_flight = True
@@ -215,8 +216,14 @@ class SendQueue:
         for transaction in reversed(retried):
             if transaction.channel in node.ready:
                 node.ready.move_to_end(transaction.channel, last=False)
-        if batch:
-            self._adapt_rate(node, len(batch), len(retried), now)
+        if len(retried) < len(batch):
+            node.backoff.reset()
+            node.overloaded_since = math.inf
+        if retried:
+            taken_bytes = sum(len(sent.item) for sent in batch) - sum(len(again.item) for again in retried)
+            self._on_overloaded(node, taken_bytes, response.retry_after_ms, now)
+        else:
+            node.target_bytes = min(2 * node.target_bytes, MAX_TARGET_BYTES)
         for transaction, reason in rejected:
             if reason == Reason.SEQUENCE_USED:  # The same transaction may have used it before this sender started.
                 self._end(transaction, Fate.UNKNOWN, reason)
@@ -286,15 +293,10 @@ class SendQueue:
         limit = self._chain_time - self._failover_seconds * (1 if self._is_stalled(node) else BUSY_NODE_FACTOR)
         return list(takewhile(lambda transaction: node.sent[transaction] <= limit, node.sent))
 
-    def _adapt_rate(self, node: NodeQueue, sent: int, retried: int, now: float) -> None:
-        if retried < sent:
-            node.backoff.reset()
-            node.overloaded_since = math.inf
-        if not retried:
-            node.target_bytes = min(2 * node.target_bytes, MAX_TARGET_BYTES)
-            return
-        node.target_bytes = max(node.target_bytes // 2, MIN_TARGET_BYTES)
-        node.next_request_at = max(node.next_request_at, now + node.backoff.next_delay())
+    def _on_overloaded(self, node: NodeQueue, taken_bytes: int, hint_ms: int, now: float) -> None:
+        # Uploading much more than the node takes would only add to its load.
+        node.target_bytes = min(max(node.target_bytes // 2, 2 * taken_bytes, MIN_TARGET_BYTES), MAX_TARGET_BYTES)
+        node.next_request_at = max(node.next_request_at, now + node.backoff.next_delay(hint_ms))
         node.overloaded_since = min(node.overloaded_since, now)
         if now - node.overloaded_since >= self._failover_seconds:
             # The node may be cut off from its peers. Channels of which it has nothing can move without duplicates.

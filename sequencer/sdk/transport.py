@@ -44,6 +44,7 @@ class Backoff:
 
     MIN_SECONDS = 0.05
     MAX_SECONDS = 0.4
+    MAX_HINT_MS = 1_000
 
     def __init__(self) -> None:
         self.reset()
@@ -51,9 +52,10 @@ class Backoff:
     def reset(self) -> None:
         self._seconds = self.MIN_SECONDS
 
-    def next_delay(self) -> float:
+    def next_delay(self, hint_ms: int = 0) -> float:
+        """Return the seconds to wait. A node's untrusted hint can lengthen the delay up to `MAX_HINT_MS`."""
         seconds, self._seconds = self._seconds, min(2 * self._seconds, self.MAX_SECONDS)
-        return random.uniform(seconds / 2, seconds)
+        return max(random.uniform(seconds / 2, seconds), min(max(hint_ms, 0), self.MAX_HINT_MS) / 1000)
 
 
 @cache

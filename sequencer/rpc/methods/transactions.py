@@ -49,7 +49,7 @@ async def send_transaction(call: CallContext, params: SendParams) -> results.Tra
         await _run_preflight(call, item)
     (submission,) = await call.backend.submit_items((item,))
     if submission.rejection is not None:
-        await _raise_rejected(call, submission.item_id, submission.rejection)
+        await _raise_rejected(call, submission, submission.rejection)
     if params.wait_ms is None:
         return results.TransactionStatus(submission.item_id, submission.status.value)
     return await _wait_for_final(call, submission.item_id, params.wait_ms)
@@ -69,15 +69,19 @@ async def _run_preflight(call: CallContext, item: bytes) -> None:
     raise RpcError(ErrorCode.REJECTED, f"{detail}: {dry_run.reason}", data)
 
 
-async def _raise_rejected(call: CallContext, item_id: Digest, rejection: Rejection) -> NoReturn:
+async def _raise_rejected(call: CallContext, submission: SubmissionResult, rejection: Rejection) -> NoReturn:
     """Report a rejection. The record of an already known transaction lets a client recognize its own resend."""
     info = _make_rejection_info(rejection)
-    data: dict[str, object] = {"id": item_id, **asdict(info)}
-    record = await call.backend.get_transaction(item_id)
+    message = f"{info.reason} at {info.path}: {info.detail or 'rejected'}"
+    data: dict[str, object] = asdict(info)
+    if rejection.reason is Reason.QUEUE_FULL:  # An overloaded node has not computed the id and should do no lookup.
+        data |= {"limit": "backlog", "retry_after_ms": submission.retry_after_ms}
+        raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, data)
+    data["id"] = submission.item_id
+    record = await call.backend.get_transaction(submission.item_id)
     if record is not None:
         data["record"] = _make_transaction_info(record)
-    code = ErrorCode.LIMIT_EXCEEDED if rejection.reason is Reason.QUEUE_FULL else ErrorCode.REJECTED
-    raise RpcError(code, f"{info.reason} at {info.path}: {info.detail or 'rejected'}", data)
+    raise RpcError(ErrorCode.REJECTED, message, data)
 
 
 async def _wait_for_final(call: CallContext, bundle_id: Digest, wait_ms: int) -> results.ReceiptResponse:
@@ -111,6 +115,8 @@ async def send_transactions(call: CallContext, params: SendManyParams) -> result
 
 def _make_submission_response(submission: SubmissionResult) -> results.SubmissionResponse:
     rejection = asdict(_make_rejection_info(submission.rejection)) if submission.rejection else {}
+    if rejection.get("reason") == Reason.QUEUE_FULL:
+        return results.SubmissionResponse(None, "rejected", **rejection, retry_after_ms=submission.retry_after_ms)
     return results.SubmissionResponse(submission.item_id, submission.status.value, **rejection)
 
 

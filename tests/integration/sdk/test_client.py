@@ -10,18 +10,23 @@ from itertools import repeat
 
 import pytest
 import trio
+from trio.testing import MockClock
 
+from sequencer.api.errors import ErrorCode
+from sequencer.api.results import StatusResponse
 from sequencer.errors import LocalError, VerificationError
 from sequencer.rpc.backend import BlockRecord, UnavailableError
 from sequencer.sdk.builder import Account, BundleBuilder, conditional, operation, sign_bundle
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import NotFinalError, RejectedError, ResponseError, UnreachableError
+from sequencer.sdk.transport import Endpoint, Params
 from sequencer.types.bundle import AtLeast
 from sequencer.types.effects import SubmissionResult, SubmissionStatus
 from sequencer.types.item import SignedBundle
 from sequencer.types.outcome import Reason, Rejection, Status
 from sequencer.types.primitives import Digest
 from tests.integration.rpc.conftest import RunningServer, serve
+from tests.integration.rpc.test_websockets import OverloadedNode
 from tests.support.rpc_backend import (
     ALICE,
     BOB,
@@ -175,6 +180,48 @@ async def test_rejection_after_queue_full_is_raised(nursery: trio.Nursery) -> No
     assert caught.value.reason == "SEQUENCE_GAP"
 
 
+async def test_accepted_transaction_is_not_resent_while_the_chain_is_stalled(nursery: trio.Nursery) -> None:
+    class PolledNode(InMemoryBackend):
+        polls = 0
+
+        async def get_status(self) -> StatusResponse:
+            self.polls += 1  # The client reads the status only for an overdue transaction.
+            if self.polls == 5:
+                self.advance()
+            return await super().get_status()
+
+    node = PolledNode()
+    async with Client((await serve(nursery, node)).url, node.genesis, failover_seconds=1) as client:
+        await client.send_and_wait(make_transfer(node.genesis, 0))
+    assert node.submissions == 1
+
+
+@pytest.mark.parametrize(("is_first_response_lost", "error"), [(False, RejectedError), (True, NotFinalError)])
+async def test_overload_until_the_deadline_is_a_rejection_unless_a_response_was_lost(
+    autojump_clock: MockClock, is_first_response_lost: bool, error: type[Exception]
+) -> None:
+    class OverloadedEndpoint(Endpoint):
+        calls = 0
+
+        async def call(self, method: str, parameters: Params) -> None:
+            self.calls += 1
+            if is_first_response_lost and self.calls == 1:
+                raise UnreachableError("reset")
+            raise ResponseError(ErrorCode.LIMIT_EXCEEDED, "busy", {"retry_after_ms": 1_000})
+
+    async with Client(DEAD_URL, make_genesis()) as client:
+        endpoint = client.endpoints[0] = OverloadedEndpoint(DEAD_URL)
+        with pytest.raises(error):
+            await client.send_and_wait(make_transfer(client.genesis, 0), seconds=4.5)
+    assert endpoint.calls == 5 + is_first_response_lost
+
+
+async def test_client_leaves_a_node_that_stays_overloaded(nursery: trio.Nursery, server: RunningServer) -> None:
+    urls = [(await serve(nursery, OverloadedNode())).url, server.url]
+    async with Client(urls, server.node.genesis, failover_seconds=1) as client, producing_blocks(server.node):
+        assert (await client.send_and_wait(make_transfer(client.genesis, 0))).status is Status.COMMIT
+
+
 async def test_resending_a_final_transaction_returns_the_same_receipt(server: RunningServer) -> None:
     signed = make_transfer(server.node.genesis, 0)
     async with Client(server.url, server.node.genesis) as client, producing_blocks(server.node):
@@ -247,6 +294,15 @@ async def test_follower_rejects_a_certificate_without_a_quorum_and_fails_over(
         with pytest.raises(VerificationError) as caught:
             await collect(client, 1, 1)
         assert caught.value.check == "certificate.quorum"
+
+
+async def test_follower_resumes_after_a_stalled_node_and_a_pruned_one(nursery: trio.Nursery) -> None:
+    stalled, pruned, good = nodes = [InMemoryBackend() for _ in range(3)]
+    for node in [stalled] * 2 + [pruned, good] * 5:
+        node.advance()
+    pruned.oldest_height = 5
+    async with Client([(await serve(nursery, node)).url for node in nodes], good.genesis, failover_seconds=1) as client:
+        assert await collect(client, 1, 5) == [1, 2, 3, 4, 5]
 
 
 async def test_follower_retries_a_busy_node(nursery: trio.Nursery) -> None:

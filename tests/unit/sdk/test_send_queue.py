@@ -1,0 +1,190 @@
+"""Tests of the sender's retry rules, in virtual time and with one payer."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+
+from sequencer.api.stream import MAX_REQUEST_BYTES, ItemRejection, SubmitCode, SubmitResponse
+from sequencer.codec import encode
+from sequencer.errors import DecodeError
+from sequencer.sdk.finality import FinalBlock, FinalTransaction
+from sequencer.sdk.send_queue import Completion, Fate, SendQueue
+from sequencer.types.outcome import Status
+
+ACCEPTED, HELD, RETRY, REJECTED = SubmitCode
+
+
+class Harness:
+    """A queue with two nodes. A transaction's number is also its id, its tag and its sequence number."""
+
+    def __init__(self, count: int, size: int = 1) -> None:
+        self.now = 0.0
+        self.done: list[Completion] = []
+        self.queue = SendQueue(
+            2, self.done.append, lambda _: None, accept_seconds=10, final_seconds=30, failover_seconds=3
+        )
+        self.nodes = self.queue.nodes
+        for number in range(count):
+            self.add(number, size=size)
+
+    def add(self, number: int, channel: int = 0, size: int = 1) -> None:
+        self.queue.add(bytes([number]) * size, bytes([number]), (b"payer", channel), number, number, self.now)
+
+    def send(self, node: int = 0) -> list[int]:
+        request = self.queue.pop_request(self.nodes[node], self.now)
+        assert len(encode(request)) <= MAX_REQUEST_BYTES
+        return [item[0] for item in request.items] if request else []
+
+    def respond(self, *codes: SubmitCode, node: int = 0, reason: str = "UNFUNDED") -> None:
+        rejections = tuple(ItemRejection(at, reason, "item", "") for at, code in enumerate(codes) if code is REJECTED)
+        response = SubmitResponse(min(self.nodes[node].requests), bytes(codes), rejections, 500)
+        self.queue.on_response(self.nodes[node], response, self.now)
+
+    def exchange(self, *codes: SubmitCode, node: int = 0) -> list[int]:
+        sent = self.send(node)
+        self.respond(*codes, node=node)
+        return sent
+
+    def order(self, *numbers: int, status: Status = Status.COMMIT) -> None:
+        results = tuple(FinalTransaction(bytes([number]), 0, status, "") for number in numbers)
+        self.queue.on_block(FinalBlock(1, 0, bytes(32), 1, results), self.now)
+
+    def wait(self, seconds: int, *, has_blocks: bool = False) -> None:
+        for _ in range(seconds):
+            self.now += 1
+            if has_blocks:
+                self.order()
+            self.queue.on_timer(self.now)
+
+    @property
+    def ends(self) -> list[tuple[Fate, str]]:
+        return [(completion.fate, completion.reason) for completion in self.done]
+
+
+def test_overloaded_node_gets_the_rest_in_order_after_the_suggested_delay() -> None:
+    harness = Harness(3)
+    assert harness.send() == [0, 1, 2]
+    harness.add(3)
+    assert harness.send() == []
+    harness.respond(ACCEPTED, RETRY, RETRY)
+    assert harness.nodes[0].next_request_at == 0.5
+    assert (harness.send(1), harness.send(0)) == ([], [1, 2, 3])
+
+
+def test_channels_are_spread_over_nodes_and_pipelined() -> None:
+    harness = Harness(0)
+    for number in range(4):
+        harness.add(number, channel=number)
+        assert harness.send(number % 2) == [number]
+
+
+def test_requests_with_large_items_shrink_under_overload() -> None:
+    harness, counts = Harness(40, size=65_536), []
+    for _ in range(5):
+        counts.append(len(harness.send()))
+        harness.respond(*[RETRY] * counts[-1])
+    assert counts == [15, 8, 4, 2, 1]
+
+
+def test_accepted_transaction_is_resent_only_if_the_chain_advances_without_it() -> None:
+    harness = Harness(1)
+    harness.order()
+    harness.exchange(ACCEPTED)
+    harness.wait(20)
+    harness.wait(2, has_blocks=True)
+    assert harness.send(0) == harness.send(1) == []
+    harness.wait(1, has_blocks=True)
+    assert harness.send(1) == [0]
+
+
+def test_backlog_of_a_node_that_makes_progress_is_not_resent() -> None:
+    harness = Harness(5)
+    harness.exchange(*[ACCEPTED] * 5)
+    for number in range(5):
+        harness.wait(2, has_blocks=True)
+        assert harness.send(0) == harness.send(1) == []
+        harness.order(number)
+
+
+def test_pending_bundle_is_not_resent_and_ends_with_its_late_outcome() -> None:
+    harness = Harness(1)
+    harness.exchange(ACCEPTED)
+    harness.order(0, status=Status.PENDING)
+    harness.wait(20, has_blocks=True)
+    assert harness.send(0) == harness.send(1) == []
+    harness.order(0, status=Status.ABORT)
+    assert [completion.status for completion in harness.done] == [Status.ABORT]
+
+
+def test_deadline_rejects_only_transactions_that_no_node_took() -> None:
+    harness = Harness(3)
+    harness.exchange(ACCEPTED, RETRY, RETRY)
+    harness.wait(10)
+    assert harness.ends == [(Fate.REJECTED, "DEADLINE"), (Fate.REJECTED, "PREDECESSOR")]
+    assert harness.send() == []
+
+
+def test_gap_before_a_held_transaction_is_retried_past_the_deadline() -> None:
+    harness = Harness(2)
+    harness.exchange(RETRY, HELD)
+    harness.wait(15)
+    assert harness.send() == [0]
+
+
+def test_rejection_after_a_lost_response_ends_as_unknown() -> None:
+    harness = Harness(1)
+    harness.send()
+    harness.queue.on_disconnected(harness.nodes[0], 0)
+    assert harness.exchange(REJECTED, node=1) == [0]
+    harness.wait(30)
+    assert harness.ends == [(Fate.UNKNOWN, "DEADLINE")]
+
+
+@pytest.mark.parametrize(("reason", "fate"), [("UNFUNDED", Fate.REJECTED), ("SEQUENCE_USED", Fate.UNKNOWN)])
+def test_first_rejection_ends_the_transaction(reason: str, fate: Fate) -> None:
+    harness = Harness(1)
+    harness.send()
+    harness.respond(REJECTED, reason=reason)
+    assert harness.ends == [(fate, reason)]
+
+
+def test_channel_leaves_a_node_that_takes_nothing() -> None:
+    harness = Harness(1)
+    harness.exchange(RETRY)
+    harness.wait(3)
+    harness.exchange(RETRY)
+    assert harness.send(1) == [0]
+
+
+def test_response_with_too_few_codes_is_invalid() -> None:
+    harness = Harness(2)
+    harness.send()
+    with pytest.raises(DecodeError):
+        harness.respond(ACCEPTED)
+
+
+def test_under_random_faults_each_transaction_ends_once_and_no_node_has_a_rejected_one() -> None:
+    for seed in range(100):
+        rng, harness, taken = random.Random(seed), Harness(0), set[int]()
+        responses: list[list[list[SubmitCode]]] = [[], []]
+        for number in range(200):
+            harness.add(number, channel=rng.randrange(6))
+            node = rng.randrange(2)
+            if rng.random() < 0.5 and (sent := harness.send(node)):
+                codes = rng.choices(list(SubmitCode), (4, 1, 6, 1), k=len(sent))
+                taken.update(item for item, code in zip(sent, codes, strict=True) if code in (ACCEPTED, HELD))
+                responses[node].append(codes)
+            if rng.random() < 0.4 and responses[node]:
+                harness.respond(*responses[node].pop(0), node=node)
+            if rng.random() < 0.05:
+                harness.queue.on_disconnected(harness.nodes[node], harness.now)
+                responses[node].clear()
+            harness.order(*rng.sample(sorted(taken), len(taken) // 10), status=rng.choice(list(Status)))
+            harness.wait(rng.randrange(2))
+        harness.wait(30)
+        assert sorted(completion.tag for completion in harness.done) == list(range(200))
+        assert not taken & {completion.tag for completion in harness.done if completion.fate is Fate.REJECTED}
+        assert not harness.queue.size_bytes
+        assert not any(node.sent or node.ready for node in harness.nodes)
