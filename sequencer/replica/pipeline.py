@@ -28,6 +28,7 @@ from sequencer.types.primitives import Address, Digest, Instant, ValidatorIndex
 SequenceKey: TypeAlias = tuple[tuple[Address, int], int]
 """((payer, channel), sequence number)."""
 
+_UNRELAYED_KINDS = (INVALID_ITEM_KIND, ItemKind.BUNDLE)
 _DUPLICATE_REASONS = (Reason.DUPLICATE.value, Reason.STALE.value, Reason.DELIVERED.value)
 _CAPACITY_REASONS = (Reason.PENDING_FULL.value, Reason.OUTBOX_FULL.value)
 
@@ -46,7 +47,7 @@ def classify_items(
 
 def _classify(result: ItemResult, kind: int) -> ItemClass:
     """Classify an item. Any validator may relay certificates and deliveries, so some duplicates are expected."""
-    is_relayed = kind not in (INVALID_ITEM_KIND, ItemKind.BUNDLE)
+    is_relayed = kind not in _UNRELAYED_KINDS
     if result.status is not Status.INADMISSIBLE:
         return ItemClass.RELAYED if is_relayed else ItemClass.ADMITTED
     return ItemClass.DUPLICATE if is_relayed and result.reason in _DUPLICATE_REASONS else ItemClass.REJECTED
@@ -55,7 +56,7 @@ def _classify(result: ItemResult, kind: int) -> ItemClass:
 def map_consumed_sequences(items: Sequence[CheckedItem], executed: ExecutedBlock) -> dict[SequenceKey, Digest]:
     """Map each sequence number that the block consumed to the id of the bundle that consumed it (A6)."""
     return {
-        ((checked.bundle.payer, checked.bundle.channel), checked.bundle.sequence): checked.id
+        ((checked.bundle.payer, checked.bundle.channel), checked.bundle.sequence): result.item_id
         for checked, result in zip(items, executed.results, strict=True)
         if isinstance(checked, SignedBundle) and result.status is not Status.INADMISSIBLE
     }

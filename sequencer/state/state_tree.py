@@ -15,8 +15,9 @@ touches few objects, which matters because a large state misses the CPU cache, a
 from __future__ import annotations
 
 from binascii import hexlify
+from bisect import bisect_left
 from collections import deque
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache
 from hashlib import sha256
 from itertools import chain, islice, takewhile
@@ -44,8 +45,8 @@ TreeNode: TypeAlias = bytes | tuple[Any, ...]
 EMPTY = encode(())
 
 _PathEntry: TypeAlias = tuple[bytes, StateEntry]
-_Draft: TypeAlias = tuple[list[Any], int, int]
-"""The (parent, index in the parent, depth) of a node's mutable copy, a dict for a bucket or a list for a branch."""
+_Write: TypeAlias = tuple[bytes, str, StateValue | None]
+"""(path, key, new value)."""
 
 _BUCKET, _NODE, _KEY = bytes(Tag.STATE_BUCKET), bytes(Tag.STATE_NODE), bytes(Tag.STATE_KEY)
 _HEX_VALUES = bytes.maketrans(b"0123456789abcdef", bytes(range(BRANCH_WIDTH)))
@@ -54,7 +55,7 @@ _BRANCH_MEMORY_BYTES = 750
 _BUCKET_OVERHEAD_BYTES = 40
 
 _split_bucket = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
-_decode_bucket = msgspec.msgpack.Decoder(tuple[tuple[str, Any], ...]).decode
+_decode_bucket = msgspec.msgpack.Decoder(list[tuple[str, Any]]).decode
 
 
 @lru_cache(maxsize=KEY_PATH_CACHE_SIZE)
@@ -104,7 +105,7 @@ class StateTree:
         while isinstance(node, tuple):
             branches.append([node[-1][part] for part in _DIGEST_SLICES])
             node = node[next(indexes)]
-        return branches, _decode_bucket(node)
+        return branches, tuple(_decode_bucket(node))
 
     def get_entries(self) -> list[StateEntry]:
         """Return all entries in tree order: buckets by path, and each bucket's entries by key."""
@@ -125,10 +126,12 @@ class StateTree:
         """Return a new version with `writes` applied. Each affected node is copied and hashed once."""
         if not writes:
             return self
-        top: list[Any] = [self.node, bytearray(self.root)]  # A branch with one child gives the root a parent.
-        drafts, replaced_bytes = _write_drafts(top, writes)
-        _seal_drafts(drafts, has_deletions=None in writes.values())
-        return StateTree(top[0], bytes(top[-1]), self.replaced_bytes + replaced_bytes)
+        with_path = [(compute_key_path(key), key, value) for key, value in writes.items()]
+        if isinstance(self.node, bytes):
+            node, root, replaced_bytes = _update_bucket(self.node, with_path, 0)
+        else:
+            node, root, replaced_bytes = _update_branch(self.node, with_path, 0, None in writes.values())
+        return StateTree(node, root, self.replaced_bytes + replaced_bytes)
 
 
 def build_tree(entries: Iterable[StateEntry]) -> StateTree:
@@ -172,49 +175,43 @@ class _OrderedEntries:
         return compute_bucket_digest(tuple(matching))
 
 
-def _write_drafts(top: list[Any], writes: Writes) -> tuple[list[_Draft], int]:
-    """Apply the writes to mutable copies of their paths. Return the copies, parents first, and the originals' size."""
-    drafts: list[_Draft] = []
-    replaced_bytes = 0
-    for key, value in writes.items():
-        parent, index, depth, node = top, 0, 0, top[0]
-        for child_index in compute_key_path(key):
-            if type(node) is not list:
-                if type(node) is not tuple:
-                    break
-                replaced_bytes += _BRANCH_MEMORY_BYTES
-                node = parent[index] = list(node)
-                node[-1] = bytearray(node[-1])
-                drafts.append((parent, index, depth))
-            parent, index, node = node, child_index, node[child_index]
-            depth += 1
-        if type(node) is bytes:
-            replaced_bytes += _BUCKET_OVERHEAD_BYTES + len(node)
-            node = parent[index] = dict(_decode_bucket(node))
-            drafts.append((parent, index, depth))
-        if value is None:
-            node.pop(key, None)
+def _update_branch(
+    branch: tuple[Any, ...], writes: list[_Write], depth: int, may_collapse: bool
+) -> tuple[TreeNode, Digest, int]:
+    """Return the new subtree, its digest and the memory of the nodes that it replaces."""
+    groups: dict[int, list[_Write]] = {}
+    for write in writes:
+        index = write[0][depth]
+        if index in groups:
+            groups[index].append(write)
         else:
-            node[key] = value
-    return drafts, replaced_bytes
+            groups[index] = [write]
+    copy, digests, replaced_bytes = list(branch), bytearray(branch[-1]), _BRANCH_MEMORY_BYTES
+    for index, group in groups.items():
+        child = branch[index]
+        if type(child) is bytes:
+            copy[index], digest, size = _update_bucket(child, group, depth + 1)
+        else:
+            copy[index], digest, size = _update_branch(child, group, depth + 1, may_collapse)
+        digests[_DIGEST_SLICES[index]] = digest
+        replaced_bytes += size
+    if may_collapse and _fits_in_bucket(copy[:-1]):
+        return *_make_bucket(sorted(_gather(tuple(copy)))), replaced_bytes
+    copy[-1] = bytes(digests)
+    return tuple(copy), sha256(_NODE + digests).digest(), replaced_bytes
 
 
-def _seal_drafts(drafts: list[_Draft], has_deletions: bool) -> None:
-    """Hash the copies and make them immutable, children first. Full buckets split, and sparse branches collapse."""
-    for parent, index, depth in reversed(drafts):
-        draft = parent[index]
-        if type(draft) is dict:
-            if len(draft) <= MAX_BUCKET_ENTRIES:
-                node, digest = _make_bucket(draft.items())
-            else:
-                node, digest = _build_subtree(draft.items(), depth)
-        elif has_deletions and _fits_in_bucket(draft[:-1]):
-            node, digest = _make_bucket(_gather(tuple(draft)))
-        else:
-            digests = draft[-1] = bytes(draft[-1])
-            node, digest = tuple(draft), sha256(_NODE + digests).digest()
-        parent[index] = node
-        parent[-1][_DIGEST_SLICES[index]] = digest
+def _update_bucket(bucket: bytes, writes: list[_Write], depth: int) -> tuple[TreeNode, Digest, int]:
+    """Like `_update_branch`. A bucket that grows too large becomes a branch."""
+    entries = _decode_bucket(bucket)
+    for _, key, value in writes:
+        position = bisect_left(entries, (key,))
+        if position < len(entries) and entries[position][0] == key:
+            del entries[position]
+        if value is not None:
+            entries.insert(position, (key, value))
+    node, digest = _make_bucket(entries) if len(entries) <= MAX_BUCKET_ENTRIES else _build_subtree(entries, depth)
+    return node, digest, _BUCKET_OVERHEAD_BYTES + len(bucket)
 
 
 def _fits_in_bucket(nodes: list[TreeNode]) -> bool:
@@ -231,7 +228,7 @@ def _build_subtree(entries: Iterable[StateEntry], depth: int) -> tuple[TreeNode,
 
 def _make_subtree(with_path: list[_PathEntry], depth: int) -> tuple[TreeNode, Digest]:
     if len(with_path) <= MAX_BUCKET_ENTRIES or depth == MAX_DEPTH:
-        return _make_bucket([entry for _, entry in with_path])
+        return _make_bucket(sorted([entry for _, entry in with_path]))
     groups: list[list[_PathEntry]] = [[] for _ in range(BRANCH_WIDTH)]
     for each in with_path:
         groups[each[0][depth]].append(each)
@@ -240,10 +237,11 @@ def _make_subtree(with_path: list[_PathEntry], depth: int) -> tuple[TreeNode, Di
     return (*children, b"".join(digests)), compute_branch_digest(digests)
 
 
-def _make_bucket(entries: Collection[StateEntry]) -> tuple[TreeNode, Digest]:
+def _make_bucket(entries: list[StateEntry]) -> tuple[TreeNode, Digest]:
+    """Encode and hash entries that are sorted by key."""
     if not entries:
         return EMPTY, ZERO_DIGEST
-    tagged = _BUCKET + encode(sorted(entries))
+    tagged = _BUCKET + encode(entries)
     # The slice has an allocation of its exact size, whereas the encoder's result can have spare capacity.
     return tagged[len(_BUCKET) :], sha256(tagged).digest()
 

@@ -78,6 +78,7 @@ class BlockRun:
             else:
                 self.is_done = self.leaves.hash_outcomes(remaining * OUTCOMES_PER_WORK)
                 return
+        self.leaves.flush(self._coordinator.decided)
 
     def _execute(self, max_work: int) -> int:
         """Process re-evaluations, items or a timeout, in that order of priority, and return the work done.
