@@ -84,7 +84,6 @@ async def _run(
             if is_stdin_watched:
                 nursery.start_soon(_stop_on_closed_stdin, nursery.cancel_scope)
             addresses = await nursery.start(run)
-            gc.collect()
             gc.freeze()
             announce(addresses)
         signals.cancel_scope.cancel()

@@ -12,7 +12,7 @@ from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.types.block import FinalizedBlock
 from sequencer.types.executed import ExecutedBlock
 
-STATE_ENTRIES_PER_ITEM = 8
+STATE_ENTRIES_PER_ITEM = 12
 """The number of state entries whose encoding is amortized over one item."""
 BLOCK_OVERHEAD_BYTES = 2_048
 ITEM_OVERHEAD_BYTES = 256
@@ -23,7 +23,7 @@ ITEM_OVERHEAD_BYTES = 256
 class SnapshotLimits:
     """The amount of history after which a snapshot is due."""
 
-    min_items: int = 10_000
+    min_items: int = 5_000
     max_items: int = 100_000
     """Between these bounds, the number of items grows with the state."""
     max_bytes: int = 64 << 20

@@ -40,8 +40,8 @@ def test_R1_replay_verifies_only_the_items_that_were_not_admitted() -> None:
     ("entries", "limits", "expected"),
     [
         (0, SnapshotLimits(min_items=50), range(50, 51)),
-        (8_000, SnapshotLimits(min_items=50), range(500, 1_500)),
-        (8_000, SnapshotLimits(min_items=50, max_items=70), range(70, 71)),
+        (12_000, SnapshotLimits(min_items=50), range(500, 1_500)),
+        (12_000, SnapshotLimits(min_items=50, max_items=70), range(70, 71)),
         (0, SnapshotLimits(max_bytes=1_000_000), range(19, 21)),
     ],
 )
