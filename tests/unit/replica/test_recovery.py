@@ -26,9 +26,9 @@ def test_R1_replay_verifies_only_the_items_that_were_not_admitted() -> None:
     batch = replace(make_batch(0, 1), payload=encode_payload([valid, forged]))
     block = FinalizedBlock(make_child(GENESIS.header), None, (batch,))
 
-    def verify(key: bytes, message: bytes, signature: bytes) -> bool:
+    def verify(public_key: bytes, message: bytes, signature: bytes) -> bool:
         verified.append(signature)
-        return verify_ed25519(key, message, signature)
+        return verify_ed25519(public_key, message, signature)
 
     stored = replace(EMPTY_RECOVERY, blocks=[block], get_admitted_items=lambda header: {0})
     (executed,) = recover(ReplicaConfig(GENESIS, None, None, verify), stored, lambda *_: None).replayed
