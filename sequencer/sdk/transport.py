@@ -53,9 +53,11 @@ class Backoff:
         self._seconds = self.MIN_SECONDS
 
     def next_delay(self, hint_ms: int = 0) -> float:
-        """Return the seconds to wait. A node's untrusted hint can lengthen the delay up to `MAX_HINT_MS`."""
+        """Return the seconds to wait. A node's hint takes precedence, because only the node knows its backlog."""
+        if hint_ms > 0:
+            return min(hint_ms, self.MAX_HINT_MS) / 1000
         seconds, self._seconds = self._seconds, min(2 * self._seconds, self.MAX_SECONDS)
-        return max(random.uniform(seconds / 2, seconds), min(max(hint_ms, 0), self.MAX_HINT_MS) / 1000)
+        return random.uniform(seconds / 2, seconds)
 
 
 @cache
