@@ -57,7 +57,7 @@ def test_I12_isolated_validator_does_not_stop_the_others_and_rejoins() -> None:
     cluster.run(8_000)
     assert cluster.heights[1] > before + 3
     cluster.heal()
-    cluster.run(30_000, lambda: count_committed(cluster, 1) == 1 and cluster.heights[0] >= cluster.heights[1] - 1)
+    cluster.run(30_000, lambda: count_committed(cluster, 0) == count_committed(cluster, 1) == 1)
     assert count_committed(cluster, 0) == count_committed(cluster, 1) == 1
     assert_no_equivocation(cluster)
 
