@@ -44,8 +44,8 @@ MAX_REQUESTS = MAX_REQUESTS_PER_FOLLOWER * MAX_UNTRUSTED_PEERS
 """The queue has capacity for every untrusted peer. Allowed peers are exempt from this limit."""
 LONG_POLL_SECONDS = 1.5
 """The longest wait for a requested block. It is below the follower's timeout of 2 s."""
-RESPONSE_BYTES_PER_SECOND = 4 << 20
-"""The sustained rate for all followers together, which costs about 10 % of a core."""
+RESPONSE_BYTES_PER_SECOND = 16 << 20
+"""The sustained rate for all followers together. It must exceed the rate at which the chain grows."""
 MAX_EVIDENCE_PER_RESPONSE = 4
 ALLOWED_PEER_WEIGHT = 16
 """An allowed peer's share of the bandwidth, relative to an untrusted peer's."""
@@ -54,7 +54,7 @@ ALLOWED_PEER_CREDIT_BYTES = 4 << 20
 
 The peer requests one block at a time, so a weight alone would not put it first.
 """
-MIN_RESPONSE_COST_BYTES = 20 << 10
+MIN_RESPONSE_COST_BYTES = 80 << 10
 """The minimum charge for a response, because even an empty one needs a store read."""
 
 FollowerRequest: TypeAlias = SyncRequest | GetBatches | GetSnapshot | GetSnapshotChunk

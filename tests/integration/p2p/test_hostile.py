@@ -26,7 +26,7 @@ from trio.testing import wait_all_tasks_blocked
 from p2p import gossip
 from p2p.connection import Connection
 from p2p.errors import ConnectionLost
-from p2p.libp2p_adapter import MAX_PACKET_PARTS
+from p2p.libp2p_adapter import MAX_HANDSHAKE_BYTES, MAX_PACKET_PARTS
 from p2p.network import GossipArrived, PeerUp
 from p2p.protocols import (
     GOSSIP_FORWARDER_BURST_BYTES,
@@ -373,3 +373,14 @@ async def test_malformed_handshake_closes_only_that_connection(data: bytes) -> N
             while await stream.receive_some():
                 pass
         await stream.aclose()
+
+
+async def test_endless_protocol_name_fails_the_handshake(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("p2p.host.HANDSHAKE_SECONDS", 10 * TIMEOUT_SECONDS)
+    async with run_target() as node:
+        port = int(node.network.get_listen_addresses()["open"].rsplit("/", 1)[1])
+        async with await trio.open_tcp_stream("127.0.0.1", port) as stream:
+            with trio.fail_after(TIMEOUT_SECONDS), suppress(trio.BrokenResourceError):
+                await stream.send_all(encode_uvarint(1 << 30) + bytes(MAX_HANDSHAKE_BYTES))
+                while await stream.receive_some():
+                    pass

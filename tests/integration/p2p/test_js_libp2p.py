@@ -33,7 +33,7 @@ JS_PEER_ID = get_peer(1, "open").peer_id
 
 pytestmark = pytest.mark.skipif(
     shutil.which("node") is None or not (JS_DIRECTORY / "node_modules").exists(),
-    reason=f"needs Node.js 20 or later and `npm install --no-package-lock` in {JS_DIRECTORY}",
+    reason=f"needs Node.js 18 or later and `npm install --no-package-lock` in {JS_DIRECTORY}",
 )
 
 

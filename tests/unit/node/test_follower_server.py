@@ -10,7 +10,13 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 
 from p2p.memory import MemoryHub, MemoryNetwork
 from p2p.network import LocalHost, NetworkConfig
-from sequencer.node.follower_server import ALLOWED_PEER_WEIGHT, MAX_REQUESTS, MAX_REQUESTS_PER_FOLLOWER, FollowerServer
+from sequencer.node.follower_server import (
+    ALLOWED_PEER_WEIGHT,
+    MAX_REQUESTS,
+    MAX_REQUESTS_PER_FOLLOWER,
+    MIN_RESPONSE_COST_BYTES,
+    FollowerServer,
+)
 from sequencer.types.evidence import Evidence, InvalidBatch, SignedDigest, find_equivocation
 from sequencer.types.parameters import MAX_BATCH_PAYLOAD_BYTES
 from sequencer.types.peer_messages import (
@@ -215,7 +221,7 @@ async def test_follower_with_a_full_queue_does_not_starve_others(nursery: trio.N
 async def test_small_responses_are_charged_the_minimum_cost(nursery: trio.Nursery) -> None:
     """Otherwise a follower would wait behind thousands of empty responses after one large one."""
     harness = ServerHarness(nursery, 0)
-    harness.store.snapshot = bytes(50_000)
+    harness.store.snapshot = bytes(MIN_RESPONSE_COST_BYTES * 5 // 2)
     harness.followers.receive("modest", GetSnapshotChunk(800, 3))
     harness.followers.receive("modest", GetSnapshot(0))
     for lane in range(MAX_REQUESTS_PER_FOLLOWER):

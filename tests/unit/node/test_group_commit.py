@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from contextlib import nullcontext
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 
 import pytest
@@ -50,3 +51,21 @@ async def test_error_while_releasing_an_effect_is_raised_by_run() -> None:
     commit.submit([*BATCHES, make_send(1)])
     with pytest.raises(KeyError):
         await commit.run()
+
+
+async def test_effects_that_become_due_together_are_coalesced(nursery: trio.Nursery) -> None:
+    released: list[Effect] = []
+    groups: list[list[Effect]] = []
+
+    @contextmanager
+    def coalesce() -> Iterator[None]:
+        released.clear()
+        yield
+        groups.append(released.copy())
+
+    commit = GroupCommit(GatedStore(), released.append, CollectorRegistry(), coalesce)
+    effects: list[Effect] = [make_send(1), make_send(2), BATCHES[0], make_send(3), make_send(4)]
+    commit.submit(effects)
+    nursery.start_soon(commit.run)
+    await wait_until(lambda: len(groups) == 2)
+    assert groups == [effects[:2], effects[2:]]

@@ -1,4 +1,13 @@
-// js-libp2p uses this function of Node.js 22, and Debian ships an older version.
+// js-libp2p uses these globals of Node.js 22, and Debian 12 ships Node.js 18.
+import { webcrypto } from 'node:crypto'
+
+globalThis.crypto ??= webcrypto
+globalThis.CustomEvent ??= class extends Event {
+  constructor(type, options) {
+    super(type, options)
+    this.detail = options?.detail
+  }
+}
 Promise.withResolvers ??= () => {
   const result = {}
   result.promise = new Promise((resolve, reject) => Object.assign(result, { resolve, reject }))
