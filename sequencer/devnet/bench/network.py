@@ -10,6 +10,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from typing import NoReturn
 
@@ -33,7 +34,8 @@ DEFAULT_ACCOUNTS = 10_000
 MAX_ACCOUNTS = 100_000
 ACCEPT_SECONDS = 2.0
 """How long the SDK retries a transaction that overloaded validators reject."""
-RSS_SAMPLE_SECONDS = 0.25
+SAMPLE_SECONDS = 0.25
+VERIFICATIONS_PER_SAMPLE = 12
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,10 +46,14 @@ class BenchReport:
     cpu_seconds: float
     """User and system time of all threads, as the mean per validator."""
     client_cpu_seconds: float
-    verify_us: float
-    """V, the CPU time of one Ed25519 verification."""
+    verify_samples_us: Sequence[float]
     rss_mb: float
     """The greatest resident memory sampled from any validator."""
+
+    @property
+    def verify_us(self) -> float:
+        """V, the mean CPU time of one Ed25519 verification during the run."""
+        return round(statistics.fmean(self.verify_samples_us), 1)
 
     @property
     def load(self) -> LoadReport:
@@ -62,6 +68,7 @@ class BenchReport:
             **self.load.to_json(),
             "cpu_us_per_tx": round(1e6 * self.cpu_seconds / final, 1) if final else None,
             "verify_us": self.verify_us,
+            "min_verify_us": min(self.verify_samples_us),
             "cpu_v_per_tx": round(1e6 * self.cpu_seconds / final / self.verify_us, 2) if final else None,
             "client_cpu_us_per_tx": round(1e6 * self.client_cpu_seconds / final, 1) if final else None,
             "rss_mb": self.rss_mb,
@@ -95,23 +102,22 @@ class BenchNetwork:
         return [psutil.Process(node.pid) for node in self.nodes]
 
     async def _measure(self, phases: Sequence[Phase], on_second: ProgressCallback) -> BenchReport:
-        rss_mb = 0.0
+        rss_mb, verify_us = [], []
 
-        async def sample_memory() -> None:
-            nonlocal rss_mb
+        async def sample() -> None:
+            # A shared machine's speed varies from second to second, so V must cover the same period as the CPU time.
             while True:
-                rss_mb = max(rss_mb, self.read_rss_mb())
-                await trio.sleep(RSS_SAMPLE_SECONDS)
+                rss_mb.append(self.read_rss_mb())
+                verify_us.append(measure_verify_us(VERIFICATIONS_PER_SAMPLE))
+                await trio.sleep(SAMPLE_SECONDS)
 
-        # V is measured before and after the load. Contention would inflate it and make the validators look cheaper.
-        verify_us = measure_verify_us()
         async with Client([node.rpc for node in self.nodes], self.genesis) as client, trio.open_nursery() as nursery:
-            nursery.start_soon(sample_memory)
+            nursery.start_soon(sample)
             cpu, client_cpu = self.read_cpu_seconds(), time.process_time()
             reports = await self.generator.run(client, phases, on_second)
             cpu, client_cpu = self.read_cpu_seconds() - cpu, time.process_time() - client_cpu
             nursery.cancel_scope.cancel()
-        return BenchReport(reports, cpu, client_cpu, round((verify_us + measure_verify_us()) / 2, 1), rss_mb)
+        return BenchReport(reports, cpu, client_cpu, verify_us, max(rss_mb))
 
 
 @contextmanager
@@ -141,15 +147,18 @@ def exec_node(home: Path) -> NoReturn:
     os.execv(sys.executable, (sys.executable, "-m", "sequencer", *arguments))
 
 
-def measure_verify_us() -> float:
-    """Return the CPU time of one Ed25519 verification in microseconds, as the median of several rounds."""
+def measure_verify_us(count: int = 2_000) -> float:
+    """Return the median CPU time of `count` Ed25519 verifications in microseconds, which excludes cold caches."""
+    times_ns = []
+    for case in _make_signatures(count):
+        start = time.thread_time_ns()
+        verify_ed25519(*case)
+        times_ns.append(time.thread_time_ns() - start)
+    return round(statistics.median(times_ns) / 1_000, 1)
+
+
+@cache
+def _make_signatures(count: int) -> list[tuple[bytes, bytes, bytes]]:
     signer = Ed25519Signer(bytes(32))
-    messages = [number.to_bytes(64, "big") for number in range(200)]
-    cases = [(signer.public_key, message, signer.sign(message)) for message in messages]
-    rounds = []
-    for _ in range(9):
-        start = time.thread_time()
-        for case in cases:
-            verify_ed25519(*case)
-        rounds.append(time.thread_time() - start)
-    return round(1e6 * statistics.median(rounds) / len(cases), 1)
+    messages = [number.to_bytes(64, "big") for number in range(count)]
+    return [(signer.public_key, message, signer.sign(message)) for message in messages]

@@ -65,7 +65,7 @@ def measure_queue(phase: Phase) -> BenchReport:
     in_time = round(min(phase.rate, CAPACITY) * phase.seconds)
     load = LoadReport(phase.rate, phase.seconds, sent=phase.count, final=phase.count, final_in_time=in_time)
     load.latencies_ms = Counter({phase.rate / 10: 9, phase.rate / 3: 1})
-    return BenchReport([load], cpu_seconds=1, client_cpu_seconds=0, verify_us=50, rss_mb=100)
+    return BenchReport([load], cpu_seconds=1, client_cpu_seconds=0, verify_samples_us=[50], rss_mb=100)
 
 
 @pytest.mark.parametrize("first_rate", [100, 500, 40_000])
@@ -77,13 +77,13 @@ def test_sweep_finds_the_capacity_from_below_and_above(first_rate: int) -> None:
 
 
 def test_sweep_ends_without_a_peak_when_transactions_are_lost() -> None:
-    steps = list(run_sweep(lambda _: BenchReport([LoadReport(5, 1, sent=5)], 1, 0, 50, 100), Phase(5, 1)))
+    steps = list(run_sweep(lambda _: BenchReport([LoadReport(5, 1, sent=5)], 1, 0, [40, 60], 100), Phase(5, 1)))
     assert (len(steps), find_peak(steps), steps[0].to_json()["cpu_us_per_tx"]) == (1, None, None)
     assert "peak" not in draw_chart(steps, "Transfers", "")
 
 
 def test_cost_is_cpu_time_per_final_transaction() -> None:
-    result = BenchReport([LoadReport(9_000, 1, sent=9_000, final=5_000)], 1, 0, 50, 100).to_json()
+    result = BenchReport([LoadReport(9_000, 1, sent=9_000, final=5_000)], 1, 0, [40, 60], 100).to_json()
     assert (result["cpu_us_per_tx"], result["cpu_v_per_tx"]) == (200, 4)
 
 
