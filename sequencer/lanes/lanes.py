@@ -52,6 +52,8 @@ from sequencer.types.recovery import RecordKind, VoteRecord
 
 MAX_TIP_AGE_TIMERS = 1_024
 """Limit on timers for batches reaching `tip_age_ms`. A batch whose timer is evicted is noticed at the next event."""
+HAVE_LINGER_DIVISOR = 16
+"""A HAVE waits `have_interval_ms` divided by this value for a vote, whose disk sync and packet it can share (L4)."""
 FLOOR_REPORTS_PER_WINDOW = 4
 """A finalized position causes a HAVE of its own once it has moved by the window divided by this value (L4)."""
 
@@ -91,7 +93,8 @@ class Lanes:
         self._tip_age_timers_ms: deque[int] = deque(maxlen=MAX_TIP_AGE_TIMERS)
         """When each pushed batch becomes old enough to propose, in ascending order (P2)."""
         self.output = self._state.output
-        self._have_sent_ms: int | None = None
+        self._have_allowed_ms = 0
+        self._have_pending_since_ms: int | None = None
         self._reported_floors = self._state.get_floors()
         self._push_positions: dict[ValidatorIndex, Position] = {}
         """For each connected owner, the position that its pushes have reached. Higher batches may be in flight (L6)."""
@@ -318,6 +321,8 @@ class Lanes:
         while self._tip_age_timers_ms and now.mono_ms >= self._tip_age_timers_ms[0]:
             self._tip_age_timers_ms.popleft()
             self.output.availability_changed = True
+        if self._have_pending_since_ms is None and (self._state.dirty or self._state.late):
+            self._have_pending_since_ms = now.mono_ms
         have_ms = self._compute_have_time()
         if have_ms is not None and now.mono_ms >= have_ms:
             self.flush_have(now)
@@ -329,7 +334,8 @@ class Lanes:
         entries = tuple(self._make_entry(index) for index in self._state.dirty if self._state.lanes[index].chain)
         late = tuple(sorted(self._state.late))
         self._state.dirty, self._state.late = {}, {}
-        self._have_sent_ms, self._reported_floors = now.mono_ms, self._state.get_floors()
+        self._have_allowed_ms, self._have_pending_since_ms = now.mono_ms + self._parameters.have_interval_ms, None
+        self._reported_floors = self._state.get_floors()
         # mutant: have_before_persist
         self._state.effects.append(Broadcast(Have(entries, self._reported_floors, late)))
 
@@ -400,7 +406,8 @@ class Lanes:
         """Return when the next HAVE is due, or None if nothing has changed."""
         if self._own_index is None or not (self._state.dirty or self._state.late):
             return None
-        return 0 if self._have_sent_ms is None else self._have_sent_ms + self._parameters.have_interval_ms
+        linger_ms = self._parameters.have_interval_ms // HAVE_LINGER_DIVISOR
+        return max(self._have_allowed_ms, (self._have_pending_since_ms or 0) + linger_ms)
 
 
 def _compute_bounds(

@@ -10,6 +10,7 @@ from sequencer.types import effects as out
 from sequencer.types.batch import Batch
 from sequencer.types.parameters import Parameters
 from sequencer.types.peer_messages import GetBatches, Have
+from sequencer.types.vote import Vote
 from tests.support.committee import make_genesis
 from tests.support.replicas import HOP_MS, ReplicaCluster, is_executed, make_bundle
 
@@ -46,6 +47,9 @@ def test_L1_P4_E2_quiet_network_certifies_a_transaction_without_waiting_for_a_ti
     cluster.run(cluster.now_ms + 7 * HOP_MS)
     assert is_executed(cluster, bundle.id)
     assert cluster.find(0, out.StoreCommitmentCertificate)[-1].certificate.height == cluster.heights[0]
+    for step in cluster.steps:
+        sent = {type(effect.message) for effect in step.effects if isinstance(effect, out.Broadcast)}
+        assert Have not in sent or Vote in sent
 
 
 def test_P4_L4_busy_network_makes_one_block_and_one_have_per_pace_interval() -> None:
