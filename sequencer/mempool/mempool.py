@@ -32,7 +32,7 @@ from sequencer.mempool.tables import (
     MempoolEntry,
     TimerQueue,
 )
-from sequencer.mempool.window import INITIAL_LIMIT, AdmissionWindow, compute_weight
+from sequencer.mempool.window import INITIAL_LIMIT, AdmissionWindow, BlockShare, compute_weight
 from sequencer.types.bundle import Bundle
 from sequencer.types.effects import OutputQueue, PublishItems, RespondToSubmission, SubmissionResult, SubmissionStatus
 from sequencer.types.item import CheckedItem, SignedBundle, compute_item_id
@@ -173,19 +173,25 @@ class Mempool:
     # Events
 
     def on_submitted(
-        self, request: int, items: Sequence[bytes], checked: Sequence[CheckedItem], now: Instant, excess: int = 0
+        self,
+        request: int,
+        items: Sequence[bytes],
+        checked: Sequence[CheckedItem],
+        now: Instant,
+        excess: int = 0,
+        waited_ms: int = 0,
     ) -> None:
         """Admit or reject each item of a client request. `checked` holds the results of the stateless checks.
 
         The response is deferred until the items that entered the lane are in a durable batch. It also rejects the
-        `excess` items at the end of the request that did not fit the window.
+        `excess` items at the end of the request that did not fit the window. The checks took `waited_ms`.
         """
         submissions: list[SubmissionResult] = []
         pending: dict[Digest, list[int]] = {}
         retry_ms = self.client_window.retry_after_ms
         for position, (item, result) in enumerate(zip(items, checked, strict=True)):
             item_id = compute_item_id(item, result)
-            rejection = self._admit_checked(result, now)
+            rejection = self._admit_checked(result, now, waited_ms)
             if rejection is not None:
                 self.counters.rejected += 1
                 hint_ms = retry_ms if rejection.reason is Reason.QUEUE_FULL else 0
@@ -200,20 +206,20 @@ class Mempool:
         submissions += [SubmissionResult(SubmissionStatus.REJECTED, bytes(32), _OVERLOADED, retry_ms)] * excess
         self._responses.add(request, submissions, pending, now.mono_ms)
 
-    def _admit_checked(self, checked: CheckedItem, now: Instant) -> Rejection | None:
+    def _admit_checked(self, checked: CheckedItem, now: Instant, waited_ms: int) -> Rejection | None:
         # mutant: valid_bundle_rejected
         if isinstance(checked, SignedBundle):
-            return self._admit(checked, now, is_gossiped=False)
+            return self._admit(checked, now, waited_ms, is_gossiped=False)
         if isinstance(checked, Rejection):
             return checked
         return Rejection(Reason.UNKNOWN_KIND, "item.kind", "must be a bundle; clients cannot submit other kinds")
 
-    def on_gossiped(self, checked: Sequence[CheckedItem], now: Instant) -> None:
-        """Admit gossiped transactions and silently drop the invalid ones."""
+    def on_gossiped(self, checked: Sequence[CheckedItem], now: Instant, waited_ms: int = 0) -> None:
+        """Admit gossiped transactions, whose checks took `waited_ms`, and silently drop the invalid ones."""
         for result in checked:
             self.counters.gossip_received += 1
             if isinstance(result, SignedBundle) and result.id not in self._entries:
-                self._admit(result, now, is_gossiped=True)
+                self._admit(result, now, waited_ms, is_gossiped=True)
 
     def on_batched(self, item_ids: Sequence[Digest]) -> None:
         """Report items as accepted now that their batch is durable and pushed."""
@@ -262,7 +268,7 @@ class Mempool:
         """
         keys = dict.fromkeys(key for key in touched if key in self._channels)
         consumed = [entry for key in keys for entry in self._advance(key)]
-        self._adapt_windows(consumed, height, now)
+        self._report_to_windows(consumed, height, now)
         for done in consumed:
             self._drop_consumed(done, consumers, height)
         for item_id in own_delivered:
@@ -293,14 +299,20 @@ class Mempool:
         queue.first_missing = max(queue.first_missing, expected)
         return [entry for sequence in passed for entry in queue.slots.get(sequence, ())]
 
-    def _adapt_windows(self, consumed: Sequence[MempoolEntry], height: Height, now: Instant) -> None:
-        finalized_ms = None
+    def _report_to_windows(self, consumed: Sequence[MempoolEntry], height: Height, now: Instant) -> None:
+        finalized_ms = now.mono_ms
         while self._finalized and self._finalized[0][0] <= height:
             finalized_ms = self._finalized.popleft()[1]
         for window in (self.client_window, self.gossip_window):
-            entered_ms = [entry.ready_ms for entry in consumed if entry.window is window]
-            if entered_ms and finalized_ms is not None:
-                window.on_executed(entered_ms, finalized_ms, now.mono_ms)
+            entries = [entry for entry in consumed if entry.window is window]
+            if entries:
+                weight = sum(compute_weight(entry.signed.item_bytes) for entry in entries)
+                window.on_executed(BlockShare(height, weight, [entry.ready_ms for entry in entries], finalized_ms))
+
+    def on_certified(self, height: Height, now: Instant) -> None:
+        """Report the highest height with a commitment certificate. Repeating a height is harmless."""
+        self.client_window.on_certified(height, now.mono_ms)
+        self.gossip_window.on_certified(height, now.mono_ms)
 
     def _gossip_if_left_out(self, is_included: bool, now: Instant) -> None:
         """Gossip the backlog if the chain keeps advancing without it. Copies would not help a stalled chain (O7)."""
@@ -371,7 +383,7 @@ class Mempool:
 
     # Internals
 
-    def _admit(self, signed: SignedBundle, now: Instant, is_gossiped: bool) -> Rejection | None:
+    def _admit(self, signed: SignedBundle, now: Instant, waited_ms: int, is_gossiped: bool) -> Rejection | None:
         if signed.id in self._entries:
             if not is_gossiped:
                 self._expedite(self._entries[signed.id], now)
@@ -382,7 +394,9 @@ class Mempool:
             rejection = self._evict_for(signed, queue)
         if rejection is None:
             self.counters.admitted += 1
-            self._insert(self._make_entry(signed, now, is_gossiped), queue, now)
+            entry = self._make_entry(signed, now, is_gossiped)
+            self._insert(entry, queue, now)
+            entry.ready_ms = now.mono_ms - waited_ms  # The queue for checks is part of the latency.
         return rejection
 
     def _get_queue(self, bundle: Bundle) -> ChannelQueue:

@@ -1,23 +1,26 @@
-"""An adaptive limit on the work that a node has admitted but not yet executed (O6).
+"""An adaptive limit on the work that a node has admitted and the network has not yet completed (O6).
 
-The limit works like the congestion window of delay-based TCP. The time from admission to execution plays the part of
-the round-trip time. The window grows while that latency is close to the network's base latency, and shrinks when
-transactions queue, whichever resource they queue for. Sizes are in units of weight, which covers count and bytes.
+The limit works like the congestion window of delay-based TCP. The round trip runs from a transaction's arrival until
+this node has executed it and holds a commitment certificate, which shows that a quorum has kept up too. The window
+grows while that latency is close to the network's base latency, and shrinks when transactions queue, whichever resource
+they queue for. Sizes are in units of weight, which covers count and bytes.
 """
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Container, Sequence
+from math import isqrt
+from typing import NamedTuple
 
 from sequencer.types.parameters import MAX_ITEM_BYTES
+from sequencer.types.primitives import Height
 
 BYTES_PER_WEIGHT = 4_096
 """Carrying this many bytes costs a validator about as much as one small transaction."""
 MIN_LIMIT = 32
 INITIAL_LIMIT = 256
 MAX_LIMIT = 8_192
-ADDITIVE_INCREASE = 4
-"""Added in each round, so that nodes that share a bottleneck converge to equal windows."""
 TARGET_QUEUE_MS = 400
 """The queueing delay that the window aims for under overload."""
 MIN_RETRY_MS = 20
@@ -29,6 +32,16 @@ def compute_weight(item: bytes) -> int:
     return 1 + len(item) // BYTES_PER_WEIGHT
 
 
+class BlockShare(NamedTuple):
+    """The transactions from one window that a block has executed. Times are local and monotonic."""
+
+    height: Height
+    weight: int
+    entered_ms: Sequence[int]
+    """When each transaction arrived or stopped being parked."""
+    finalized_ms: int
+
+
 class AdmissionWindow:
     """The backlog from one source of transactions, and its current limit."""
 
@@ -38,12 +51,19 @@ class AdmissionWindow:
         """The weight of the items whose stateless checks are in progress."""
         self.backlog = 0
         """The weight of the unexecuted transactions, other than those parked behind a sequence gap."""
+        self._uncertified: deque[BlockShare] = deque()
+        self._uncertified_weight = 0
         self._initial_limit = self._highest_limit = limit
         self._base_ms: int | None = None
         """The estimated time from admission to finality without load."""
         self._latency_ms = 0
         self._round_started_ms = 0
         self._round_peak = 0
+
+    @property
+    def used(self) -> int:
+        """The weight that counts towards the limit."""
+        return self.checking + self.backlog + self._uncertified_weight
 
     @property
     def max_checking(self) -> int:
@@ -60,7 +80,7 @@ class AdmissionWindow:
 
         `known` items are free, because they cause no new work. Pass the weight to `release` after the checks.
         """
-        count, weight, capacity = 0, 0, self.limit - self.backlog - self.checking
+        count, weight, capacity = 0, 0, self.limit - self.used
         for item in items:
             if item not in known:
                 if weight >= capacity:
@@ -68,18 +88,27 @@ class AdmissionWindow:
                 weight += compute_weight(item[:MAX_ITEM_BYTES])  # An oversize item is rejected unread.
             count += 1
         self.checking += weight
-        self._round_peak = max(self._round_peak, self.backlog + self.checking)
+        self._round_peak = max(self._round_peak, self.used)
         return count, weight
 
     def release(self, weight: int) -> None:
         """End a reservation."""
         self.checking -= weight
 
-    def on_executed(self, entered_ms: Sequence[int], finalized_ms: int, now_ms: int) -> None:
-        """Adapt the limit to a block, given the times at which its transactions entered the backlog.
+    def on_executed(self, share: BlockShare) -> None:
+        """Keep counting executed transactions until their block is certified."""
+        self._uncertified.append(share)
+        self._uncertified_weight += share.weight
 
-        The limit changes once per round. A round ends when a transaction admitted under the current limit executes.
-        """
+    def on_certified(self, height: Height, now_ms: int) -> None:
+        """Free the capacity of the executed blocks up to `height`, and adapt the limit to their latency."""
+        while self._uncertified and self._uncertified[0].height <= height:
+            share = self._uncertified.popleft()
+            self._uncertified_weight -= share.weight
+            self._adapt(share.entered_ms, share.finalized_ms, now_ms)
+
+    def _adapt(self, entered_ms: Sequence[int], finalized_ms: int, now_ms: int) -> None:
+        """Change the limit once per round, which ends with a transaction admitted under the current limit."""
         newest_ms = max(entered_ms)
         # Execution lag stays out of the base, or a node that falls behind would learn to tolerate long queues.
         ordering_ms = finalized_ms - newest_ms
@@ -97,6 +126,7 @@ class AdmissionWindow:
         ideal = self.limit * target_ms // self._latency_ms
         # Low latency says nothing about a window that was not used.
         ceiling = max(self.limit, self._initial_limit, 2 * min(self._round_peak, self.limit))
-        self.limit = max(MIN_LIMIT, min((self.limit + ideal) // 2 + ADDITIVE_INCREASE, ceiling, MAX_LIMIT))
+        # The square root favours small windows, so that nodes that share a bottleneck converge to similar limits.
+        self.limit = max(MIN_LIMIT, min((self.limit + ideal) // 2 + isqrt(self.limit), ceiling, MAX_LIMIT))
         self._highest_limit = max(self._highest_limit, self.limit)
         self._round_started_ms, self._round_peak = now_ms, 0

@@ -45,7 +45,7 @@ class NodeCollector(Collector):
             ("executed_height", "Highest executed height.", replica.executed_height),
             ("certified_height", "Highest height with a commitment certificate.", replica.certified_height),
             ("mempool_items", "Items in the mempool.", replica.mempool_size),
-            ("admission_backlog", "Weight of clients' unexecuted transactions.", replica.admission_backlog),
+            ("admission_backlog", "Weight of clients' uncertified transactions.", replica.admission_backlog),
             ("admission_limit", "Backlog at which submissions are rejected.", replica.admission_limit),
             ("peers", "Connected validators.", len(replica.peers)),
             ("followers", "Connected peers that are not validators.", network.untrusted_peers),

@@ -44,6 +44,7 @@ class SubmissionCheck:
     """The capacity reserved in that window."""
     excess: int
     """The number of items after the prefix."""
+    received_ms: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +53,7 @@ class GossipCheck:
 
     items: tuple[bytes, ...]
     weight: int
+    received_ms: int
 
 
 Check: TypeAlias = BatchCheck | SubmissionCheck | GossipCheck

@@ -349,12 +349,13 @@ class Replica:
         """Check the prefix of a request that fits the admission window. The rest is never decoded (O6)."""
         count, weight = self._mempool.client_window.reserve(items, self._mempool.by_bytes)
         self._submissions_rejected += count < len(items)
-        self._on_checked(self._checks.start(SubmissionCheck(request, items[:count], weight, len(items) - count)), now)
+        check = SubmissionCheck(request, items[:count], weight, len(items) - count, now.mono_ms)
+        self._on_checked(self._checks.start(check), now)
 
     def _on_items_gossiped(self, items: tuple[bytes, ...], now: Instant) -> None:
         if self._config.is_gossip_enabled:
             count, weight = self._mempool.gossip_window.reserve(items, self._mempool.by_bytes)
-            self._on_checked(self._checks.start(GossipCheck(items[:count], weight)), now)
+            self._on_checked(self._checks.start(GossipCheck(items[:count], weight, now.mono_ms)), now)
 
     def _on_checked(self, completed: CompletedCheck | None, now: Instant) -> bool:
         """Pass check results to the waiting component. Return whether the step loop needs to run."""
@@ -362,12 +363,12 @@ class Replica:
             return False
         check, results = completed
         match check:
-            case SubmissionCheck(request, items, weight, excess):
+            case SubmissionCheck(request, items, weight, excess, received_ms):
                 self._mempool.client_window.release(weight)
-                self._mempool.on_submitted(request, items, results, now, excess)
-            case GossipCheck(_, weight):
+                self._mempool.on_submitted(request, items, results, now, excess, now.mono_ms - received_ms)
+            case GossipCheck(_, weight, received_ms):
                 self._mempool.gossip_window.release(weight)
-                self._mempool.on_gossiped(results, now)
+                self._mempool.on_gossiped(results, now, now.mono_ms - received_ms)
                 self._components.relay.on_gossiped(results)
             case BatchCheck(_, lane):
                 if lane == self._config.index:

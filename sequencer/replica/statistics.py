@@ -103,7 +103,7 @@ def collect_statistics(components: Components, submissions_rejected: int, messag
         is_halted=components.certifier.is_halted,
         delivery_lag=components.pipeline.lag,
         admission_limit=components.mempool.client_window.limit,
-        admission_backlog=components.mempool.client_window.backlog,
+        admission_backlog=components.mempool.client_window.used,
         mempool_size=components.mempool.size,
         gossip_published=mempool.gossip_published,
         gossip_received=mempool.gossip_received,

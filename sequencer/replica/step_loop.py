@@ -46,6 +46,7 @@ class StepLoop:
     def run(self, effects: list[out.Effect], now: Instant) -> None:
         """Advance all components and append their effects to `effects`."""
         components, lag = self._components, self._advance(effects, now)
+        components.mempool.on_certified(components.certifier.certified_height, now)
         effects.extend(components.checks.output.drain())
         self._poll_sync(effects, now)
         effects.extend(components.lanes.output.effects.drain())

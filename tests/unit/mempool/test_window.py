@@ -8,7 +8,8 @@ from statistics import median
 
 import pytest
 
-from sequencer.mempool.window import INITIAL_LIMIT, AdmissionWindow
+from sequencer.mempool.window import INITIAL_LIMIT, AdmissionWindow, BlockShare
+from tests.support.committee import at
 from tests.support.mempool import ALICE, BOB, MempoolHarness, make_bundle
 
 BLOCK_MS = 100
@@ -37,7 +38,8 @@ class OverloadModel:
                 if self._queue and self._queue[0] + delay_ms <= self._now_ms
             ]
             if block:
-                self._window.on_executed(block, self._now_ms, self._now_ms)
+                self._window.on_executed(BlockShare(1, len(block), block, self._now_ms))
+                self._window.on_certified(1, self._now_ms)
             if self._now_ms > end_ms - 10_000:
                 delays += [self._now_ms - entered_ms - delay_ms for entered_ms in block]
         return len(delays) / (10 * per_second), median(delays)
@@ -48,7 +50,7 @@ class OverloadModel:
 def test_O6_window_uses_the_capacity_with_a_short_queue(per_second: int, delay_ms: int) -> None:
     utilization, queue_ms = OverloadModel().run(per_second, delay_ms)
     assert utilization > 0.95
-    assert queue_ms <= 600 + delay_ms // 2
+    assert queue_ms <= 550 + delay_ms * 3 // 4
 
 
 def test_O6_window_shrinks_when_the_machine_slows_down() -> None:
@@ -67,7 +69,8 @@ def test_O6_unused_window_does_not_grow() -> None:
     window = AdmissionWindow()
     for now_ms in range(0, 10_000, 100):
         window.release(window.reserve([b"x"], ())[1])
-        window.on_executed([now_ms], now_ms + 10, now_ms + 10)
+        window.on_executed(BlockShare(1, 1, [now_ms], now_ms + 10))
+        window.on_certified(1, now_ms + 10)
     assert window.limit == INITIAL_LIMIT
 
 
@@ -114,3 +117,18 @@ def test_O6_backlog_drains_after_random_gaps_replacements_and_expiries(seed: int
         pool.execute(*consumed, own=own)
     assert (pool.mempool.client_window.backlog, pool.mempool.gossip_window.backlog) == (0, 0)
     assert all(signed.bundle.sequence > expected[signed.bundle.payer] for signed in pool.mempool.by_bytes.values())
+
+
+@pytest.mark.parametrize(("check_ms", "certificate_ms"), [(0, 0), (2_000, 0), (0, 2_000)])
+def test_O6_slow_checks_or_late_certificates_shrink_the_window(check_ms: int, certificate_ms: int) -> None:
+    pool, first, second = MempoolHarness(), make_bundle(0), make_bundle(1)
+    window = pool.mempool.client_window
+    pool.submit(first)
+    pool.execute(first)
+    pool.advance_to(check_ms)
+    pool.mempool.on_submitted(2, [second.item_bytes], [second], at(check_ms), waited_ms=check_ms)
+    pool.execute(second)
+    pool.mempool.on_certified(1, at(0))
+    assert window.used == 1
+    pool.mempool.on_certified(2, at(check_ms + certificate_ms))
+    assert (window.used, window.limit < INITIAL_LIMIT) == (0, check_ms + certificate_ms > 0)

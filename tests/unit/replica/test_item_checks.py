@@ -51,7 +51,7 @@ def test_items_known_from_the_mempool_or_another_batch_are_not_checked_again() -
 def test_known_bundle_with_another_signature_is_checked() -> None:
     signed = make_bundle()
     checks, forged = ItemChecks({signed.item_bytes: signed}), replace(signed, signatures=(b"f" * 64,)).item_bytes
-    assert (checks.start(GossipCheck((forged,), 1)), complete(checks)) == (None, [forged])
+    assert (checks.start(GossipCheck((forged,), 1, 0)), complete(checks)) == (None, [forged])
 
 
 def test_results_of_the_wrong_length_are_ignored() -> None:
