@@ -336,7 +336,7 @@ class Lanes:
         self._state.dirty, self._state.late = {}, {}
         self._have_allowed_ms, self._have_pending_since_ms = now.mono_ms + self._parameters.have_interval_ms, None
         self._reported_floors = self._state.get_floors()
-        # mutant: have_before_persist
+        # mutant: have_before_persist.1
         self._state.effects.append(Broadcast(Have(entries, self._reported_floors, late)))
 
     def make_full_have(self) -> Have:
@@ -406,6 +406,7 @@ class Lanes:
         """Return when the next HAVE is due, or None if nothing has changed."""
         if self._own_index is None or not (self._state.dirty or self._state.late):
             return None
+        # mutant: have_before_persist.2
         linger_ms = self._parameters.have_interval_ms // HAVE_LINGER_DIVISOR
         return max(self._have_allowed_ms, (self._have_pending_since_ms or 0) + linger_ms)
 

@@ -138,7 +138,12 @@ _DATA = (
         killed_by=("L2b", HALT),
         scenario=scenarios.lost_push,
     ),
-    Mutant("have_before_persist", "L4", Edit("$EFFECTS.append($A)", "$EFFECTS.insert(0, $A)"), killed_by=("L4", "I8")),
+    Mutant(
+        "have_before_persist",
+        "L4",
+        (Edit("$EFFECTS.append($A)", "$EFFECTS.insert(0, $A)"), Edit("$_ // $_", "0")),
+        killed_by=("L4", "I8"),
+    ),
     Mutant(
         "have_with_gap",
         "L4",
