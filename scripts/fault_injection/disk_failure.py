@@ -22,7 +22,7 @@ TIMEOUT_SECONDS = 60
 FIRST_FAILING_SYNC = 15
 """strace counts the calls of each thread separately."""
 VOTE_LOG_SYNC = re.compile(r"fdatasync\(\d+<[^>]*/votes/[0-9]+\.log>\)\s+= 0")
-STRACE = ("strace", "-D", "-f", "-qq", "-y", "-e", "signal=none", "-e", "trace=fdatasync")
+STRACE = ("strace", "-D", "-f", "--seccomp-bpf", "-qq", "-y", "-e", "signal=none", "-e", "trace=fdatasync")
 """With -D, the node remains the direct child process, so the scenario receives its exit status."""
 
 
