@@ -15,7 +15,7 @@ LEFT, RIGHT, TOP, BOTTOM = 76, 684, 84, 364
 """The edges of the plot area."""
 COLOUR_BY_PERCENTILE = {50: "#0969da", 99: "#bc4c00"}
 INK, MUTED, GRID = "#1f2328", "#59636e", "#e1e4e8"
-ROUND_NUMBERS = [digit * 10**power for power in range(9) for digit in (1, 2, 5)]
+ROUND_NUMBERS: list[int] = [digit * 10**power for power in range(9) for digit in (1, 2, 5)]
 
 
 def draw_chart(steps: Sequence[BenchReport], unit: str, setup: str) -> str:

@@ -153,7 +153,9 @@ def measure_verify_us(count: int = 2_000) -> float:
     for case in _make_signatures(count):
         start = time.thread_time_ns()
         verify_ed25519(*case)
-        times_ns.append(time.thread_time_ns() - start)
+        end = time.thread_time_ns()
+        clock_cost = time.thread_time_ns() - end
+        times_ns.append(end - start - clock_cost)
     return round(statistics.median(times_ns) / 1_000, 1)
 
 

@@ -31,7 +31,7 @@ def run_sweep(measure: Callable[[Phase], BenchReport], first: Phase) -> Iterator
         low, high = (rate, high) if is_sustained(step.load) else (low, rate)
         if high <= low * (1 + RESOLUTION):
             return
-        rate = min(2 * rate, (low + high) / 2)
+        rate = float(f"{min(2 * rate, (low + high) / 2):.3g}")
 
 
 def find_peak(steps: Sequence[BenchReport]) -> BenchReport | None:
