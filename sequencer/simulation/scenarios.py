@@ -514,6 +514,33 @@ def fork_above_finality(harness: ScenarioHarness) -> bool:
     return is_fork_finalized and harness.get_position(victim, byzantine) >= 2
 
 
+def restart_below_the_window(harness: ScenarioHarness) -> bool:
+    """A validator that loses finalized blocks in a crash may restore more batches than the lane window holds (I11)."""
+    harness.reset(
+        replace(SIMULATION_PARAMETERS, lane_window=8, lane_window_slack=1, max_lane_advance=1, batch_target_bytes=1)
+    )
+    victim, busy, withheld = 0, 1, 2
+
+    def intercept(source: int, target: int, message: PeerMessage) -> int | None:
+        # One missing batch stops the victim from storing blocks, while it keeps accepting the busy lane.
+        is_needed = isinstance(message, Batches | SyncResponse) or (source == withheld and isinstance(message, Batch))
+        return LOST if target == victim and is_needed else None
+
+    harness.intercept(intercept)
+    harness.advance(1)
+    harness.submit(withheld, make_item(harness, 0, channel=1))
+    for sequence in range(40):
+        harness.submit(busy, make_item(harness, sequence))
+        harness.advance(0.1)
+    harness.crash(victim)
+    harness.intercept(lambda source, target, message: LOST if target == victim else None)
+    harness.restart(victim)
+    harness.advance(3)
+    harness.simulation.bounds.check(harness.nodes)
+    replica = harness.nodes[victim].replica
+    return replica is not None and replica.get_bounds(harness.nodes[victim].get_instant())["lane_chain"][0] > 9
+
+
 def make_batch(harness: ScenarioHarness, lane: int, position: int, parent: Digest, label: int) -> Batch:
     """Return a batch signed by the lane's owner. Different labels give conflicting batches."""
     config = harness.nodes[lane].config

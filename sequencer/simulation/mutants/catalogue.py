@@ -15,26 +15,14 @@ from dataclasses import replace
 import msgspec
 
 from sequencer.simulation import scenarios
-from sequencer.simulation.faults.fault import Fault
 from sequencer.simulation.mutants.edits import ALWAYS, DROP, NEVER, Edit
 from sequencer.simulation.mutants.runner import HALT, Mutant
 from sequencer.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
-from sequencer.simulation.runtime.scheduler import SECOND
 
 
 def _byzantine(behaviour: str) -> SimulationOptions:
     return SimulationOptions(byzantine=1, behaviours=(behaviour,))
 
-
-_LOST_BLOCK = SimulationOptions(
-    parameters=replace(SIMULATION_PARAMETERS, lane_window=2, lane_window_slack=1, max_lane_advance=4),
-    plan=(
-        Fault("empty_disk", 0, 2 * SECOND, 3 * SECOND, (2,)),
-        Fault("isolation", 0, 12 * SECOND, 22 * SECOND, (2,)),
-        *(Fault("bit_rot", number, (13 + number) * SECOND, (14 + number) * SECOND, (2,)) for number in range(4)),
-    ),
-)
-"""An isolated validator without a vote log loses a stored block, and so restarts below its finalized height."""
 
 _AGREEMENT = (
     Mutant(
@@ -179,7 +167,13 @@ _DATA = (
     Mutant(
         "future_views_unbounded", "I11", Edit("$A < $VIEW <= $_", "$A < $VIEW"), options=_byzantine("flooding_peer")
     ),
-    Mutant("restored_chain_not_counted", "I11", Edit("$_ = $_", "pass"), seed=12, options=_LOST_BLOCK),
+    Mutant(
+        "restored_chain_not_counted",
+        "I11",
+        Edit("$_ = $_", "pass"),
+        scenario=scenarios.restart_below_the_window,
+        scenario_only=True,
+    ),
     Mutant("header_fetch_without_backoff", "I14", Edit("$NOW + $_", "$NOW + 1"), options=_byzantine("flooding_peer")),
     Mutant("faulty_sync_peer_retried", "I14", DROP, seed=4, options=_byzantine("forging_server")),
     Mutant(
