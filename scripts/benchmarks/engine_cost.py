@@ -80,7 +80,7 @@ def measure(account_count: int, leg_count: int, block_size: int, blocks: int) ->
     gc.collect()
     gc.freeze()
     initial_bytes = psutil.Process().memory_info().rss
-    seconds: dict[str, list[float]] = {"verify": [], "check": [], "step": [], "finish": []}
+    seconds: dict[str, list[float]] = {"verify": [], "check": [], "step": [], "finish": [], "gc": []}
 
     def record(phase: str, start: float) -> float:
         now = process_time()
@@ -99,7 +99,9 @@ def measure(account_count: int, leg_count: int, block_size: int, blocks: int) ->
             start = record("step", start)
         start = record("step", start)
         executed = engine.finish()
-        record("finish", start)
+        start = record("finish", start)
+        gc.collect(1)  # A node does this on a timer.
+        record("gc", start)
         assert all(result.status is Status.COMMIT for result in executed.results)
 
     verify_us = 1e6 * sum(seconds.pop("verify")) / (blocks * VERIFICATIONS_PER_BLOCK)
@@ -110,6 +112,7 @@ def measure(account_count: int, leg_count: int, block_size: int, blocks: int) ->
         **costs,
         "max_step_ms": 1e3 * max(seconds["step"]),
         "max_finish_ms": 1e3 * max(seconds["finish"]),
+        "max_gc_ms": 1e3 * max(seconds["gc"]),
         "growth_mb": (psutil.Process().memory_info().rss - initial_bytes) / 1e6,
     }
     return {name: round(value, 2) for name, value in report.items()}

@@ -13,6 +13,7 @@ import sys
 from collections.abc import Awaitable, Callable
 from functools import partial
 from importlib import import_module
+from itertools import count
 
 import trio
 from prometheus_client import disable_created_metrics
@@ -22,8 +23,10 @@ from sequencer.node.home import Home
 from sequencer.node.node import NetworkFactory, NodeAddresses, make_libp2p_network, run_node, unwrap_exception_group
 
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-GC_THRESHOLDS = (2_000, 10, 1_000)
-"""Small young generations keep pauses to a few milliseconds. Full collections, which take longer, are rare."""
+GC_THRESHOLDS = (10_000, 10, 1_000)
+"""Automatic garbage collection handles only bursts. `collect_garbage` does the rest."""
+GC_INTERVAL_SECONDS = 0.25
+GC_INTERVALS_PER_FULL_COLLECTION = 240
 GIL_SWITCH_SECONDS = 0.000_5
 """With the default of 5 ms, a worker thread that holds the GIL would delay votes on the event loop."""
 DESCRIPTOR_LIMIT = 8_192
@@ -85,8 +88,20 @@ async def _run(
                 nursery.start_soon(_stop_on_closed_stdin, nursery.cancel_scope)
             addresses = await nursery.start(run)
             gc.freeze()
+            signals.start_soon(collect_garbage)
             announce(addresses)
         signals.cancel_scope.cancel()
+
+
+async def collect_garbage(collect: Callable[[int], object] = gc.collect) -> None:
+    """Collect the young generations at short intervals, so that each pause is short, and all of them once a minute.
+
+    CPython starts a collection when allocations outnumber deallocations. That is rare once the node's tables are full,
+    so their entire contents would accumulate in the young generations and then be scanned in one pause.
+    """
+    for tick in count(1):
+        await trio.sleep(GC_INTERVAL_SECONDS)
+        collect(1 if tick % GC_INTERVALS_PER_FULL_COLLECTION else 2)
 
 
 async def _stop_on_signal(scope: trio.CancelScope, task_status: trio.TaskStatus = trio.TASK_STATUS_IGNORED) -> None:  # type: ignore[name-defined]  # libp2p installs outdated trio stubs.

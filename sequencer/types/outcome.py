@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import enum
 from dataclasses import dataclass
-from typing import Annotated, NamedTuple, TypeAlias
+from typing import Annotated, TypeAlias
 
 from msgspec import Meta
 
@@ -90,7 +90,7 @@ class Status(enum.IntEnum):
     """The item was admitted, and its outcome depends on later items in the log (A8)."""
 
 
-class ItemResult(WireStruct, frozen=True):
+class ItemResult(WireStruct, frozen=True, gc=False):
     """The status of an item in the block that ordered it."""
 
     index: U32
@@ -107,7 +107,7 @@ class ItemResult(WireStruct, frozen=True):
     """The amount burned from the payer's fee balance, or the amount reserved if the item is PENDING (A17)."""
 
 
-class OutcomeLeaf(NamedTuple):
+class OutcomeLeaf(WireStruct, frozen=True, order=True, gc=False):
     """The final outcome of an item, as a leaf under the outcome root. A receipt proves it (A8)."""
 
     bundle_id: Digest

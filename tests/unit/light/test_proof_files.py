@@ -82,10 +82,10 @@ def test_late_receipt_shows_the_ordered_decided_and_certified_heights() -> None:
     ("change", "check"),
     [
         (
-            lambda receipt: replace(receipt, outcome=receipt.outcome._replace(status=Status.COMMIT, reason="")),
+            lambda receipt: replace(receipt, outcome=replace(receipt.outcome, status=Status.COMMIT, reason="")),
             "outcome",
         ),
-        (lambda receipt: replace(receipt, outcome=receipt.outcome._replace(reason="TIMEOUT:alpha")), "outcome"),
+        (lambda receipt: replace(receipt, outcome=replace(receipt.outcome, reason="TIMEOUT:alpha")), "outcome"),
         (lambda receipt: replace(receipt, decided_after=2), "outcome"),
         (lambda receipt: replace(receipt, decided_after=5), "proof.decided_after"),
         (lambda receipt: replace(receipt, legs=receipt.legs[:1]), "legs[0]"),

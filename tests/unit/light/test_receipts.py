@@ -136,7 +136,7 @@ def test_A1_A2_receipt_with_reordered_legs_is_rejected() -> None:
 
 def test_abort_presented_as_a_commit_is_rejected() -> None:
     receipt = Receipt.from_bytes(ABORT_RECEIPT)
-    forged = receipt.outcome._replace(status=Status.COMMIT, reason="")
+    forged = replace(receipt.outcome, status=Status.COMMIT, reason="")
     with raises(VerificationError, "outcome"):
         verify(replace(receipt, outcome=forged).to_bytes())
 

@@ -9,9 +9,17 @@ from typing import Any
 
 import pytest
 import trio
-from trio.testing import wait_all_tasks_blocked
+from trio.testing import MockClock, wait_all_tasks_blocked
 
-from sequencer.node.process import DESCRIPTOR_LIMIT, _run, _stop_on_signal, raise_descriptor_limit
+from sequencer.node.process import (
+    DESCRIPTOR_LIMIT,
+    GC_INTERVAL_SECONDS,
+    GC_INTERVALS_PER_FULL_COLLECTION,
+    _run,
+    _stop_on_signal,
+    collect_garbage,
+    raise_descriptor_limit,
+)
 from tests.support.waiting import wait_until
 
 
@@ -63,3 +71,10 @@ async def test_second_signal_forces_an_exit_while_shutdown_hangs(monkeypatch: py
                 await wait_until(lambda: exits == [1])
 
     await _run(hang_on_shutdown, print, is_stdin_watched=False)
+
+
+async def test_young_collections_are_followed_by_a_full_one(autojump_clock: MockClock) -> None:
+    generations: list[int] = []
+    with trio.move_on_after(GC_INTERVAL_SECONDS * (GC_INTERVALS_PER_FULL_COLLECTION + 1.5)):
+        await collect_garbage(generations.append)
+    assert generations == [1] * (GC_INTERVALS_PER_FULL_COLLECTION - 1) + [2, 1]
