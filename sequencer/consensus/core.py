@@ -158,8 +158,7 @@ class Consensus:
         """Return the monotonic time in ms at which to call `on_timer`, or None."""
         state, clock = self._state, self._state.clock
         timeout_ms = clock.get_next_timeout(state.record.proposal is not None) if state.signer.can_sign else None
-        forward_ms = None if self._is_leader_informed() else clock.forward_ms
-        return get_earliest(clock.recheck_ms, clock.propose_ms, forward_ms, state.fetcher.get_timer(), timeout_ms)
+        return get_earliest(clock.recheck_ms, clock.propose_ms, clock.forward_ms, state.fetcher.get_timer(), timeout_ms)
 
     def get_hello_certificates(self) -> tuple[Certificate, ...]:
         """Return the newest finalization and the newest certificates above it, in view order (F5)."""
@@ -329,17 +328,13 @@ class Consensus:
             self._advance(now)
             raise
 
-    def _is_leader_informed(self) -> bool:
-        """Return whether the leader is known to have entered the current view (F1)."""
-        state = self._state
-        return state.record.proposal is not None or state.peers.get_peer_view(state.leader) >= state.view
-
     def _forward_entry_certificate(self) -> None:
         """Send the leader the certificate that opened this view, unless it has already entered the view (F1)."""
         state = self._state
         state.clock.forward_ms = None
+        is_informed = state.peers.get_peer_view(state.leader) >= state.view
         # mutant: no_certificate_forwarding.1, entry_not_forwarded
-        if state.entry_certificate is not None and not self._is_leader_informed():
+        if state.entry_certificate is not None and not is_informed and state.record.proposal is None:
             state.effects.append(Send(state.leader, state.entry_certificate))
 
     def _respond_to_stale_vote(self, peer: ValidatorIndex, view: View, now: Instant) -> None:
