@@ -35,7 +35,7 @@ def main() -> int:
             # Each loop gets its own session, like a validator, because Linux may share the CPU by session.
             loop = loops.enter_context(subprocess.Popen([sys.executable, "-c", BUSY_LOOP], start_new_session=True))
             loops.callback(loop.kill)
-        probes = network.run(Phase(options.peak, 10)).phases if options.busy_loops else []
+        probes = network.run(Phase(options.peak, options.seconds)).phases if options.busy_loops else []
         peak = probes[0].final_per_s if probes else options.peak
         normal = Phase(peak / 2, 5)
         report = network.run(normal, Phase(3 * options.peak, options.seconds), normal, normal)

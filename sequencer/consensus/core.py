@@ -150,6 +150,10 @@ class Consensus:
         state.is_halted, state.is_cut_frozen = is_halted, is_frozen
         return is_new
 
+    def set_min_pace(self, pace_ms: int) -> None:
+        """Wait at least this long after receiving a parent block before proposing further batches (P4)."""
+        self._state.min_pace_ms = pace_ms
+
     def find_conflicts(self, signed: SignedDigest) -> list[SignedDigest]:
         """Return stored signatures of the same signer and view that may conflict with `signed`."""
         return find_conflicts(self._state, signed)

@@ -166,7 +166,7 @@ class Leader:
         if cut != parent.cut:
             pace_ms = compute_pace(parent, state.tree.get(parent.parent_digest), state.parameters)
             # mutant: pace_ignored
-            return state.get_record(parent.view).proposal_received_ms + pace_ms
+            return state.get_record(parent.view).proposal_received_ms + max(pace_ms, state.min_pace_ms)
         if not state.is_halted and state.availability.has_weakly_held_batches_above(cut):
             # Peers that hold these batches have started their timeouts and will not wait for `idle_ms` (T2).
             return state.clock.entered_ms + min(state.clock.timeout_ms, state.parameters.idle_ms)

@@ -62,6 +62,8 @@ class OwnLane:
         """The number of urgent items at the front of `_waiting`."""
         self._urgent_bytes = 0
         self._waiting_since_ms: int | None = None
+        self.interval_ms = self._parameters.batch_interval_ms
+        """The minimum time between small batches. The replica raises it while execution is slow (L1)."""
         self._built_ms: int | None = None
         self._receivers: dict[ValidatorIndex, _PeerProgress] = {}
         self._dirty: dict[ValidatorIndex, None] = {}
@@ -123,7 +125,7 @@ class OwnLane:
         if self._built_ms is None or self._waiting_bytes >= self._parameters.batch_target_bytes:
             return self._waiting_since_ms
         blocks = -((floor - self.top.position) // self.max_advance)
-        return max(self._waiting_since_ms, self._built_ms + max(1, blocks) * self._parameters.batch_interval_ms)
+        return max(self._waiting_since_ms, self._built_ms + max(1, blocks) * self.interval_ms)
 
     def build(self, now_ms: int) -> tuple[Batch, tuple[Digest, ...]]:
         """Sign the next batch and return it with its item ids. The caller must persist it before sending it (L1)."""

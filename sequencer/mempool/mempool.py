@@ -124,6 +124,8 @@ class Mempool:
         """Gossip has a separate window, so that neither source can shut out the other."""
         self.by_bytes: dict[bytes, SignedBundle] = {}
         """The transactions by their encoding. Callers must not modify it."""
+        self.execution_delay_ms = 0
+        """A moving average of the time from a block's finalization to the end of its execution."""
         self._finalized: deque[tuple[Height, int]] = deque(maxlen=MAX_FINALIZATION_TIMES)
         """The height and local finalization time of each unexecuted block."""
         self._blocks_left_out = 0
@@ -303,6 +305,7 @@ class Mempool:
         finalized_ms = now.mono_ms
         while self._finalized and self._finalized[0][0] <= height:
             finalized_ms = self._finalized.popleft()[1]
+        self.execution_delay_ms = (self.execution_delay_ms + now.mono_ms - finalized_ms) // 2
         for window in (self.client_window, self.gossip_window):
             entries = [entry for entry in consumed if entry.window is window]
             if entries:

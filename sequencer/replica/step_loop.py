@@ -200,11 +200,21 @@ class StepLoop:
         self._components.mempool.on_executed(
             touched, own, self._components.engine.height, now, consumers, over_capacity
         )
+        self._apply_slowdown()
         engine, schedule = self._components.engine, self._components.recovered.snapshot_schedule
         schedule.record(done.block, done.executed)
         if schedule.is_due(engine):
             schedule.reset(engine)
             effects.append(out.SaveSnapshot(engine.header, engine.capture_snapshot(), engine.commitment))
+
+    def _apply_slowdown(self) -> None:
+        """Make fewer, larger batches and blocks while execution queues, to spend less on fixed costs (L1, P4)."""
+        components, parameters = self._components, self._components.config.genesis.parameters
+        # Peers give up on a leader after three view timeouts (T2), so it may use at most half of that time.
+        slowdown_ms = min(components.mempool.execution_delay_ms, parameters.view_timeout_base_ms * 3 // 2)
+        components.consensus.set_min_pace(slowdown_ms)
+        if components.lanes.own is not None:
+            components.lanes.own.interval_ms = max(parameters.batch_interval_ms, slowdown_ms * 2 // 3)
 
     def _collect_consensus(self, effects: list[out.Effect], now: Instant) -> None:
         """Collect the consensus effects. A pending HAVE is sent along with a notarize or nullify vote (L4)."""

@@ -253,3 +253,11 @@ def test_no_timer_stays_due_after_it_has_fired(act: Callable[[LanesHarness], Lan
         node.advance_to(max(timer, node.now_ms))
         after = node.lanes.get_timer()
         assert after is None or after > node.now_ms
+
+
+def test_L1_lengthened_interval_postpones_the_next_batch() -> None:
+    node = LanesHarness().add(b"a")
+    assert node.lanes.own is not None
+    node.lanes.own.interval_ms = 3 * BATCH_MS
+    node.advance_to(BATCH_MS).add(b"b")
+    assert (get_batches(node), node.lanes.get_timer()) == ([], 3 * BATCH_MS)
