@@ -17,7 +17,9 @@ from sequencer.errors import DecodeError, SequencerError
 
 READ_BYTES = 256 << 10
 EXTRA_FRAME_SECONDS = 0.005
-"""The pause after a ping, pong or fragment. Callers limit the rate of whole messages only."""
+"""The pause after a ping, pong or small fragment. Callers limit the rate of whole messages only."""
+MIN_FRAGMENT_BYTES = 1_024
+"""Fragments cause no pause while their mean size is at least this."""
 
 _FAILURES = (trio.BrokenResourceError, trio.ClosedResourceError, ProtocolError)
 
@@ -48,7 +50,7 @@ class WebSocket:
 
     async def receive(self) -> bytes:
         """Return the next message, or raise `DecodeError` if it is text or too large. Close after a cancellation."""
-        message = bytearray()
+        message, fragments = bytearray(), 0
         while True:
             match event := await self.receive_event():
                 case events.BytesMessage():
@@ -57,7 +59,8 @@ class WebSocket:
                         raise DecodeError("message", f"must have at most {self._max_message_bytes} bytes")
                     if event.message_finished:
                         return bytes(message)
-                    if not event.frame_finished:
+                    fragments += event.frame_finished
+                    if not event.frame_finished or len(message) >= fragments * MIN_FRAGMENT_BYTES:
                         continue
                 case events.TextMessage():
                     raise DecodeError("message", "must be binary, not text")

@@ -7,6 +7,7 @@ per-address rate limit and the limits on body size and concurrency.
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
@@ -61,6 +62,7 @@ class RpcApplication:
         self._bodies = CapacityCounter(limits.body_budget_bytes)
         self._requests = CapacityCounter(limits.max_requests)
         self._streams = CapacityCounter(limits.max_streams)
+        self._streams_by_address: Counter[str] = Counter()
         self._stream_limiter = RateLimiter(limits.stream_rate_per_second, limits.stream_rate_per_second, MAX_ADDRESSES)
         self._submission = BulkSubmission(backend, limits)
         self._feed = BlockFeed(backend)
@@ -159,16 +161,26 @@ class RpcApplication:
         return size
 
     async def _handle_events(self, request: Request) -> Response:
-        self._charge_http(request.client.host if request.client else "", 1)
+        address = request.client.host if request.client else ""
+        self._charge_http(address, 1)
         if request.method == "HEAD":  # A response without a body has no backpressure and cannot detect a disconnect.
             raise HttpError(405, "the event stream does not support HEAD; use GET")
         start = read_start_height(request)
-        self._acquire_stream()
-        return EventStream(self._backend, start, self._streams.release)
+        self._acquire_stream(address)
+        throttle = Throttle(self._stream_limiter, address)
+        return EventStream(self._backend, throttle, start, lambda: self._release_stream(address))
 
-    def _acquire_stream(self) -> None:
+    def _acquire_stream(self, address: str) -> None:
+        if self._streams_by_address[address] >= self._limits.max_streams_per_address:
+            message = "too many open streams from this address; close one first"
+            raise HttpError(503, message, ErrorCode.UNAVAILABLE, {"limit": "max_streams_per_address"})
         if not self._streams.try_acquire():
             raise HttpError(503, "too many open streams", ErrorCode.UNAVAILABLE, {"limit": "max_streams"})
+        self._streams_by_address[address] += 1
+
+    def _release_stream(self, address: str) -> None:
+        self._streams.release()
+        self._streams_by_address -= Counter([address])  # This also removes an address that reaches zero.
 
     async def serve_websocket(self, request: Request, stream: ByteStream) -> None:
         """Respond to an upgrade request, and serve the WebSocket until it ends."""
@@ -177,7 +189,7 @@ class RpcApplication:
             self._guard.check(request)
             self._charge_http(address, 1)
             socket = _read_handshake(request, stream)
-            self._acquire_stream()
+            self._acquire_stream(address)
         except HttpError as error:
             await _send_response(stream, self._reject(error))
             return
@@ -197,7 +209,7 @@ class RpcApplication:
             with suppress(DisconnectedError):
                 await socket.send(encode(ErrorMessage(encode_error(failure).encode())))
         finally:
-            self._streams.release()
+            self._release_stream(address)
         await socket.send_close()
 
     def _read_namespace(self, request: Request) -> RollupId:

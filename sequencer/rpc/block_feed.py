@@ -21,7 +21,7 @@ from sequencer.errors import DecodeError
 from sequencer.execution.engine.commitments import compute_namespace_entries
 from sequencer.execution.proofs import build_data_proof, list_decisions
 from sequencer.rpc.backend import BlockRecord, RpcBackend
-from sequencer.rpc.limits import MESSAGE_UNITS, Throttle
+from sequencer.rpc.limits import MESSAGE_UNITS, READ_ITEM_UNITS, Throttle
 from sequencer.types.data_proof import DataProof
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.outcome import Status
@@ -54,10 +54,10 @@ class BlockFeed:
         update_count = 0
         while True:
             if await self._backend.get_certificate(height) is not None:
-                if (message := await self._get_message(height, namespace)) is not None:
+                await throttle.wait()  # Waiting only after a message would make the first of each connection free.
+                if (message := await self._get_message(throttle, height, namespace)) is not None:
                     throttle.charge(MESSAGE_UNITS + len(message) // 1024)
                     await socket.send(message)
-                    await throttle.wait()
                     height += 1
                     continue
                 await self._check_retained(height)
@@ -70,27 +70,29 @@ class BlockFeed:
             data = {"reason": "pruned", "oldest_height": status.oldest_height, "height": status.height}
             raise RpcError(ErrorCode.NOT_FOUND, message, data)
 
-    async def _get_message(self, height: Height, namespace: RollupId) -> bytes | None:
+    async def _get_message(self, throttle: Throttle, height: Height, namespace: RollupId) -> bytes | None:
         key = (height, namespace)
         async with self._locks.setdefault(key, trio.Lock()):  # Subscribers wake together, and only one should encode.
             message = self._cache.get(key)
-            if message is None and (message := await self._encode(height, namespace)) is not None:
+            if message is None and (message := await self._encode(throttle, height, namespace)) is not None:
                 self._cache[key] = message
                 self._cached_bytes += len(message)
                 while len(self._cache) > MAX_CACHED_MESSAGES or self._cached_bytes > MAX_CACHED_BYTES:
                     self._cached_bytes -= len(self._cache.popitem(last=False)[1])
             return message
 
-    async def _encode(self, height: Height, namespace: RollupId) -> bytes | None:
+    async def _encode(self, throttle: Throttle, height: Height, namespace: RollupId) -> bytes | None:
+        """Build a message, and charge for the reads, which can be much larger than the result."""
         records = await self._backend.get_blocks(height, height + 1)
         if not records:
             return None
+        throttle.charge(READ_ITEM_UNITS * len(records[0].block.results))
         message = make_block_message(records[0], namespace)
         if namespace in self._backend.genesis.item_rules.data_rollups:
-            message = replace(message, data=await self._prove_data(records[0].block, namespace))
+            message = replace(message, data=await self._prove_data(throttle, records[0].block, namespace))
         return encode(message)
 
-    async def _prove_data(self, block: ExecutedBlock, rollup: RollupId) -> DataProof:
+    async def _prove_data(self, throttle: Throttle, block: ExecutedBlock, rollup: RollupId) -> DataProof:
         """Read the rollup's decided bundles from the blocks that ordered them, and prove their entries (A23)."""
         decisions = list_decisions(block, rollup)
         bundles: dict[Digest, bytes] = {}
@@ -102,6 +104,7 @@ class BlockFeed:
                 oldest = max(height + 1, status.oldest_height)
                 data = {"reason": "pruned", "oldest_height": oldest, "height": status.height}
                 raise RpcError(ErrorCode.NOT_FOUND, message, data)
+            throttle.charge(MESSAGE_UNITS + sum(map(len, items)) // 1024)
             bundles |= {each.item_id: items[each.ordered_index] for each in decisions if each.ordered_height == ordered}
         # Decoding a block's worth of bundles on the event loop would delay votes.
         return await trio.to_thread.run_sync(build_data_proof, block, rollup, bundles)

@@ -10,13 +10,24 @@ import trio
 from sequencer.api.stream import MAX_PIPELINED_REQUESTS, ItemRejection, SubmitCode, SubmitRequest, SubmitResponse
 from sequencer.api.websocket import DisconnectedError, WebSocket
 from sequencer.codec import decode, encode
+from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.errors import DecodeError
 from sequencer.rpc.backend import RpcBackend, UnavailableError
-from sequencer.rpc.limits import MESSAGE_UNITS, REJECTION_UNITS, RETRY_AFTER_MS, CapacityCounter, RpcLimits, Throttle
+from sequencer.rpc.limits import (
+    MESSAGE_UNITS,
+    REJECTED_BYTES_PER_UNIT,
+    REJECTION_UNITS,
+    RETRY_AFTER_MS,
+    CapacityCounter,
+    RpcLimits,
+    Throttle,
+)
 from sequencer.types.effects import SubmissionResult, SubmissionStatus
 from sequencer.types.outcome import Reason
 
 MAX_DETAIL_CHARACTERS = 200
+_RESENT = (Reason.DUPLICATE, Reason.SEQUENCE_USED)
+"""A correct client gets these after a failover. Charging for their size would stall it and cause another failover."""
 
 
 class BulkSubmission:
@@ -53,21 +64,31 @@ class BulkSubmission:
         self, socket: WebSocket, throttle: Throttle, slots: trio.Semaphore, request: SubmitRequest, size: int
     ) -> None:
         try:
-            response = await self._submit(request)
-            throttle.charge(REJECTION_UNITS * len(response.rejections))
-            with suppress(DisconnectedError):
-                await socket.send(encode(response))
+            response = encode(await self._submit(request, throttle))
         finally:
             self._budget.release(size)
-            slots.release()
+        del request  # A client that does not read must hold neither the shared budget nor the memory that it counts.
+        with suppress(DisconnectedError):
+            await socket.send(response)
+        slots.release()
 
-    async def _submit(self, request: SubmitRequest) -> SubmitResponse:
+    async def _submit(self, request: SubmitRequest, throttle: Throttle) -> SubmitResponse:
         try:
             with trio.fail_after(self._limits.max_request_seconds):
                 results = await self._backend.submit_items(request.items) if request.items else ()
         except UnavailableError:
             return _make_retry_response(request)
+        throttle.charge(_compute_rejection_units(request.items, results))
         return _make_response(request, results)
+
+
+def _compute_rejection_units(items: Sequence[bytes], results: Sequence[SubmissionResult]) -> int:
+    """Return the cost of the items that were checked in vain. An item that was discarded unchecked has no id."""
+    return sum(
+        REJECTION_UNITS + (0 if result.rejection.reason in _RESENT else len(item) // REJECTED_BYTES_PER_UNIT)
+        for item, result in zip(items, results, strict=True)
+        if result.rejection is not None and result.item_id != ZERO_DIGEST
+    )
 
 
 def _make_retry_response(request: SubmitRequest) -> SubmitResponse:

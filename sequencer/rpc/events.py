@@ -19,6 +19,7 @@ from sequencer.api.results import PrunedEvent
 from sequencer.codec import U64_MAX
 from sequencer.rpc.backend import RpcBackend, UnavailableError
 from sequencer.rpc.guard import HttpError
+from sequencer.rpc.limits import EVENT_BYTES_PER_UNIT, MESSAGE_UNITS, READ_ITEM_UNITS, Throttle
 from sequencer.rpc.methods.blocks import BLOCKS_PER_READ, make_block_response, make_certificate_info
 from sequencer.types.primitives import Height
 
@@ -29,8 +30,8 @@ KEEP_ALIVE_SECONDS = 5.0
 class EventStream(StreamingResponse):
     """An endless streaming response. It calls `on_close` when it ends for any reason."""
 
-    def __init__(self, backend: RpcBackend, start: Height, on_close: Callable[[], None]) -> None:
-        self._events = generate_events(backend, start)
+    def __init__(self, backend: RpcBackend, throttle: Throttle, start: Height, on_close: Callable[[], None]) -> None:
+        self._events = generate_events(backend, throttle, start)
         super().__init__(self._events, media_type="text/event-stream")
         self.headers["cache-control"] = "no-store"
         self._on_close = on_close
@@ -52,14 +53,18 @@ def read_start_height(request: Request) -> Height:
     return min(int(text) + (seen is not None), U64_MAX)
 
 
-async def generate_events(backend: RpcBackend, start: Height) -> AsyncGenerator[str, None]:
+async def generate_events(backend: RpcBackend, throttle: Throttle, start: Height) -> AsyncGenerator[str, None]:
     """Yield `block` events from `start`, each `certificate` after the blocks it covers, and `pruned` for a gap."""
     height, certified, seen = max(start, 1), 0, 0
     yield ": connected\n\n"
     while True:
+        await throttle.wait()
         records = await backend.get_blocks(height, height + BLOCKS_PER_READ)
+        throttle.charge(sum(MESSAGE_UNITS + READ_ITEM_UNITS * len(record.block.results) for record in records))
         for record in records:
-            yield _format("block", make_block_response(record, backend.genesis), record.block.header.height)
+            event = _format("block", make_block_response(record, backend.genesis), record.block.header.height)
+            throttle.charge(len(event) // EVENT_BYTES_PER_UNIT)
+            yield event
         height += len(records)
         status = await backend.get_status()
         if not records and status.oldest_height > height:

@@ -15,12 +15,17 @@ RETRY_AFTER_MS = 200
 MESSAGE_UNITS = 25
 """The fixed cost of a WebSocket message under `RpcLimits.stream_rate_per_second`."""
 REJECTION_UNITS = 25
-"""The extra cost of an invalid item, which takes a signature check but pays no fee."""
+"""The extra cost of an item that is checked and then discarded, and therefore pays no fee."""
+REJECTED_BYTES_PER_UNIT = 16
+"""Such an item also pays for its size, which bounds the number of its fields and signatures."""
+READ_ITEM_UNITS = 4
+"""The cost per item of reading a block for a subscriber."""
+EVENT_BYTES_PER_UNIT = 64
 
 
 @dataclass(frozen=True, slots=True)
 class RpcLimits:
-    """Limits on all clients together, except the rate limits, which apply per IP address."""
+    """Limits on all clients together, unless they name an address. Rate limits apply per IP address."""
 
     max_connections: int = 640
     """At the limit, the longest idle connection is closed. If none is idle, the new connection is closed."""
@@ -40,14 +45,16 @@ class RpcLimits:
     """The total size of the large bodies being read (HTTP 503). It must be at least `max_body_bytes`."""
     max_requests: int = 64
     """Concurrent JSON-RPC requests, counting a batch as one (HTTP 503)."""
-    max_streams: int = 64
+    max_streams: int = 128
     """Concurrent event streams and WebSockets (HTTP 503)."""
+    max_streams_per_address: int = 32
+    """The share of those that one IP address may hold (HTTP 503)."""
     max_submit_idle_seconds: float = 60.0
     """The time allowed for the next complete request on `/submit`."""
     submit_budget_bytes: int = 32 << 20
     """The total size of the unanswered requests on `/submit`. Further requests get the code RETRY."""
     stream_rate_per_second: float = 64_000.0
-    """The refill rate and capacity of the token bucket for WebSockets. An item and a KiB each cost one unit."""
+    """The refill rate and capacity of the token bucket for streams. An item and a KiB each cost one unit."""
     rate_per_second: float = 2_000.0
     """The token bucket's refill rate. A request, a call, a transaction and a KiB of body each cost one unit."""
     rate_burst: float = 8_000.0
@@ -58,7 +65,7 @@ class RpcLimits:
 
 
 class Throttle:
-    """The rate limit of one address on WebSockets, which delays messages instead of rejecting them."""
+    """The rate limit of one address on streams, which delays messages instead of rejecting them."""
 
     def __init__(self, limiter: RateLimiter, address: str) -> None:
         self._limiter = limiter

@@ -16,6 +16,22 @@ from sequencer.sdk.transport import Backoff, Connection, Endpoint
 MAX_STALL_SECONDS = 30.0
 
 
+class _Lag:
+    """How far a node's deliveries have fallen behind the block times.
+
+    A timeout alone would let a node delay the stream without bound by sending each block just in time.
+    """
+
+    def __init__(self) -> None:
+        self.seconds = 0.0
+        self._time_ms: int | None = None
+
+    def update(self, waited_seconds: float, time_ms: int) -> None:
+        if self._time_ms is not None:
+            self.seconds = max(0.0, self.seconds + waited_seconds - (time_ms - self._time_ms) / 1000)
+        self._time_ms = time_ms
+
+
 async def follow_blocks(
     endpoints: Sequence[Endpoint], verifier: FinalityVerifier, failover_seconds: float
 ) -> AsyncGenerator[FinalBlock, None]:
@@ -27,8 +43,12 @@ async def follow_blocks(
         target = f"{BLOCKS_PATH}?from={verifier.next_height}&namespace={verifier.namespace}"
         try:
             async with await endpoint.connect(target, stall_seconds) as connection:
-                while True:
-                    for block in await _receive_final(connection, verifier, stall_seconds):
+                lag = _Lag()
+                while lag.seconds < failover_seconds:
+                    waiting_since = trio.current_time()
+                    blocks = await _receive_final(connection, verifier, stall_seconds)
+                    lag.update(trio.current_time() - waiting_since, blocks[-1].time_ms)
+                    for block in blocks:
                         yield block
                     faulty.clear()
                     backoff.reset()
@@ -39,9 +59,11 @@ async def follow_blocks(
         except UnreachableError:
             pass
         except (ResponseError, VerificationError, DecodeError) as error:
-            if not (isinstance(error, ResponseError) and error.is_retryable):
-                if endpoint in faulty:  # Every other node has had its turn since this one first failed.
-                    raise
+            if isinstance(error, ResponseError) and error.is_retryable:
+                faulty.clear()  # This node is only busy.
+            elif endpoint in faulty:  # Every other node has had its turn since this one first failed.
+                raise
+            else:
                 faulty.add(endpoint)
         await trio.sleep(backoff.next_delay())
 

@@ -218,7 +218,8 @@ class Client(RpcCaller):
         `failover_seconds`. The sequence number prevents a second execution.
 
         Raises:
-            RejectedError: No node has the transaction. The reason is `DEADLINE` if none had capacity in `seconds`.
+            RejectedError: No node took the transaction during this call, according to their unproven reports. The
+                reason is `DEADLINE` if none had capacity in `seconds`.
             UnreachableError: No node accepted a connection.
             NotFinalError: The transaction is not final after `seconds`, but a node may have it.
         """
@@ -350,13 +351,16 @@ class _Submission:
                 if not self.is_exposed and len(unreachable) == len(self._client.endpoints):
                     raise
                 self._fail_over()
+            except DecodeError:
+                self._fail_over()
             except ResponseError as error:
-                if not (error.is_retryable or was_exposed):
+                has_failed = error.code == ErrorCode.INTERNAL_ERROR
+                if not (error.is_retryable or has_failed or was_exposed):
                     raise
                 hint_ms = error.retry_after_ms
                 is_discarded = error.code == ErrorCode.LIMIT_EXCEEDED or "limit" in error.data
                 self.is_exposed = was_exposed or not is_discarded
-                if trio.current_time() >= failover_at:
+                if has_failed or trio.current_time() >= failover_at:
                     failover_at = trio.current_time() + self._client.failover_seconds
                     self._fail_over()
             await trio.sleep(self._backoff.next_delay(hint_ms))

@@ -204,7 +204,8 @@ class SendQueue:
         retried, rejected = [], []
         for position, (transaction, code) in enumerate(zip(batch, response.codes, strict=True)):
             transaction.is_in_flight = transaction.channel.is_in_flight = False
-            if code == SubmitCode.RETRY:
+            # The node may lag behind the one from which the caller took `valid_from`.
+            if code == SubmitCode.RETRY or reasons.get(position) == Reason.NOT_YET_VALID:
                 node.sent.pop(transaction, None)
                 retried.append(transaction)
             elif position in reasons and not transaction.is_exposed:

@@ -8,16 +8,18 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, asynccontextmanager
+from statistics import median_high
 
 import trio
 
+from sequencer.api import methods
 from sequencer.api.stream import MAX_PIPELINED_REQUESTS, SUBMIT_PATH, SubmitResponse
 from sequencer.errors import DecodeError, LocalError
 from sequencer.sdk.client import DEFAULT_WAIT_SECONDS, Client
-from sequencer.sdk.errors import ClientError
+from sequencer.sdk.errors import ClientError, UnreachableError
 from sequencer.sdk.finality import FinalBlock
 from sequencer.sdk.send_queue import Completion, NodeQueue, SendQueue
-from sequencer.sdk.transport import RESPONSE_TIMEOUT_SECONDS, Backoff, Connection
+from sequencer.sdk.transport import RESPONSE_TIMEOUT_SECONDS, Backoff, Connection, Endpoint
 from sequencer.types.item import SignedBundle
 from sequencer.types.primitives import Address, Digest, Height
 
@@ -33,8 +35,8 @@ async def open_sender(
     *,
     accept_seconds: float = 10.0,
     final_seconds: float = DEFAULT_WAIT_SECONDS,
-    max_transactions: int = 65_536,
-    max_bytes: int = 64 << 20,
+    max_transactions: int = 4_096,
+    max_bytes: int = 16 << 20,
 ) -> AsyncIterator[Sender]:
     """Run a sender in a nursery. Leaving the block ends all open transactions, so call `Sender.drain` first.
 
@@ -44,19 +46,43 @@ async def open_sender(
         on_block: Called for each final block, before the completions that it causes.
         accept_seconds: A transaction that no node has taken this long after it was queued ends as rejected.
         final_seconds: Any other transaction that is not final this long after it was queued ends as unknown.
-        max_transactions: The limit on open transactions.
+        max_transactions: The limit on open transactions. Keep it below the number that the network can take in
+            `accept_seconds`, or the end of a full queue is rejected.
         max_bytes: The total size of open transactions at which the queue is full.
 
     Raises:
         UnreachableError: No node responded at the start.
         ExceptionGroup: The body, a callback or `Client.follow_final` raised an exception.
     """
-    status = await client.get_status()
+    start = await _find_start_height(client)
     sender = Sender(client, on_done, accept_seconds, final_seconds, max_transactions, max_bytes)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(sender.run, max(status.certified_height + 1, status.oldest_height), on_block)
+        nursery.start_soon(sender.run, start, on_block)
         yield sender
         nursery.cancel_scope.cancel()
+
+
+async def _find_start_height(client: Client) -> Height:
+    """Return the median of the nodes' next heights. A height that is too high would hide every outcome."""
+    heights: list[Height] = []
+    errors: list[str] = []
+
+    async def query(endpoint: Endpoint) -> None:
+        try:
+            status = await endpoint.request(methods.STATUS, methods.NoParams())
+        except (ClientError, DecodeError) as error:
+            errors.append(str(error))
+        else:
+            heights.append(max(status.certified_height + 1, status.oldest_height))
+            scope.deadline = min(scope.deadline, trio.current_time() + client.failover_seconds)
+
+    with trio.move_on_after(RESPONSE_TIMEOUT_SECONDS) as scope:
+        async with trio.open_nursery() as nursery:
+            for endpoint in client.endpoints:
+                nursery.start_soon(query, endpoint)
+    if not heights:
+        raise UnreachableError("; ".join(errors) or "no node reported its height in time")
+    return median_high(heights)
 
 
 class Sender:

@@ -88,6 +88,8 @@ class LoadGenerator:
             on_block=self._on_block,
             accept_seconds=self._accept_seconds,
             final_seconds=FINAL_SECONDS,
+            max_transactions=65_536,  # An overload should reach the validators instead of ending at a full queue.
+            max_bytes=64 << 20,
         ) as sender:
             start = trio.current_time() + CONNECT_SECONDS
             for phase in phases:

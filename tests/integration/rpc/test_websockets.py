@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 
 import pytest
 import trio
@@ -112,12 +113,24 @@ async def test_foreign_origin_or_unknown_route_fails_the_handshake(
         assert (await stream.receive_some()).startswith(b"HTTP/1.1 %d" % status)
 
 
-async def test_stream_limit_applies_until_a_subscriber_leaves(nursery: trio.Nursery) -> None:
-    server = await serve(nursery, InMemoryBackend(), RpcLimits(max_streams=1))
+@pytest.mark.skipif(sys.platform != "linux", reason="needs a second loopback address")
+async def test_one_address_cannot_take_all_streams(server: RunningServer) -> None:
+    async with Endpoint(server.url) as endpoint, AsyncExitStack() as stack:
+        with suppress(ResponseError):
+            while True:
+                await stack.enter_async_context(await endpoint.connect("/blocks"))
+        async with await trio.open_tcp_stream("127.0.0.1", server.port, local_address="127.0.0.2") as other:
+            await other.send_all(WSConnection(ConnectionType.CLIENT).send(events.Request("localhost", "/blocks")))
+            assert (await other.receive_some()).startswith(b"HTTP/1.1 101")
+
+
+@pytest.mark.parametrize("limit", ["max_streams", "max_streams_per_address"])
+async def test_stream_limit_applies_until_a_subscriber_leaves(nursery: trio.Nursery, limit: str) -> None:
+    server = await serve(nursery, InMemoryBackend(), RpcLimits(**{limit: 1}))
     async with connect(server, "/blocks"), Endpoint(server.url) as endpoint:
         with pytest.raises(ResponseError) as caught:
             await endpoint.connect("/blocks")
-    assert caught.value.data["limit"] == "max_streams"
+    assert caught.value.data["limit"] == limit
     while True:
         with suppress(ResponseError):
             async with connect(server, "/blocks"):

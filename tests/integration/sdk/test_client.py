@@ -10,7 +10,7 @@ from itertools import repeat
 
 import pytest
 import trio
-from trio.testing import MockClock
+from trio.testing import MockClock, wait_all_tasks_blocked
 
 from sequencer.api.errors import ErrorCode
 from sequencer.api.results import StatusResponse
@@ -47,12 +47,12 @@ async def server(nursery: trio.Nursery) -> RunningServer:
 
 @asynccontextmanager
 async def producing_blocks(node: InMemoryBackend) -> AsyncIterator[None]:
-    """Produce a block every 20 ms in the background."""
+    """Produce a block whenever the clients and servers have become idle."""
 
     async def run() -> None:
         while True:
             node.advance()
-            await trio.sleep(0.02)
+            await wait_all_tasks_blocked(cushion=0.01)  # The cushion lets loopback traffic arrive.
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(run)
@@ -314,6 +314,32 @@ async def test_follower_retries_a_busy_node(nursery: trio.Nursery) -> None:
             assert await collect(client, 1, 1) == [1]
 
 
+async def test_follower_waits_for_a_busy_node_although_another_has_pruned_the_block(nursery: trio.Nursery) -> None:
+    nodes = [InMemoryBackend(), BusyNode()]
+    nodes[0].oldest_height = 2
+    nodes[1].advance()
+    async with Client([(await serve(nursery, node)).url for node in nodes], nodes[0].genesis) as client:
+        assert await collect(client, 1, 1) == [1]
+
+
+async def test_follower_leaves_a_node_that_delays_each_block(nursery: trio.Nursery, mock_clock: MockClock) -> None:
+    slow, good = InMemoryBackend(), InMemoryBackend()
+    for node in [slow] + [good] * 10:
+        node.advance()
+    client = Client([(await serve(nursery, node)).url for node in (slow, good)], good.genesis, failover_seconds=3)
+
+    async def trickle() -> None:
+        while True:
+            await wait_all_tasks_blocked(cushion=0.05)
+            mock_clock.jump(2)
+            slow.advance()
+
+    nursery.start_soon(trickle)
+    async with client:
+        assert await collect(client, 1, 10) == list(range(1, 11))
+    assert len(slow.records) < 10
+
+
 async def test_follower_raises_if_blocks_are_pruned(server: RunningServer) -> None:
     for _ in range(4):
         server.node.advance()
@@ -393,3 +419,10 @@ async def test_compressed_response_is_not_decompressed(nursery: trio.Nursery) ->
     async with Client(await serve_body(nursery, [gzip.compress(RESPONSE)], b"content-encoding: gzip\r\n")) as client:
         with pytest.raises(UnreachableError):
             await client.call("any", {})
+
+
+@pytest.mark.parametrize("response", [RESPONSE, b'{"error":{"code":-32603}}'], ids=["malformed", "internal error"])
+async def test_submission_leaves_a_broken_node(nursery: trio.Nursery, server: RunningServer, response: bytes) -> None:
+    urls = [await serve_body(nursery, [response]), server.url]
+    async with Client(urls, server.node.genesis) as client, producing_blocks(server.node):
+        assert (await client.send_and_wait(make_transfer(client.genesis, 0))).status is Status.COMMIT

@@ -6,7 +6,9 @@ from collections.abc import Sequence
 
 import pytest
 import trio
+from msgspec.structs import replace
 
+from sequencer.api.results import StatusResponse
 from sequencer.errors import LocalError
 from sequencer.rpc.backend import UnavailableError
 from sequencer.sdk import Client, Completion, Fate, open_sender
@@ -82,3 +84,18 @@ async def test_full_queue_blocks_and_closing_ends_open_transactions(nursery: tri
     assert [(completion.fate, completion.reason) for completion in done] == [(Fate.UNKNOWN, "CLOSED")]
     with pytest.raises(LocalError):
         sender.send_nowait(make_transfer(node.genesis, 1))
+
+
+async def test_false_height_from_one_of_three_nodes_does_not_hide_outcomes(nursery: trio.Nursery) -> None:
+    class FaultyNode(InMemoryBackend):
+        async def get_status(self) -> StatusResponse:
+            return replace(await super().get_status(), certified_height=10**9)
+
+    good = InMemoryBackend()
+    done: list[Completion] = []
+    urls = [(await serve(nursery, node)).url for node in (FaultyNode(), good, good)]
+    client = Client(urls, good.genesis, failover_seconds=1)
+    async with client, producing_blocks(good), open_sender(client, done.append) as sender:
+        sender.send_nowait(make_transfer(good.genesis, 0))
+        await sender.drain()
+    assert [completion.fate for completion in done] == [Fate.FINAL]

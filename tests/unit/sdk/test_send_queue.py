@@ -150,6 +150,15 @@ def test_first_rejection_ends_the_transaction(reason: str, fate: Fate) -> None:
     assert harness.ends == [(fate, reason)]
 
 
+def test_node_that_lags_behind_valid_from_is_retried_and_then_replaced() -> None:
+    harness = Harness(1)
+    for _ in range(2):
+        assert harness.send() == [0]
+        harness.respond(REJECTED, reason="NOT_YET_VALID")
+        harness.wait(3)
+    assert (harness.ends, harness.send(1)) == ([], [0])
+
+
 def test_channel_leaves_a_node_that_takes_nothing() -> None:
     harness = Harness(1)
     harness.exchange(RETRY)
