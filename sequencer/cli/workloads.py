@@ -116,6 +116,8 @@ def bench(
     chart = chart or Path(f"bench-{workload}.svg")
     if not chart.parent.is_dir():
         raise CommandError(f"--chart: the directory {chart.parent} does not exist; create it first")
+    if chart.is_dir():
+        raise CommandError(f"--chart: {chart} is a directory; name a file, such as {chart / 'bench.svg'}")
     steps = []
     with bench_network(workload, accounts, validators) as network:
         for step in run_sweep(network.run, phase):

@@ -76,6 +76,7 @@ def test_load_duration_must_be_positive_and_finite(seconds: float) -> None:
         (["bench", "--accounts", "100001"], "--accounts"),
         (["bench", "--rate", "0"], "--rate"),
         (["bench", "--chart", "out.svg"], "--sweep"),
+        (["bench", "--sweep", "--chart", "."], "--chart"),
         (["simulate", "--workers", "0"], "--workers"),
         (["simulate", "--powers", "1,1", "--validators", "4"], "powers:"),
         (["simulate", "--powers", "1,1,1,0"], "4294967295"),
