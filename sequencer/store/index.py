@@ -124,8 +124,10 @@ class BlockIndex:
         """Record that all frames before `end` are indexed and that their segment reaches `top_height`."""
         with wrap_sqlite_errors("write"):
             self._put_meta("indexed", end.segment, end.offset)
+            # Without the newest block's height, a segment of unordered batches would expire at once, as would its copy.
             self._db.execute(
-                "INSERT INTO segments VALUES (?, ?, ?) ON CONFLICT DO UPDATE "
+                "INSERT INTO segments VALUES (?, MAX(?, (SELECT COALESCE(MAX(height), 0) FROM blocks)), ?) "
+                "ON CONFLICT DO UPDATE "
                 "SET top_height = MAX(top_height, excluded.top_height), size = excluded.size",
                 (end.segment, top_height, end.offset),
             )

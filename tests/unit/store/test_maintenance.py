@@ -136,3 +136,17 @@ def test_L7_concurrent_pruning_loses_no_recent_block_or_unordered_batch(tmp_path
     store.close()
     recovery = open_store(store.home).load()
     assert (list(recovery.blocks), recovery.batches) == (chain.blocks[100:], (make_batch(1, 1),))
+
+
+def test_unordered_batches_are_not_copied_repeatedly_while_the_chain_is_stalled(tmp_path: Path) -> None:
+    store, chain = open_store(make_home(tmp_path), retain_heights=1, max_segment_bytes=1_000), ChainBuilder()
+    for _ in range(4):
+        add_block(store, chain)
+        add_certified_snapshot(store, chain)
+    for position in range(100, 104):
+        store.perform([PersistBatch(make_batch(0, position, text=bytes(2_000)))])
+    store.maintain()
+    syncs = store.get_statistics().sync_count
+    store.maintain()
+    assert (store.get_statistics().sync_count, len(store.reader.get_unordered_batches())) == (syncs, 4)
+    store.close()
