@@ -17,8 +17,8 @@ MIN_NETWORK_ID_BYTES: Final = 8
 PARTIAL_MESSAGE_SECONDS: Final = 20.0
 """The time allowed between the first and last byte of a message, which stops slowloris attacks."""
 
-MAX_GOSSIP_BYTES: Final = 64 << 10
-"""The largest payload of a gossip message."""
+MAX_GOSSIP_BYTES: Final = (64 << 10) + 32
+"""The largest payload of a gossip message, which fits a transaction of 64 KiB and its envelope."""
 GOSSIP_PUBLISH_SECONDS: Final = 0.25
 """The minimum interval between a node's publications of transactions."""
 VERDICT_PUBLISH_SECONDS: Final = 0.05

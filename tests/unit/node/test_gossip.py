@@ -17,6 +17,7 @@ from sequencer.errors import DecodeError
 from sequencer.node.gossip import MAX_WAITING_BYTES, GossipBatcher, decode_envelope, make_item_validator
 from sequencer.node.verdict_gossip import VerdictGossip
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
+from sequencer.types.parameters import MAX_ITEM_BYTES
 
 TIME = bytes(8)
 
@@ -132,3 +133,11 @@ def test_envelope_with_an_invalid_item_gives_its_origin_a_strike() -> None:
 
     assert unpacked == [(good.item_bytes,), (), ()]
     assert sink.strikes["untrusted"] == 2
+
+
+async def test_O7_item_of_the_maximum_size_is_gossiped(autojump_clock: trio.testing.MockClock) -> None:
+    sink, items = Sink(), (bytes(MAX_ITEM_BYTES),)
+    gossip = GossipBatcher(sink)
+    gossip.publish(items)
+    await drain(gossip)
+    assert [decode_envelope(data) for data in sink.published] == [items]
