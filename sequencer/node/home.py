@@ -209,7 +209,11 @@ def read_genesis(path: Path) -> Genesis:
     try:
         return Genesis.from_bytes(_read(path))
     except DecodeError as error:
-        raise LocalError(f"{path} is not a valid genesis: {error}") from None
+        raise LocalError(
+            f"{path} is not a valid genesis ({error}); if another version of sequencer created it, "
+            "run that version or create a new network in an empty directory",
+            check="genesis.format",
+        ) from None
 
 
 def read_settings(home: Path) -> NodeSettings:

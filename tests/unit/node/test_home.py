@@ -7,12 +7,14 @@ import resource
 from dataclasses import asdict, replace
 from pathlib import Path
 
+import msgspec
 import pytest
 
+from sequencer.codec import encode
 from sequencer.devnet.network import DevnetConfig, generate_network, write_homes
 from sequencer.errors import LocalError, StoreError
 from sequencer.keys import KeyFileError
-from sequencer.node.home import Home, NodeSettings, SettingsError, read_home, write_home, write_settings
+from sequencer.node.home import GENESIS_FILE, Home, NodeSettings, SettingsError, read_home, write_home, write_settings
 from sequencer.node.logs import open_log
 
 
@@ -105,3 +107,12 @@ def test_log_rotates_through_two_bounded_files(tmp_path: Path) -> None:
             log.info("block_executed", height=height)
     assert {file.name: file.stat().st_size <= 300 for file in tmp_path.iterdir()} == {"log": True, "log.1": True}
     assert json.loads((tmp_path / "log").read_text().splitlines()[-1])["height"] == 19
+
+
+def test_genesis_with_other_parameters_is_reported_as_another_version(home: Home) -> None:
+    parameters = encode(home.genesis.parameters)
+    older = encode(msgspec.msgpack.decode(parameters)[:-1])
+    (home.path / GENESIS_FILE).write_bytes(home.genesis.to_bytes().replace(parameters, older))
+    with pytest.raises(LocalError) as raised:
+        read_home(home.path)
+    assert raised.value.check == "genesis.format"
