@@ -12,16 +12,14 @@ from typing import NamedTuple
 
 import trio
 
-from sequencer.types.batch import Batch
 from sequencer.types.events import (
     Event,
     ItemsGossiped,
     ItemsSubmitted,
-    MessageReceived,
     PeerConnected,
     PeerDisconnected,
+    estimate_bulk_bytes,
 )
-from sequencer.types.peer_messages import MAX_MESSAGE_BYTES, Batches, EvidenceMessage, SnapshotChunk, SyncResponse
 
 MAX_INBOX_EVENTS = 256
 """The number of events of one priority at which their producers must wait."""
@@ -45,14 +43,10 @@ class _Queued(NamedTuple):
 
 def _classify(event: Event) -> tuple[_Priority, int]:
     """Return an event's priority and an upper bound on its bulk payload in bytes."""
-    match event:
-        case MessageReceived(_, Batch() as batch):
-            return _Priority.DATA, len(batch.payload)
-        case MessageReceived(_, Batches() | SyncResponse() | SnapshotChunk() | EvidenceMessage()):
-            return _Priority.DATA, MAX_MESSAGE_BYTES
-        case ItemsSubmitted(_, items) | ItemsGossiped(items):
-            return _Priority.ADMISSION, sum(map(len, items))
-    return _Priority.CONTROL, 0
+    size = estimate_bulk_bytes(event)
+    if isinstance(event, ItemsSubmitted | ItemsGossiped):
+        return _Priority.ADMISSION, size
+    return _Priority.DATA if size else _Priority.CONTROL, size
 
 
 class Inbox:

@@ -22,6 +22,7 @@ from sequencer.types.events import (
     MessageReceived,
     PeerDisconnected,
     TimerFired,
+    estimate_bulk_bytes,
 )
 from sequencer.types.genesis import Genesis
 from sequencer.types.peer_messages import Hello
@@ -29,6 +30,8 @@ from sequencer.types.primitives import ValidatorIndex
 
 MAX_DEFERRED_MESSAGES = 1_024
 """The limit on network messages deferred during an installation. Further messages are dropped."""
+MAX_DEFERRED_BYTES = 128 << 20
+"""The limit on their bulk payloads. A dropped batch is fetched when it is needed (L6)."""
 
 
 class SnapshotInstaller:
@@ -40,6 +43,7 @@ class SnapshotInstaller:
         self.events_dropped = 0
         self.deferred_messages = 0
         """The number of deferred events that count towards `MAX_DEFERRED_MESSAGES`."""
+        self._deferred_bytes = 0
         self._hello_peers: set[ValidatorIndex] = set()
         """Peers with a deferred HELLO. It is never resent, and a peer gets no batches until it is processed."""
         self._deferred: deque[Event] = deque()
@@ -80,10 +84,12 @@ class SnapshotInstaller:
         ):
             self._hello_peers.add(event.peer)
         elif isinstance(event, MessageReceived | ItemsGossiped | ExecutorVotesReceived):
-            if self.deferred_messages >= MAX_DEFERRED_MESSAGES:
+            size = estimate_bulk_bytes(event)
+            if self.deferred_messages >= MAX_DEFERRED_MESSAGES or self._deferred_bytes + size > MAX_DEFERRED_BYTES:
                 self.events_dropped += 1
                 return
             self.deferred_messages += 1
+            self._deferred_bytes += size
         self._deferred.append(event)
 
     def end(self) -> tuple[ExecutionEngine | None, tuple[Event, ...]]:
@@ -91,5 +97,6 @@ class SnapshotInstaller:
         engine, self.engine = self.engine, None
         deferred, self.deferred_messages = tuple(self._deferred), 0
         self._deferred.clear()
+        self._deferred_bytes = 0
         self._hello_peers.clear()
         return engine, deferred

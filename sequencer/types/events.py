@@ -16,7 +16,14 @@ from sequencer.types.batch import Batch
 from sequencer.types.block import FinalizedBlock
 from sequencer.types.commitment import CommitmentCertificate
 from sequencer.types.item import CheckedItem
-from sequencer.types.peer_messages import PeerMessage
+from sequencer.types.peer_messages import (
+    MAX_MESSAGE_BYTES,
+    Batches,
+    EvidenceMessage,
+    PeerMessage,
+    SnapshotChunk,
+    SyncResponse,
+)
 from sequencer.types.primitives import Height, ValidatorIndex
 from sequencer.types.recovery import RecoveredState
 from sequencer.types.snapshot import SnapshotManifest
@@ -154,3 +161,15 @@ Event: TypeAlias = (
     | TimerFired
     | Continued
 )
+
+
+def estimate_bulk_bytes(event: Event) -> int:
+    """Return an upper bound on the bulk payload of an event from a peer or client, or 0 if it has none."""
+    match event:
+        case MessageReceived(_, Batch() as batch):
+            return len(batch.payload)
+        case MessageReceived(_, Batches() | SyncResponse() | SnapshotChunk() | EvidenceMessage()):
+            return MAX_MESSAGE_BYTES
+        case ItemsSubmitted(_, items) | ItemsGossiped(items):
+            return sum(map(len, items))
+    return 0

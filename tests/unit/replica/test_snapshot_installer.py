@@ -17,6 +17,7 @@ from sequencer.replica.snapshot_installer import MAX_DEFERRED_MESSAGES, Snapshot
 from sequencer.replica.step_loop import StepLoop
 from sequencer.state.state_tree import build_tree
 from sequencer.sync.state_sync import FetchedSnapshot
+from sequencer.types.batch import Batch, BatchHeader
 from sequencer.types.commitment import CertifiedChain
 from sequencer.types.effects import Effect, InstallSnapshot
 from sequencer.types.events import Event, ItemsGossiped, MessageReceived, PeerConnected, PeerDisconnected, TimerFired
@@ -226,3 +227,14 @@ def test_F5_hello_is_deferred_even_when_the_queue_is_full() -> None:
         installer.defer(MessageReceived(1, SyncRequest(1, 1)))
     installer.defer(MessageReceived(2, hello))
     assert MessageReceived(2, hello) in installer.end()[1]
+
+
+def test_I11_deferred_batches_are_limited_in_bytes() -> None:
+    installer, size = begin(), 1 << 19
+    batch = Batch(BatchHeader(0, 1, 1, bytes(32), bytes(32), size, 1), bytes(64), bytes(size))
+    have = MessageReceived(1, Have((), (0,), ()))
+    for _ in range(MAX_DEFERRED_MESSAGES // 2):
+        installer.defer(MessageReceived(1, batch))
+    installer.defer(have)
+    *batches, last = installer.end()[1]
+    assert (len(batches) * size, last) == (128 << 20, have)
