@@ -52,6 +52,8 @@ LANE_RETRY_MS = 50
 """How long to wait before retrying a full lane."""
 MIN_BLOCKS_LEFT_OUT = 4
 """The number of consecutive blocks that must leave out this validator's backlog before it gossips."""
+MAX_BACKLOG_GOSSIP_DELAYS = 8
+"""Without a lane, a transaction leaves the backlog once blocks have omitted it for this many gossip delays."""
 INITIAL_GOSSIP_LIMIT = 4 * INITIAL_LIMIT
 """The gossip window starts larger, because its senders have windows of their own and are slow to notice a loss."""
 MAX_FINALIZATION_TIMES = 1_024
@@ -130,6 +132,8 @@ class Mempool:
         """The height and local finalization time of each unexecuted block."""
         self._blocks_left_out = 0
         self._left_out_since_ms = 0
+        self._executed_ms = 0
+        """When the latest block was executed."""
         self._lane_retry_ms = 0
         """The time until which the lane is assumed to be full."""
         self._lane_queue: OrderedDict[ChannelKey, None] = OrderedDict()
@@ -268,6 +272,7 @@ class Mempool:
             consumers: The bundle that consumed each (channel, sequence number) in the block.
             over_capacity: Bundles rejected by a rollup's pending limit. They are dropped and may be resubmitted.
         """
+        self._executed_ms = now.mono_ms
         keys = dict.fromkeys(key for key in touched if key in self._channels)
         consumed = [entry for key in keys for entry in self._advance(key)]
         self._report_to_windows(consumed, height, now)
@@ -284,10 +289,10 @@ class Mempool:
                 self.dropped.add(entry.id, DroppedTx(DropReason.EXPIRED, height, None))
                 self._gapped[entry.channel_key] = None
                 self._drop(entry)
-            else:
-                keys[entry.channel_key] = None
+            keys[entry.channel_key] = None
         for key in keys:
             self._promote(key, now)
+            self._drop_far_ahead(key)
         self._gossip_if_left_out(bool(own_delivered), now)
 
     def _advance(self, key: ChannelKey) -> list[MempoolEntry]:
@@ -352,8 +357,7 @@ class Mempool:
         """Requeue a transaction that was ordered but not consumed, or drop it if it is inadmissible (A4, A6)."""
         self._gapped[entry.channel_key] = None
         queue = self._channels[entry.channel_key]
-        is_far_ahead = entry.sequence - queue.first_missing > MAX_SUCCESSORS
-        if is_over_capacity or is_far_ahead or self._is_inadmissible(entry):
+        if is_over_capacity or self._is_inadmissible(entry):
             self.counters.expired += 1
             self._drop(entry)
             return
@@ -362,6 +366,17 @@ class Mempool:
         queue.first_held = min(queue.first_held, entry.sequence)
         if entry.sequence > queue.first_missing:
             self._leave_backlog(entry)
+
+    def _drop_far_ahead(self, key: ChannelKey) -> None:
+        """Apply `MAX_SUCCESSORS` to a gap that opened after admission, since parked transactions bypass the window."""
+        queue = self._channels.get(key)
+        if queue is None or len(queue.slots) == queue.first_missing - queue.next_sequence:
+            return
+        last = queue.first_missing + MAX_SUCCESSORS
+        for entry in [entry for sequence, slot in queue.slots.items() if sequence > last for entry in slot]:
+            if entry.stage is EntryStage.HELD:
+                self.counters.expired += 1
+                self._drop(entry)
 
     def _is_inadmissible(self, entry: MempoolEntry) -> bool:
         """Return whether the transaction would be rejected even as its payer's next one."""
@@ -374,10 +389,21 @@ class Mempool:
         while self._lane_queue and now.mono_ms >= self._lane_retry_ms:
             self._promote(self._lane_queue.popitem(last=False)[0], now)
         due = self._pop_due(self._by_time, now.mono_ms)
-        for key in dict.fromkeys(entry.channel_key for entry in due):
+        keys = dict.fromkeys(entry.channel_key for entry in due)
+        for key in keys:
             self._promote(key, now)
         if self._add_to_lane is None:
             self._gossip(due, now)
+            self._release_ignored(due)
+            for key in keys:
+                self._drop_far_ahead(key)
+
+    def _release_ignored(self, entries: Iterable[MempoolEntry]) -> None:
+        """Free the capacity of transactions that validators do not order, which could close a window forever (O6)."""
+        cutoff_ms = self._executed_ms - MAX_BACKLOG_GOSSIP_DELAYS * self._parameters.gossip_delay_ms
+        for entry in entries:
+            if entry.ready_ms <= cutoff_ms:
+                self._leave_backlog(entry)
 
     def get_timer(self) -> int | None:
         """Return the monotonic time in ms at which to call `on_timer`, or None."""

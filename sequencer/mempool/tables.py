@@ -55,7 +55,7 @@ class MempoolEntry:
     is_inadmissible: bool = False
     """Whether it failed the last such recheck."""
     window: AdmissionWindow | None = None
-    """The window whose backlog it counts towards, or None while it is parked behind a sequence gap."""
+    """The window whose backlog it counts towards, or None if it is behind a sequence gap or validators ignore it."""
     ready_ms: int = 0
     """When it entered that backlog."""
     id: Digest = field(init=False)

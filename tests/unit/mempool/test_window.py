@@ -8,8 +8,9 @@ from statistics import median
 
 import pytest
 
+from sequencer.mempool.mempool import MAX_SUCCESSORS
 from sequencer.mempool.window import INITIAL_LIMIT, AdmissionWindow, BlockShare
-from tests.support.committee import at
+from tests.support.committee import PARAMETERS, at
 from tests.support.mempool import ALICE, BOB, MempoolHarness, make_bundle
 
 BLOCK_MS = 100
@@ -132,3 +133,42 @@ def test_O6_slow_checks_or_late_certificates_shrink_the_window(check_ms: int, ce
     assert window.used == 1
     pool.mempool.on_certified(2, at(check_ms + certificate_ms))
     assert (window.used, window.limit < INITIAL_LIMIT) == (0, check_ms + certificate_ms > 0)
+
+
+@pytest.mark.parametrize(("is_chain_advancing", "backlog"), [(True, 0), (False, 1)])
+def test_O6_transaction_that_validators_ignore_leaves_a_full_nodes_backlog(
+    is_chain_advancing: bool, backlog: int
+) -> None:
+    harness, bundle = MempoolHarness(index=None, has_lane=False), make_bundle()
+    harness.submit(bundle)
+    for step in range(40):
+        harness.advance_to(step * PARAMETERS.gossip_delay_ms)
+        if is_chain_advancing:
+            harness.execute()
+    assert (harness.mempool.client_window.backlog, harness.mempool.size) == (backlog, 1)
+    harness.execute(bundle)
+    assert (harness.mempool.client_window.backlog, harness.mempool.size) == (0, 0)
+
+
+@pytest.mark.parametrize("cause", ["expired", "unfunded"])
+def test_O6_dropping_a_predecessor_parks_a_limited_number_of_successors(cause: str) -> None:
+    harness = MempoolHarness(index=None, has_lane=False)
+    first = make_bundle(0, valid_until=1)
+    harness.submit(first, *map(make_bundle, range(1, 100)))
+    if cause == "expired":
+        harness.execute()
+    else:
+        harness.accounts.unfunded.add(first.id)
+        harness.advance_to(0)
+        harness.advance_to(PARAMETERS.gossip_delay_ms)
+    assert (harness.mempool.client_window.backlog, harness.mempool.size) == (0, MAX_SUCCESSORS)
+
+
+def test_O5_accepted_successors_are_requeued_if_the_same_block_fills_their_gap() -> None:
+    harness, successors = MempoolHarness(), tuple(map(make_bundle, range(1, 40)))
+    harness.submit(make_bundle(0, valid_until=1), *successors)
+    harness.batch(*successors)
+    harness.execute()
+    harness.in_lane.clear()
+    harness.execute(make_bundle(0), own=successors)
+    assert harness.in_lane == [bundle.id for bundle in successors]
