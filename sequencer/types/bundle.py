@@ -11,7 +11,7 @@ from __future__ import annotations
 import enum
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from hashlib import sha256
 from itertools import pairwise
 from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
@@ -237,23 +237,23 @@ class Bundle(WireStruct, frozen=True, dict=True):
                 signers += (leg.signer,)
         return signers
 
+    @property
+    def _references(self) -> Iterator[tuple[RollupId, OutputReference]]:
+        """Each output reference with the rollup of its leg. A cache would add 64 bytes per reference."""
+        for leg in self.legs:
+            for operation in leg.operations:
+                for argument in operation.arguments:
+                    if type(argument) is OutputReference:
+                        yield leg.rollup, argument
+
     @cached_property
-    def _references(self) -> tuple[tuple[RollupId, OutputReference], ...]:
-        """Each output reference with the rollup of the leg that contains it."""
-        return tuple(
-            [
-                (leg.rollup, argument)
-                for leg in self.legs
-                for operation in leg.operations
-                for argument in operation.arguments
-                if type(argument) is OutputReference
-            ]
-        )
+    def _reference_count(self) -> int:
+        return sum(1 for _ in self._references)
 
     @property
     def has_references(self) -> bool:
         """Whether any leg uses the output of another leg (A15)."""
-        return bool(self._references)
+        return self._reference_count > 0
 
     @cached_property
     def inputs(self) -> dict[RollupId, tuple[tuple[int, str], ...]]:
@@ -286,7 +286,7 @@ class Bundle(WireStruct, frozen=True, dict=True):
     @cached_property
     def work(self) -> int:
         """An estimate of the execution cost, where a simple transfer costs 1. It is used for resource limits (A3)."""
-        steps, lookups = 0, len(self._references)
+        steps, lookups = 0, self._reference_count
         for leg in self.legs:
             steps += len(leg.operations) + len(leg.conditions)
             lookups += len(leg.access or ())
