@@ -4,7 +4,7 @@
 package's `Muxer`. `Gossipsub` runs the library's pubsub on those connections, hardened against untrusted peers.
 A packet is one length-prefixed gossipsub RPC.
 
-This module reads private attributes, overrides private methods and patches two globals. Review it whenever the pinned
+This module reads private attributes, overrides private methods and patches some globals. Review it whenever the pinned
 version of libp2p changes.
 """
 
@@ -24,49 +24,69 @@ from typing import Any, Final, cast
 
 import trio
 from google.protobuf.message import DecodeError
-from libp2p import new_host
-from libp2p.abc import IMuxedConn, IMuxedStream, INetStream, ISubscriptionAPI
-from libp2p.connection_types import ConnectionType
-from libp2p.crypto.ed25519 import create_new_key_pair
-from libp2p.crypto.x25519 import create_new_key_pair as create_noise_key_pair
-from libp2p.custom_types import TProtocol
-from libp2p.exceptions import BaseLibp2pError
-from libp2p.host.basic_host import BasicHost
-from libp2p.identity.identify_push import ID_PUSH
-from libp2p.io.abc import Reader, ReadWriteCloser
-from libp2p.io.exceptions import IncompleteReadError, MessageTooLarge
-from libp2p.network.config import ConnectionConfig
-from libp2p.network.connection.raw_connection import RawConnection
-from libp2p.network.connection.swarm_connection import SwarmConn
-from libp2p.network.stream.net_stream import NetStream
-from libp2p.network.swarm import Swarm
-from libp2p.peer.envelope import Envelope
-from libp2p.peer.id import ID
-from libp2p.peer.peerstore import PeerStore
-from libp2p.protocol_muxer.multiselect import Multiselect
-from libp2p.protocol_muxer.multiselect_client import MultiselectClient
-from libp2p.protocol_muxer.multiselect_communicator import MultiselectCommunicator
-from libp2p.pubsub import pubsub
-from libp2p.pubsub.gossipsub import GossipSub
-from libp2p.pubsub.pb import rpc_pb2
-from libp2p.pubsub.pubsub import Pubsub
-from libp2p.pubsub.rpc_queue import RpcQueue
-from libp2p.security.noise.io import NoiseTransportReadWriter
-from libp2p.security.noise.transport import PROTOCOL_ID as NOISE_ID
-from libp2p.security.noise.transport import Transport as NoiseTransport
-from libp2p.security.secure_session import SecureSession
-from libp2p.stream_muxer.exceptions import MuxedConnUnavailable, MuxedStreamEOF, MuxedStreamReset
-from libp2p.stream_muxer.yamux.yamux import PROTOCOL_ID as YAMUX_ID
-from libp2p.tools.anyio_service import background_trio_service
-from libp2p.utils.varint import read_varint_prefixed_bytes_limited
 from multiaddr import Multiaddr
 from noise.exceptions import NoiseInvalidMessage
 
 from p2p.errors import ConnectionLost, ProtocolViolation
 from p2p.gossip_topic import GossipLimiter
+from p2p.lazy_imports import defer_imports
 from p2p.noise_socket import READ_BYTES, NoiseSocket
 from p2p.protocols import MAX_GOSSIP_PEER_QUEUE, MAX_GOSSIP_PEER_QUEUE_BYTES, PARTIAL_MESSAGE_SECONDS
 from p2p.yamux import Muxer, Stream
+
+UNUSED_MODULES: Final = (
+    "libp2p.discovery.bootstrap.bootstrap",
+    "libp2p.discovery.mdns.mdns",
+    "libp2p.discovery.upnp.upnp",
+    "libp2p.peer.persistent",
+    "libp2p.relay.circuit_v2.nat",
+    "libp2p.security.tls.autotls.acme",
+    "libp2p.security.tls.autotls.broker",
+    "libp2p.transport.quic.stream",
+    "libp2p.transport.quic.transport",
+    "libp2p.transport.quic.utils",
+    "libp2p.transport.websocket.transport",
+    "multiaddr.resolvers",
+)
+"""libp2p imports these unconditionally. With their dependencies, they account for half of its import time."""
+
+with defer_imports(*UNUSED_MODULES):
+    from libp2p import new_host
+    from libp2p.abc import IMuxedConn, IMuxedStream, INetStream, ISubscriptionAPI
+    from libp2p.connection_types import ConnectionType
+    from libp2p.crypto.ed25519 import create_new_key_pair
+    from libp2p.crypto.x25519 import create_new_key_pair as create_noise_key_pair
+    from libp2p.custom_types import TProtocol
+    from libp2p.exceptions import BaseLibp2pError
+    from libp2p.host.basic_host import BasicHost
+    from libp2p.identity.identify_push import ID_PUSH
+    from libp2p.io.abc import Reader, ReadWriteCloser
+    from libp2p.io.exceptions import IncompleteReadError, MessageTooLarge
+    from libp2p.network import swarm
+    from libp2p.network.config import ConnectionConfig
+    from libp2p.network.connection.raw_connection import RawConnection
+    from libp2p.network.connection.swarm_connection import SwarmConn
+    from libp2p.network.stream.net_stream import NetStream
+    from libp2p.network.swarm import Swarm
+    from libp2p.peer.envelope import Envelope
+    from libp2p.peer.id import ID
+    from libp2p.peer.peerstore import PeerStore
+    from libp2p.protocol_muxer.multiselect import Multiselect
+    from libp2p.protocol_muxer.multiselect_client import MultiselectClient
+    from libp2p.protocol_muxer.multiselect_communicator import MultiselectCommunicator
+    from libp2p.pubsub import pubsub
+    from libp2p.pubsub.gossipsub import GossipSub
+    from libp2p.pubsub.pb import rpc_pb2
+    from libp2p.pubsub.pubsub import Pubsub
+    from libp2p.pubsub.rpc_queue import RpcQueue
+    from libp2p.security.noise.io import NoiseTransportReadWriter
+    from libp2p.security.noise.transport import PROTOCOL_ID as NOISE_ID
+    from libp2p.security.noise.transport import Transport as NoiseTransport
+    from libp2p.security.secure_session import SecureSession
+    from libp2p.stream_muxer.exceptions import MuxedConnUnavailable, MuxedStreamEOF, MuxedStreamReset
+    from libp2p.stream_muxer.yamux.yamux import PROTOCOL_ID as YAMUX_ID
+    from libp2p.tools.anyio_service import background_trio_service
+    from libp2p.utils.varint import read_varint_prefixed_bytes_limited
 
 MAX_HANDSHAKE_BYTES: Final = 128 << 10
 """The input that a handshake may read. libp2p does not limit the length of a protocol name."""
@@ -344,6 +364,7 @@ def _is_not_from_libp2p(record: logging.LogRecord) -> bool:
 
 
 def _build_libp2p_host(seed: bytes) -> BasicHost:
+    vars(swarm)["DNSResolver"] = lambda: None  # The swarm never uses its resolver, which would load dnspython.
     key_pair = create_new_key_pair(seed)
     host = new_host(
         key_pair=key_pair,

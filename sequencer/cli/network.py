@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import gc
 import shutil
 import time
-from collections.abc import Callable
-from contextlib import nullcontext
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from typing import Annotated, Literal
 
 from typer import Exit, Option
 
+from p2p.lazy_imports import defer_imports
 from sequencer.cli.common import (
     CommandError,
     JsonFlag,
@@ -141,12 +143,15 @@ def node(
 
     The node runs until Ctrl-C or SIGTERM. Its settings are in node.json in the home directory.
     """
-    from sequencer.devnet.ports import describe_owner, is_port_free
-    from sequencer.node.home import read_home
-    from sequencer.node.node import NodeAddresses
-    from sequencer.node.process import run_process
+    # structlog imports rich for its console renderer, but a node logs only JSON.
+    with _permanent_allocations(), defer_imports("rich.console", "rich.traceback"):
+        from sequencer.devnet.ports import describe_owner, is_port_free
+        from sequencer.node.home import read_home
+        from sequencer.node.node import NodeAddresses
+        from sequencer.node.process import preload, run_process
 
-    node_home = read_home(home, read_passphrase(passphrase_file))
+        node_home = read_home(home, read_passphrase(passphrase_file))
+        preload()
     name, port = node_home.settings.name, int(node_home.settings.rpc.rpartition(":")[2])
     if port and not is_port_free(port):
         raise CommandError(f"RPC port {port} is in use{describe_owner(port)}", "port_busy")
@@ -161,3 +166,14 @@ def node(
             print_diagnostic(f"warning: {name} is an observer and will not sign: {addresses.observer_reason}", "yellow")
 
     raise Exit(run_process(node_home, announce, is_stdin_watched=stop_when_stdin_closes))
+
+
+@contextmanager
+def _permanent_allocations() -> Iterator[None]:
+    """Keep the garbage collector from scanning objects that live as long as the process, such as modules."""
+    gc.disable()
+    try:
+        yield
+        gc.freeze()
+    finally:
+        gc.enable()

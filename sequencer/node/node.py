@@ -78,7 +78,7 @@ class PortBusyError(LocalError):
 
 
 def make_libp2p_network(config: NetworkConfig) -> Network:
-    """Create the production network. libp2p is imported here because loading it takes about a second."""
+    """Create the production network. libp2p is imported here because it is slow to load."""
     from p2p.libp2p_network import Libp2pNetwork
 
     return Libp2pNetwork(config)

@@ -34,7 +34,7 @@ DESCRIPTOR_LIMIT = 8_192
 
 
 def preload() -> None:
-    """Import libp2p now, so that forked node processes share its memory and start quickly."""
+    """Import libp2p ahead of `run_process`, for example so that forked node processes share its memory."""
     import_module("p2p.libp2p_network")
 
 
