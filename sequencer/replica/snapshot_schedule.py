@@ -23,7 +23,7 @@ ITEM_OVERHEAD_BYTES = 256
 class SnapshotLimits:
     """The amount of history after which a snapshot is due."""
 
-    min_items: int = 5_000
+    min_items: int = 2_500
     max_items: int = 100_000
     """Between these bounds, the number of items grows with the state."""
     max_bytes: int = 64 << 20
