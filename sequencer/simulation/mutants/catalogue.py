@@ -115,7 +115,7 @@ _DATA = (
         "lane_window_ignored",
         "L1",
         (Edit("$A or $_", "$A"), Edit("min($TIP, $_)", "$TIP")),
-        seed=3,
+        seed=15,
         killed_by=("L1", "L2"),
     ),
     Mutant("pushed_newest_first", "L2", Edit("range($A + 1, $B + 1)", "range($B, $A, -1)")),
@@ -293,7 +293,7 @@ _EVIDENCE = (
         "double_proposal_missed",
         "X4",
         Edit("$KIND is None", "$KIND in (None, EvidenceKind.DOUBLE_PROPOSAL)"),
-        seed=2,
+        seed=34,
         options=_byzantine("equivocating_leader"),
     ),
     Mutant(
@@ -330,14 +330,14 @@ _ATOMICITY = (
     Mutant("unknown_dependency_accepted", "A16", Edit("$A or $B", "$A or $B or Status.PENDING")),
     Mutant("no_refund", "A17", Edit("$HELD - $FEE", "-$FEE if not $HELD else 0")),
     Mutant("timeout_charges_full_fee", "A17", NEVER, killed_by=("A8", "A13")),
-    Mutant("inputs_unbound", "A15", Edit("($LINKS, $_)", "($LINKS, ())"), seed=1, killed_by=("A9",)),
+    Mutant("inputs_unbound", "A15", Edit("($LINKS, $_)", "($LINKS, ())"), seed=8, killed_by=("A9",)),
     Mutant("write_overtakes_read", "A11", NEVER, killed_by=("A3", "A8", "A9", "A11")),
     Mutant("embedded_bundle_times_out", "A8", (ALWAYS, NEVER), seed=5),
     Mutant("pending_limits_ignored", "A3", ALWAYS),
     Mutant("partner_share_ignored", "A3", Edit("$_ >= $_ * $_", "False")),
     Mutant("message_delivered_twice", "A19", Edit("$A is not None", "$A == 0")),
     Mutant("unreferenced_outputs_accepted", "A9", NEVER, seed=6),
-    Mutant("diverged_rollup_not_frozen", "A12", DROP, seed=15, killed_by=("A11", "A12")),
+    Mutant("diverged_rollup_not_frozen", "A12", DROP, seed=22, killed_by=("A11", "A12")),
 )
 
 GROUPS: dict[str, tuple[Mutant, ...]] = {

@@ -116,13 +116,16 @@ def run_mutant_scenario(mutant: Mutant) -> MutantResult:
 
 def _search(mutant: Mutant, validators: int, first_seed: int, max_seeds: int) -> MutantResult:
     options = msgspec.structs.replace(mutant.options, validators=validators)
+    result = MutantResult(mutant.name, validators, "survived")
     for seed in dict.fromkeys((first_seed, *range(max_seeds))):
         with mutant.apply():
             rule, detail = _find_violation(seed, options, mutant.external)
         if rule:
             status = _classify(mutant, rule, _control_passes(seed, options, mutant.external))
-            return MutantResult(mutant.name, validators, status, seed, rule, detail)
-    return MutantResult(mutant.name, validators, "survived")
+            result = MutantResult(mutant.name, validators, status, seed, rule, detail)
+            if status != "wrong rule":  # A bug can break several rules, and the seed decides which one comes first.
+                break
+    return result
 
 
 def _find_violation(seed: int, options: SimulationOptions, external: bool) -> tuple[str, str]:

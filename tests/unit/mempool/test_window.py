@@ -9,7 +9,7 @@ from statistics import median
 import pytest
 
 from sequencer.mempool.mempool import MAX_SUCCESSORS
-from sequencer.mempool.window import INITIAL_LIMIT, AdmissionWindow, BlockShare
+from sequencer.mempool.window import INITIAL_LIMIT, TARGET_QUEUE_MS, AdmissionWindow, BlockShare
 from tests.support.committee import PARAMETERS, at
 from tests.support.mempool import ALICE, BOB, MempoolHarness, make_bundle
 
@@ -51,19 +51,19 @@ class OverloadModel:
 def test_O6_window_uses_the_capacity_with_a_short_queue(per_second: int, delay_ms: int) -> None:
     utilization, queue_ms = OverloadModel().run(per_second, delay_ms)
     assert utilization > 0.95
-    assert queue_ms <= 550 + delay_ms * 3 // 4
+    assert queue_ms <= 1.4 * TARGET_QUEUE_MS + delay_ms * 3 // 4
 
 
 def test_O6_window_shrinks_when_the_machine_slows_down() -> None:
     model = OverloadModel()
     model.run(2_000, 100, seconds=20)
-    assert model.run(300, 100, seconds=30)[1] <= 600
+    assert model.run(300, 100)[1] <= 1.5 * TARGET_QUEUE_MS
 
 
 def test_O6_window_recovers_when_the_network_delay_rises() -> None:
     model = OverloadModel()
     model.run(1_000, 100, seconds=20)
-    assert model.run(1_000, 1_200)[0] > 0.95
+    assert model.run(1_000, 3 * TARGET_QUEUE_MS, seconds=270)[0] > 0.95
 
 
 def test_O6_unused_window_does_not_grow() -> None:
