@@ -71,7 +71,10 @@ _AGREEMENT = (
     Mutant("unknown_flags", "V9", NEVER, options=_byzantine("wrong_parent_leader")),
     Mutant("height_skipped", "V4", (NEVER, Edit("$HEIGHT + 1", "$HEIGHT + 2"))),
     Mutant(
-        "lane_advance_unbounded", "V5", (Edit("$A + $LIMIT", "$A + 2 * $LIMIT"), Edit("$A <= $B <= $_", "$A <= $B"))
+        "lane_advance_unbounded",
+        "V5",
+        (Edit("$A + $LIMIT", "$A + 2 * $LIMIT"), Edit("$A <= $B <= $_", "$A <= $B")),
+        seed=15,
     ),
     Mutant("availability_unchecked", "V6", Edit("$_ if $_ else $ACCEPT", "$ACCEPT"), killed_by=("V6", "I8")),
     Mutant("weak_quorum_of_one", "V6", Edit("$_ + 1", "1"), killed_by=("V6", "I8")),
@@ -115,7 +118,7 @@ _DATA = (
         "lane_window_ignored",
         "L1",
         (Edit("$A or $_", "$A"), Edit("min($TIP, $_)", "$TIP")),
-        seed=15,
+        seed=3,
         killed_by=("L1", "L2"),
     ),
     Mutant("pushed_newest_first", "L2", Edit("range($A + 1, $B + 1)", "range($B, $A, -1)")),
@@ -252,7 +255,7 @@ _LIVENESS = (
         killed_by=("T2", "T3"),
         options=_byzantine("silent_leader"),
     ),
-    Mutant("certificate_not_awaited", "T3", Edit("$_ if $_ else $SHORT", "$SHORT")),
+    Mutant("certificate_not_awaited", "T3", Edit("$_ if $_ else $SHORT", "$SHORT"), seed=4),
     Mutant("inactive_too_soon", "T5", Edit("$AGE <= $_", "$AGE <= 1")),
     Mutant("resend_too_soon", "T4", Edit("$_ * $TIMEOUT", "$TIMEOUT")),
     Mutant("torn_write_as_corruption", "D1", Edit("$A and $_", "$A"), seed=4),
@@ -261,7 +264,7 @@ _LIVENESS = (
     Mutant(
         "old_epoch_wal", "R1", Edit("$_ == $_", "True"), scenario=scenarios.log_of_another_epoch, scenario_only=True
     ),
-    Mutant("vote_log_not_restored", "R1", Edit("$_", "()"), seed=1, killed_by=("R1", "V12")),
+    Mutant("vote_log_not_restored", "R1", Edit("$_", "()"), seed=4, killed_by=("R1", "V12")),
 )
 
 _EXECUTION = (
