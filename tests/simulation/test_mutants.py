@@ -53,7 +53,7 @@ def test_mutant_is_killed_and_control_run_passes(name: str) -> None:
 
 def test_harmless_edit_and_unexpected_rule_do_not_count_as_kills() -> None:
     mutant = MUTANTS["no_refund"]
-    results = run_mutant(replace(mutant, edit=Edit("$_", "$MATCH")), 1) + run_mutant(replace(mutant, rule="V1"))
+    results = run_mutant(replace(mutant, edit=Edit("$_", "$MATCH")), 1) + run_mutant(replace(mutant, rule="V1"), 1)
     assert [(result.status, result.passed) for result in results] == [("survived", False), ("wrong rule", False)]
 
 

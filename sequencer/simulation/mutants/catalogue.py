@@ -296,13 +296,14 @@ _EVIDENCE = (
         "double_proposal_missed",
         "X4",
         Edit("$KIND is None", "$KIND in (None, EvidenceKind.DOUBLE_PROPOSAL)"),
-        seed=34,
+        seed=2,
         options=_byzantine("equivocating_leader"),
     ),
     Mutant(
         "lane_fork_missed",
         "X5",
         Edit("$KIND is None", "$KIND in (None, EvidenceKind.DOUBLE_BATCH)"),
+        seed=34,
         options=_byzantine("forking_lane"),
     ),
 )
