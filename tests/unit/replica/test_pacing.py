@@ -8,6 +8,7 @@ import pytest
 
 from sequencer.types import effects as out
 from sequencer.types.batch import Batch
+from sequencer.types.events import Event, ItemsChecked
 from sequencer.types.parameters import Parameters
 from sequencer.types.peer_messages import GetBatches, Have
 from sequencer.types.vote import Vote
@@ -94,3 +95,28 @@ def test_L2b_L6_batch_dropped_on_an_open_connection_is_ordered_with_one_validato
     cluster.submit(0, make_bundle(cluster.genesis, 0))
     cluster.run(5_000)
     assert [replica.engine.header.cut[0].position for replica in cluster.replicas.values()] == [1, 1, 1]
+
+
+class SlowCluster(LoadedCluster):
+    """Validators whose item checks finish late, so that finalized blocks wait to be executed."""
+
+    check_ms = 1_000
+
+    def _post(self, index: int, delay_ms: int, event: Event) -> None:
+        super()._post(index, self.check_ms if isinstance(event, ItemsChecked) else delay_ms, event)
+
+    def measure(self) -> tuple[int, int]:
+        """Return the blocks and batches of validator 0 in three seconds of load, after a warm-up."""
+        self.load(4_000)
+        height, batches = self.heights[0], self.count_sent(0)[Batch]
+        self.load(3_000)
+        return self.heights[0] - height, self.count_sent(0)[Batch] - batches
+
+
+def test_L1_P4_slow_execution_halves_the_block_and_batch_rates_until_it_recovers() -> None:
+    cluster = SlowCluster()
+    slow_blocks, slow_batches = cluster.measure()
+    cluster.check_ms = 1
+    blocks, batches = cluster.measure()
+    assert 0 < 2 * slow_blocks <= blocks
+    assert 0 < 2 * slow_batches <= batches
