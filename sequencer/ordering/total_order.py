@@ -15,17 +15,14 @@ from sequencer.types.primitives import Digest, ValidatorIndex
 
 
 def compute_lane_order(epoch_seed: Digest, header: BlockHeader) -> tuple[ValidatorIndex, ...]:
-    """Return the lanes sorted by a hash of the epoch seed, height, parent digest and lane index (O3).
+    """Return the lanes sorted by a hash of the epoch seed, view and lane index (O3).
 
-    The block's own content does not affect the order. The parent's leader can bias it by grinding the parent digest.
+    No leader can influence these inputs. The height is not used, because a leader can shift it by skipping its turn.
     """
-    height = header.height.to_bytes(8, "big")
-    # mutant: order_ignores_parent
+    # mutant: order_depends_on_parent
+    prefix = epoch_seed + header.view.to_bytes(8, "big")
     return tuple(
-        sorted(
-            range(len(header.cut)),
-            key=lambda lane: hash_tagged(Tag.ORDER, epoch_seed, height, header.parent_digest, lane.to_bytes(8, "big")),
-        )
+        sorted(range(len(header.cut)), key=lambda lane: hash_tagged(Tag.ORDER, prefix, lane.to_bytes(8, "big")))
     )
 
 

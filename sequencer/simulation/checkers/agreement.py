@@ -124,7 +124,7 @@ class OrderChecker(Observer):
             self._history.report_shared("O3", block.header.height, "the batches are not in round-robin lane order")
 
     def _compute_lane_order(self, header: BlockHeader) -> list[int]:
-        prefix = b"ssq-ordr" + self._history.genesis.chain_id + header.height.to_bytes(8, "big") + header.parent_digest
+        prefix = b"ssq-ordr" + self._history.genesis.chain_id + header.view.to_bytes(8, "big")
         keys = {sha256(prefix + lane.to_bytes(8, "big")).digest(): lane for lane in range(len(header.cut))}
         return [keys[key] for key in sorted(keys)]
 

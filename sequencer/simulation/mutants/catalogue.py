@@ -190,11 +190,7 @@ _DATA = (
         "O2",
         Edit("$_ = max(map(len, $LANES), default=0)", "$LANES = [batches[-1:] for batches in $LANES]; $MATCH"),
     ),
-    Mutant(
-        "order_ignores_parent",
-        "O3",
-        Edit("$HASH($TAG, $SEED, $HEIGHT, $_, $LANE)", "$HASH($TAG, $SEED, $HEIGHT, $LANE)"),
-    ),
+    Mutant("order_depends_on_parent", "O3", Edit("$PREFIX = $VALUE", "$PREFIX = $VALUE + header.parent_digest")),
     Mutant(
         "accepted_item_lost",
         "O5",

@@ -7,7 +7,6 @@ from dataclasses import replace
 import pytest
 
 from sequencer.ordering.total_order import compute_batch_order, compute_lane_order
-from sequencer.types.block import BlockHeader
 from tests.support.committee import SigningCommittee, name_digest
 
 SIGNERS = SigningCommittee()
@@ -21,11 +20,11 @@ def test_O3_lane_order_is_a_permutation() -> None:
 
 
 def test_O3_lane_order_matches_the_test_vector() -> None:
-    assert compute_lane_order(bytes(32), replace(HEADER, height=7, parent_digest=bytes(32))) == (0, 1, 3, 2)
+    assert compute_lane_order(bytes(32), replace(HEADER, view=7)) == (3, 0, 2, 1)
 
 
-@pytest.mark.parametrize("field", ["view", "time_ms", "parent_view"])
-def test_O3_view_timestamp_and_parent_view_do_not_affect_the_lane_order(field: str) -> None:
+@pytest.mark.parametrize("field", ["height", "time_ms", "parent_view"])
+def test_O3_height_timestamp_and_parent_view_do_not_affect_the_lane_order(field: str) -> None:
     headers = [replace(HEADER, **{field: number}) for number in range(20)]  # type: ignore[arg-type] # numbers
     assert len({compute_lane_order(SEED, header) for header in headers}) == 1
 
@@ -35,19 +34,14 @@ def test_O3_cut_does_not_affect_the_lane_order() -> None:
     assert compute_lane_order(SEED, other) == compute_lane_order(SEED, HEADER)
 
 
-def make_variants(field: str) -> list[tuple[bytes, BlockHeader]]:
-    """Return (seed, header) pairs that differ only in `field`."""
-    digests = [name_digest(str(number)) for number in range(60)]
-    if field == "seed":
-        return [(digest, HEADER) for digest in digests]
-    if field == "height":
-        return [(SEED, replace(HEADER, height=number)) for number in range(60)]
-    return [(SEED, replace(HEADER, parent_digest=digest)) for digest in digests]
+def test_O3_grinding_the_parent_digest_does_not_affect_the_lane_order() -> None:
+    headers = [replace(HEADER, parent_digest=name_digest(str(number))) for number in range(60)]
+    assert len({compute_lane_order(SEED, header) for header in headers}) == 1
 
 
-@pytest.mark.parametrize("field", ["seed", "height", "parent"])
-def test_O3_seed_height_and_parent_each_affect_the_lane_order(field: str) -> None:
-    assert {compute_lane_order(*variant)[0] for variant in make_variants(field)} == {0, 1, 2, 3}
+def test_O3_every_lane_is_first_for_some_seed_and_for_some_view() -> None:
+    assert {compute_lane_order(name_digest(str(number)), HEADER)[0] for number in range(60)} == {0, 1, 2, 3}
+    assert {compute_lane_order(SEED, replace(HEADER, view=view))[0] for view in range(60)} == {0, 1, 2, 3}
 
 
 def test_O3_batches_are_interleaved_round_robin() -> None:
