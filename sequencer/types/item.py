@@ -13,6 +13,7 @@ import enum
 from collections.abc import Iterable
 from typing import Annotated, Any, TypeAlias
 
+import msgspec
 from msgspec import Meta, field
 
 from sequencer.codec import U64, WireStruct, cached_property, convert, decode, decode_untyped, encode
@@ -27,13 +28,13 @@ from sequencer.types.attestation import (
     attestation_from_fields,
     compute_attestation_signing_bytes,
 )
-from sequencer.types.bundle import Bundle
+from sequencer.types.bundle import MAX_CHANNEL, Bundle
 from sequencer.types.bundle_checks import check_bundle
 from sequencer.types.cross_rollup import DELIVER_KIND, MessageDelivery
 from sequencer.types.genesis import ItemRules
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.parameters import MAX_ITEM_BYTES, MAX_LEGS
-from sequencer.types.primitives import Digest, Signature
+from sequencer.types.primitives import Address, Digest, Height, Signature
 from sequencer.types.signing import decode_signers
 
 
@@ -68,6 +69,35 @@ class SignedBundle(WireStruct, frozen=True, dict=True, tag=ItemKind.BUNDLE.value
     def id(self) -> Digest:
         """The bundle id, which does not cover the signatures."""
         return self.bundle.id
+
+
+class BundleHeader(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """The leading fields of a `Bundle`. They are unauthenticated until `check_item` has accepted the item."""
+
+    chain_id: Digest
+    payer: Address
+    channel: Annotated[int, Meta(ge=0, le=MAX_CHANNEL)]
+    sequence: U64
+    valid_from: Height
+    valid_until: Height
+
+
+class _BundlePrefix(msgspec.Struct, array_like=True, gc=False, tag=ItemKind.BUNDLE.value):
+    header: BundleHeader
+
+
+_PREFIX_DECODER = msgspec.msgpack.Decoder(_BundlePrefix)
+
+
+def peek_bundle_header(item: bytes) -> BundleHeader | None:
+    """Read the header of an encoded bundle, skipping its legs and signatures without building objects.
+
+    Returns None for other kinds of item and for a malformed header, so `check_item` accepts no such item as a bundle.
+    """
+    try:
+        return _PREFIX_DECODER.decode(item).header
+    except (msgspec.DecodeError, RecursionError):
+        return None
 
 
 class _CertificateBody(WireStruct, frozen=True):
