@@ -114,6 +114,8 @@ class ViewChange:
             return
         record.certificates[certificate.kind] = certificate
         self._state.activity.record_verified(certificate.signers)
+        if certificate.view > self._state.finality.view:
+            self._state.signer.check_logged(certificate, record)
         if certificate.kind is not VoteKind.FINALIZE and certificate.view > self._state.finality.view:
             self._state.signer.add_justification(certificate)
         if certificate.kind is VoteKind.NOTARIZE:

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+from sequencer.consensus.rollback import RollbackDetector
 from sequencer.consensus.view_record import ViewRecord
 from sequencer.crypto.signatures import Signer
 from sequencer.types.block import BlockHeader
@@ -54,6 +55,15 @@ class VoteSigner:
         self._logged_keys = frozenset((certificate.view, certificate.kind) for certificate in self.logged_certificates)
         self._unlogged: dict[tuple[View, VoteKind], Certificate] = {}
         """Notarizations and nullifications of unfinalized views that are not in the log yet."""
+        self.rollback: RollbackDetector | None = None
+        """Set by the replica if the validator checks that its vote log is complete (D3)."""
+
+    def check_logged(self, certificate: Certificate, record: ViewRecord) -> None:
+        """Stop signing if a certificate of an unfinalized view has a vote that this validator has forgotten (D3)."""
+        if self.rollback is not None:
+            self.rollback.check_certificate(certificate, record)
+            if self.rollback.is_detected:
+                self.stop()
 
     def raise_highest_view(self, view: View) -> None:
         """Forbid new signatures below `view`, which the node had reached before state sync (C3, R2)."""
@@ -105,6 +115,8 @@ class VoteSigner:
         logged = VoteRecord(RecordKind.PROPOSAL, self._epoch, header.view, header.digest)
         effects.append(PersistVote(logged, header, self._pop_justification(record.view - 1)))
         record.signed[RecordKind.PROPOSAL] = header.digest
+        if self.rollback is not None:
+            self.rollback.on_proposed(header.view)
         return self._sign(SignatureKind.PROPOSAL, header.view, header.digest)
 
     def sign_logged_votes(self, record: ViewRecord) -> list[Vote]:

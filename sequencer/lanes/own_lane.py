@@ -56,6 +56,8 @@ class OwnLane:
         """The newest signed batch (L1)."""
         self.max_advance = parameters.max_lane_advance
         """How many batches of this lane one block may currently order (L9)."""
+        self.is_paused = False
+        """Set while the validator cannot rule out that it has signed batches above `top` (D3)."""
         self._waiting: list[tuple[Digest, bytes]] = []
         self._waiting_bytes = 0
         self._urgent = 0
@@ -74,7 +76,7 @@ class OwnLane:
     @property
     def has_capacity(self) -> bool:
         """Whether `add` accepts another item."""
-        return self._waiting_bytes < MAX_WAITING_BYTES
+        return not self.is_paused and self._waiting_bytes < MAX_WAITING_BYTES
 
     @property
     def waiting_bytes(self) -> int:
@@ -102,7 +104,7 @@ class OwnLane:
     def add_urgent(self, item_id: Digest, item: bytes, now_ms: int) -> bool:
         """Queue an item ahead of all ordinary ones. Return False if urgent items would exceed half a batch."""
         size = len(item) + ITEM_OVERHEAD_BYTES
-        if self._urgent_bytes + size > self._parameters.max_batch_bytes // 2:
+        if self.is_paused or self._urgent_bytes + size > self._parameters.max_batch_bytes // 2:
             return False
         self._waiting.insert(self._urgent, (item_id, item))
         self._waiting_bytes += size

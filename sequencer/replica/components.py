@@ -15,7 +15,9 @@ from collections import deque
 from sequencer.consensus.certifier import CommitmentCertifier
 from sequencer.consensus.core import Consensus
 from sequencer.consensus.evidence_pool import EvidencePool
+from sequencer.consensus.rollback import ROLLBACK_REASON, RollbackDetector
 from sequencer.consensus.vote_signer import VoteSigner
+from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.interop.attestation_exchange import AttestationExchange
 from sequencer.interop.message_relay import DELIVERY_HEIGHTS_PER_RANK, MessageRelay
@@ -24,6 +26,7 @@ from sequencer.lanes.lanes import Lanes
 from sequencer.lanes.spam import WINDOW_BLOCKS, ItemClass, SpamWindow, make_spam_window
 from sequencer.mempool.mempool import AddToLane, Mempool
 from sequencer.ordering.delivery import DeliveryQueue
+from sequencer.replica.clock_skew import ClockSkewEstimator
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.item_checks import ItemChecks
 from sequencer.replica.pipeline import ExecutionPipeline, classify_items
@@ -34,12 +37,13 @@ from sequencer.sync.peer_rotation import PeerRotation
 from sequencer.sync.servers import BlockServer, SnapshotServer
 from sequencer.sync.state_sync import SnapshotNeed, StateSync
 from sequencer.types.batch import decode_payload
-from sequencer.types.block import FinalizedBlock
+from sequencer.types.block import BlockHeader, FinalizedBlock
+from sequencer.types.effects import Broadcast, PersistVote
 from sequencer.types.evidence import SignedDigest
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.peer_messages import Have
 from sequencer.types.primitives import ValidatorIndex
-from sequencer.types.recovery import RecordKind, RecoveredState
+from sequencer.types.recovery import RecordKind, RecoveredState, VoteRecord
 from sequencer.types.signing import SignatureKind
 
 EXECUTOR_TOO_FAR_BEHIND = "cannot sync: peers have pruned the next block, and their snapshots omit this rollup"
@@ -84,7 +88,8 @@ class Components:
         self.recovered = recover(config, recovery, self._on_replayed, restored)
         self.restored_batches = recovery.batches
         self.restored_votes = recovery.votes
-        signer = None if self.recovered.observer_reason is not None else config.signer
+        self.observer_reason = self.recovered.observer_reason
+        signer = None if self.observer_reason is not None else config.signer
         if signer is None:
             self.certifier.stop()
         self.engine: ExecutionEngine = self.recovered.engine
@@ -138,6 +143,43 @@ class Components:
             self.attestations.rebind(self.engine, add_certificate)
             self.checks.release_all()
         self.pipeline = ExecutionPipeline(self.engine, self.delivery, self.checks)
+        self.clock_skew = ClockSkewEstimator()
+        self._start_rollback_detection(previous)
+
+    def _start_rollback_detection(self, previous: Components | None) -> None:
+        if self.config.index is None or not (self.vote_signer.can_sign and self.config.is_rollback_checked):
+            return
+        logged_view = max(self.vote_signer.highest_view, self.consensus.finalized_view)
+        rollback = RollbackDetector(self.committee, self.config.index, logged_view)
+        if previous is not None:  # The snapshot stands for the finalized blocks that it skips.
+            previous.check_finalized(self.engine.header)
+            rollback = previous.vote_signer.rollback or rollback
+        self.vote_signer.rollback = rollback
+        if self.lanes.own is not None:
+            self.lanes.own.is_paused = not rollback.is_lane_confirmed
+
+    def confirm_lane(self, peer: ValidatorIndex, have: Have) -> None:
+        """Let this validator extend its lane once a quorum's HELLOs report no batch that it has forgotten (D3)."""
+        rollback, own = self.vote_signer.rollback, self.lanes.own
+        if rollback is not None and own is not None and own.is_paused:
+            rollback.on_have(peer, have, own.top.position)
+            own.is_paused = not rollback.is_lane_confirmed
+
+    def check_finalized(self, header: BlockHeader) -> None:
+        """Look for a proposal or batch that this validator has forgotten (D3)."""
+        rollback, own = self.vote_signer.rollback, self.lanes.own
+        if rollback is not None:
+            rollback.check_finalized(header, None if own is None else own.top.position)
+
+    def stop_signing_on_rollback(self) -> tuple[PersistVote, ...]:
+        """Become an observer if the vote log has proved incomplete, and return the effect that records this (D3)."""
+        if self.vote_signer.rollback is None or not self.vote_signer.rollback.is_detected:
+            return ()
+        self.observer_reason, self.vote_signer.rollback = ROLLBACK_REASON, None
+        self._stop_signing()
+        unsent = self.consensus.output.effects  # Votes that were cast just before the detection may conflict too.
+        unsent[:] = [effect for effect in unsent if not isinstance(effect, Broadcast)]
+        return (PersistVote(VoteRecord(RecordKind.ROLLBACK, self.committee.epoch, 0, ZERO_DIGEST)),)
 
     def _on_replayed(self, block: FinalizedBlock, executed: ExecutedBlock) -> None:
         self.certifier.on_replayed(executed)
@@ -234,9 +276,12 @@ class Components:
     def stop_signing_on_alarm(self) -> None:
         """Disable signing in every component if any of them has detected a safety violation (C2, E2)."""
         if self.alarm is not None:
-            self.vote_signer.stop()
-            self.certifier.stop()
-            self.lanes.stop()
+            self._stop_signing()
+
+    def _stop_signing(self) -> None:
+        self.vote_signer.stop()
+        self.certifier.stop()
+        self.lanes.stop()
 
     @property
     def role(self) -> str:

@@ -13,6 +13,7 @@ from collections.abc import Callable, Container
 from dataclasses import dataclass
 
 from sequencer.consensus.finality import Anchor
+from sequencer.consensus.rollback import ROLLBACK_REASON
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.snapshot_schedule import SnapshotSchedule
@@ -71,6 +72,8 @@ def recover(
     # the snapshot may be pruned (R2, L7).
     finalized = recovery.finalized_header or recovery.snapshot_header or config.genesis.header
     own_tip, observer_reason = _find_own_tip(config, recovery, head.cut)
+    if any(record.kind is RecordKind.ROLLBACK for record in recovery.votes):
+        observer_reason = ROLLBACK_REASON
     return StartupState(
         engine,
         Anchor(head, finalized, recovery.finalization, recovery.headers),

@@ -69,7 +69,6 @@ class Replica:
 
     def _bind(self, components: Components) -> None:
         self._components = components
-        self.observer_reason = components.recovered.observer_reason
         self.engine: ExecutionEngine = components.engine
         """The execution state. Callers must not modify it."""
         self._consensus = components.consensus
@@ -171,6 +170,11 @@ class Replica:
         )
 
     # Read-only queries
+
+    @property
+    def observer_reason(self) -> str | None:
+        """The reason why this validator follows the chain without signing, if it does (D1, D3)."""
+        return self._components.observer_reason
 
     def get_held(self, bundle_id: Digest) -> SignedBundle | None:
         """Return the bundle if it is in the mempool."""
@@ -328,6 +332,7 @@ class Replica:
         for vote in hello.votes:
             self._consensus.on_vote(peer, vote, now)
         self._lanes.on_hello(peer, hello.have)
+        self._components.confirm_lane(peer, hello.have)
         # Store this only after validation, because it is replayed when a snapshot is installed.
         self._components.peers[peer] = hello.have
 

@@ -56,6 +56,8 @@ class ReplicaStatistics:
     observer_reason: str | None
     alarm: str | None
     """The safety violation that made the node stop signing, if any."""
+    clock_skew_ms: int | None
+    """The local wall clock minus block time, or None while that is unknown."""
     view: View
     finalized_view: View
     finalized_height: Height
@@ -93,7 +95,8 @@ def collect_statistics(components: Components, submissions_rejected: int, messag
     lanes = components.lanes.counters
     return ReplicaStatistics(
         role=components.role,
-        observer_reason=components.recovered.observer_reason,
+        observer_reason=components.observer_reason,
+        clock_skew_ms=components.clock_skew.skew_ms,
         alarm=components.alarm,
         view=components.consensus.view,
         finalized_view=components.consensus.finalized_view,

@@ -75,6 +75,7 @@ class StepLoop:
         while True:
             self._advance_lanes(now)
             progressed, lag = self._enqueue_finalized(now), components.pipeline.lag
+            effects.extend(components.stop_signing_on_rollback())
             if lag and not self._is_continuing:
                 finished = self._advance_execution(effects, now)
                 progressed, lag = progressed or finished > 0, lag - finished
@@ -155,7 +156,10 @@ class StepLoop:
 
     def _enqueue_finalized(self, now: Instant) -> bool:
         finalized = self._components.consensus.output.finalized.drain()
+        if finalized:
+            self._components.clock_skew.on_finalized(finalized[-1].header.time_ms, now)
         for entry in finalized:
+            self._components.check_finalized(entry.header)
             self._components.lanes.on_finalized(entry.header.cut, now)
             self._components.mempool.on_finalized(entry.header.height, now)
             self._components.delivery.add(entry.header, entry.finalization)

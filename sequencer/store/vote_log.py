@@ -246,13 +246,14 @@ def select_live_records(records: Iterable[VoteRecord], mark: FinalizedMark) -> t
     """Return the records that rotation must copy to the next segment.
 
     These are the proposals and votes from the mark's view onwards (C4), the batch acknowledgements (HAVE) for
-    unfinalized lane positions (L4), and the newest own batches and commitments.
+    unfinalized lane positions (L4), the newest own batches and commitments, and any record of a rollback (D3).
     """
     logged = list(records)
     # mutant: rotation_drops_votes
     views = [record for record in logged if record.kind in VIEW_KINDS and record.number >= mark.view]
     haves = [record for record in logged if record.kind is RecordKind.HAVE and _is_unfinalized(record, mark)]
-    return (*views, *haves, *_newest(logged, RecordKind.OWN_BATCH), *_newest(logged, RecordKind.COMMITMENT))
+    kinds = (RecordKind.OWN_BATCH, RecordKind.COMMITMENT, RecordKind.ROLLBACK)
+    return (*views, *haves, *(record for kind in kinds for record in _newest(logged, kind)))
 
 
 def _is_unfinalized(record: VoteRecord, mark: FinalizedMark) -> bool:

@@ -33,6 +33,8 @@ class RecordKind(enum.IntEnum):
     COMMITMENT = 6
     HAVE = 7
     """Records which of several conflicting batches the validator acknowledged, as it may acknowledge only one (L4)."""
+    ROLLBACK = 8
+    """Records that the log lacks some of the validator's signatures, so it must not sign again (D3)."""
 
 
 @dataclass(frozen=True, slots=True)

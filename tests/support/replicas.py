@@ -119,6 +119,9 @@ class ReplicaStep(NamedTuple):
 class ReplicaCluster:
     """Replicas that share a genesis and a virtual clock. `steps` records every call to them."""
 
+    is_rollback_checked = False
+    """Off by default, because scripts sign messages with the keys of running validators (D3)."""
+
     def __init__(self, genesis: Genesis | None = None, indices: Sequence[int | None] | None = None) -> None:
         self.genesis = genesis or make_genesis()
         self.now_ms = 0
@@ -137,7 +140,9 @@ class ReplicaCluster:
 
     def start(self, index: int, recovery: RecoveredState | None = None, **changes: object) -> Replica:
         """Start a validator with config overrides from `changes`, and connect it to the running ones."""
-        config = ReplicaConfig(self.genesis, index, make_signer(index), VERIFY)
+        config = ReplicaConfig(
+            self.genesis, index, make_signer(index), VERIFY, is_rollback_checked=self.is_rollback_checked
+        )
         config = replace(config, **changes)  # type: ignore[arg-type] # any field
         self.disks.setdefault(index, FakeDisk())
         replica = Replica(config) if recovery is None else Replica(config, recovery)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any, TypeVar
 
 from sequencer.replica.config import ReplicaConfig
@@ -188,7 +189,7 @@ class ByzantineNode(SimulatedNode):
         wall_offset_ms: int,
         adversary: Adversary,
     ) -> None:
-        super().__init__(environment, config, index, wall_offset_ms)
+        super().__init__(environment, replace(config, is_rollback_checked=False), index, wall_offset_ms)
         self.adversary = adversary
         self.environment = environment
         self.behaviours: tuple[Behaviour, ...] = ()

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.runtime.node import Observer
+from sequencer.simulation.runtime.store import StoreRecord
 from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.recovery import RecordKind, VoteRecord
 from sequencer.types.vote import Certificate
@@ -116,6 +117,10 @@ class NodeHealthChecker(Observer):
         if node.replica is not None and is_observer and not node.store.is_corrupted:
             detail = f"restarted as an observer with an intact disk: {node.replica.observer_reason}"
             self._history.report("D1", 0, node.index, detail)
+
+    def on_durable(self, node: SimulatedNode, votes: Sequence[VoteRecord], records: Sequence[StoreRecord]) -> None:
+        if not node.store.is_corrupted and any(vote.kind is RecordKind.ROLLBACK for vote in votes):
+            self._history.report("D3", 0, node.index, "reported a rollback with an intact disk")
 
     def on_banned(self, node: SimulatedNode, peer: int, reason: str) -> None:
         if peer in self._history.faulty:

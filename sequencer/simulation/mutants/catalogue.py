@@ -110,7 +110,7 @@ _DATA = (
         "own_tip_not_restored",
         "L1",
         Edit("$_ if $_ else $NONE", "$NONE"),
-        killed_by=("I9", "L1"),
+        killed_by=("I9", "L1", "D3"),
         scenario=scenarios.restart_with_own_batch,
         scenario_only=True,
     ),

@@ -16,11 +16,18 @@ from sequencer.types.outcome import Status
 from tests.integration.node.test_process import PROGRAM
 from tests.support.node_cluster import NodeCluster
 
+SKIP_LANE_CONFIRMATION = """
+from functools import partial
+from sequencer.node import node
+node.ReplicaConfig = partial(node.ReplicaConfig, is_rollback_checked=False)
+"""
+"""Makes a validator that has never had peers behave like one that has lost them (D3)."""
+
 
 @contextmanager
 def run_isolated(home: Path) -> Iterator[str]:
     """Run a validator that reaches no peer, yield its RPC address, and then kill it."""
-    command = [sys.executable, "-c", PROGRAM, str(home)]
+    command = [sys.executable, "-c", SKIP_LANE_CONFIRMATION + PROGRAM, str(home)]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
         try:

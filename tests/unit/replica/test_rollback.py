@@ -1,0 +1,88 @@
+"""A validator whose disk was restored from a backup stops signing instead of equivocating (D3)."""
+
+from __future__ import annotations
+
+from copy import copy
+from dataclasses import replace
+
+import pytest
+
+from sequencer.consensus.rollback import ROLLBACK_REASON
+from sequencer.types import effects as out
+from sequencer.types.events import MessageReceived
+from sequencer.types.peer_messages import Hello
+from tests.support.replicas import FakeDisk, ReplicaCluster, is_executed, make_bundle
+
+RESTORED = 3
+
+
+class CheckedCluster(ReplicaCluster):
+    is_rollback_checked = True
+
+
+def send(cluster: ReplicaCluster, sequence: int) -> None:
+    bundle = make_bundle(cluster.genesis, sequence)
+    cluster.submit(RESTORED, bundle)
+    cluster.run(cluster.now_ms + 20_000, lambda: is_executed(cluster, bundle.id))
+    assert is_executed(cluster, bundle.id)
+
+
+def make_restored_cluster(batches: int, running_ms: int, offline_ms: int) -> ReplicaCluster:
+    """Back a validator up, let it sign for `running_ms`, and restore it after `offline_ms`."""
+    cluster = CheckedCluster()
+    cluster.run(1_200)
+    backup = FakeDisk(**{name: copy(value) for name, value in vars(cluster.disks[RESTORED]).items()})
+    for sequence in range(batches):
+        send(cluster, sequence)
+    cluster.run(cluster.now_ms + running_ms)
+    cluster.stop(RESTORED)
+    cluster.run(cluster.now_ms + offline_ms)
+    cluster.disks[RESTORED] = backup
+    cluster.start(RESTORED, backup.recover())
+    return cluster
+
+
+@pytest.mark.parametrize(("batches", "running_ms", "offline_ms"), [(3, 0, 0), (1, 0, 5_000), (0, 3_000, 5_000)])
+def test_D3_restored_validator_becomes_an_observer_and_forwards_transactions(
+    batches: int, running_ms: int, offline_ms: int
+) -> None:
+    cluster = make_restored_cluster(batches, running_ms, offline_ms)
+    early = make_bundle(cluster.genesis, 0, channel=1)
+    cluster.submit(RESTORED, early)  # No peer has been heard yet.
+    send(cluster, batches)
+    cluster.run(cluster.now_ms + 10_000)
+    statistics = cluster.replicas[RESTORED].get_statistics()
+    assert (statistics.role, statistics.observer_reason) == ("observer", ROLLBACK_REASON)
+    assert is_executed(cluster, early.id)
+    assert not any(replica.get_evidence() for replica in cluster.replicas.values())
+
+
+def test_D3_restored_validator_stays_an_observer_after_catching_up_and_restarting() -> None:
+    cluster = make_restored_cluster(1, 0, 0)
+    cluster.run(cluster.now_ms + 5_000)
+    signed = len(cluster.disks[RESTORED].votes)
+    assert cluster.restart(RESTORED).observer_reason == ROLLBACK_REASON
+    cluster.run(cluster.now_ms + 3_000)
+    assert len(cluster.disks[RESTORED].votes) == signed
+
+
+def test_D3_own_vote_in_a_certificate_stops_the_validator_before_it_signs() -> None:
+    cluster = CheckedCluster(indices=(0, 1, RESTORED))  # Every certificate needs all three.
+    cluster.run(5_000)
+    cluster.stop(RESTORED)
+    cluster.disks[RESTORED] = FakeDisk()
+    replica = cluster.start(RESTORED)
+    cluster.run(8_000)
+    assert replica.observer_reason == ROLLBACK_REASON
+    assert [record.kind.name for record in cluster.disks[RESTORED].votes] == ["ROLLBACK"]
+
+
+def test_D3_byzantine_peer_that_claims_newer_batches_stops_neither_votes_nor_the_lane() -> None:
+    cluster = CheckedCluster()
+    cluster.is_dropped = lambda source, target, message: source == 0 and isinstance(message, Hello)
+    replica = cluster.restart(RESTORED)
+    hello = next(sent.message for sent in cluster.find(0, out.Send) if isinstance(sent.message, Hello))
+    cluster.handle(RESTORED, MessageReceived(0, replace(hello, have=replace(hello.have, delivered=(0, 0, 0, 9)))))
+    send(cluster, 0)
+    assert replica.get_statistics().role == "validator"
+    assert replica.engine.header.cut[RESTORED].position == 1
