@@ -149,6 +149,7 @@ class TransactionObject(StrictStruct, frozen=True):
     legs: Annotated[list[LegObject], Meta(min_length=1, max_length=MAX_LEGS)]
     signatures: Annotated[tuple[Hex64, ...], Meta(min_length=1, max_length=MAX_LEGS + 1)] = ()
     """May be omitted only in a simulation."""
+    no_wait: bool = False
 
 
 class RawTransaction(StrictStruct, frozen=True):
@@ -211,6 +212,7 @@ def _to_bundle(transaction: TransactionObject, genesis: Genesis) -> Bundle:
         transaction.decide_within,
         transaction.deps,
         tuple(_to_leg(leg, genesis, f"$.legs[{index}]") for index, leg in enumerate(transaction.legs)),
+        transaction.no_wait,
     )
 
 
@@ -293,6 +295,7 @@ def make_transaction_object(bundle: Bundle, genesis: Genesis, signatures: tuple[
         bundle.deps,
         [_from_leg(leg, genesis) for leg in bundle.legs],
         signatures,
+        bundle.no_wait,
     )
 
 

@@ -44,6 +44,9 @@ KeyFiles = Annotated[
     Option("--key", metavar="FILE", help="Key file, whose path serves as an account name. Repeatable."),
 ]
 Wait = Annotated[bool, Option(help=f"Wait up to {WAIT_MS // 1000} seconds for the outcome.")]
+AbortIfContended = Annotated[
+    bool, Option("--abort-if-contended", help="Set `no_wait`: abort instead of queuing behind a pending bundle.")
+]
 
 tx_app = Typer(help="Send a transfer on one rollup.")
 bundle_app = Typer(help="Send, simulate, trace or cancel a cross-rollup bundle.")
@@ -56,6 +59,7 @@ def transfer(
     amount: Annotated[int, Option(metavar="N", min=1, help="Amount to transfer.")],
     asset: Annotated[str, Option(metavar="NAME", help="Asset to transfer.")] = "gold",
     rollup: Annotated[str, Option(metavar="NAME", help="Rollup to transfer on.")] = "alpha",
+    no_wait: AbortIfContended = False,
     wait: Wait = True,
     passphrase_file: PassphraseFile = None,
     url: RpcUrl = None,
@@ -63,7 +67,7 @@ def transfer(
 ) -> None:
     """Transfer an asset between two accounts."""
     operation = {"name": "transfer", "arguments": [asset, {"account": to}, str(amount)]}
-    draft = {"payer": sender, "legs": [{"rollup": rollup, "signer": sender, "operations": [operation]}]}
+    draft = {"payer": sender, "no_wait": no_wait, "legs": [{"rollup": rollup, "signer": sender, "operations": [operation]}]}
     print_result(_submit(url, _prepare(url, draft, [sender], passphrase_file), wait), as_json)
 
 
@@ -72,6 +76,7 @@ def send(
     file: DraftFile,
     keys: KeyFiles = None,
     preflight: Annotated[bool, Option("--preflight", help="Reject the bundle if it would abort now.")] = False,
+    no_wait: AbortIfContended = False,
     wait: Wait = True,
     passphrase_file: PassphraseFile = None,
     url: RpcUrl = None,
@@ -79,10 +84,11 @@ def send(
 ) -> None:
     """Sign and send a bundle.
 
-    The chain id, sequence number and validity window are filled in if omitted. An abort is a normal outcome and exits
-    with 0.
+    The chain id, sequence number, validity window and access sets are filled in if omitted. An abort is a normal
+    outcome and exits with 0.
     """
-    transaction = _prepare(url, _read_draft(file), keys, passphrase_file)
+    draft = _read_draft(file) | ({"no_wait": True} if no_wait else {})
+    transaction = _prepare(url, draft, keys, passphrase_file)
     print_result(_submit(url, transaction, wait, preflight), as_json)
 
 

@@ -60,7 +60,9 @@ def explain(receipt: Mapping[str, Any]) -> str:
         case _, "DEP":
             return f"The dependency {detail} did not commit. No leg took effect."
         case _, "TIMEOUT":
-            return f"{detail} gave no valid verdict by the deadline. No leg took effect; only the base fee was charged."
+            return f"{detail} gave no valid verdict by the deadline. No leg took effect."
+        case _, "CONTENDED":
+            return "The bundle would have had to wait, but it sets no_wait or its payer cannot cover the key fee."
         case _, "SUSPENDED":
             return f"{detail} is suspended after missing a deadline. No leg took effect; only the base fee was charged."
     return f"{code} {detail}"

@@ -20,11 +20,11 @@ from typing import Any
 
 import trio
 
-from sequencer.api.encoding import to_hex
-from sequencer.api.transactions import read_bundle
+from sequencer.api.encoding import to_hex, to_json
+from sequencer.api.transactions import make_transaction_object, read_bundle
 from sequencer.cli.common import CommandError
 from sequencer.keys import read_key
-from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, DEFAULT_VALID_HEIGHTS, Account, sign_bundle
+from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, DEFAULT_VALID_HEIGHTS, Account, declare_access, sign_bundle
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError
 from sequencer.types.genesis import RollupKind
@@ -41,7 +41,7 @@ class Wallet:
     accounts: dict[str, Account]
 
     async def complete(self, draft: Mapping[str, Any]) -> dict[str, Any]:
-        """Resolve a draft's names and fill in its omitted fields."""
+        """Resolve a draft's names and fill in its omitted fields and access sets, or raise `DecodeError`."""
         if "payer" not in draft or not isinstance(draft.get("legs"), list):
             raise CommandError("a bundle needs a `payer` and a list of `legs`; see `sequencer bundle send --help`")
         genesis = self.client.genesis
@@ -64,7 +64,7 @@ class Wallet:
             sequences = (await self.client.get_account(bytes.fromhex(payer[2:]))).sequences
             is_valid_channel = isinstance(channel, int) and 0 <= channel < len(sequences)
             bundle["sequence"] = sequences[channel] if is_valid_channel else 0
-        return bundle
+        return dict(to_json(make_transaction_object(declare_access(read_bundle(bundle, genesis), genesis), genesis)))
 
     def sign(self, bundle: dict[str, Any]) -> SignedBundle:
         """Sign a completed draft. Raise `DecodeError` for an invalid field or `LocalError` for a missing key."""
@@ -87,8 +87,6 @@ class Wallet:
         if isinstance(draft.get("entries"), list):
             leg.setdefault("operations", [])
             leg["entries"] = [_complete_entry(entry) for entry in draft["entries"]]
-            if draft["entries"] and not (leg["conditions"] or "conditional" in draft or "access" in draft):
-                leg["access"] = []  # The leg uses no keys, so it need not wait for other bundles (A22).
         if "signer" in draft:
             leg["signer"] = self._resolve(draft["signer"])
         if isinstance(draft.get("operations"), list):

@@ -7,12 +7,15 @@ one rollup on behalf of its signer. The payer and every leg's signer sign the wh
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 
 from sequencer.api.encoding import from_json
 from sequencer.api.erc7796 import ConditionalOptions
 from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.errors import LocalError
-from sequencer.types.bundle import MAX_ENTRIES_PER_LEG, AccessSet, Argument, Bundle, Condition, Leg, Operation
+from sequencer.execution.vm.builtin.interpreter import OPERATION_TABLES
+from sequencer.execution.vm.builtin.tracing import trace_access
+from sequencer.types.bundle import MAX_ACCESS_KEYS_PER_LEG, MAX_ENTRIES_PER_LEG, AccessSet, Argument, Bundle, Condition, Leg, Operation
 from sequencer.types.genesis import Genesis, RollupKind
 from sequencer.types.item import SignedBundle
 from sequencer.types.parameters import MAX_ITEM_BYTES
@@ -92,8 +95,8 @@ class BundleBuilder:
     ) -> BundleBuilder:
         """Append a leg on the named rollup, or raise `LocalError` if there is no such rollup.
 
-        `access` declares the keys that the leg may use, in ascending order. The default declares the whole rollup, so
-        all later transactions on that rollup wait for as long as this bundle is undecided (A7).
+        `access` declares the keys that the leg may use, in ascending order. By default they are derived by
+        simulating the leg (A7).
         """
         address = signer.address if isinstance(signer, Account) else signer
         rollup_id = self._genesis.get_rollup_by_name(rollup).id
@@ -127,6 +130,7 @@ class BundleBuilder:
         channel: int = 0,
         valid_until: Height | None = None,
         decide_within: int | None = None,
+        no_wait: bool = False,
     ) -> Bundle:
         """Return the unsigned bundle.
 
@@ -137,10 +141,11 @@ class BundleBuilder:
             channel: One of the payer's 16 independent sequences.
             valid_until: The last height at which it can be included. The default is `valid_from` + 1,000.
             decide_within: The timeout for verdicts, in blocks. The default is 64, or 0 if no rollup is external.
+            no_wait: Abort with CONTENDED instead of waiting for a conflicting bundle or an undecided dependency.
         """
         kinds = {self._genesis.get_rollup(leg.rollup).kind for leg in self._legs}
         default_timeout = DEFAULT_DECIDE_WITHIN if RollupKind.EXTERNAL in kinds else 0
-        return Bundle(
+        bundle = Bundle(
             chain_id=self._genesis.chain_id,
             payer=payer.address if isinstance(payer, Account) else payer,
             channel=channel,
@@ -150,7 +155,28 @@ class BundleBuilder:
             decide_within=default_timeout if decide_within is None else decide_within,
             deps=tuple(self._deps),
             legs=tuple(self._legs),
+            no_wait=no_wait,
         )
+        return declare_access(bundle, self._genesis)
+
+
+def declare_access(bundle: Bundle, genesis: Genesis) -> Bundle:
+    """Fill in the missing access sets of a bundle that touches an external rollup, by simulating its legs (A7).
+
+    Any other bundle is returned unchanged, because nodes derive its keys themselves. Legs on a VM that is not built in
+    are also left as they are. Raise `LocalError` if a leg uses too many keys.
+    """
+    if genesis.item_rules.executor_sets.keys().isdisjoint(bundle.rollups):
+        return bundle
+    tables = {rollup.id: OPERATION_TABLES.get(rollup.vm) for rollup in genesis.rollups}
+    legs = list(bundle.legs)
+    for index, leg in enumerate(legs):
+        if leg.access is None and (operations := tables.get(leg.rollup)) is not None:
+            access = trace_access(leg, operations)
+            if len(access) > MAX_ACCESS_KEYS_PER_LEG:
+                raise LocalError(f"legs[{index}]: uses more than {MAX_ACCESS_KEYS_PER_LEG} keys; split the leg")
+            legs[index] = replace(leg, access=tuple(sorted(access.items())))
+    return replace(bundle, legs=tuple(legs))
 
 
 def sign_bundle(bundle: Bundle, accounts: Sequence[Account]) -> SignedBundle:

@@ -173,7 +173,7 @@ class Leg(WireStruct, frozen=True, dict=True):
     conditions: Annotated[tuple[Condition, ...], Meta(max_length=MAX_CONDITIONS_PER_LEG)]
     operations: Annotated[tuple[Operation, ...], Meta(max_length=MAX_OPERATIONS_PER_LEG)]
     access: AccessSet | None
-    """None grants access to the whole rollup."""
+    """None stands for the keys that the leg names on an embedded rollup, and for all keys on an external one (A7)."""
     entries: Annotated[tuple[Annotated[bytes, Meta(min_length=1)], ...], Meta(max_length=MAX_ENTRIES_PER_LEG)] = ()
     """Opaque byte strings that the leg publishes if the bundle commits. Only a data rollup accepts them (A22)."""
 
@@ -210,6 +210,8 @@ class Bundle(WireStruct, frozen=True, dict=True):
     deps: Annotated[tuple[Digest, ...], Meta(max_length=MAX_DEPS)]
     """The ids of earlier bundles that must have committed (A16)."""
     legs: Annotated[tuple[Leg, ...], Meta(min_length=1, max_length=MAX_LEGS)]
+    no_wait: bool = False
+    """Whether to abort with CONTENDED instead of waiting for a conflicting item or an undecided dep (A26)."""
 
     def validate(self) -> None:
         if self.sequence == U64_MAX:
@@ -221,7 +223,7 @@ class Bundle(WireStruct, frozen=True, dict=True):
         # mutant: legs_unsigned
         legs = [leg.digest for leg in self.legs]
         terms = (self.payer, self.channel, self.sequence, self.valid_from, self.valid_until, self.decide_within)
-        return sha256(_BUNDLE_TAG + self.chain_id + encode((*terms, self.deps, legs))).digest()
+        return sha256(_BUNDLE_TAG + self.chain_id + encode((*terms, self.deps, legs, self.no_wait))).digest()
 
     @cached_property
     def rollups(self) -> tuple[RollupId, ...]:

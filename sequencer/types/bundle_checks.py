@@ -43,7 +43,7 @@ def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
                 Reason.BAD_DECIDE_WITHIN, "item.body.decide_within", "must be 0 if all rollups are embedded"
             )
         return _check_legs(bundle)
-    return _check_external(bundle, rules) or _check_legs(bundle) or _check_cycles(bundle, rules.executor_sets)
+    return _check_external(bundle, rules) or _check_legs(bundle) or _check_cycles(bundle, rules.executor_sets) or _check_access(bundle, rules)
 
 
 def _check_external(bundle: Bundle, rules: ItemRules) -> Rejection | None:
@@ -53,6 +53,16 @@ def _check_external(bundle: Bundle, rules: ItemRules) -> Rejection | None:
     if bundle.decide_within < rules.min_decide_within:
         detail = f"must be at least {rules.min_decide_within} with an external rollup, got {bundle.decide_within}"
         return Rejection(Reason.BAD_DECIDE_WITHIN, "item.body.decide_within", detail)
+    return None
+
+
+def _check_access(bundle: Bundle, rules: ItemRules) -> Rejection | None:
+    """Check that a bundle which waits for executors says which embedded keys it holds meanwhile (A7)."""
+    for index, leg in enumerate(bundle.legs):
+        # mutant: access_set_optional
+        if leg.access is None and leg.rollup in rules.embedded_rollups:
+            detail = "must list the leg's keys if the bundle touches an external rollup; the SDK and CLI derive them"
+            return Rejection(Reason.ACCESS_REQUIRED, f"item.body.legs[{index}].access", detail)
     return None
 
 

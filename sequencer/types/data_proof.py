@@ -32,19 +32,20 @@ class CommittedBundle(WireStruct, frozen=True, tag=1, tag_field="status"):
     decide_within: U64
     deps: Annotated[tuple[Digest, ...], Meta(max_length=MAX_DEPS)]
     legs: Annotated[tuple[Leg | Digest, ...], Meta(max_length=MAX_LEGS)]
+    no_wait: bool
 
     @classmethod
     def from_bundle(cls, bundle: Bundle, rollup: RollupId) -> CommittedBundle:
         """Return the part of a bundle that concerns `rollup`."""
         legs = tuple([leg if leg.rollup == rollup else leg.digest for leg in bundle.legs])
         window = (bundle.valid_from, bundle.valid_until, bundle.decide_within)
-        return cls(bundle.payer, bundle.channel, bundle.sequence, *window, bundle.deps, legs)
+        return cls(bundle.payer, bundle.channel, bundle.sequence, *window, bundle.deps, legs, bundle.no_wait)
 
     def compute_id(self, chain_id: Digest) -> Digest:
         """Return the id of the whole bundle (A1)."""
         digests = [leg.digest if isinstance(leg, Leg) else leg for leg in self.legs]
         terms = (self.payer, self.channel, self.sequence, self.valid_from, self.valid_until, self.decide_within)
-        return hash_tagged(Tag.BUNDLE, chain_id, encode((*terms, self.deps, digests)))
+        return hash_tagged(Tag.BUNDLE, chain_id, encode((*terms, self.deps, digests, self.no_wait)))
 
 
 class AbortedBundle(WireStruct, frozen=True, tag=2, tag_field="status"):

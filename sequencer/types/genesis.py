@@ -224,6 +224,11 @@ class Genesis(WireStruct, frozen=True, dict=True):
             frozenset(rollup.id for rollup in self.rollups if rollup.vm == DATA_VM),
         )
 
+    @property
+    def blocking_heights(self) -> int:
+        """The number of heights for which a pending bundle may delay another item (A25)."""
+        return max(self.parameters.max_blocking_heights, self.item_rules.min_decide_within)
+
     def get_committee(self, epoch: Epoch) -> Committee:
         """Return the committee of `epoch`. A verifier passes the epoch of the object that it verifies.
 

@@ -41,6 +41,8 @@ class Reason(str, enum.Enum):
     """An output reference does not point to an earlier leg, or forms a cycle through an external rollup (A15)."""
     UNBALANCED = "UNBALANCED"
     """The burned and minted amounts differ (A20)."""
+    ACCESS_REQUIRED = "ACCESS_REQUIRED"
+    """The bundle touches an external rollup, but one of its embedded legs has no access set (A7)."""
     BAD_SIGNATURE = "BAD_SIGNATURE"
     SEQUENCE_USED = "SEQUENCE_USED"
     """The payer has already used this sequence number."""
@@ -100,8 +102,8 @@ class ItemResult(WireStruct, frozen=True, gc=False):
     reason: Annotated[str, Meta(max_length=MAX_STRING_BYTES)]
     """Empty for COMMIT and PENDING, and a `Reason` for INADMISSIBLE.
 
-    For ABORT it is `NO:<rollup>:<code>@<path>`, `DEP:<id>`, `TIMEOUT:<rollup>[,<rollup>…]` or `SUSPENDED:<rollup>`
-    (A8).
+    For ABORT it is `NO:<rollup>:<code>@<path>`, `DEP:<id>`, `TIMEOUT:<rollup>[,<rollup>…]`, `SUSPENDED:<rollup>`
+    or `CONTENDED` (A8).
     """
     fee: U64
     """The amount burned from the payer's fee balance, or the amount reserved if the item is PENDING (A17)."""

@@ -99,6 +99,10 @@ class Parameters(WireStruct, frozen=True):
     """Limit on a rollup's undecided bundles that touch several rollups, at least one of them external (A3)."""
     max_pending_items_per_rollup: Annotated[int, Meta(ge=1, le=MAX_UNDECIDED_PER_ROLLUP)] = 4_096
     """Limit on all undecided items of a rollup (A3)."""
+    max_blocking_heights: Annotated[int, Meta(ge=1, le=256)] = 10
+    """How long a bundle may stay pending once it blocks an item. The minimum timeout applies if it is longer (A25)."""
+    fee_per_key_height: U64 = 1_000
+    """The fee per key that a slow bundle holds and per height (A25)."""
 
     def validate(self) -> None:
         if self.pace_ms > 2 * self.view_timeout_base_ms:

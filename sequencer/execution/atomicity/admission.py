@@ -11,7 +11,8 @@ from __future__ import annotations
 
 from sequencer.execution.atomicity import system_state
 from sequencer.execution.atomicity.decisions import BlockDecisions, OutcomeWindow
-from sequencer.execution.atomicity.outcome import BundleOutcome, ExecutionConfig
+from sequencer.execution.atomicity.key_fee import compute_key_deposit
+from sequencer.execution.atomicity.outcome import CONTENDED, BundleOutcome, ExecutionConfig
 from sequencer.execution.atomicity.pending_item import PendingItem
 from sequencer.execution.atomicity.pending_table import PendingTable
 from sequencer.execution.messaging import deliveries
@@ -52,9 +53,9 @@ class AdmissionChecks:
             item.deps[dep] = self._get_status(dep)
         rejection = self._table.check_capacity(item, self._config.parameters)
         if rejection is None:
-            rejection = deliveries.check_sends(self._system.get, item.sends, self._table.would_wait(item))
-        # A bundle on a suspended rollup aborts immediately, so it needs no capacity.
-        if rejection is not None and self.find_suspension(bundle) is None:
+            rejection = deliveries.check_sends(self._system.get, item.sends, item.would_wait)
+        # A bundle that aborts immediately needs no capacity.
+        if rejection is not None and self.find_early_abort(item, bundle, max_fee) is None:
             return rejection
         return item
 
@@ -66,13 +67,22 @@ class AdmissionChecks:
         item = self._table.make_delivery_item(delivery.message, self._block, index)
         return self._table.check_capacity(item, self._config.parameters) or item
 
-    def find_suspension(self, bundle: Bundle) -> BundleOutcome | None:
-        """Return an abort if the bundle touches a rollup that is suspended for missing a deadline (A13)."""
+    def find_early_abort(self, item: PendingItem, bundle: Bundle, max_fee: int) -> BundleOutcome | None:
+        """Return an abort if the bundle touches a suspended rollup (A13), or would wait but may not (A26)."""
         if bundle.decide_within:
             for rollup in bundle.rollups:
                 if system_state.get_suspension(self._system, rollup):
                     return BundleOutcome(Status.ABORT, f"SUSPENDED:{self._config.names[rollup]}", pays_full_fee=False)
-        return None
+        return CONTENDED if item.would_wait and not self._may_wait(item, bundle, max_fee) else None
+
+    def _may_wait(self, item: PendingItem, bundle: Bundle, max_fee: int) -> bool:
+        # mutant: no_wait_ignored
+        if bundle.no_wait and item.is_contended:
+            return False
+        if any(each.access is None and not each.is_external for each in item.participants.values()):
+            return False
+        balance = system_state.get_amount(self._system, system_state.make_fee_balance_key(bundle.payer))
+        return balance >= max_fee + compute_key_deposit(item, self._config)
 
     def find_failed_dep(self, bundle: Bundle) -> Digest | None:
         """Return the first dep that is aborted or unknown, if any (A16)."""

@@ -25,6 +25,7 @@ from sequencer.execution.atomicity import certificates, system_state
 from sequencer.execution.atomicity.admission import AdmissionChecks
 from sequencer.execution.atomicity.decisions import BlockDecisions, DecidedItem, OutcomeWindow
 from sequencer.execution.atomicity.dry_run import DryRunResult, dry_run_bundle
+from sequencer.execution.atomicity.key_fee import compute_key_deposit, compute_key_fee
 from sequencer.execution.atomicity.outcome import (
     COMMIT,
     BundleOutcome,
@@ -167,7 +168,7 @@ class Coordinator:
         if isinstance(item, Rejection):
             return ItemResult(index, bundle.id, Status.INADMISSIBLE, item.reason.value, 0)
         system_state.consume_sequence(self._system, bundle)
-        outcome, run = self._admission.find_suspension(bundle), None
+        outcome, run = self._admission.find_early_abort(item, bundle, max_fee), None
         if outcome is None:
             run = collect_verdicts(item, bundle, self.runner, self._block.height)
             outcome = find_outcome(item, self._config.names)
@@ -175,7 +176,7 @@ class Coordinator:
             deliveries.reserve_sends(self._system, item.sends)
         if outcome is None:
             self._defer(item, bundle, run, max_fee)
-            return ItemResult(index, bundle.id, Status.PENDING, "", max_fee)
+            return ItemResult(index, bundle.id, Status.PENDING, "", item.held_fee)
         fee = self._decide(item, bundle, outcome, run)
         return ItemResult(index, bundle.id, outcome.status, outcome.reason, fee)
 
@@ -210,18 +211,16 @@ class Coordinator:
         if item.is_ready:
             self._decide_delivery(item, message)
         else:
-            self._table.find_ancestors(item)
-            self._table.add(item)
+            self._table.defer(item)
         return ItemResult(index, message.id, item.status, "", 0)
 
     def _defer(self, item: PendingItem, bundle: Bundle, run: TentativeRun | None, max_fee: int) -> None:
         """Revert an undecided bundle's writes, hold its maximum fee and add it to the pending table."""
         if run is not None:
             run.revert()
-        item.held_fee = max_fee
-        system_state.hold_fee(self._system, bundle.payer, max_fee)
-        self._table.find_ancestors(item)
-        self._table.add(item)
+        item.held_fee = max_fee + compute_key_deposit(item, self._config)
+        system_state.hold_fee(self._system, bundle.payer, item.held_fee)
+        self._table.defer(item)
 
     def dry_run(self, bundle: Bundle) -> DryRunResult:
         """Predict the bundle's result as the next item without changing any state."""
@@ -262,6 +261,8 @@ class Coordinator:
                 run.revert()
             self.runner.explain(item, bundle)
         fee = self._compute_fee(item, bundle, outcome)
+        if item.id in self._table.items:
+            fee += compute_key_fee(item, self._block.height - item.context.height, self._config)
         system_state.burn_fee(self._system, bundle.payer, fee, item.held_fee)
         if outcome.status is Status.ABORT and item.id in self._table.items:
             deliveries.release_sends(self._system, item.sends)

@@ -15,6 +15,7 @@ from typing import Protocol
 from sequencer.crypto.signatures import Verifier
 from sequencer.execution.atomicity import system_state
 from sequencer.execution.atomicity.admission import AdmissionChecks
+from sequencer.execution.atomicity.key_fee import compute_key_deposit
 from sequencer.execution.atomicity.outcome import ExecutionConfig, find_outcome
 from sequencer.execution.atomicity.runner import BundleRunner
 from sequencer.execution.vm.interface import LegFailure
@@ -74,12 +75,12 @@ def dry_run_bundle(
     item = admission.check_bundle(0, bundle, max_fee)
     if isinstance(item, Rejection):
         return DryRunResult(item, Status.INADMISSIBLE, item.reason.value, 0, (), unevaluated)
-    outcome = admission.find_suspension(bundle)
+    outcome = admission.find_early_abort(item, bundle, max_fee)
     if outcome is None:
         runner.run_local(item, bundle).revert()
         outcome = find_outcome(item, config.names)
     if outcome is None:
-        return DryRunResult(None, Status.PENDING, "", max_fee, (), unevaluated)
+        return DryRunResult(None, Status.PENDING, "", max_fee + compute_key_deposit(item, config), (), unevaluated)
     if outcome.pays_full_fee:
         fee = system_state.compute_fee(bundle, parameters)
     else:

@@ -38,6 +38,8 @@ class ExecutionConfig:
     parameters: Parameters
     grace_heights: int
     """The number of heights that executors must have had to respond before a timeout suspends their rollup (A13)."""
+    blocking_heights: int
+    """The number of heights for which a pending bundle may delay another item (A25)."""
 
 
 class BundleOutcome(NamedTuple):
@@ -46,10 +48,11 @@ class BundleOutcome(NamedTuple):
     status: Status
     reason: str
     pays_full_fee: bool
-    """False if an unresponsive rollup caused the abort, in which case only the inclusion fee is due (A17)."""
+    """False if contention or an unresponsive rollup caused the abort, which waives the execution fees (A17)."""
 
 
 COMMIT = BundleOutcome(Status.COMMIT, "", pays_full_fee=True)
+CONTENDED = BundleOutcome(Status.ABORT, "CONTENDED", pays_full_fee=False)
 
 
 def apply_commit_rule(no_reason: str | None, failed_dep: Digest | None, is_waiting: bool) -> BundleOutcome | None:

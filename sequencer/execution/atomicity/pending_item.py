@@ -21,7 +21,7 @@ from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.execution.atomicity.pending_record import Ancestor, ParticipantRecord, PendingRecord
 from sequencer.execution.messaging.deliveries import NO_SENDS, count_sends, make_credit_key
 from sequencer.execution.vm.evaluation import Evaluation
-from sequencer.execution.vm.interface import BlockContext, LegFailure, Outputs
+from sequencer.execution.vm.interface import VM, BlockContext, LegFailure, Outputs
 from sequencer.types.attestation import AncestorOutcome, Verdict, VerdictAttestation, compute_assumption
 from sequencer.types.bundle import AccessMode, Bundle
 from sequencer.types.cross_rollup import CrossRollupMessage
@@ -69,7 +69,7 @@ class Participant:
         self.ancestors: dict[Digest, AncestorOutcome | None] = {}
         """The outcomes of the direct ancestors by id, in log order. None means unresolved."""
         self.unresolved_ancestors = 0
-        """The number of unresolved direct ancestors. Before `PendingTable.find_ancestors`, it is capped at 1."""
+        """The number of unresolved direct ancestors. Before `PendingTable.defer`, it is capped at 1."""
         self.unlinked_ancestors: list[Participant] = []
         """The ancestors found for a new item, until `PendingTable.add` registers it as their dependent."""
         self.dependents: list[Participant] = []
@@ -122,6 +122,11 @@ class Participant:
             if participant.is_external and participant is not self
         ]
         return MULTIPLE_PARTNERS if len(others) > 1 else next(iter(others), None)
+
+    @property
+    def waits_elsewhere(self) -> bool:
+        """Whether something other than this rollup's own executors can keep the item pending here (A25)."""
+        return not self.is_external or self.item.has_deps or self.find_partner() is not None
 
     def make_record(self) -> ParticipantRecord:
         """Return an immutable record of the current state."""
@@ -201,6 +206,21 @@ class PendingItem:
         """Whether the item's ancestors on all rollups are resolved."""
         return all(participant.unresolved_ancestors == 0 for participant in self.participants.values())
 
+    @property
+    def has_deps(self) -> bool:
+        """Whether the item lists any dep, decided or not."""
+        return self.bundle is not None and bool(self.bundle.deps)
+
+    @property
+    def is_contended(self) -> bool:
+        """Whether the item has an unresolved ancestor or an undecided dep (A26)."""
+        return self.get_pending_dep() is not None or not self.is_ready
+
+    @property
+    def would_wait(self) -> bool:
+        """Whether a new item touches an external rollup or is contended (A3)."""
+        return self.can_time_out or self.is_contended
+
     def get_failed_dep(self) -> Digest | None:
         """Return the first dep that is aborted or unknown, if any."""
         for dep, status in self.deps.items():
@@ -236,21 +256,26 @@ class PendingItem:
         return self._record
 
 
-def compute_access(item: PendingItem, rollup: RollupId) -> Access:
-    """Return the merged access sets of a bundle's legs on the rollup, or the balance key of a delivery."""
+def compute_access(item: PendingItem, rollup: RollupId, tracer: VM | None) -> Access:
+    """Return the merged access sets of a bundle's legs on the rollup, or the balance key of a delivery.
+
+    `tracer` finds the keys of legs that declare none. It is None for an external rollup.
+    """
     if item.bundle is not None:
-        return _merge_access(item.bundle, rollup)
+        return _merge_access(item.bundle, rollup, tracer)
     return {} if item.message is None else {make_credit_key(item.message): AccessMode.WRITE}
 
 
-def _merge_access(bundle: Bundle, rollup: RollupId) -> Access:
-    if len(bundle.legs) == 1:
-        return bundle.legs[0].access_modes
+def _merge_access(bundle: Bundle, rollup: RollupId, tracer: VM | None) -> Access:
     merged: dict[str, AccessMode] = {}
     for leg in bundle.legs:
         if leg.rollup == rollup:
-            if leg.access_modes is None:
-                return None
-            for key, mode in leg.access_modes.items():
+            access = leg.access_modes
+            # mutant: undeclared_leg_claims_rollup
+            if access is None and tracer is not None:
+                access = tracer.trace_access(leg)
+            if access is None or len(bundle.legs) == 1:
+                return access
+            for key, mode in access.items():
                 merged[key] = max(mode, merged.get(key, AccessMode.READ))
     return merged

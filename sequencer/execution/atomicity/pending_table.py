@@ -4,7 +4,8 @@ An item can wait for an external rollup's verdict, for a dep (an item that it ex
 (earlier items with conflicting keys). It stays in the table until it is resolved, which means that it and all its
 ancestors are decided. Items only wait for earlier items, so they cannot deadlock.
 
-A new item passes through `make_*_item` and `check_capacity`, and then, if it has to wait, `find_ancestors` and `add`.
+A new item passes through `make_*_item` and `check_capacity`, and then, if it has to wait, `defer`. That also
+shortens the deadlines of the bundles that block it, which bounds the wait (A25).
 
 An item's work estimates its execution cost from its size. A simple transfer has a work of 1 (A3). An item is a log
 entry, such as a bundle (an atomic cross-rollup transaction). An external rollup is run by dedicated nodes, its
@@ -13,15 +14,20 @@ executors. A verdict is one rollup's YES or NO on a bundle. A participant is an 
 
 from __future__ import annotations
 
+from bisect import bisect_left, insort
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from enum import StrEnum
+from operator import attrgetter
 
 from sequencer.execution.atomicity.access_index import AccessIndex
+from sequencer.execution.atomicity.key_fee import compute_key_deposit
+from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_item import Participant, PendingItem, compute_access
 from sequencer.execution.atomicity.pending_record import ParticipantRecord, PendingRecord
 from sequencer.execution.atomicity.system_state import compute_max_fee
 from sequencer.execution.vm.interface import BlockContext
+from sequencer.state.state_tree import build_tree
 from sequencer.types.bundle import Bundle
 from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.outcome import Reason, Rejection, Status
@@ -36,6 +42,8 @@ DATA_BYTES_PER_SLOT = 2_048
 """A rollup's budget of bytes in data entries, as a multiple of `max_pending_items_per_rollup`."""
 PARTNER_SHARE = 3
 """The number of joint bundles that one partner may have per free slot, which gives it three quarters of the slots."""
+
+_POSITION = attrgetter("position")
 
 
 class PendingLimit(StrEnum):
@@ -90,6 +98,17 @@ class RollupBacklog:
         self.work -= participant.item.work
         self.data_bytes -= participant.item.data_bytes
 
+    def is_congested(self, parameters: Parameters) -> bool:
+        """Return whether half of the items, work, dependency edges or data bytes that it may hold are taken (A25)."""
+        slots = max(
+            self.item_count,
+            self.work // WORK_PER_SLOT,
+            self.edge_count // EDGES_PER_SLOT,
+            self.data_bytes // DATA_BYTES_PER_SLOT,
+        )
+        # mutant: congestion_ignored
+        return 2 * slots >= parameters.max_pending_items_per_rollup
+
     def find_exceeded_limit(self, participant: Participant, parameters: Parameters) -> PendingLimit | None:
         """Return the first limit that excludes a new item. This uses only counters, so a rejection is cheap."""
         max_items = parameters.max_pending_items_per_rollup
@@ -115,12 +134,16 @@ class RollupBacklog:
 class PendingTable:
     """All items that are unresolved on at least one rollup, indexed by id, rollup, deadline and dep."""
 
-    def __init__(self, is_external: Mapping[RollupId, bool]) -> None:
+    def __init__(self, config: ExecutionConfig) -> None:
+        self._config = config
+        self._tracers = {
+            rollup: config.vm_factories[rollup](build_tree(())) for rollup, external in config.is_external.items() if not external
+        }
         self.items: dict[Digest, PendingItem] = {}
         """In log order. An aborted item stays while it has unresolved ancestors, to keep the graph connected."""
-        self.rollups = {rollup: RollupBacklog(external) for rollup, external in is_external.items()}
-        self._due: defaultdict[Height, dict[Digest, PendingItem]] = defaultdict(dict)
-        """Undecided bundles by deadline, in log order."""
+        self.rollups = {rollup: RollupBacklog(external) for rollup, external in config.is_external.items()}
+        self._due: defaultdict[Height, list[PendingItem]] = defaultdict(list)
+        """Undecided items by deadline, in log order. An item that inherited its deadline is decided before it is due."""
         self._dependents: defaultdict[Digest, dict[Digest, PendingItem]] = defaultdict(dict)
         """Undecided bundles by the id of each dep that they wait for, in log order."""
 
@@ -156,18 +179,42 @@ class PendingTable:
         self._add_participant(item, message.destination)
         return item
 
+    def make_participant(self, item: PendingItem, rollup: RollupId) -> Participant:
+        """Build the item's state on one rollup, without ancestors."""
+        access = compute_access(item, rollup, self._tracers.get(rollup))
+        return Participant(item, rollup, self.rollups[rollup].is_external, access)
+
     def _add_participant(self, item: PendingItem, rollup: RollupId) -> None:
         backlog = self.rollups[rollup]
-        participant = item.participants[rollup] = Participant(
-            item, rollup, backlog.is_external, compute_access(item, rollup)
-        )
+        participant = item.participants[rollup] = self.make_participant(item, rollup)
         # mutant: ancestors_untracked.2
         participant.unresolved_ancestors = int(backlog.index.has_conflict(participant.access))
 
-    def find_ancestors(self, item: PendingItem) -> None:
-        """Look up a new item's direct ancestors and derive its deadline.
+    def defer(self, item: PendingItem) -> None:
+        """Add a new item that has to wait, and shorten the deadlines of the bundles that block it (A25)."""
+        self._find_ancestors(item)
+        limit = item.context.height + self._config.blocking_heights
+        self._set_horizons(item, limit)
+        for rollup, participant in item.participants.items():
+            for ancestor in participant.unlinked_ancestors:
+                # mutant: blocking_unbounded
+                if ancestor.item.deadline > limit and ancestor.waits_elsewhere:
+                    self._shorten_deadline(ancestor.item, limit)
+            if self.rollups[rollup].is_congested(self._config.parameters) and participant.waits_elsewhere:
+                item.deadline = min(item.deadline, limit)
+        self.add(item)
 
-        There can be thousands, so call this only for an item that will be added. Otherwise an attacker could trigger
+    def _shorten_deadline(self, item: PendingItem, deadline: Height) -> None:
+        if item.status is Status.PENDING:
+            self._unindex_deadline(item)
+            item.deadline = deadline
+            item.invalidate_record()
+            insort(self._due[deadline], item, key=_POSITION)
+
+    def _find_ancestors(self, item: PendingItem) -> None:
+        """Look up a new item's direct ancestors.
+
+        There can be thousands, so this is done only for an item that will be added. Otherwise an attacker could trigger
         the search repeatedly with items that never count against the limits.
         """
         for rollup, participant in item.participants.items():
@@ -176,15 +223,14 @@ class PendingTable:
             if participant.unlinked_ancestors:
                 participant.ancestors = dict.fromkeys([ancestor.item.id for ancestor in participant.unlinked_ancestors])
                 participant.unresolved_ancestors = len(participant.unlinked_ancestors)
-        self._set_horizons(item)
 
-    def _set_horizons(self, item: PendingItem) -> None:
+    def _set_horizons(self, item: PendingItem, limit: Height) -> None:
         """Propagate deadlines. An item that cannot time out inherits the latest deadline that it waits for (A8)."""
-        horizons = {
-            participant: max([ancestor.horizon for ancestor in participant.unlinked_ancestors], default=0)
-            for participant in item.participants.values()
-        }
-        # mutant: embedded_bundle_times_out.2
+        horizons = {}
+        for participant in item.participants.values():
+            horizon = max([ancestor.horizon for ancestor in participant.unlinked_ancestors], default=0)
+            horizons[participant] = horizon if participant.is_external else min(horizon, limit)
+        # mutant: embedded_bundle_times_out
         if not item.can_time_out:
             dep_deadlines = [found.deadline for dep in item.deps if (found := self.get_undecided(dep)) is not None]
             item.deadline = max([item.deadline, *horizons.values(), *dep_deadlines])
@@ -194,7 +240,7 @@ class PendingTable:
     def check_capacity(self, item: PendingItem, parameters: Parameters) -> Rejection | None:
         """Return a rejection that names the limit if a new item would wait and one of its rollups is full."""
         # mutant: pending_limits_ignored
-        if not self.would_wait(item):
+        if not item.would_wait:
             return None
         for rollup, participant in item.participants.items():
             limit = self.rollups[rollup].find_exceeded_limit(participant, parameters)
@@ -202,10 +248,6 @@ class PendingTable:
                 detail = f"rollup {rollup} has reached the pending limit '{limit}'; retry later"
                 return Rejection(Reason.PENDING_FULL, "item.body", detail)
         return None
-
-    def would_wait(self, item: PendingItem) -> bool:
-        """Return whether a new item touches an external rollup or has an undecided dep or an ancestor."""
-        return item.can_time_out or item.get_pending_dep() is not None or not item.is_ready
 
     def add(self, item: PendingItem) -> None:
         """Add an item that is later in the log than all others. Only a restored item can already be decided."""
@@ -220,16 +262,14 @@ class PendingTable:
                 participant.is_resolved = True
             participant.unlinked_ancestors = []
         if is_pending:
-            # mutant: embedded_bundle_times_out.1
-            if item.can_time_out:
-                self._due[item.deadline][item.id] = item
+            self._due[item.deadline].append(item)
             for dep, status in item.deps.items():
                 if status is Status.PENDING:
                     self._dependents[dep][item.id] = item
 
     def find_due(self, height: Height) -> PendingItem | None:
         """Return the earliest undecided bundle whose deadline is `height`, if any."""
-        return next(iter(self._due[height].values()), None) if height in self._due else None
+        return self._due[height][0] if height in self._due else None
 
     def on_decided(self, item: PendingItem) -> list[PendingItem]:
         """Remove an item from the indexes of undecided items, and return the bundles that list it as a dep."""
@@ -241,10 +281,10 @@ class PendingTable:
         return list(self._dependents.pop(item.id, {}).values())
 
     def _unindex_deadline(self, item: PendingItem) -> None:
-        due = self._due.get(item.deadline, {})
-        due.pop(item.id, None)
+        due = self._due[item.deadline]
+        del due[bisect_left(due, item.position, key=_POSITION)]
         if not due:
-            self._due.pop(item.deadline, None)
+            del self._due[item.deadline]
 
     def _unindex_deps(self, item: PendingItem) -> None:
         for dep, status in item.deps.items():
@@ -264,29 +304,26 @@ class PendingTable:
         return dependents
 
 
-def restore_table(
-    is_external: Mapping[RollupId, bool], records: Iterable[PendingRecord], parameters: Parameters
-) -> PendingTable:
+def restore_table(config: ExecutionConfig, records: Iterable[PendingRecord]) -> PendingTable:
     """Rebuild a table from its records, which must be in log order."""
-    table = PendingTable(is_external)
+    table = PendingTable(config)
     for record in records:
         item = PendingItem(record.bundle, record.message, BlockContext(record.height, record.time_ms), record.index)
         item.deadline, item.status = record.deadline, record.status
+        for stored in record.participants:
+            _restore_participant(table, item, stored)
         if record.bundle is not None and record.status is Status.PENDING:
-            item.held_fee = compute_max_fee(record.bundle, parameters)
+            item.held_fee = compute_max_fee(record.bundle, config.parameters) + compute_key_deposit(item, config)
             pending_deps = [dep for dep in record.bundle.deps if table.get_undecided(dep) is not None]
             # The remaining deps have committed, because a failed dep would have aborted the bundle.
             item.deps = dict.fromkeys(pending_deps, Status.PENDING)
-        for stored in record.participants:
-            _restore_participant(table, item, stored)
         table.add(item)
     return table
 
 
 def _restore_participant(table: PendingTable, item: PendingItem, stored: ParticipantRecord) -> None:
     rollup = stored.rollup
-    access, is_external = compute_access(item, rollup), table.rollups[rollup].is_external
-    participant = item.participants[rollup] = Participant(item, rollup, is_external, access)
+    participant = item.participants[rollup] = table.make_participant(item, rollup)
     participant.horizon, participant.known_height = stored.horizon, stored.known_height
     participant.certificates = {attestation.assumption: attestation for attestation in stored.certificates}
     for ancestor_id, status, assumption in stored.ancestors:

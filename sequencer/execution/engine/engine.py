@@ -66,6 +66,7 @@ def make_execution_config(genesis: Genesis, vm_factories: Mapping[RollupId, VMFa
         vm_factories or make_builtin_factories(genesis),
         genesis.parameters,
         genesis.item_rules.min_decide_within,
+        genesis.blocking_heights,
     )
 
 
@@ -166,7 +167,7 @@ class ExecutionEngine(ExecutedState):
     def _make_coordinator(self) -> Coordinator:
         """Rebuild a coordinator from the latest version. It must `resume` before it executes a block."""
         latest, config = self._latest, self._config
-        table = restore_table(config.is_external, latest.pending, config.parameters)
+        table = restore_table(config, latest.pending)
         certified = {entry.namespace: entry for entry in latest.entries if config.is_external.get(entry.namespace)}
         coordinator = Coordinator(config, self._window, table, certified)
         self._begin_scratch_block(coordinator)

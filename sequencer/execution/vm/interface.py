@@ -17,7 +17,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, Protocol, TypeAlias
 
 from sequencer.state.state_tree import StateTree, Writes
-from sequencer.types.bundle import Bundle
+from sequencer.types.bundle import AccessMode, Bundle, Leg
 from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.primitives import Digest, Height, RollupId
 
@@ -58,6 +58,12 @@ class VM(Protocol):
 
         `earlier_outputs` is indexed by leg and is not None for any leg that this one references. A failed leg may
         leave partial writes, which the caller reverts.
+        """
+
+    def trace_access(self, leg: Leg) -> Mapping[str, AccessMode] | None:
+        """Return every key that a leg without an access set can touch, whatever the state and inputs (A7).
+
+        Return None if the keys cannot be known in advance. The leg's bundle then aborts instead of waiting (A26).
         """
 
     def credit_message(self, message: CrossRollupMessage) -> None:

@@ -94,6 +94,7 @@ class LogChecker:
                 signed = self._generator.workload.signed.get(result.item_id)
                 require(signed == checked.bundle.legs, "A1", "an admitted bundle was never signed")
                 require(result.item_id not in self.bundles, "A6", "a bundle was admitted twice")
+                self._check_access(checked.bundle)
                 self.bundles[result.item_id] = checked.bundle
                 self.positions[result.item_id] = height
                 for marker in find_markers(checked.bundle):
@@ -101,6 +102,10 @@ class LogChecker:
             elif isinstance(checked, MessageDelivery):
                 self.arrived[result.item_id] += 1
                 require(self.arrived[result.item_id] == 1, "A19", "a message was delivered twice")
+
+    def _check_access(self, bundle: Bundle) -> None:
+        undeclared = {leg.rollup for leg in bundle.legs if leg.access is None} - self._generator.config.external
+        require(not (bundle.decide_within and undeclared), "A7", "a bundle waits for executors without an access set")
 
     def _check_decisions(self, height: Height) -> None:
         self.recent = [bundle_id for bundle_id in self.bundles if bundle_id not in self.decided]
@@ -112,6 +117,9 @@ class LogChecker:
                 require(
                     height < self.positions[bundle_id] + bundle.decide_within, "A8", "a bundle outlived its deadline"
                 )
+            elif not bundle.deps and bundle_id not in self.decided:
+                limit = self.positions[bundle_id] + self._generator.genesis.blocking_heights
+                require(height < limit, "A25", "an embedded bundle was blocked for too long")
 
     def check_end(self) -> None:
         """Check that no item is undecided, no fee is held and all markers are correct."""

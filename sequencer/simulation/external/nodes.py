@@ -150,6 +150,7 @@ def find_violated_rule(actual: ItemResult, expected: ItemResult) -> str:
         "DEP:": "A16",
         "TIMEOUT:": "A8",
         "SUSPENDED:": "A13",
+        "CONTENDED": "A26",
         "SEQUENCE": "A6",
         "DELIVERED": "A19",
         "NO_PROOF": "A19",

@@ -26,7 +26,7 @@ MIN_DECIDE_WITHIN = 6
 BALANCE = 100_000_000
 RESERVE = 1_000_000_000
 FEE_BALANCE = 10**9
-PARAMETERS = replace(Parameters(), max_joint_bundles_per_rollup=10, max_pending_items_per_rollup=14)
+PARAMETERS = replace(Parameters(), max_joint_bundles_per_rollup=10, max_pending_items_per_rollup=14, max_blocking_heights=6)
 """The pending limits are small so that short cases reach them."""
 
 SCHEME = SimulatedScheme()
@@ -78,7 +78,7 @@ class ExternalWorkload(Workload):
     """Extends the simulator's workload with deadlines, access sets and cross-rollup transfers and references."""
 
     undeclared: int = 20
-    """Percentage of legs that get no access set and therefore claim their whole rollup."""
+    """Percentage of legs that get no access set where it is optional."""
     peek: Callable[[RollupId, str], int] = lambda rollup, key: 0
     """Reads a current amount. Bounds are drawn close to it, so that outcomes depend on concurrent bundles."""
     signed: dict[Digest, tuple[Leg, ...]] = field(default_factory=dict)
@@ -90,16 +90,19 @@ class ExternalWorkload(Workload):
         return Workload.sign_bundle(self, bundle)
 
     def make_bundle(self, height: Height) -> Bundle:
-        """Return an admissible bundle; see `Workload.make_bundle`."""
+        """Return a bundle that is usually admissible; see `Workload.make_bundle`."""
         bundle = Workload.make_bundle(self, height)  # Zero-argument super() fails in a slotted dataclass.
-        legs = tuple(
-            self._declare(leg) for leg in (*bundle.legs, *self._make_cross_rollup_legs(len(bundle.legs), bundle.payer))
+        legs = (*bundle.legs, *self._make_cross_rollup_legs(len(bundle.legs), bundle.payer))
+        embedded = self.genesis.item_rules.embedded_rollups
+        is_external = any(leg.rollup in self.genesis.item_rules.executor_sets for leg in legs)
+        # A few bundles omit a required access set and must be rejected (A7).
+        required = embedded if is_external and self.random.randrange(20) else frozenset()
+        return replace(
+            bundle,
+            legs=tuple(self._declare(leg, leg.rollup in required) for leg in legs),
+            decide_within=MIN_DECIDE_WITHIN + self.random.randrange(4) if is_external else 0,
+            no_wait=self.random.randrange(12) == 0,
         )
-        external = {rollup.id for rollup in self.genesis.rollups if rollup.kind is RollupKind.EXTERNAL}
-        within = (
-            MIN_DECIDE_WITHIN + self.random.randrange(4) if external.intersection(leg.rollup for leg in legs) else 0
-        )
-        return replace(bundle, legs=legs, decide_within=within)
 
     def _make_cross_rollup_legs(self, start: int, payer: Address) -> list[Leg]:
         """Return random extra legs, numbered from `start`: a burn and mint, a balance check, a send, or none."""
@@ -124,9 +127,9 @@ class ExternalWorkload(Workload):
             return [Leg(first, payer, (), (Operation("send", (second, asset, to, amount)),), None)]
         return []
 
-    def _declare(self, leg: Leg) -> Leg:
-        """Add an access set to the leg, except in `undeclared` percent of cases."""
-        stays_undeclared = self.random.randrange(100) < self.undeclared
+    def _declare(self, leg: Leg, is_required: bool) -> Leg:
+        """Add an access set to the leg, except in `undeclared` percent of the cases in which it is optional."""
+        stays_undeclared = self.random.randrange(100) < self.undeclared and not is_required
         return leg if leg.access is not None or stays_undeclared else replace(leg, access=make_access_set(leg))
 
 

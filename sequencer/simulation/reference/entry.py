@@ -19,7 +19,7 @@ from typing import TypeAlias
 from sequencer.simulation.reference.legs import get_inputs, select_outputs
 from sequencer.simulation.reference.vm import BlockPosition, Exports
 from sequencer.types.attestation import VerdictAttestation, compute_assumption
-from sequencer.types.bundle import AccessMode, Bundle
+from sequencer.types.bundle import Bundle
 from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.outcome import Status
 from sequencer.types.primitives import Digest, Height, RollupId, StateValue
@@ -40,6 +40,10 @@ class LogEntry:
     bundle: Bundle | None = None
     message: CrossRollupMessage | None = None
     status: Status = Status.PENDING
+    deadline: Height | None = None
+    """The height at whose end the item times out, if any."""
+    is_deferred: bool = False
+    """Whether the item was still undecided after its own position."""
     held_fee: int = 0
     """The maximum fee, which is withheld from the payer until the item is decided (A17)."""
     parents: dict[RollupId, list[LogEntry]] = field(default_factory=dict)
@@ -104,23 +108,13 @@ class LogEntry:
         return compute_assumption(links, select_outputs(inputs, self.exports))
 
     @property
-    def deadline(self) -> Height | None:
-        """The height at whose end the item times out, or None if it has no deadline (A8, A21)."""
-        within = 0 if self.bundle is None else self.bundle.decide_within
-        return self.block.height + within if within else None
+    def needs_executors(self) -> bool:
+        """Whether the item is a bundle that touches an external rollup (A21)."""
+        return self.bundle is not None and self.bundle.decide_within > 0
 
-
-def read_access(bundle: Bundle) -> dict[RollupId, Access]:
-    """Merge the legs' access sets by rollup. A leg without an access set claims its whole rollup (A7)."""
-    found: dict[RollupId, Access] = {rollup: {} for rollup in bundle.rollups}
-    for leg in bundle.legs:
-        declared = found[leg.rollup]
-        if leg.access is None or declared is None:
-            found[leg.rollup] = None
-        else:
-            for key, mode in leg.access:
-                declared[key] = declared.get(key, False) or mode is AccessMode.WRITE
-    return found
+    def limit_deadline(self, height: Height) -> None:
+        """Make the item time out at the end of `height` at the latest (A8, A25)."""
+        self.deadline = min(self.deadline or height, height)
 
 
 def find_parents(entries: Sequence[LogEntry], rollup: RollupId, access: Access) -> list[LogEntry]:

@@ -19,7 +19,8 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from sequencer.simulation.reference.entry import LogEntry, find_parents, read_access
+from sequencer.simulation.reference.access import read_access
+from sequencer.simulation.reference.entry import LogEntry, find_parents
 from sequencer.simulation.reference.legs import LegsResult, RollupTable, get_inputs, get_outputs, run_legs
 from sequencer.simulation.reference.messages import MessageTracker
 from sequencer.simulation.reference.vm import BlockPosition, State
@@ -76,12 +77,13 @@ class FeeAccounts:
         self.fee_balances[bundle.payer] -= held_fee
         self.held += held_fee
 
-    def charge(self, bundle: Bundle, held_fee: int, reason: str, heights: int) -> int:
+    def charge(self, bundle: Bundle, held_fee: int, reason: str, heights: int, key_fee: int) -> int:
         """Burn the fee of a bundle that was pending for `heights` blocks, refund the rest and return the fee."""
         fee = self._compute_fee(bundle, heights if bundle.decide_within else 0)
-        if reason.startswith(("TIMEOUT:", "SUSPENDED:")):
+        if reason.startswith(("TIMEOUT:", "SUSPENDED:", "CONTENDED")):
             # The payer is not charged for an executor outage.
             fee = self._base + self._per_byte * _count_data_bytes(bundle)
+        fee += key_fee
         self.held -= held_fee
         self.burned += fee
         self.fee_balances[bundle.payer] += held_fee - fee
@@ -94,6 +96,9 @@ MAX_ASSUMPTIONS = 8
 EDGES_PER_ITEM = 16
 WORK_PER_ITEM = 16
 DATA_BYTES_PER_ITEM = 2_048
+FREE_HEIGHTS = 3
+FREE_KEYS = 8
+KEYS_PER_ROLLUP = 256
 
 
 class ReferenceDecision(NamedTuple):
@@ -114,6 +119,7 @@ class ReferenceInterpreter:
         self.parameters = genesis.parameters
         self.grace = genesis.item_rules.min_decide_within
         """A timeout suspends a rollup whose executors had all their inputs for this many heights (A13, A21)."""
+        self.blocking_heights = max(self.grace, self.parameters.max_blocking_heights)
         self.rollups = RollupTable.from_genesis(genesis)
         self.accounts = FeeAccounts(genesis)
         self.messages = MessageTracker(self.rollups)
@@ -200,25 +206,70 @@ class ReferenceInterpreter:
         return ItemResult(index, item_id, Status.INADMISSIBLE if rejection else Status.COMMIT, rejection, 0)
 
     def _apply_bundle(self, block: BlockPosition, index: int, bundle: Bundle) -> ItemResult:
-        entry = LogEntry(bundle.id, index, block, read_access(bundle), bundle)
+        entry = LogEntry(bundle.id, index, block, read_access(bundle, self.rollups), bundle)
         entry.held_fee = self.accounts.compute_max_fee(bundle)
         rejection = self.accounts.check_admission(bundle, block.height, entry.held_fee)
-        suspended = [rollup for rollup in bundle.rollups if rollup in self.suspended]
-        if not rejection and not suspended:
-            self._link(entry)
+        self._link(entry)
+        deposit = self._compute_key_fee(entry, self.blocking_heights) if _must_wait(entry) else 0
+        early_abort = self._find_early_abort(entry, bundle, deposit)
+        if not rejection and not early_abort:
+            entry.held_fee += deposit
             rejection = self._check_limits(entry) or self.messages.check_capacity(bundle, _must_wait(entry))
         if rejection:
             return self._get_result(entry, rejection)
         self.accounts.admit(bundle, entry.held_fee)
         self.messages.reserve(bundle)
-        if suspended:
-            self._decide(entry, Status.ABORT, f"SUSPENDED:{self.rollups.names[suspended[0]]}")
+        if early_abort:
+            self._decide(entry, Status.ABORT, early_abort)
         else:
-            self.entries.append(entry)
-            self._advance()
+            entry.deadline = block.height + bundle.decide_within if bundle.decide_within else None
+            self._append(entry)
             if entry.status is Status.ABORT and entry in self.entries:
                 self.entries.remove(entry)  # An item that aborts at admission never becomes a parent.
         return self._get_result(entry, "")
+
+    def _find_early_abort(self, entry: LogEntry, bundle: Bundle, deposit: int) -> str:
+        """Return why the bundle aborts without running, or an empty string (A13, A26)."""
+        for rollup in bundle.rollups:
+            if rollup in self.suspended:
+                return f"SUSPENDED:{self.rollups.names[rollup]}"
+        is_funded = self.fee_balances.get(bundle.payer, 0) >= entry.held_fee + deposit
+        return "CONTENDED" if (bundle.no_wait and _is_contended(entry)) or not is_funded else ""
+
+    def _append(self, entry: LogEntry) -> None:
+        """Try to decide an admitted item. If it has to wait, limit the deadlines that A25 names."""
+        self.entries.append(entry)
+        self._advance()
+        entry.is_deferred = entry.is_undecided
+        for rollup in entry.rollups if entry.is_deferred else ():
+            for holder in entry.parents[rollup] + ([entry] if self._is_congested(rollup) else []):
+                if self._waits_elsewhere(holder, rollup):
+                    holder.limit_deadline(self.height + self.blocking_heights)
+
+    def _is_congested(self, rollup: RollupId) -> bool:
+        """Return whether the items before the newest one fill half of a pending limit (A25)."""
+        others = [other for other in self.entries[:-1] if rollup in other.access and not other.is_resolved(rollup)]
+        half = (self.parameters.max_pending_items_per_rollup + 1) // 2
+        return (
+            len(others) >= half
+            or sum(map(_get_work, others)) >= WORK_PER_ITEM * half
+            or sum(len(other.parents[rollup]) for other in others) >= EDGES_PER_ITEM * half
+            or sum(_count_data_bytes(other.bundle) for other in others) >= DATA_BYTES_PER_ITEM * half
+        )
+
+    def _waits_elsewhere(self, entry: LogEntry, rollup: RollupId) -> bool:
+        """Return whether the item can wait for anything but the rollup's own executors (A25)."""
+        return self.rollups.external.intersection(entry.access) != {rollup} or bool(entry.bundle and entry.bundle.deps)
+
+    def _compute_key_fee(self, entry: LogEntry, heights: int) -> int:
+        """Return the fee for holding the bundle's keys for `heights` chargeable heights (A25)."""
+        assert entry.bundle is not None
+        held = {rollup: access for rollup, access in entry.access.items() if self._waits_elsewhere(entry, rollup)}
+        keys = sum(KEYS_PER_ROLLUP if access is None else len(access) for access in held.values())
+        heights = min(max(heights, 0), self.blocking_heights)
+        first = heights if entry.needs_executors or entry.bundle.deps else 0
+        further = heights if all(map(entry.has_resolved_parents, held)) else self.blocking_heights
+        return self.parameters.fee_per_key_height * sum(first if key < FREE_KEYS else further for key in range(keys))
 
     def _get_result(self, entry: LogEntry, rejection: str) -> ItemResult:
         if rejection:
@@ -288,8 +339,7 @@ class ReferenceInterpreter:
             rejection = self._check_limits(entry)
         if not rejection:
             self.messages.mark_delivered(message)
-            self.entries.append(entry)
-            self._advance()
+            self._append(entry)
         return self._get_result(entry, rejection)
 
     def _apply_certificate(self, certificate: ExecutorCertificate) -> str:
@@ -408,7 +458,9 @@ class ReferenceInterpreter:
         entry.status = status
         fee = 0
         if entry.bundle is not None:
-            fee = self.accounts.charge(entry.bundle, entry.held_fee, reason, self.height - entry.block.height)
+            heights = self.height - entry.block.height
+            key_fee = self._compute_key_fee(entry, heights - FREE_HEIGHTS) if entry.is_deferred else 0
+            fee = self.accounts.charge(entry.bundle, entry.held_fee, reason, heights, key_fee)
             if status is Status.ABORT:
                 self.messages.release(entry.bundle)
             else:
@@ -472,7 +524,7 @@ def are_outputs_referenced(attestation: VerdictAttestation, bundle: Bundle) -> b
 
 def is_joint(entry: LogEntry) -> bool:
     """Return whether the item is a joint bundle, which touches an external rollup and at least one other (A3)."""
-    return entry.deadline is not None and len(entry.access) > 1
+    return entry.needs_executors and len(entry.access) > 1
 
 
 def write_all(state: State, writes: State) -> None:
@@ -486,7 +538,11 @@ def write_all(state: State, writes: State) -> None:
 
 def _must_wait(entry: LogEntry) -> bool:
     """Return whether the item has to wait for executors, dependencies or conflicting items (A3)."""
-    return entry.deadline is not None or bool(entry.pending_deps) or any(entry.parents.values())
+    return entry.needs_executors or _is_contended(entry)
+
+
+def _is_contended(entry: LogEntry) -> bool:
+    return bool(entry.pending_deps) or any(entry.parents.values())
 
 
 def _count_data_bytes(bundle: Bundle | None) -> int:

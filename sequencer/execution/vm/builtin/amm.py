@@ -41,10 +41,10 @@ def swap(context: LegContext, arguments: tuple[Value, ...]) -> None:
     key_in, key_out = make_reserve_key(asset_in, asset_out), make_reserve_key(asset_out, asset_in)
     reserve_in, reserve_out = context.get_amount(key_in), context.get_amount(key_out)
     if reserve_in == 0 or reserve_out == 0:
-        raise Revert("NO_POOL", f"reserves under {key_in} and {key_out}", f"{reserve_in} and {reserve_out}")
+        context.fail("NO_POOL", f"reserves under {key_in} and {key_out}", f"{reserve_in} and {reserve_out}")
     out = compute_amount_out(reserve_in, reserve_out, amount_in)
     if out < max(min_out, 1):
-        raise Revert("SLIPPAGE", f"out at least {max(min_out, 1)}", str(out))
+        context.fail("SLIPPAGE", f"out at least {max(min_out, 1)}", str(out))
     debit(context, asset_in, amount_in)
     context.set(key_in, reserve_in + amount_in)
     context.set(key_out, reserve_out - out)

@@ -59,7 +59,7 @@ def _consume_nonce(context: LegContext, account: Address, nonce: int) -> None:
     key = make_nonce_key(account)
     actual = context.get_amount(key)
     if actual != nonce:
-        raise Revert("WRONG_NONCE", str(nonce), str(actual))
+        context.fail("WRONG_NONCE", str(nonce), str(actual))
     context.set(key, nonce + 1)
 
 

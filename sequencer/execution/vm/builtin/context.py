@@ -6,7 +6,7 @@ the leg declared in advance (A7). The `parse_*` functions validate arguments. Al
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import TypeAlias, TypeVar
 
 from msgspec import Struct, field
@@ -92,12 +92,24 @@ class LegContext(Struct):
             raise Revert("OVERFLOW", f"{key} at most {U64_MAX}", str(value))
         self.journal.set(key, value)
 
+    def fail(self, code: str, expected: str, actual: str) -> None:
+        """Revert because of a stored value or an integer argument. Access tracing continues past this call."""
+        raise Revert(code, expected, actual)
+
     def send(self, message: CrossRollupMessage) -> None:
         """Add a message to the outbox. Revert with TOO_MANY_MESSAGES if the leg has reached its limit."""
         if self.send_count == MAX_SENDS_PER_LEG:
             raise Revert("TOO_MANY_MESSAGES", f"at most {MAX_SENDS_PER_LEG} in a leg", str(self.send_count + 1))
         self.send_count += 1
         self.journal.set(make_outbox_key(message.id), message.to_bytes())
+
+
+OperationTable: TypeAlias = Mapping[str, Callable[[LegContext, tuple[Value, ...]], None]]
+"""Operations by name. An operation may raise only `Revert`.
+
+Access tracing needs two more properties. An operation's keys must not depend on stored values or integer arguments. A
+check on such values must use `LegContext.fail` if the operation touches a key afterwards.
+"""
 
 
 def parse_argument(arguments: tuple[Value, ...], index: int, kind: type[_T]) -> _T:

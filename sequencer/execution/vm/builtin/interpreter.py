@@ -6,25 +6,23 @@ checks a leg's conditions, runs its operations in order and stops at the first o
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 from sequencer.codec import U64_MAX
 from sequencer.errors import LocalError
 from sequencer.execution.vm.builtin import amm, key_value, transfer
 from sequencer.execution.vm.builtin.conditions import check_condition
-from sequencer.execution.vm.builtin.context import LegContext, LegOrigin, Revert, Value, make_outbox_key
+from sequencer.execution.vm.builtin.context import LegContext, LegOrigin, OperationTable, Revert, Value, make_outbox_key
+from sequencer.execution.vm.builtin.tracing import trace_access
 from sequencer.execution.vm.interface import BlockContext, LegFailure, Outputs, VMFactory
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import StateTree, Writes
-from sequencer.types.bundle import Argument, Bundle, OutputReference
+from sequencer.types.bundle import AccessMode, Argument, Bundle, Leg, OutputReference
 from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.genesis import DATA_VM, Genesis
 from sequencer.types.primitives import Digest, RollupId
-
-OperationTable: TypeAlias = Mapping[str, Callable[[LegContext, tuple[Value, ...]], None]]
-"""Operations by name. An operation may raise only `Revert`."""
 
 OPERATION_TABLES: Mapping[str, OperationTable] = {
     "amm": {**key_value.OPERATIONS, **transfer.OPERATIONS, **amm.OPERATIONS},
@@ -80,6 +78,9 @@ class BuiltinVM:
         except Revert as revert:
             return _make_failure(origin, f"operations[{context.operation_index}]", revert)
         return context.outputs
+
+    def trace_access(self, leg: Leg) -> Mapping[str, AccessMode] | None:
+        return trace_access(leg, self._operations)
 
     def credit_message(self, message: CrossRollupMessage) -> None:
         key = transfer.make_balance_key(message.asset, message.to)

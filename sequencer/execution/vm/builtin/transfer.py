@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from sequencer.execution.vm.builtin.context import (
     LegContext,
-    Revert,
     Value,
     expect_count,
     parse_address,
@@ -32,7 +31,7 @@ def debit(context: LegContext, asset: str, amount: int) -> None:
     key = make_balance_key(asset, context.signer)
     balance = context.get_amount(key)
     if balance < amount:
-        raise Revert("INSUFFICIENT", f"{key} at least {amount}", str(balance))
+        context.fail("INSUFFICIENT", f"{key} at least {amount}", str(balance))
     context.set(key, balance - amount)
 
 
@@ -78,7 +77,7 @@ def send(context: LegContext, arguments: tuple[Value, ...]) -> None:
     expect_count(arguments, 4)
     origin, destination = context.origin, parse_argument(arguments, 0, int)
     if destination == origin.rollup or destination not in origin.destinations:
-        raise Revert("BAD_DESTINATION", "the id of another rollup that has balances", str(destination))
+        context.fail("BAD_DESTINATION", "the id of another rollup that has balances", str(destination))
     asset, to, amount = parse_asset(arguments, 1), parse_address(arguments, 2), parse_amount(arguments, 3)
     debit(context, asset, amount)
     position = (origin.bundle_id, origin.leg, context.operation_index)

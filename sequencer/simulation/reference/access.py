@@ -1,0 +1,60 @@
+"""Derive a bundle's access sets, the keys that it may read or write, for the reference interpreter (A7).
+
+The product finds the keys of a leg that declares none by simulating it. This module reads them off the arguments.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from sequencer.simulation.reference.entry import Access
+from sequencer.simulation.reference.legs import RollupTable
+from sequencer.simulation.reference.vm import OPERATIONS, LegView, ReferenceRevert, check_arguments
+from sequencer.types.bundle import AccessMode, AtLeast, Bundle, Equals, InRange, Leg, NonceIs, OutputReference
+from sequencer.types.primitives import RollupId
+
+
+def read_access(bundle: Bundle, rollups: RollupTable) -> dict[RollupId, Access]:
+    """Merge the legs' access sets by rollup. An external leg without an access set claims its whole rollup."""
+    found: dict[RollupId, Access] = {rollup: {} for rollup in bundle.rollups}
+    for leg in bundle.legs:
+        merged = found[leg.rollup]
+        if merged is None or (leg.access is None and leg.rollup in rollups.external):
+            found[leg.rollup] = None
+        else:
+            for key, mode in _list_implied_access(leg, rollups) if leg.access is None else leg.access:
+                merged[key] = merged.get(key, False) or mode is AccessMode.WRITE
+    return found
+
+
+def _list_implied_access(leg: Leg, rollups: RollupTable) -> Iterator[tuple[str, AccessMode]]:
+    for condition in leg.conditions:
+        if isinstance(condition, Equals | AtLeast | InRange):
+            yield condition.key, AccessMode.READ
+        elif isinstance(condition, NonceIs) and condition.account == leg.signer:
+            yield f"nonce/{leg.signer.hex()}", AccessMode.WRITE
+    for operation in leg.operations:
+        arguments = [1 if isinstance(each, OutputReference) else each for each in operation.arguments]
+        try:
+            _, pattern = OPERATIONS[rollups.vms[leg.rollup]][operation.name]
+            check_arguments(LegView({}, leg, b"", 0, rollups.vms), arguments, pattern.replace("d", "i"))
+        except (KeyError, ReferenceRevert):
+            continue
+        for key in _list_keys(operation.name, arguments, leg.signer.hex()):
+            yield key, AccessMode.READ if operation.name in ("read", "read_balance") else AccessMode.WRITE
+
+
+def _list_keys(name: str, arguments: list[Any], signer: str) -> list[str]:
+    match name, arguments:
+        case "set" | "delete" | "add" | "read", [key, *_]:
+            return [key]
+        case "mint" | "read_balance" | "transfer", [asset, to, *_] if len(to) == 32:
+            owners = (signer, to.hex()) if name == "transfer" else (to.hex(),)
+            return [f"balance/{asset}/{owner}" for owner in owners]
+        case ("burn", [asset, _]) | ("send", [_, asset, _, _]) if name == "burn" or len(arguments[2]) == 32:
+            return [f"balance/{asset}/{signer}"]
+        case "swap" | "add_liquidity", [first, second, *_] if first != second:
+            pool = "-".join(sorted((first, second)))
+            return [key for asset in (first, second) for key in (f"pool/{pool}/{asset}", f"balance/{asset}/{signer}")]
+    return []
