@@ -67,7 +67,11 @@ def transfer(
 ) -> None:
     """Transfer an asset between two accounts."""
     operation = {"name": "transfer", "arguments": [asset, {"account": to}, str(amount)]}
-    draft = {"payer": sender, "no_wait": no_wait, "legs": [{"rollup": rollup, "signer": sender, "operations": [operation]}]}
+    draft = {
+        "payer": sender,
+        "no_wait": no_wait,
+        "legs": [{"rollup": rollup, "signer": sender, "operations": [operation]}],
+    }
     print_result(_submit(url, _prepare(url, draft, [sender], passphrase_file), wait), as_json)
 
 

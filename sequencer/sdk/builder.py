@@ -15,7 +15,16 @@ from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.errors import LocalError
 from sequencer.execution.vm.builtin.interpreter import OPERATION_TABLES
 from sequencer.execution.vm.builtin.tracing import trace_access
-from sequencer.types.bundle import MAX_ACCESS_KEYS_PER_LEG, MAX_ENTRIES_PER_LEG, AccessSet, Argument, Bundle, Condition, Leg, Operation
+from sequencer.types.bundle import (
+    MAX_ACCESS_KEYS_PER_LEG,
+    MAX_ENTRIES_PER_LEG,
+    AccessSet,
+    Argument,
+    Bundle,
+    Condition,
+    Leg,
+    Operation,
+)
 from sequencer.types.genesis import Genesis, RollupKind
 from sequencer.types.item import SignedBundle
 from sequencer.types.parameters import MAX_ITEM_BYTES

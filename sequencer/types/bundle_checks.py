@@ -43,7 +43,12 @@ def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
                 Reason.BAD_DECIDE_WITHIN, "item.body.decide_within", "must be 0 if all rollups are embedded"
             )
         return _check_legs(bundle)
-    return _check_external(bundle, rules) or _check_legs(bundle) or _check_cycles(bundle, rules.executor_sets) or _check_access(bundle, rules)
+    return (
+        _check_external(bundle, rules)
+        or _check_legs(bundle)
+        or _check_cycles(bundle, rules.executor_sets)
+        or _check_access(bundle, rules)
+    )
 
 
 def _check_external(bundle: Bundle, rules: ItemRules) -> Rejection | None:

@@ -27,7 +27,7 @@ from sequencer.execution.atomicity.pending_item import Participant, PendingItem,
 from sequencer.execution.atomicity.pending_record import ParticipantRecord, PendingRecord
 from sequencer.execution.atomicity.system_state import compute_max_fee
 from sequencer.execution.vm.interface import BlockContext
-from sequencer.state.state_tree import build_tree
+from sequencer.state.state_tree import StateTree
 from sequencer.types.bundle import Bundle
 from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.outcome import Reason, Rejection, Status
@@ -137,7 +137,9 @@ class PendingTable:
     def __init__(self, config: ExecutionConfig) -> None:
         self._config = config
         self._tracers = {
-            rollup: config.vm_factories[rollup](build_tree(())) for rollup, external in config.is_external.items() if not external
+            rollup: config.vm_factories[rollup](StateTree())
+            for rollup, external in config.is_external.items()
+            if not external
         }
         self.items: dict[Digest, PendingItem] = {}
         """In log order. An aborted item stays while it has unresolved ancestors, to keep the graph connected."""

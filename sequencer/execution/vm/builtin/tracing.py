@@ -16,14 +16,13 @@ from sequencer.execution.vm.builtin.conditions import check_condition
 from sequencer.execution.vm.builtin.context import LegContext, LegOrigin, OperationTable, Revert
 from sequencer.execution.vm.interface import BlockContext
 from sequencer.state.journal import Journal
-from sequencer.state.state_tree import build_tree
+from sequencer.state.state_tree import StateTree
 from sequencer.types.bundle import AccessMode, Leg, OutputReference
 from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.primitives import StateValue
 
 PLACEHOLDER = 1
 """Stands for any amount. It is valid wherever an operation expects an integer."""
-_UNUSED_JOURNAL = Journal(build_tree(()))
 
 
 class _TracingContext(LegContext):
@@ -47,7 +46,7 @@ class _TracingContext(LegContext):
 
 def trace_access(leg: Leg, operations: OperationTable) -> dict[str, AccessMode]:
     """Return every key that the leg can touch in any state. A step with invalid arguments touches none."""
-    context = _TracingContext(_UNUSED_JOURNAL, leg.signer, None, LegOrigin(leg.rollup, ZERO_DIGEST, 0, ()))
+    context = _TracingContext(Journal(StateTree()), leg.signer, None, LegOrigin(leg.rollup, ZERO_DIGEST, 0, ()))
     for condition in leg.conditions:
         with suppress(Revert):
             check_condition(condition, context, BlockContext(0, 0))
