@@ -104,7 +104,7 @@ class BenchmarkExecutors:
             executed = execute(self.engine, header, items)
             self.pool.on_executed([decision.item_id for decision in executed.decisions])
             for attester in self.attesters:
-                attester.on_executed(executed, [checked for _, checked in items], executed.header.time_ms)
+                attester.on_executed(executed, [checked for _, checked in items])
 
     def sign_votes(self, gossip_verdicts: bool) -> list[ExecutorVote]:
         """Sign and return the votes that are due."""

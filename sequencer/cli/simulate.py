@@ -39,6 +39,10 @@ def simulate(
     faults: Annotated[str | None, Option(metavar="all|none|LIST", help="Faults to inject (default all).")] = None,
     byzantine: Annotated[int | None, Option(metavar="N", help="Number of Byzantine validators (default 0).")] = None,
     behaviours: Annotated[str | None, Option(metavar="all|LIST", help="Byzantine behaviours (default all).")] = None,
+    external: Annotated[
+        Literal["never", "mixed", "always"] | None,
+        Option(help="Which seeds run external rollups with faulty executors (default mixed: the odd seeds)."),
+    ] = None,
     workers: Annotated[int | None, Option(metavar="N", min=1, help="Worker processes (default one per core).")] = None,
     replay: Annotated[Path | None, Option(metavar="FILE", help="Rerun the seed in a replay file.")] = None,
     mutant: Annotated[str | None, Option(metavar="NAME", help="Inject a known bug to test the checkers.")] = None,
@@ -58,7 +62,7 @@ def simulate(
     Exits with 1 if an invariant is violated or an enabled fault almost never has an effect. The first failing seed is
     minimized, and replay files are written to .sequencer/replays.
     """
-    network = NetworkFlags(validators, powers, faults, byzantine, behaviours)
+    network = NetworkFlags(validators, powers, faults, byzantine, behaviours, external)
     campaign_flags = {"seeds": seeds, "workers": workers, **asdict(network)}
     if latency:
         unused = {name: value for name, value in campaign_flags.items() if name not in ("seeds", "validators")}
@@ -90,6 +94,7 @@ class NetworkFlags:
     faults: str | None
     byzantine: int | None
     behaviours: str | None
+    external: Literal["never", "mixed", "always"] | None
 
     def to_options(self, defaults: SimulationOptions | None) -> SimulationOptions:
         """Apply the flags on top of a mutant's options, or the standard ones, and validate the result."""
@@ -98,7 +103,7 @@ class NetworkFlags:
         from sequencer.simulation.faults.plan import ALL_FAULTS
         from sequencer.simulation.options import SimulationOptions
 
-        base = defaults or SimulationOptions(DEFAULT_VALIDATORS)
+        base = defaults or SimulationOptions(DEFAULT_VALIDATORS, external="mixed")
         powers = () if self.powers is None else tuple(_parse_int(power, "--powers") for power in self.powers.split(","))
         faults, behaviours = base.faults, base.behaviours
         if self.faults == "none":
@@ -116,6 +121,7 @@ class NetworkFlags:
             parameters=base.parameters,
             byzantine=base.byzantine if self.byzantine is None else self.byzantine,
             behaviours=behaviours,
+            external=self.external or base.external,
         )
         options.verify()
         if self.behaviours is not None and not options.byzantine:
@@ -260,7 +266,7 @@ def _find_mutant(name: str) -> Mutant:
         raise CommandError(f"--mutant: unknown name {name!r}; choose from {', '.join(MUTANTS)}")
     if MUTANTS[name].external:
         raise CommandError(
-            f"--mutant: {name} needs external rollups, which the simulator lacks; "
+            f"--mutant: {name} is tested on generated logs without a network; "
             f"run python scripts/mutants.py --only {name}"
         )
     return MUTANTS[name]

@@ -8,6 +8,7 @@ the log contains the executors' certified verdict. A cross-rollup message likewi
 * `attestation_exchange` connects the attester and the pool to the replica.
 * `message_relay` builds the deliveries of cross-rollup messages.
 * `ranked_inclusion` decides which validator puts a certificate or delivery in its lane.
+* `faulty_executor` falsifies votes for the devnet and the simulator.
 
 A bundle is an atomic cross-rollup transaction. A verdict is one rollup's YES or NO on a bundle. A lane is one
 validator's hash chain of batches.

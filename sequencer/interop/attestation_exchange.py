@@ -97,12 +97,12 @@ class AttestationExchange:
         if self._attester is not None:
             self._attester.on_connected()
 
-    def on_executed(self, executed: ExecutedBlock, items: Iterable[CheckedItem], now: Instant) -> None:
+    def on_executed(self, executed: ExecutedBlock, items: Iterable[CheckedItem]) -> None:
         """Update the pool and the attester after a block containing `items` was executed."""
         self._state_changed = True
         self._pool.on_executed([decision.item_id for decision in executed.decisions])
         if self._attester is not None:
-            self._attester.on_executed(executed, items, now.wall_ms)
+            self._attester.on_executed(executed, items)
 
     def poll(self, lag: int, now: Instant) -> list[PublishExecutorVotes]:
         """Put due certificates in this validator's lane and return the votes to gossip.

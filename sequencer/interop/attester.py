@@ -52,8 +52,6 @@ MAX_PASSES_PER_BLOCK = 32
 """The limit on speculation passes between two blocks, which other rollups' votes can trigger (A14)."""
 MAX_VISITS_PER_BLOCK = 8_192
 """No further pass starts once this many pending items have been visited since the last block (16 µs or more each)."""
-MAX_BLOCK_AGE_MS = 20_000
-"""An executor that is catching up signs no roots or heartbeats for blocks older than this."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,7 +149,7 @@ class Attester:
         for signed in self._signed.values():
             signed.published = -REPUBLISH_HEIGHTS
 
-    def on_executed(self, executed: ExecutedBlock, items: Iterable[CheckedItem], wall_ms: int) -> None:
+    def on_executed(self, executed: ExecutedBlock, items: Iterable[CheckedItem]) -> None:
         """Prune the votes on decided bundles and schedule roots or a heartbeat if they are due (A11, A13).
 
         A block that contains only certified roots does not count as activity. Otherwise each certificate would trigger
@@ -164,7 +162,7 @@ class Attester:
         roots = self._engine.get_local_entry(rollup)
         if executed.decisions or not all(map(_is_root, items)):
             self._activity_height = height
-        if executed.header.time_ms < wall_ms - MAX_BLOCK_AGE_MS or not self._can_attest():
+        if not self._can_attest():
             return
         certified = self._engine.get_certified_height(rollup)
         are_roots_due = certified < self._activity_height or certified + MAX_ROOTS_AGE_HEIGHTS <= height

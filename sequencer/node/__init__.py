@@ -4,7 +4,7 @@
     Event loop   driver (events in, effects out), group_commit (persist before send), publisher (outputs)
     Peers        router (codec and dispatch), peer_limiter, follower_server, gossip, verdict_gossip
     Clients      rpc_backend, bundle_trace
-    Operations   logs, metrics, faulty_executor (devnet only)
+    Operations   logs, metrics
 
 Start reading at `node.run_node`.
 """

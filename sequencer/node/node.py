@@ -29,8 +29,8 @@ from p2p.network import Network, NetworkConfig
 from p2p.protocols import ChannelName
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.errors import InvariantViolation, LocalError, StoreError
+from sequencer.interop.faulty_executor import falsify_votes
 from sequencer.node.driver import Driver, run_abandonable
-from sequencer.node.faulty_executor import falsify_votes
 from sequencer.node.follower_server import FollowerServer
 from sequencer.node.gossip import GossipBatcher, make_item_validator
 from sequencer.node.home import Home

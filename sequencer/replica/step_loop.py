@@ -55,6 +55,8 @@ class StepLoop:
         effects.extend(components.mempool.output.responses.drain())
         effects.extend(components.mempool.output.gossip.drain())
         if components.alarm is None:
+            # During block sync, only the latest certificate shows how many blocks remain to be downloaded.
+            lag = max(lag, components.certifier.get_certifiers()[1] - components.engine.height)
             effects.extend(components.relay.poll(lag, now))
             effects.extend(components.attestations.poll(lag, now))
         else:
@@ -183,9 +185,7 @@ class StepLoop:
         effects.append(out.StoreExecution(done.executed))
         self._components.certifier.on_executed(done.executed)
         self._components.relay.on_executed()
-        self._components.attestations.on_executed(
-            done.executed, [item for batch in done.checked for _, item in batch], now
-        )
+        self._components.attestations.on_executed(done.executed, [item for batch in done.checked for _, item in batch])
         sizes = zip((batch.header.lane for batch in done.block.batches), map(len, done.checked), strict=True)
         self._components.lanes.on_executed(classify_items(sizes, done.executed))
         for digest in self._components.lanes.on_delivered(done.block.header.cut):

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from sequencer.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 from sequencer.simulation.workload import ASSETS, Mix, Workload
-from sequencer.types.genesis import Genesis, GenesisExecutor, Rollup, RollupKind
+from sequencer.types.genesis import DATA_VM, Genesis, GenesisExecutor, Rollup, RollupKind
 from sequencer.types.primitives import Address, RollupId, Signature
 
 ACCOUNTS = 8
@@ -20,35 +20,38 @@ RESERVE = 10**10
 MIX = Mix(bundles=40, invalid=10, aborting=8, hot=10)
 """The share of aborting legs is low because one such leg aborts its whole bundle."""
 EXTERNAL_ROLLUP: RollupId = 4
-"""The id of the external rollup, which exists only if executors are requested."""
-ROLLUPS = ((1, "alpha", "transfer"), (2, "beta", "amm"), (3, "gamma", "key_value"))
+"""The external rollup with three executors, which are the ones that may be Byzantine."""
+DATA_ROLLUP: RollupId = 6
+ROLLUPS = ((1, "alpha", "transfer", 0), (2, "beta", "amm", 0), (3, "gamma", "key_value", 0))
+"""The id, name, VM and number of executors of the rollups in every run."""
+EXTRA_ROLLUPS = ((EXTERNAL_ROLLUP, "delta", "transfer", 3), (5, "epsilon", "amm", 1), (DATA_ROLLUP, "feed", DATA_VM, 0))
+"""The rollups that a run with external rollups adds."""
+EXECUTOR_COUNT = sum(executors for *_, executors in EXTRA_ROLLUPS)
 
 
 class GenesisAllocation:
     """The clients' keys, their fee balances and the initial state of each rollup."""
 
-    def __init__(self, scheme: SimulatedScheme, accounts: int = ACCOUNTS, executors: int = 0) -> None:
+    def __init__(self, scheme: SimulatedScheme, accounts: int = ACCOUNTS, has_external: bool = False) -> None:
         signers = [scheme.make_signer(f"account{index}") for index in range(accounts)]
         self._signers: dict[Address, SimulatedSigner] = {signer.public_key: signer for signer in signers}
         self.accounts: tuple[Address, ...] = tuple(self._signers)
         self.fee_balances = tuple(sorted((account, FEE_BALANCE) for account in self.accounts[:-1]))
-        self.rollups = tuple(
-            Rollup(rollup, name, vm, RollupKind.EMBEDDED, tuple(sorted(self._make_state(vm))))
-            for rollup, name, vm in ROLLUPS
-        )
-        if executors:
-            members = tuple(
-                GenesisExecutor(f"delta-{index}", scheme.make_signer(f"executor{index}").public_key)
-                for index in range(executors)
-            )
-            self.rollups += (Rollup(EXTERNAL_ROLLUP, "delta", "key_value", RollupKind.EXTERNAL, (), members),)
+        rollups = (*ROLLUPS, *EXTRA_ROLLUPS) if has_external else ROLLUPS
+        self.rollups = tuple(self._make_rollup(scheme, *rollup) for rollup in rollups)
+
+    def _make_rollup(self, scheme: SimulatedScheme, rollup: RollupId, name: str, vm: str, executors: int) -> Rollup:
+        names = (f"{name}-{index}" for index in range(executors))
+        members = tuple(GenesisExecutor(each, scheme.make_signer(each).public_key) for each in names)
+        kind = RollupKind.EXTERNAL if executors else RollupKind.EMBEDDED
+        return Rollup(rollup, name, vm, kind, tuple(sorted(self._make_state(vm))), members)
 
     def make_workload(self, genesis: Genesis, rng: random.Random) -> Workload:
         """Return a generator of random transactions between these accounts."""
-        return Workload(genesis, self.accounts, self._sign, rng, MIX)
+        return Workload(genesis, self.accounts, self.sign, rng, MIX)
 
     def get_conserved(self) -> list[tuple[RollupId, str, tuple[str, ...], int]]:
-        """Return (rollup, asset, keys, total) tuples. The values of the keys must always sum to the total (A20)."""
+        """Return (rollup, asset, keys, total) tuples: the keys that can hold the asset, and their initial sum (A20)."""
         return [
             (rollup.id, asset, keys, total)
             for rollup in self.rollups
@@ -57,7 +60,8 @@ class GenesisAllocation:
             if keys
         ]
 
-    def _sign(self, address: Address, message: bytes) -> Signature:
+    def sign(self, address: Address, message: bytes) -> Signature:
+        """Return an account's signature."""
         return self._signers[address].sign(message)
 
     def _make_state(self, vm: str) -> Iterator[tuple[str, int]]:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import random
 from dataclasses import replace
+from typing import Literal
 
 from msgspec import Struct
 
 from sequencer.codec import U32_MAX
 from sequencer.errors import LocalError
+from sequencer.simulation.allocation import EXECUTOR_COUNT
 from sequencer.simulation.byzantine.registry import BEHAVIOURS
 from sequencer.simulation.faults.fault import Fault
 from sequencer.simulation.faults.plan import ALL_FAULTS, CATALOGUE
@@ -33,7 +35,7 @@ SIMULATION_PARAMETERS = Parameters(
 """Long intervals keep the event count low, and frequent snapshots exercise recovery."""
 
 
-def draw_parameters(rng: random.Random, max_faulty: int = 1) -> Parameters:
+def draw_parameters(rng: random.Random, max_faulty: int = 1, has_executors: bool = False) -> Parameters:
     """Draw protocol parameters. Some timeouts are deliberately too short, so that views also fail without faults.
 
     The liveness check (I12) expects three blocks within ten seconds of the last fault, even after `max_faulty`
@@ -41,7 +43,8 @@ def draw_parameters(rng: random.Random, max_faulty: int = 1) -> Parameters:
     """
     max_timeout_ms = 1_440 // (2 + max_faulty)
     timeout_ms = min(rng.choice((80, 250, 400)), max_timeout_ms)
-    retain_heights = rng.choice((6, 12, 10_000))  # Short retention forces lagging nodes to use state sync.
+    # Short retention forces lagging validators to use state sync. Executors cannot, so their runs have it less often.
+    retain_heights = rng.choice((10_000 if has_executors else 6, 12, 10_000))
     return replace(
         SIMULATION_PARAMETERS,
         view_timeout_base_ms=timeout_ms,
@@ -72,9 +75,16 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     """The number of Byzantine validators. Each seed chooses them, within the tolerated power if possible."""
     behaviours: tuple[str, ...] = ()
     """The allowed Byzantine behaviours. An empty tuple allows all of them."""
+    external: Literal["never", "mixed", "always"] = "never"
+    """Which seeds have external rollups and their executors. "mixed" selects the odd seeds."""
 
     plan: tuple[Fault, ...] | None = None
     """A fixed list of faults to inject. If None, each seed generates its own."""
+
+    def has_external(self, seed: int) -> bool:
+        """Return whether the seed runs external rollups, which a fixed plan with executor faults implies."""
+        is_planned = any(CATALOGUE[fault.kind].targets_executors for fault in self.plan or ())
+        return is_planned or self.external == "always" or (self.external == "mixed" and seed % 2 == 1)
 
     def get_powers(self) -> tuple[int, ...]:
         """Return the voting power of each validator."""
@@ -111,8 +121,7 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
             if name not in BEHAVIOURS:
                 raise LocalError(f"behaviours: {name!r} is not one of {', '.join(BEHAVIOURS)}")
         for fault in self.plan or ():
-            if (node := max((*fault.nodes, *fault.targets), default=0)) >= self.validators:
-                raise LocalError(
-                    f"plan: {fault.kind} {fault.number} targets validator {node} of 0..{self.validators - 1}"
-                )
+            size = self.validators + EXECUTOR_COUNT * CATALOGUE[fault.kind].targets_executors
+            if (node := max((*fault.nodes, *fault.targets), default=0)) >= size:
+                raise LocalError(f"plan: {fault.kind} {fault.number} targets node {node} of 0..{size - 1}")
             CATALOGUE[fault.kind].verify(fault)

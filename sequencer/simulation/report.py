@@ -21,7 +21,7 @@ def format_failure(result: SeedResult, options: SimulationOptions) -> list[str]:
 def format_violations(result: SeedResult) -> list[str]:
     """Return a line for each of the first violations."""
     return [
-        f"seed {result.seed} violated {violation.rule} at {violation.number}: validator {violation.node}, "
+        f"seed {result.seed} violated {violation.rule} at {violation.number}: node {violation.node}, "
         f"{violation.time_ms / 1_000:.3f} s: {violation.detail}"
         for violation in result.violations[:MAX_VIOLATIONS_SHOWN]
     ]
@@ -31,7 +31,7 @@ def format_faults(faults: Iterable[Fault]) -> list[str]:
     """Return one line for each fault."""
     return [
         f"  fault {fault.kind} {fault.number}: {fault.start_us / 1e6:.3f}..{fault.end_us / 1e6:.3f} s, "
-        f"validators {_join(fault.nodes)}{f' to {_join(fault.targets)}' if fault.targets else ''}"
+        f"nodes {_join(fault.nodes)}{f' to {_join(fault.targets)}' if fault.targets else ''}"
         f"{f', magnitude {fault.magnitude}' if fault.magnitude else ''}"
         for fault in faults
     ]
@@ -49,7 +49,7 @@ def format_command(seed: int, options: SimulationOptions, mutant: str | None = N
     behaviours = f" --behaviours {','.join(options.behaviours) or 'all'}" if is_named else ""
     seeds = f"--seeds {seed}:{seed + 1} --validators {options.validators}{powers}"
     mutant_flag = f" --mutant {mutant}" if mutant else ""
-    return f"sequencer simulate {seeds} --faults {faults}{byzantine}{behaviours}{mutant_flag}"
+    return f"sequencer simulate {seeds} --faults {faults}{byzantine}{behaviours} --external {options.external}{mutant_flag}"
 
 
 def _join(numbers: Iterable[int]) -> str:

@@ -59,6 +59,8 @@ class CampaignResult:
     """CPU time of the seeds themselves, over all workers."""
     violations: list[tuple[int, Violation]] = field(default_factory=list)
     fired: Counter[str] = field(default_factory=Counter)
+    external: Counter[str] = field(default_factory=Counter)
+    """What the seeds with external rollups exercised."""
     seeds_enabled: Counter[str] = field(default_factory=Counter)
     """For each fault and behaviour, the number of seeds that enabled it."""
     seeds_fired: Counter[str] = field(default_factory=Counter)
@@ -82,6 +84,7 @@ class CampaignResult:
         self.cpu_seconds += cpu_seconds
         self.violations.extend((result.seed, violation) for violation in result.violations)
         self.fired.update(result.fired)
+        self.external.update(result.external)
         self.seeds_enabled.update(result.enabled)
         self.seeds_fired.update(kind for kind in result.enabled if result.fired.get(kind))
         self._hashes.append(result.trace_hash)
@@ -119,6 +122,7 @@ class CampaignResult:
                 {"seed": seed, "rule": violation.rule, "height": violation.number}
                 for seed, violation in self.violations
             ],
+            "external": dict(sorted(self.external.items())),
             "fired": dict(sorted(self.fired.items())),
             "seeds_enabled": dict(sorted(self.seeds_enabled.items())),
             "seeds_fired": dict(sorted(self.seeds_fired.items())),

@@ -14,12 +14,13 @@ from functools import cache, partial
 
 from sequencer.crypto.signatures import SCHEME
 from sequencer.replica.config import ReplicaConfig
-from sequencer.simulation.allocation import ACCOUNTS, GenesisAllocation
+from sequencer.simulation.allocation import ACCOUNTS, EXECUTOR_COUNT, GenesisAllocation
 from sequencer.simulation.byzantine.adversary import Adversary, ByzantineObserver, RecordingSigner
 from sequencer.simulation.byzantine.behaviour import ByzantineNode
 from sequencer.simulation.byzantine.registry import BEHAVIOURS, draw_behaviours
 from sequencer.simulation.checkers.agreement import CertificateChecker, OrderChecker, PrefixChecker
 from sequencer.simulation.checkers.amplification import AmplificationChecker
+from sequencer.simulation.checkers.assets import AssetChecker
 from sequencer.simulation.checkers.availability import AvailabilityChecker, HaveChecker
 from sequencer.simulation.checkers.bounds import BoundsChecker
 from sequencer.simulation.checkers.commitments import CheckpointSigningChecker, CommitmentChecker
@@ -30,7 +31,10 @@ from sequencer.simulation.checkers.monitors import make_monitors
 from sequencer.simulation.checkers.progress import BanChecker, InclusionChecker, NodeHealthChecker, ProgressChecker
 from sequencer.simulation.checkers.submissions import SubmissionChecker
 from sequencer.simulation.checkers.votes import DoubleSignChecker, VotingRulesChecker
+from sequencer.simulation.checkers.waiting import WaitChecker
 from sequencer.simulation.clients import STOP_US, Clients
+from sequencer.simulation.executors.cluster import ExecutorCluster
+from sequencer.simulation.executors.workload import NetworkWorkload
 from sequencer.simulation.faults.fault import Fault
 from sequencer.simulation.faults.injector import FaultInjector
 from sequencer.simulation.faults.plan import plan_faults
@@ -43,6 +47,7 @@ from sequencer.simulation.runtime.observers import Observers
 from sequencer.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
 from sequencer.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 from sequencer.simulation.trace import Recorder, Trace
+from sequencer.types.events import ExecutorVotesReceived, ItemsGossiped
 from sequencer.types.genesis import Genesis, GenesisValidator, HostAddress
 from sequencer.types.item import check_item
 
@@ -91,6 +96,8 @@ class SeedResult:
     """The sorted names of the enabled faults and behaviours."""
     last_actions: tuple[str, ...]
     """The newest protocol actions; empty unless the seed failed."""
+    external: dict[str, int]
+    """How often each feature of external rollups was exercised; empty if the seed has none."""
 
 
 class Simulation:
@@ -98,8 +105,6 @@ class Simulation:
 
     account_count = ACCOUNTS
     """The number of client accounts."""
-    executor_count = 0
-    """If positive, the genesis has an external rollup with this many executors, none of which runs."""
 
     def __init__(self, seed: int, options: SimulationOptions) -> None:
         options.verify()
@@ -109,7 +114,8 @@ class Simulation:
         self._rng = random.Random(f"{seed}/run")
         scheme = SimulatedScheme()
         self._verifier = scheme.make_verifier()
-        allocation = GenesisAllocation(scheme, self.account_count, self.executor_count)
+        self._has_external = options.has_external(seed)
+        allocation = GenesisAllocation(scheme, self.account_count, self._has_external)
         self.genesis = make_genesis(seed, options, scheme, allocation)
         self._check_item = cache(partial(check_item, rules=self.genesis.item_rules, verifier=self._verifier))
         """Stateless validation has the same result on every node, so the nodes share a cache."""
@@ -126,20 +132,41 @@ class Simulation:
         if self.roles.byzantine:
             self.observers.add(self.adversary)
         self._attach_checkers(allocation)
-        self.network = SimulatedNetwork(self.scheduler, str(seed), options.validators, self._rng.choice(DELAY_PROFILES))
-        self.nodes = self._make_nodes(scheme)
+        profile, followers = self._rng.choice(DELAY_PROFILES), EXECUTOR_COUNT * self._has_external
+        self.network = SimulatedNetwork(self.scheduler, str(seed), options.validators, profile, followers)
+        environment = Environment(
+            self.scheduler,
+            str(seed),
+            self.network,
+            self.observers,
+            self._gossip,
+            self.genesis.time_ms,
+            self._check_item,
+        )
+        self.nodes = [
+            self._make_node(environment, index, scheme.make_signer(validator.name))
+            for index, validator in enumerate(self.genesis.validators)
+        ]
+        """The validators."""
         self.correct = [node for node in self.nodes if node.index not in self.roles.byzantine]
-        """The nodes that are not Byzantine."""
-        self.injector = FaultInjector(seed, self.scheduler, self.network, self.nodes, self.history.faulty)
+        """The validators that are not Byzantine."""
+        self.executors = ExecutorCluster(
+            environment, scheme, self.history, self._reference, self.clients, self.recorder
+        )
+        if self._has_external:
+            self.observers.add(self.executors.checker)
+            self.observers.add(self.executors.recovery)
+        self._all_nodes = [*self.nodes, *self.executors.nodes]
+        self.injector = FaultInjector(seed, self.scheduler, self.network, self._all_nodes, self.history.faulty)
         self.plan = self._draw_plan() if options.plan is None else options.plan
 
     def _get_enabled(self) -> tuple[str, ...]:
         behaviours = (name for names in self.behaviours.values() for name in names)
-        return tuple(sorted({*(fault.kind for fault in self.plan), *behaviours}))
+        return tuple(sorted({*(fault.kind for fault in self.plan), *behaviours, *self.executors.enabled}))
 
     def _draw_plan(self) -> tuple[Fault, ...]:
         size, drift_ms = self.options.validators, self.genesis.parameters.max_clock_drift_ms
-        return plan_faults(self.seed, size, self.roles, drift_ms, self.options.faults)
+        return plan_faults(self.seed, size, self.roles, drift_ms, self.options.faults, len(self.executors.nodes))
 
     def _attach_checkers(self, allocation: GenesisAllocation) -> None:
         size, history = self.options.validators, self.history
@@ -147,14 +174,18 @@ class Simulation:
         self.certificates = CertificateChecker(history)
         self.progress = ProgressChecker(history)
         self.inclusion = InclusionChecker(history, STOP_US)
-        reference = ReferenceInterpreter(self.genesis)
-        workload = allocation.make_workload(self.genesis, random.Random(f"{self.seed}/workload"))
+        reference = self._reference = ReferenceInterpreter(self.genesis)
+        rng = random.Random(f"{self.seed}/workload")
+        workload = allocation.make_workload(self.genesis, rng)
+        if self._has_external:
+            workload = NetworkWorkload.create(self.genesis, allocation, rng, reference)
+        assets = AssetChecker(history, allocation, self._check_item)
         clients_rng = random.Random(f"{self.seed}/clients")
         self.clients = Clients(self.scheduler, clients_rng, workload, history, self._check_item, reference)
         self.execution = ExecutionChecker(history, reference, self._check_item)
         self.commitments = CommitmentChecker(history)
         self.atomicity = AtomicityChecker(
-            history, allocation, self.clients.bundles, self.clients.get_marker, self.execution.counts
+            history, assets, self.clients.bundles, self.clients.get_marker, self.execution.counts
         )
         self.evidence = EvidenceChecker(history, self._verifier)
         self.equivocations = EquivocationChecker(history, self.evidence, self.behaviours)
@@ -171,6 +202,8 @@ class Simulation:
             VotingRulesChecker(history),
             AvailabilityChecker(history),
             HaveChecker(history, size),
+            assets,
+            WaitChecker(history, self._check_item),
             self.execution,
             self.commitments,
             self.atomicity,
@@ -186,21 +219,6 @@ class Simulation:
             self.observers.add(self.equivocations)
             self.observers.add(self.bans)
 
-    def _make_nodes(self, scheme: SimulatedScheme) -> list[SimulatedNode]:
-        environment = Environment(
-            self.scheduler,
-            str(self.seed),
-            self.network,
-            self.observers,
-            self._gossip,
-            self.genesis.time_ms,
-            self._check_item,
-        )
-        return [
-            self._make_node(environment, index, scheme.make_signer(validator.name))
-            for index, validator in enumerate(self.genesis.validators)
-        ]
-
     def _make_node(self, environment: Environment, index: int, signer: SimulatedSigner) -> SimulatedNode:
         offset_ms = self._rng.randint(-MAX_WALL_OFFSET_MS, MAX_WALL_OFFSET_MS)
         config = ReplicaConfig(self.genesis, index, signer, self._verifier, cached_check=self._check_item)
@@ -213,17 +231,18 @@ class Simulation:
         node.set_behaviours(tuple(BEHAVIOURS[name] for name in self.behaviours[index]), f"{self.seed}/byzantine")
         return node
 
-    def _gossip(self, origin: int, items: tuple[bytes, ...]) -> None:
-        """Deliver gossiped items to each directly connected node after a random delay."""
-        for node in self.nodes:
+    def _gossip(self, origin: int, event: ItemsGossiped | ExecutorVotesReceived) -> None:
+        """Deliver a gossip message to each directly connected node after a random delay."""
+        for node in self._all_nodes:
             if node.index != origin and self.network.is_connected(origin, node.index):
-                self.scheduler.call_after(self._rng.randint(1, 300) * MILLISECOND, node.on_gossip, items)
+                self.scheduler.call_after(self._rng.randint(1, 300) * MILLISECOND, node.handle, event)
 
     def run(self) -> SeedResult:
         """Run the whole simulation, stopping early at a fatal violation."""
         self.start()
         self.injector.schedule(self.plan)
         self.clients.start(self.nodes)
+        self.executors.recovery.start(self.correct)
         if self.correct:
             self._check_bounds(0)
         self._run_until(HEAL_US)
@@ -243,9 +262,9 @@ class Simulation:
 
     def start(self) -> None:
         """Boot every node and schedule the opening of all connections."""
-        for node in self.nodes:
+        for node in self._all_nodes:
             node.boot()
-        self.network.attach(list(self.nodes))
+        self.network.attach(list(self._all_nodes))
 
     def advance(self, duration_us: int) -> None:
         """Advance virtual time, unless a fatal violation has been reported."""
@@ -264,7 +283,7 @@ class Simulation:
             self.history.report("STOPPED", 0, -1, f"more than {max_count} events")
 
     def _check_end(self) -> None:
-        self.bounds.check(self.correct)
+        self.bounds.check([*self.correct, *self.executors.nodes])
         self.certificates.check_end()
         self.progress.check_end(self.correct)
         self.inclusion.check_end(self.nodes)  # This checker indexes the nodes by lane.
@@ -274,13 +293,14 @@ class Simulation:
         self.clients.check_end()
         self.equivocations.check_end()
         self.bans.check_end()
+        self.executors.recovery.check_end()
 
     def _count_fired(self) -> dict[str, int]:
         rare = Counter(
             state_sync=sum(node.snapshots_installed for node in self.correct),
             pruned=sum(node.blocks_pruned for node in self.correct),
         )
-        return dict(sorted((self.injector.fired + self.adversary.fired + rare).items()))
+        return dict(sorted((self.injector.fired + self.adversary.fired + self.executors.fired + rare).items()))
 
     def _make_result(self) -> SeedResult:
         counts = self.execution.counts
@@ -301,6 +321,7 @@ class Simulation:
             faults=self.plan,
             enabled=self._get_enabled(),
             last_actions=tuple(self.trace.format_last()) if self.history.violations else (),
+            external={"seeds": 1, **self.executors.checker.counts} if self._has_external else {},
         )
 
 
@@ -326,5 +347,7 @@ def make_genesis(
         rollups=allocation.rollups,
         fee_balances=allocation.fee_balances,
         parameters=options.parameters
-        or draw_parameters(random.Random(f"{seed}/parameters"), options.count_tolerated_faulty()),
+        or draw_parameters(
+            random.Random(f"{seed}/parameters"), options.count_tolerated_faulty(), options.has_external(seed)
+        ),
     )

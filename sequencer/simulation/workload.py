@@ -86,6 +86,11 @@ class Workload:
         fee_balances = dict(self.genesis.fee_balances)
         self._funded = [address for address in self.accounts if fee_balances.get(address, 0) > 0]
 
+    @property
+    def rollups(self) -> list[Rollup]:
+        """The rollups that execute operations."""
+        return [rollup for rollup in self.genesis.rollups if rollup.id not in self.genesis.item_rules.data_rollups]
+
     def make_item(self, height: Height) -> bytes:
         """Return the next item, made for inclusion near `height`."""
         if self._chance(self.mix.invalid):
@@ -156,7 +161,7 @@ class Workload:
         return self.random.choice((duplicate, duplicate, garbage, bytes(item[:offset]), flipped, forged))
 
     def _make_leg(self, index: int, payer: Address, marker: str, height: Height) -> Leg:
-        rollup = self.random.choice(self.genesis.rollups)
+        rollup = self.random.choice(self.rollups)
         signer = payer if self._chance(80) else self.random.choice(self.accounts)
         conditions = [self._make_condition(signer, height)] if self._chance(40) else []
         operations = [Operation("set", (marker, 1)), *self._make_operations(index, rollup)]

@@ -30,7 +30,6 @@ class CaseMachine(RuleBasedStateMachine):
         undeclared=st.sampled_from((0, 10, 40)),
         dropped=st.sampled_from((0, 0, 20, 60, 90)),
         victim=st.sampled_from((None, None, None, None, 0, 1)),
-        uses_oracle=st.booleans(),
     )
     def start(
         self,
@@ -39,12 +38,11 @@ class CaseMachine(RuleBasedStateMachine):
         undeclared: int,
         dropped: int,
         victim: int | None,
-        uses_oracle: bool,
     ) -> None:
         """Create the case. If `victim` is set, it selects a rollup with a Byzantine majority of executors."""
         compromised = frozenset[int]() if victim is None else frozenset({self.external[victim % len(self.external)]})
         self.case = Case(
-            seed, CaseConfig(frozenset(self.external), lags, undeclared, dropped, compromised, uses_oracle)
+            seed, CaseConfig(frozenset(self.external), lags, undeclared, dropped, compromised)
         )
 
     @precondition(lambda self: self.case.generator.height < MAX_BLOCKS)

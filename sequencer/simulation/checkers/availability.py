@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 
 class AvailabilityChecker(Observer):
-    """Checks that each batch added by a block is durable somewhere by the time the block is notarized (I8)."""
+    """Checks that a correct validator has stored each batch of a block by the time the block is notarized (I8)."""
 
     def __init__(self, history: RunHistory) -> None:
         self._history = history
@@ -41,7 +41,7 @@ class AvailabilityChecker(Observer):
             if len(chain) != tip.position - low + 1:
                 self._history.report("I8", view, node, f"the notarized chain of lane {lane} has an unknown batch")
             for header in chain:
-                if not self._history.holders.get(header.digest):
+                if self._history.holders[header.digest] <= self._history.faulty:
                     self._history.report("I8", view, node, f"batch {header.position} of lane {lane} is not durable")
 
 

@@ -228,9 +228,8 @@ class ProposalMonitor(DecisionMonitor):
 
     def _get_idle_ms(self, model: ValidatorModel, parent: BlockHeader) -> int:
         """Return the wait before an empty block, which is shorter if a weak quorum holds unordered batches (P4)."""
-        committee = self._history.genesis.committee
         for lane, before in enumerate(parent.cut):
-            if committee.is_weak_quorum(
+            if self._history.is_weak_quorum(
                 peer for peer, held in model.haves.get(lane, {}).items() if held > before.position
             ):
                 return min(self._parameters.idle_ms, self._parameters.view_timeout_base_ms)

@@ -13,12 +13,12 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from sequencer.simulation.allocation import GenesisAllocation
+from sequencer.simulation.checkers.assets import AssetChecker
 from sequencer.simulation.checkers.history import RunHistory
+from sequencer.simulation.external.checks import find_markers
 from sequencer.simulation.reference import ReferenceInterpreter
 from sequencer.simulation.runtime.node import Observer
-from sequencer.types.batch import decode_payload
-from sequencer.types.block import BlockHeader, FinalizedBlock
+from sequencer.types.block import BlockHeader
 from sequencer.types.bundle import Bundle
 from sequencer.types.commitment import Commitment, CommitmentCertificate
 from sequencer.types.executed import ExecutedBlock
@@ -80,13 +80,15 @@ class ExecutionChecker(Observer):
             return
         self._height = height
         self._check_commitment(block)
-        items = [(item, self._check_item(item)) for item in _get_items(finalized)]
+        items = [(item, self._check_item(item)) for item in self._history.get_items(height)]
         expected = self._reference.apply(finalized.header, items)
-        for result in block.results:
-            self._count(result, height)
+        for decision in block.decisions:
+            self._count(decision.item_id, height)
         if block.results != expected:
             rule, detail = _describe_difference(block.results, expected)
             self._history.report_shared(rule, height, detail)
+        elif [decision[:6] for decision in block.decisions] != list(map(tuple, self._reference.decisions)):
+            self._history.report_shared("A8", height, "decisions differ from the reference interpreter's")
 
     def _check_commitment(self, block: ExecutedBlock) -> None:
         """Check the commitment's header fields and parent link. A comparison of nodes would miss a shared bug (E2)."""
@@ -98,13 +100,10 @@ class ExecutionChecker(Observer):
         if before is not None and commitment.parent != before.commitment.digest:
             self._history.report_shared("E2", header.height, "commitment does not link to the previous one")
 
-    def _count(self, result: ItemResult, height: Height) -> None:
-        if result.status is Status.INADMISSIBLE:
-            self.counts["inadmissible"] += 1
-            return
-        if result.item_id in self._decided:
-            self._history.report_shared("A6", height, f"already decided at height {self._decided[result.item_id]}")
-        self._decided[result.item_id] = height
+    def _count(self, item_id: Digest, height: Height) -> None:
+        if item_id in self._decided:
+            self._history.report_shared("A6", height, f"already decided at height {self._decided[item_id]}")
+        self._decided[item_id] = height
         self.counts["final"] += 1
 
     def get_blocks(self) -> list[ExecutedBlock]:
@@ -119,8 +118,8 @@ class ExecutionChecker(Observer):
                 self._compare_states(node.index, engine)
 
     def _compare_states(self, node: int, engine: ExecutionEngine) -> None:
-        for rollup, state in self._reference.states.items():
-            for key, value in state.items():
+        for rollup in sorted(self._history.genesis.item_rules.embedded_rollups):
+            for key, value in self._reference.get_state(rollup, None).items():
                 if engine.get_state_value(rollup, key) != value:
                     self._history.report("A11", engine.height, node, f"{key} of rollup {rollup} differs")
                     return
@@ -132,25 +131,27 @@ class AtomicityChecker(Observer):
     def __init__(
         self,
         history: RunHistory,
-        allocation: GenesisAllocation,
+        assets: AssetChecker,
         bundles: Mapping[Digest, Bundle],
         get_marker: Callable[[Digest], str | None],
         counts: Counter[str],
     ) -> None:
         self._history = history
-        self._conserved = allocation.get_conserved()
+        self._assets = assets
         self._bundles = bundles
         self._get_marker = get_marker
         self._counts = counts
         self._height = 0
         self._initial_fee_total = sum(amount for _, amount in history.genesis.fee_balances)
-        self._burned = 0
+        self._fees: dict[Digest, int] = {}
+        """The fee that each item has burned or, while it is pending, reserved."""
 
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
         height = block.header.height
         if height == self._height + 1:
             self._height = height
-            self._burned += sum(result.fee for result in block.results)
+            self._fees.update((result.item_id, result.fee) for result in block.results if result.fee)
+            self._fees.update((decision.item_id, decision.fee) for decision in block.decisions)
             self._count_bundles(block)
             if node.replica is not None and node.replica.engine.height == height:
                 self._check_results(node.replica.engine, block)
@@ -158,30 +159,28 @@ class AtomicityChecker(Observer):
                     self._check_sums(node.replica.engine)
 
     def _count_bundles(self, block: ExecutedBlock) -> None:
-        for result in block.results:
+        for result in block.decisions:
             bundle = self._bundles.get(result.item_id)
-            if result.status is not Status.INADMISSIBLE and bundle is not None and len(bundle.legs) > 1:
+            if bundle is not None and len(bundle.legs) > 1:
                 name = "bundles_committed" if result.status is Status.COMMIT else "bundles_aborted"
                 self._counts[name] += 1
 
     def _check_results(self, engine: ExecutionEngine, block: ExecutedBlock) -> None:
-        for result in block.results:
+        for result in block.decisions:
             marker = self._get_marker(result.item_id)
-            if result.status is Status.INADMISSIBLE or marker is None:
+            if marker is None:
                 continue
-            rollups = self._bundles[result.item_id].rollups
+            rollups = [
+                rollup for rollup, _ in find_markers(self._bundles[result.item_id]) if rollup in engine.local_rollups
+            ]
             marked = [engine.get_state_value(rollup, marker) is not None for rollup in rollups]
             if marked != [result.status is Status.COMMIT] * len(marked):
                 self._history.report_shared("A11", engine.height, f"{result.status.name} with markers {marked}")
 
     def _check_sums(self, engine: ExecutionEngine) -> None:
-        for rollup, asset, keys, total in self._conserved:
-            if sum(_get_amount(engine, rollup, key) for key in keys) != total:
-                self._history.report_shared(
-                    "A20", engine.height, f"supply of {asset} on rollup {rollup} is not {total}"
-                )
+        self._assets.check_balances(engine)
         fee_total = sum(engine.get_fee_balance(payer) for payer, _ in self._history.genesis.fee_balances)
-        if fee_total + self._burned != self._initial_fee_total:
+        if fee_total + sum(self._fees.values()) != self._initial_fee_total:
             self._history.report_shared("A17", engine.height, "fee balances and burned fees do not add up")
 
     def check_end(self, nodes: Sequence[SimulatedNode]) -> None:
@@ -189,15 +188,6 @@ class AtomicityChecker(Observer):
         for node in nodes:
             if node.replica is not None and node.replica.engine.height == self._height:
                 self._check_sums(node.replica.engine)
-
-
-def _get_items(block: FinalizedBlock) -> list[bytes]:
-    return [item for batch in block.batches for item in decode_payload(batch.payload)]
-
-
-def _get_amount(engine: ExecutionEngine, rollup: int, key: str) -> int:
-    value = engine.get_state_value(rollup, key)
-    return value if isinstance(value, int) else 0
 
 
 def _describe_difference(actual: Sequence[ItemResult], expected: Sequence[ItemResult]) -> tuple[str, str]:

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from sequencer.crypto.signatures import Verifier
 from sequencer.simulation.runtime.node import Observer
 from sequencer.simulation.runtime.scheduler import Scheduler
-from sequencer.types.batch import Batch, BatchHeader
+from sequencer.types.batch import Batch, BatchHeader, decode_payload
 from sequencer.types.block import BlockHeader, FinalizedBlock, Proposal
 from sequencer.types.genesis import Genesis
 from sequencer.types.peer_messages import BlockHeaders, Hello, PeerMessage
@@ -163,6 +163,10 @@ class RunHistory(Observer):
 
     def _get_power(self, validators: Iterable[int]) -> int:
         return sum(map(self._powers.__getitem__, validators))
+
+    def get_items(self, height: Height) -> list[bytes]:
+        """Return the encoded items of a delivered block, in order."""
+        return [item for batch in self.log[height].batches for item in decode_payload(batch.payload)]
 
     def get_chain(self, tip: Digest, low: int) -> list[BatchHeader]:
         """Return the batch headers from `tip` down to position `low`, stopping at the first unknown one."""

@@ -11,7 +11,6 @@ from dataclasses import replace
 from random import Random
 
 from sequencer.simulation.external.checks import LogChecker
-from sequencer.simulation.external.executors import Executors
 from sequencer.simulation.external.generator import CaseConfig, LogGenerator, draw_config
 from sequencer.simulation.external.nodes import NodeChecker
 from sequencer.types.primitives import RollupId
@@ -33,8 +32,6 @@ class Case:
         self.generator = LogGenerator(seed, config)
         self.log = LogChecker(self.generator)
         self.nodes = NodeChecker(self.generator, self.log, (SUBSETS[0], SUBSETS[1 + seed % 2], ALL))
-        if not config.uses_oracle:
-            Executors(self.generator, self.nodes.nodes[0])
 
     @property
     def counts(self) -> Counter[str]:
@@ -59,9 +56,9 @@ class Case:
 
 
 def make_config(seed: int) -> CaseConfig:
-    """Return a seed's configuration. Half use the product's executors, and 1/8 have a compromised rollup."""
+    """Return a seed's configuration. One in eight has a compromised rollup."""
     random = Random(seed)
-    config = replace(draw_config(random, ALL if seed % 3 == 0 else None), uses_oracle=seed % 2 == 0)
+    config = draw_config(random, ALL if seed % 3 == 0 else None)
     return (
         replace(config, compromised=frozenset({random.choice(sorted(config.external))}))
         if seed % 16 in (6, 15)

@@ -2,7 +2,7 @@
 
 Blocks mix client bundles, executor certificates that may be late, cross-rollup message deliveries, and forged or
 replayed items. Each block is applied to the reference interpreter and then passed to the listeners. Certificates come
-from oracle executors, which derive their votes from the reference interpreter, or from the product's executors.
+from oracle executors, which derive their votes from the reference interpreter.
 """
 
 from __future__ import annotations
@@ -11,9 +11,9 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from random import Random
-from typing import Protocol
 
 from sequencer.codec import decode
+from sequencer.interop import faulty_executor
 from sequencer.simulation.external.oracle import VerdictOracle
 from sequencer.simulation.external.workload import EXECUTOR_SIGNERS, EXECUTORS, VERIFIER, make_genesis, make_workload
 from sequencer.simulation.reference import ReferenceInterpreter
@@ -62,8 +62,6 @@ class CaseConfig:
     """Probability, in percent, that a block omits an available certificate."""
     compromised: frozenset[RollupId] = frozenset()
     """Rollups where two of the three executors are Byzantine, which is more than is tolerated (A12)."""
-    uses_oracle: bool = True
-    """Whether votes come from the oracle instead of the product's executors."""
 
 
 def draw_config(random: Random, external: Iterable[RollupId] | None = None) -> CaseConfig:
@@ -72,12 +70,6 @@ def draw_config(random: Random, external: Iterable[RollupId] | None = None) -> C
         external = random.choice(((1, 2, 3), (1, 2, 3), (2, 3), (3,), (1,), (1, 3)))
     lags = tuple(random.choice((0, 0, 1, 2, 3)) for _ in range(3))
     return CaseConfig(frozenset(external), lags, random.choice((0, 10, 40)), random.choice((0, 0, 20, 60)))
-
-
-class CertificateSource(Protocol):
-    """A source of encoded executor certificates for the next block."""
-
-    def select_certificates(self, should_include: Callable[[], bool]) -> list[bytes]: ...
 
 
 class OracleVotePool:
@@ -117,16 +109,10 @@ class OracleVotePool:
 
 
 def falsify(attestation: Attestation) -> Attestation:
-    """Return a false version: a flipped verdict, an unreferenced output, a future heartbeat or a wrong outbox root."""
-    if isinstance(attestation, VerdictAttestation):
-        if attestation.bundle_id[0] % 4 == 0:
-            return replace(attestation, verdict=Verdict.YES, reason="", outputs=((MAX_LEGS - 1, "unasked", 1),))
-        if attestation.verdict is Verdict.YES:
-            return replace(attestation, verdict=Verdict.NO, reason="LIE@legs[0].operations[0]", outputs=())
-        return replace(attestation, verdict=Verdict.YES, reason="")
-    if isinstance(attestation, HeartbeatAttestation):
-        return replace(attestation, height=attestation.height + 1_000)
-    return replace(attestation, outbox_root=bytes(32))
+    """Return a false attestation. A quarter of the verdicts get an output that no leg references."""
+    if isinstance(attestation, VerdictAttestation) and attestation.bundle_id[0] % 4 == 0:
+        return replace(attestation, verdict=Verdict.YES, reason="", outputs=((MAX_LEGS - 1, "unasked", 1),))
+    return faulty_executor.falsify(attestation)
 
 
 class LogGenerator:
@@ -148,8 +134,6 @@ class LogGenerator:
         self._outboxes: dict[tuple[RollupId, Height], tuple[bytes, ...]] = {}
         self._voted: dict[bytes, int] = {}
         self._recent_items: list[bytes] = []
-        self.voters: CertificateSource | None = None
-        """The product's executors, or None if the oracle votes."""
         self._delayed: list[tuple[Height, Attestation]] = []
 
     @property
@@ -195,8 +179,7 @@ class LogGenerator:
         self._count(items, results)
         for listener in self.listeners:
             listener(self._header, items, results)
-        if self.voters is None:
-            self._vote()
+        self._vote()
         return results
 
     def drain(self) -> None:
@@ -245,8 +228,6 @@ class LogGenerator:
         self._voted[key] = 1
 
     def _select_certificates(self, height: Height) -> list[bytes]:
-        if self.voters is not None:
-            return self.voters.select_certificates(self._should_include)
         selected = self.votes.pop_certificates(height, self._should_include)
         return [certificate.item_bytes for certificate in selected]
 

@@ -108,7 +108,7 @@ class ExternalWorkload(Workload):
 
     def _make_cross_rollup_legs(self, start: int, payer: Address) -> list[Leg]:
         """Return random extra legs, numbered from `start`: a burn and mint, a balance check, a send, or none."""
-        first, second = self.random.sample([rollup.id for rollup in self.genesis.rollups], 2)
+        first, second = self.random.sample([rollup.id for rollup in self.rollups if rollup.state], 2)
         asset, amount = self.random.choice(ASSETS), self.random.choice((1, 50, 900))
         to = self.random.choice(ACCOUNTS)
         kind = self.random.randrange(6)

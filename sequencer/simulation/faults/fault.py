@@ -38,7 +38,7 @@ class Fault(Struct, frozen=True, forbid_unknown_fields=True):
     start_us: U32
     end_us: U32
     nodes: tuple[U32, ...]
-    """The affected validators or, for a network fault, one side of the affected connections."""
+    """The affected nodes or, for a network fault, one side of the connections. Executors follow the validators."""
     targets: tuple[U32, ...] = ()
     """The other side of the affected connections."""
     magnitude: int = 0
@@ -61,6 +61,8 @@ class PlanContext:
     """The validators whose disk may lose synced data and whose clock may exceed the allowed drift."""
     drift_ms: int
     """The clock drift that the protocol allows."""
+    executors: tuple[int, ...] = ()
+    """The node indices of the executors, if the run has external rollups."""
 
     def draw_span(self, shortest_ms: int, longest_ms: int) -> tuple[int, int]:
         """Return (start_us, end_us) for a duration in the given range, truncated at `MAX_END_US`."""
@@ -115,6 +117,8 @@ class FaultKind:
     """Starts the fault and schedules its end. It is called at the fault's `start_us`."""
     is_pairwise: bool = False
     """Whether a fault needs exactly one node and one different target."""
+    targets_executors: bool = False
+    """Whether the fault applies to executors. Only then does its context list them among the nodes."""
 
     def verify(self, fault: Fault) -> None:
         """Raise `LocalError` if the fault, which may come from a replay file, cannot be injected."""

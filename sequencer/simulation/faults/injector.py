@@ -53,8 +53,9 @@ class FaultInjector:
     def _make_context(self, fault: Fault) -> FaultContext:
         rng = random.Random(f"{self._seed}/fault/{ALL_FAULTS.index(fault.kind)}/{fault.number}")
         record_fired: Callable[..., None] = partial(self._record_fired, fault.kind)
+        nodes = self._nodes if CATALOGUE[fault.kind].targets_executors else self._nodes[: self._network.validators]
         return FaultContext(
-            self._scheduler, rng, self._network, self._nodes, record_fired, partial(self._crash, rng), self._faulty.add
+            self._scheduler, rng, self._network, nodes, record_fired, partial(self._crash, rng), self._faulty.add
         )
 
     def _record_fired(self, kind: str, *nodes: int) -> None:

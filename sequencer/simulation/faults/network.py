@@ -33,7 +33,7 @@ def _draw_delay(context: PlanContext) -> FaultFields:
     return (*context.draw_span(300, 6_000), nodes or (one,), targets or (other,), max_delay_us)
 
 
-def _inject_delay(fault: Fault, context: FaultContext) -> None:
+def inject_delay(fault: Fault, context: FaultContext) -> None:
     """Delay each message by up to `magnitude` microseconds."""
     _impair(fault, context, Impairment(context.rng, context.record_fired, fault.magnitude))
 
@@ -121,7 +121,7 @@ def _draw_isolation(context: PlanContext) -> FaultFields:
     return (*context.draw_span(500, 8_000), (context.draw_node(),), (), 0)
 
 
-def _inject_partition(fault: Fault, context: FaultContext) -> None:
+def inject_partition(fault: Fault, context: FaultContext) -> None:
     """Disconnect `nodes` from all other nodes."""
     others = [node for node in range(len(context.nodes)) if node not in fault.nodes]
     _disconnect(context, product(fault.nodes, others), fault.end_us)
@@ -147,15 +147,15 @@ def _draw_eclipse(context: PlanContext) -> FaultFields:
 
 
 KINDS = (
-    FaultKind("delay", (1, 4), _draw_delay, _inject_delay),
-    FaultKind("one_way_slow", (1, 3), _draw_one_way_slow, _inject_delay),
-    FaultKind("gst", (1, 1), _draw_gst, _inject_delay),
+    FaultKind("delay", (1, 4), _draw_delay, inject_delay),
+    FaultKind("one_way_slow", (1, 3), _draw_one_way_slow, inject_delay),
+    FaultKind("gst", (1, 1), _draw_gst, inject_delay),
     FaultKind("reorder", (2, 4), _draw_reorder, _inject_reorder),
     FaultKind("asymmetric", (2, 4), _draw_asymmetric, _inject_asymmetric, is_pairwise=True),
     FaultKind("connection_loss", (3, 12), _draw_loss, _inject_loss, is_pairwise=True),
     FaultKind("duplicate", (2, 4), _draw_duplicate, _inject_duplicate, is_pairwise=True),
-    FaultKind("partition", (1, 2), _draw_partition, _inject_partition),
-    FaultKind("isolation", (1, 3), _draw_isolation, _inject_partition),
+    FaultKind("partition", (1, 2), _draw_partition, inject_partition),
+    FaultKind("isolation", (1, 3), _draw_isolation, inject_partition),
     FaultKind("bridge", (1, 3), _draw_bridge, _inject_partial_partition),
     FaultKind("eclipse", (2, 3), _draw_eclipse, _inject_partial_partition),
 )

@@ -9,7 +9,7 @@ from __future__ import annotations
 import random
 from collections.abc import Sequence
 
-from sequencer.simulation.faults import clocks, disk, network, process
+from sequencer.simulation.faults import clocks, disk, executors, network, process
 from sequencer.simulation.faults.fault import Fault, FaultKind, PlanContext
 from sequencer.simulation.faults.roles import Roles
 
@@ -17,21 +17,24 @@ SWARM_SHARE = 0.3
 """The probability that a seed enables an allowed kind."""
 
 CATALOGUE: dict[str, FaultKind] = {
-    kind.name: kind for family in (process, disk, clocks, network) for kind in family.KINDS
+    kind.name: kind for family in (process, disk, clocks, network, executors) for kind in family.KINDS
 }
 """Every kind by name."""
 ALL_FAULTS: tuple[str, ...] = tuple(CATALOGUE)
 """The names of all kinds. A kind's position seeds its random stream, so a rename does not change any run."""
 
 
-def plan_faults(seed: int, validators: int, roles: Roles, drift_ms: int, kinds: Sequence[str]) -> tuple[Fault, ...]:
+def plan_faults(
+    seed: int, validators: int, roles: Roles, drift_ms: int, kinds: Sequence[str], executor_count: int = 0
+) -> tuple[Fault, ...]:
     """Return the faults of the allowed `kinds` for one seed, sorted by start time."""
     plan: list[Fault] = []
     correct = tuple(index for index in range(validators) if index not in roles.byzantine)
+    followers = tuple(range(validators, validators + executor_count))
     for name in kinds:
         rng = random.Random(f"{seed}/faults/{ALL_FAULTS.index(name)}")
         if rng.random() < SWARM_SHARE:
-            context = PlanContext(rng, validators, correct, tuple(sorted(roles.unreliable)), drift_ms)
+            context = PlanContext(rng, validators, correct, tuple(sorted(roles.unreliable)), drift_ms, followers)
             plan.extend(_draw_kind(CATALOGUE[name], context))
     return tuple(sorted(plan, key=lambda fault: (fault.start_us, ALL_FAULTS.index(fault.kind), fault.number)))
 

@@ -29,7 +29,8 @@ def _draw_crash(context: PlanContext) -> FaultFields:
     return (*context.draw_span(300, context.rng.choice((2_000, 8_000))), context.draw_group(), (), 0)
 
 
-def _inject_crash(fault: Fault, context: FaultContext) -> None:
+def inject_crash(fault: Fault, context: FaultContext) -> None:
+    """Crash the nodes until the fault ends."""
     for node in fault.nodes:
         _kill(context, fault, node)
 
@@ -84,7 +85,7 @@ def _draw_pause(context: PlanContext) -> FaultFields:
     return (*context.draw_span(200, context.rng.choice((1_500, 6_000))), context.draw_group(), (), 0)
 
 
-def _inject_pause(fault: Fault, context: FaultContext) -> None:
+def inject_pause(fault: Fault, context: FaultContext) -> None:
     """Suspend the nodes, as SIGSTOP would, until the fault ends."""
     for node in fault.nodes:
         context.nodes[node].pause(partial(context.record_fired, node))
@@ -92,11 +93,11 @@ def _inject_pause(fault: Fault, context: FaultContext) -> None:
 
 
 KINDS = (
-    FaultKind("crash", (1, 4), _draw_crash, _inject_crash),
-    FaultKind("outage", (1, 1), _draw_outage, _inject_crash),
-    FaultKind("crash_all", (1, 2), _draw_crash_all, _inject_crash),
+    FaultKind("crash", (1, 4), _draw_crash, inject_crash),
+    FaultKind("outage", (1, 1), _draw_outage, inject_crash),
+    FaultKind("crash_all", (1, 2), _draw_crash_all, inject_crash),
     FaultKind("crash_point", (2, 6), _draw_crash_point, _inject_crash_point),
     FaultKind("unsynced_loss", (1, 3), _draw_in_sync, partial(_inject_in_sync, Survival.NOTHING)),
     FaultKind("torn_write", (1, 3), _draw_in_sync, partial(_inject_in_sync, Survival.TORN)),
-    FaultKind("pause", (1, 4), _draw_pause, _inject_pause),
+    FaultKind("pause", (1, 4), _draw_pause, inject_pause),
 )

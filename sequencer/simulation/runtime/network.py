@@ -125,9 +125,13 @@ class Partition:
 
 
 class SimulatedNetwork:
-    """A full mesh of `size` nodes."""
+    """A full mesh of `validators` nodes and the `followers` that come after them in the numbering."""
 
-    def __init__(self, scheduler: Scheduler, seed: str, size: int, profile: DelayProfile) -> None:
+    def __init__(
+        self, scheduler: Scheduler, seed: str, validators: int, profile: DelayProfile, followers: int = 0
+    ) -> None:
+        size = validators + followers
+        self.validators = validators
         self._scheduler = scheduler
         self._rng = random.Random(f"{seed}/connections")
         self._profile = profile
@@ -170,8 +174,8 @@ class SimulatedNetwork:
             self._scheduler.call_at(arrival_us, self._deliver, link, link.incarnation, message)
 
     def broadcast(self, source: int, message: PeerMessage) -> None:
-        """Send to every other node."""
-        for target in range(len(self._endpoints)):
+        """Send to every other validator."""
+        for target in range(self.validators):
             if target != source:
                 self.send(source, target, message)
 

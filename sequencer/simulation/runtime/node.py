@@ -18,6 +18,7 @@ from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
 from sequencer.simulation.runtime.clock import NodeClock
 from sequencer.simulation.runtime.crash_points import CrashPoint, ScheduledCrash, Survival
+from sequencer.simulation.runtime.follower_server import SimulatedFollowerServer
 from sequencer.simulation.runtime.network import SimulatedNetwork
 from sequencer.simulation.runtime.scheduler import MILLISECOND, Scheduler
 from sequencer.simulation.runtime.store import SimulatedSnapshot, SimulatedStore, StoreRecord
@@ -37,6 +38,7 @@ from sequencer.types.effects import (
     PersistBatch,
     PersistBlock,
     PersistVote,
+    PublishExecutorVotes,
     PublishItems,
     RaiseAlarm,
     RespondToSubmission,
@@ -48,9 +50,9 @@ from sequencer.types.effects import (
 )
 from sequencer.types.events import (
     BatchesLoaded,
-    BlocksLoaded,
     Continued,
     Event,
+    ExecutorVotesReceived,
     ItemsChecked,
     ItemsGossiped,
     ItemsSubmitted,
@@ -149,8 +151,8 @@ class Environment:
     """The seed from which each node derives its own random stream."""
     network: SimulatedNetwork
     observer: Observer
-    publish: Callable[[int, tuple[bytes, ...]], None]
-    """Gossip items from the node with the given index to the other nodes."""
+    publish: Callable[[int, ItemsGossiped | ExecutorVotesReceived], None]
+    """Gossip items or executor votes from the node with the given index to the other nodes."""
     wall_base_ms: int
     """Wall clock at virtual time 0."""
     check_item: Callable[[bytes], CheckedItem]
@@ -167,7 +169,7 @@ class SlowSync:
 
 
 class SimulatedNode:
-    """One validator process. Its store survives a crash, and its replica is rebuilt by `boot`."""
+    """One node process. Its store survives a crash, and its replica is rebuilt by `boot`."""
 
     def __init__(self, environment: Environment, config: ReplicaConfig, index: int, wall_offset_ms: int) -> None:
         self.index = index
@@ -193,6 +195,7 @@ class SimulatedNode:
         self._scheduler = environment.scheduler
         self._rng = random.Random(f"{environment.seed}/node/{index}")
         self.config = config
+        self._followers = SimulatedFollowerServer(self, environment.scheduler, environment.network)
         self._incarnation = 0
         self._waiting: list[Effect] = []
         self._is_syncing = False
@@ -214,6 +217,7 @@ class SimulatedNode:
             LoadSnapshot: self._on_load_snapshot,
             LoadSnapshotChunk: self._on_load_snapshot_chunk,
             PublishItems: self._on_publish_items,
+            PublishExecutorVotes: self._on_publish_votes,
             RespondToSubmission: self._on_response,
             Continue: self._on_continue,
             BanPeer: self._on_ban_peer,
@@ -247,6 +251,7 @@ class SimulatedNode:
         self.scheduled_crash = None
         self._waiting = []
         self._inbox.clear()
+        self._followers.clear()
         votes, records, _ = self.store.crash(rng or self._rng, survival)
         self._environment.observer.on_durable(self, votes, records)
         self._environment.observer.on_crash(self)
@@ -289,25 +294,25 @@ class SimulatedNode:
     # Events
 
     def on_connected(self, peer: int) -> None:
-        self.handle(PeerConnected(peer))
+        if peer < self._environment.network.validators:
+            self.handle(PeerConnected(peer))
 
     def on_disconnected(self, peer: int) -> None:
-        self.handle(PeerDisconnected(peer))
+        if peer < self._environment.network.validators:
+            self.handle(PeerDisconnected(peer))
 
     def on_message(self, peer: int, message: PeerMessage) -> None:
         if self.is_paused:
             self._defer(self.on_message, peer, message)
-            return
-        self._environment.observer.on_received(self, peer, message)
-        self.handle(MessageReceived(peer, message))
+        elif peer >= self._environment.network.validators:
+            self._followers.receive(peer, message)
+        else:
+            self._environment.observer.on_received(self, peer, message)
+            self.handle(MessageReceived(peer, message))
 
     def submit(self, request: int, items: tuple[bytes, ...]) -> None:
         """Submit a client's items. They are lost if the node is down."""
         self.handle(ItemsSubmitted(request, items))
-
-    def on_gossip(self, items: tuple[bytes, ...]) -> None:
-        """Deliver items that arrived by gossip."""
-        self.handle(ItemsGossiped(items))
 
     def handle(self, event: Event) -> None:
         """Pass `event` to the replica and perform the resulting effects."""
@@ -460,6 +465,7 @@ class SimulatedNode:
     def _on_store_execution(self, effect: StoreExecution) -> None:
         self.store.store_commitment(effect.block.header.height, effect.block.commitment)
         self._environment.observer.on_executed(self, effect.block)
+        self._followers.on_block()
 
     def _on_store_certificate(self, effect: StoreCommitmentCertificate) -> None:
         self.store.append(effect.certificate)
@@ -485,10 +491,7 @@ class SimulatedNode:
         self._scheduler.call_after(delay_us, self._handle_if_current, self._incarnation, event)
 
     def _on_load_blocks(self, effect: LoadBlocks) -> None:
-        blocks = self.store.load_provable(effect.from_height, effect.count)
-        durable = self.store.durable
-        oldest, newest = min(durable.blocks, default=0), max(durable.blocks, default=0)
-        event = BlocksLoaded(effect.request, blocks, durable.certificate, oldest, newest)
+        event = self.store.load_blocks(effect)
         self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
 
     def _on_load_batches(self, effect: LoadBatches) -> None:
@@ -504,7 +507,10 @@ class SimulatedNode:
         self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
 
     def _on_publish_items(self, effect: PublishItems) -> None:
-        self._environment.publish(self.index, effect.items)
+        self._environment.publish(self.index, ItemsGossiped(effect.items))
+
+    def _on_publish_votes(self, effect: PublishExecutorVotes) -> None:
+        self._environment.publish(self.index, ExecutorVotesReceived(effect.votes))
 
     def _on_response(self, effect: RespondToSubmission) -> None:
         self._environment.observer.on_response(self, effect)

@@ -27,8 +27,8 @@ from sequencer.store.vote_log import UnusableVoteLogError, parse_segment
 from sequencer.types.batch import Batch
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.commitment import CertifiedChain, Commitment, CommitmentCertificate
-from sequencer.types.effects import LoadBatches, LoadSnapshot, LoadSnapshotChunk, PersistVote
-from sequencer.types.events import SnapshotChunkLoaded, SnapshotLoaded
+from sequencer.types.effects import LoadBatches, LoadBlocks, LoadSnapshot, LoadSnapshotChunk, PersistVote
+from sequencer.types.events import BlocksLoaded, SnapshotChunkLoaded, SnapshotLoaded
 from sequencer.types.evidence import Equivocation, Evidence, InvalidBatch, InvalidProposal
 from sequencer.types.primitives import Digest, Height, View
 from sequencer.types.recovery import EMPTY_RECOVERY, RecordKind, RecoveredState, VoteRecord
@@ -337,6 +337,12 @@ class SimulatedStore:
                 break
             blocks.append(block)
         return tuple(blocks)
+
+    def load_blocks(self, effect: LoadBlocks) -> BlocksLoaded:
+        """Return the requested blocks with the latest certificate and the range of stored heights."""
+        blocks, durable = self.load_provable(effect.from_height, effect.count), self.durable
+        oldest, newest = min(durable.blocks, default=0), max(durable.blocks, default=0)
+        return BlocksLoaded(effect.request, blocks, durable.certificate, oldest, newest)
 
     def load_provable(self, from_height: Height, count: int) -> tuple[FinalizedBlock, ...]:
         """Return `count` blocks. If none has a finalization, append the descendants that lead to one (R2)."""

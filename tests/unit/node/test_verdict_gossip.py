@@ -11,7 +11,7 @@ import trio.testing
 from sequencer.codec import decode, encode
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.interop.attester import ExecutorIdentity
-from sequencer.node.faulty_executor import falsify, falsify_votes
+from sequencer.interop.faulty_executor import falsify, falsify_votes
 from sequencer.node.verdict_gossip import VerdictGossip, decode_votes, is_verdict_message, make_verdict_validator
 from sequencer.types.attestation import (
     Attestation,

@@ -1,4 +1,4 @@
-"""Falsify an executor's attestations, to demonstrate Byzantine behaviour on a devnet.
+"""Falsify an executor's attestations, to demonstrate Byzantine behaviour on a devnet and in the simulator.
 
 A node with `"behaviour": "false-attestations"` executes correctly, but passes its votes through `falsify_votes`
 before it gossips them. Outcomes change only if enough executors do so to form a certificate (A9, A12).
@@ -9,7 +9,7 @@ they sign. A verdict is one rollup's YES or NO on a bundle.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from sequencer.interop.attester import ExecutorIdentity
@@ -27,13 +27,6 @@ FORGED_REASON = "FALSE@legs[0].conditions[0]"
 """The reason given when a YES verdict is turned into NO."""
 
 
-def falsify_votes(
-    chain_id: Digest, identity: ExecutorIdentity, votes: Sequence[ExecutorVote]
-) -> tuple[ExecutorVote, ...]:
-    """Return correctly signed votes for the falsified attestations."""
-    return tuple(_sign(chain_id, identity, falsify(vote.attestation)) for vote in votes)
-
-
 def falsify(attestation: Attestation) -> Attestation:
     """Invert a verdict, corrupt a state root, or move a heartbeat to a future height."""
     if isinstance(attestation, VerdictAttestation):
@@ -43,6 +36,16 @@ def falsify(attestation: Attestation) -> Attestation:
     if isinstance(attestation, RootAttestation):
         return replace(attestation, state_root=bytes(byte ^ 0xFF for byte in attestation.state_root))
     return replace(attestation, height=attestation.height + 1_000)
+
+
+def falsify_votes(
+    chain_id: Digest,
+    identity: ExecutorIdentity,
+    votes: Sequence[ExecutorVote],
+    forge: Callable[[Attestation], Attestation] = falsify,
+) -> tuple[ExecutorVote, ...]:
+    """Return correctly signed votes for the attestations that `forge` substitutes."""
+    return tuple(_sign(chain_id, identity, forge(vote.attestation)) for vote in votes)
 
 
 def _sign(chain_id: Digest, identity: ExecutorIdentity, attestation: Attestation) -> ExecutorVote:

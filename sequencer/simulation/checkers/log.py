@@ -1,0 +1,39 @@
+"""A base class for checkers that derive their expectations from the ordered log, without the reference interpreter."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+
+from sequencer.simulation.checkers.history import RunHistory
+from sequencer.simulation.runtime.node import Observer, SimulatedNode
+from sequencer.types.bundle import Bundle
+from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
+from sequencer.types.executed import ExecutedBlock
+from sequencer.types.item import CheckedItem, SignedBundle
+from sequencer.types.primitives import Digest
+
+
+class LogObserver(Observer, ABC):
+    """Calls `on_block` once for each height, when the first validator has executed it."""
+
+    def __init__(self, history: RunHistory, check: Callable[[bytes], CheckedItem]) -> None:
+        self._history = history
+        self._check_item = check
+        self._height = 0
+        self._ordered: dict[Digest, Bundle | CrossRollupMessage] = {}
+
+    def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
+        if block.header.height != self._height + 1 or block.header.height not in self._history.log:
+            return
+        self._height += 1
+        for item in map(self._check_item, self._history.get_items(self._height)):
+            if isinstance(item, SignedBundle):
+                self._ordered[item.id] = item.bundle
+            elif isinstance(item, MessageDelivery):
+                self._ordered[item.message.id] = item.message
+        self.on_block(block)
+
+    @abstractmethod
+    def on_block(self, block: ExecutedBlock) -> None:
+        """Check the next block. Its bundles and messages are already in `_ordered`."""

@@ -1,0 +1,4 @@
+"""The executors of external rollups in a simulated network.
+
+`cluster` assembles them, `behaviours` defines the honest and faulty nodes, and `workload` generates their traffic.
+"""

@@ -1,0 +1,59 @@
+"""Serve blocks and batches from a simulated validator's store to followers, such as executors.
+
+This is the counterpart of `sequencer.node.follower_server`, without its bandwidth limits. A request for a block that
+does not exist yet is long-polled.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from sequencer.simulation.runtime.network import SimulatedNetwork
+from sequencer.simulation.runtime.scheduler import MILLISECOND, Scheduler
+from sequencer.sync.servers import make_batches_response, make_blocks_response
+from sequencer.types.effects import LoadBatches, LoadBlocks
+from sequencer.types.events import BatchesLoaded
+from sequencer.types.peer_messages import GetBatches, PeerMessage, SyncRequest
+
+if TYPE_CHECKING:
+    from sequencer.simulation.runtime.node import SimulatedNode
+
+LONG_POLL_US = 1_500 * MILLISECOND
+
+
+class SimulatedFollowerServer:
+    """Holds at most one block request per follower."""
+
+    def __init__(self, node: SimulatedNode, scheduler: Scheduler, network: SimulatedNetwork) -> None:
+        self._node = node
+        self._scheduler = scheduler
+        self._network = network
+        self._requests: dict[int, SyncRequest] = {}
+
+    def receive(self, peer: int, message: PeerMessage) -> None:
+        """Respond to a request for batches, or start the long poll of a request for blocks."""
+        if isinstance(message, GetBatches):
+            load = LoadBatches(0, message.lane, message.tip_digest, message.low, message.high)
+            loaded = BatchesLoaded(0, self._node.store.load_batches(load))
+            self._network.send(self._node.index, peer, make_batches_response(message.lane, loaded))
+        elif isinstance(message, SyncRequest):
+            self._requests[peer] = message
+            self._respond(peer, message, False)
+            self._scheduler.call_after(LONG_POLL_US, self._respond, peer, message, True)
+
+    def on_block(self) -> None:
+        """Respond to the requests that were waiting for a newly stored block."""
+        for peer, request in list(self._requests.items()):
+            self._respond(peer, request, False)
+
+    def clear(self) -> None:
+        """Forget all requests, as a crash does."""
+        self._requests.clear()
+
+    def _respond(self, peer: int, request: SyncRequest, is_due: bool) -> None:
+        if self._requests.get(peer) is not request or self._node.is_paused:
+            return
+        response = make_blocks_response(self._node.store.load_blocks(LoadBlocks(0, request.from_height, request.count)))
+        if response.blocks or is_due or request.from_height < response.oldest:
+            del self._requests[peer]
+            self._network.send(self._node.index, peer, response)
