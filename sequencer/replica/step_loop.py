@@ -56,7 +56,7 @@ class StepLoop:
         effects.extend(components.mempool.output.gossip.drain())
         if components.alarm is None:
             # During block sync, only the latest certificate shows how many blocks remain to be downloaded.
-            lag = max(lag, components.certifier.get_certifiers()[1] - components.engine.height)
+            lag = max(lag, components.certifier.certified_height - components.engine.height)
             effects.extend(components.relay.poll(lag, now))
             effects.extend(components.attestations.poll(lag, now))
         else:

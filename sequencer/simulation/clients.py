@@ -27,7 +27,7 @@ MAX_INTERVAL_US = 5 * SECOND
 MAX_HEALED_INTERVAL_US = 2_500 * MILLISECOND
 """The cap once all faults have ended. The liveness check (I12) expects a block rate that needs traffic."""
 MAX_SUBMISSION_ITEMS = 13
-"""The maximum number of items in a first submission."""
+"""The maximum number of items in a first submission. Runs with executors use half, as their items cost more."""
 LAST_IDLE_US = HEAL_US - MAX_HEALED_INTERVAL_US
 """The time from which the lower cap applies."""
 RETRY_US = 3 * SECOND
@@ -90,7 +90,8 @@ class Clients:
     def _submit_next(self) -> None:
         if self._scheduler.now_us > STOP_US:
             return
-        items = tuple(self._make_item() for _ in range(self._rng.randint(1, MAX_SUBMISSION_ITEMS)))
+        limit = MAX_SUBMISSION_ITEMS // (2 if self._history.genesis.item_rules.executor_sets else 1)
+        items = tuple(self._make_item() for _ in range(self._rng.randint(1, limit)))
         self._submit(items)
         if self._rng.random() < DUPLICATE_SHARE:
             self._submit(items)

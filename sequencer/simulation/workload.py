@@ -136,7 +136,7 @@ class Workload:
             replace(bundle, valid_until=max(0, height - self.random.randint(1, 50))),
             replace(bundle, valid_from=height + 1_000),
             replace(bundle, chain_id=self.random.randbytes(32)),
-            replace(bundle, decide_within=7),
+            replace(bundle, decide_within=1),
         ]
         if bundle.sequence > 0:
             choices.append(replace(bundle, sequence=bundle.sequence - 1))

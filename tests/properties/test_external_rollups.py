@@ -41,9 +41,7 @@ class CaseMachine(RuleBasedStateMachine):
     ) -> None:
         """Create the case. If `victim` is set, it selects a rollup with a Byzantine majority of executors."""
         compromised = frozenset[int]() if victim is None else frozenset({self.external[victim % len(self.external)]})
-        self.case = Case(
-            seed, CaseConfig(frozenset(self.external), lags, undeclared, dropped, compromised)
-        )
+        self.case = Case(seed, CaseConfig(frozenset(self.external), lags, undeclared, dropped, compromised))
 
     @precondition(lambda self: self.case.generator.height < MAX_BLOCKS)
     @rule(bundles=st.integers(0, 7), hostile=st.integers(0, 3))

@@ -46,7 +46,7 @@ class NetworkWorkload(ExternalWorkload):
 
     def _draw_bundle(self, height: Height) -> Bundle:
         bundle, rules = super().make_bundle(height), self.genesis.item_rules
-        if self._chance(25):
+        if self._chance(35):
             bundle = replace(bundle, legs=self._make_export(bundle.payer, make_marker_key(bundle)), deps=())
         legs = bundle.legs
         if self._chance(15):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from sequencer.simulation.floods.harness import ACCOUNTS, FloodHarness
+from sequencer.types.events import ItemsGossiped
 
 CHANNELS = 16
 """The number of independent sequences of transactions per account."""
@@ -60,5 +61,5 @@ def gossip_burst(harness: FloodHarness) -> None:
     """Deliver 2,000 gossip messages before any of them can be validated."""
     item = harness.make_item(0, 0, 5)
     for _ in range(2_000):
-        harness.victim.on_gossip((item,))
+        harness.victim.handle(ItemsGossiped((item,)))
     harness.check_bounds()

@@ -33,17 +33,18 @@ BLOB_BYTES = 1_000
 
 
 class _FloodSimulation(Simulation):
-    """A network with many accounts and an external rollup whose executors do not run."""
+    """A network with many accounts."""
 
     account_count = ACCOUNTS
-    executor_count = 3
 
 
 class FloodHarness:
     """Four validators: a victim, two bystanders, and an attacker that is honest apart from `behaviour`."""
 
     def __init__(self, behaviour: type[Behaviour] = Behaviour, parameters: Parameters = PARAMETERS) -> None:
-        options = SimulationOptions(faults=(), parameters=parameters, byzantine=1, behaviours=("flooding_peer",))
+        options = SimulationOptions(
+            faults=(), parameters=parameters, byzantine=1, behaviours=("flooding_peer",), external="always"
+        )
         self.simulation = _FloodSimulation(1, options)
         self.checker = BoundsChecker(self.simulation.history)
         (index,) = self.simulation.roles.byzantine
@@ -54,6 +55,8 @@ class FloodHarness:
         self.victim: SimulatedNode = self.simulation.correct[0]
         self.lanes = range(options.validators)
         self.simulation.start()
+        for executor in self.simulation.executors.nodes:  # The floods sign with their keys instead.
+            executor.crash()
         self.advance(1_000)
 
     def receive(self, message: PeerMessage, peer: ValidatorIndex | None = None) -> None:
@@ -79,7 +82,7 @@ class FloodHarness:
     def receive_attestation(self, attestation: Attestation, executor: int) -> None:
         """Sign an attestation as the given executor and deliver it to the victim."""
         message = compute_attestation_signing_bytes(self.simulation.genesis.chain_id, attestation)
-        signature = SimulatedScheme().make_signer(f"executor{executor}").sign(message)
+        signature = SimulatedScheme().make_signer(f"delta-{executor}").sign(message)
         self.victim.handle(ExecutorVotesReceived((ExecutorVote(attestation, executor, signature),)))
 
     @property

@@ -53,7 +53,9 @@ class SimulatedFollowerServer:
     def _respond(self, peer: int, request: SyncRequest, is_due: bool) -> None:
         if self._requests.get(peer) is not request or self._node.is_paused:
             return
-        response = make_blocks_response(self._node.store.load_blocks(LoadBlocks(0, request.from_height, request.count)))
+        response = make_blocks_response(
+            self._node.store.load_for_sync(LoadBlocks(0, request.from_height, request.count))
+        )
         if response.blocks or is_due or request.from_height < response.oldest:
             del self._requests[peer]
             self._network.send(self._node.index, peer, response)

@@ -491,7 +491,7 @@ class SimulatedNode:
         self._scheduler.call_after(delay_us, self._handle_if_current, self._incarnation, event)
 
     def _on_load_blocks(self, effect: LoadBlocks) -> None:
-        event = self.store.load_blocks(effect)
+        event = self.store.load_for_sync(effect)
         self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
 
     def _on_load_batches(self, effect: LoadBatches) -> None:

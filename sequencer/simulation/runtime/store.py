@@ -338,7 +338,7 @@ class SimulatedStore:
             blocks.append(block)
         return tuple(blocks)
 
-    def load_blocks(self, effect: LoadBlocks) -> BlocksLoaded:
+    def load_for_sync(self, effect: LoadBlocks) -> BlocksLoaded:
         """Return the requested blocks with the latest certificate and the range of stored heights."""
         blocks, durable = self.load_provable(effect.from_height, effect.count), self.durable
         oldest, newest = min(durable.blocks, default=0), max(durable.blocks, default=0)

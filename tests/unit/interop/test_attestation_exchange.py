@@ -20,5 +20,5 @@ def test_A14_executor_votes_up_to_the_lag_at_which_leaders_stop_ordering(lag: in
     identity = ExecutorIdentity(GAMMA, 0, make_executor_signer(GAMMA, 0))
     exchange = AttestationExchange(GENESIS, VERIFY, None, identity, engine, None)
     chain = LogHarness(engine)
-    exchange.on_executed(chain.order(chain.sign(put(GAMMA, "k"))), (), at(10**6))
+    exchange.on_executed(chain.order(chain.sign(put(GAMMA, "k"))), ())
     assert sum(len(publication.votes) for publication in exchange.poll(lag, at(10**6))) == votes

@@ -48,10 +48,10 @@ class AttesterHarness:
         self.pool = AttestationPool(GENESIS, VERIFY, self.engine, GAMMA, has_lane=False)
         self.chain = LogHarness(self.engine)
 
-    def on_block(self, block: ExecutedBlock, late_ms: int = 0) -> list[ExecutorVote]:
-        """Report an executed block that is `late_ms` old and return the resulting votes."""
+    def on_block(self, block: ExecutedBlock) -> list[ExecutorVote]:
+        """Report an executed block and return the resulting votes."""
         self.pool.on_executed([decision.item_id for decision in block.decisions])
-        self.attester.on_executed(block, self.chain.items, block.header.time_ms + late_ms)
+        self.attester.on_executed(block, self.chain.items)
         return self.poll()
 
     def poll(self) -> list[ExecutorVote]:
@@ -189,12 +189,6 @@ def test_A13_heartbeats_are_signed_until_one_lifts_the_suspension(gamma: Atteste
         for votes in gamma.run_empty(2 * HEARTBEAT_HEIGHTS)
         for v in votes
     )
-
-
-def test_A13_no_heartbeat_is_signed_for_old_blocks(gamma: AttesterHarness) -> None:
-    suspend(gamma, GAMMA)
-    published = [gamma.on_block(gamma.chain.add(step_ms=1), late_ms=60_000) for _ in range(2 * HEARTBEAT_HEIGHTS)]
-    assert not any(isinstance(vote.attestation, HeartbeatAttestation) for votes in published for vote in votes)
 
 
 def test_A12_executor_stops_signing_after_a_false_verdict_is_certified(gamma: AttesterHarness) -> None:
