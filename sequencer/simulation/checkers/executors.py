@@ -106,6 +106,7 @@ class ExecutorChecker(Observer):
             features = {
                 "joint": bundle.decide_within and len(bundle.rollups) > 1,
                 "references": bundle.decide_within and bundle.has_references,
+                "no_wait": bundle.no_wait,
                 "data": any(leg.entries for leg in bundle.legs),
                 "after_waiting": not bundle.decide_within and decision.ordered_height < height,
             }

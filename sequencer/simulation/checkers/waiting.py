@@ -10,7 +10,9 @@ from typing import NamedTuple
 
 from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.checkers.log import LogObserver
-from sequencer.simulation.reference.entry import Access, read_access
+from sequencer.simulation.reference.access import read_access
+from sequencer.simulation.reference.entry import Access
+from sequencer.simulation.reference.legs import RollupTable
 from sequencer.types.bundle import Bundle
 from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.executed import ExecutedBlock
@@ -30,6 +32,9 @@ class WaitChecker(LogObserver):
 
     def __init__(self, history: RunHistory, check: Callable[[bytes], CheckedItem]) -> None:
         super().__init__(history, check)
+        genesis = history.genesis
+        self._rollups = RollupTable.from_genesis(genesis)
+        self._max_blocked = max(genesis.parameters.max_blocking_heights, genesis.item_rules.min_decide_within)
         self._waits: dict[Digest, _Wait] = {}
         self._undecided: set[Digest] = set()
         self._deadlines: dict[Digest, Height] = {}
@@ -49,10 +54,14 @@ class WaitChecker(LogObserver):
     def _add(self, item: Bundle | CrossRollupMessage) -> None:
         causes: set[Digest] = set()
         if isinstance(item, Bundle):
-            access, deps = read_access(item), item.deps
+            access, deps = read_access(item, self._rollups), item.deps
             if item.decide_within:
                 causes.add(item.id)
                 self._deadlines[item.id] = self._height + item.decide_within
+            elif item.no_wait:
+                self._report(item.id, "waits despite no_wait")
+            elif not deps:
+                self._deadlines[item.id] = self._height + self._max_blocked
         else:
             access, deps = {item.destination: {f"balance/{item.asset}/{item.to.hex()}": True}}, ()
         for other, wait in self._waits.items():
