@@ -35,6 +35,8 @@ from p2p.protocols import MAX_GOSSIP_PEER_QUEUE, MAX_GOSSIP_PEER_QUEUE_BYTES, PA
 from p2p.yamux import Muxer, Stream
 
 UNUSED_MODULES: Final = (
+    "libp2p.crypto.ecc",
+    "libp2p.crypto.key_exchange",
     "libp2p.discovery.bootstrap.bootstrap",
     "libp2p.discovery.mdns.mdns",
     "libp2p.discovery.upnp.upnp",

@@ -5,6 +5,7 @@ from __future__ import annotations
 import subprocess
 import sys
 from importlib import import_module
+from subprocess import run
 
 import pytest
 
@@ -33,3 +34,8 @@ def test_creating_a_host_loads_no_unused_libraries() -> None:
     loaded = set(subprocess.check_output([sys.executable, "-c", program], text=True).split())
     assert "libp2p" in loaded
     assert not loaded & {"aioquic", "dns", "httpx", "requests", "zeroconf", "libp2p.kad_dht"}
+
+
+def test_network_loads_without_fastecdsa() -> None:
+    program = "import sys; sys.modules['fastecdsa'] = None; import p2p.libp2p_network"
+    assert run([sys.executable, "-c", program], timeout=100).returncode == 0
