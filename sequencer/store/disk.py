@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import enum
 import errno
+import fcntl
 import os
 import sys
 from collections.abc import Callable, Iterator
@@ -22,10 +23,15 @@ PAGE_BYTES = 4_096
 SyncFile = Callable[[int], None]
 """A function that syncs a file descriptor's data or raises `OSError`."""
 
-if sys.platform == "darwin":
-    sync_data: SyncFile = os.fsync
-else:
-    sync_data = os.fdatasync
+
+def sync_data(descriptor: int, *, with_metadata: bool = False) -> None:
+    """Flush a file or directory to permanent storage, or raise `OSError`."""
+    if (full_fsync := getattr(fcntl, "F_FULLFSYNC", None)) is not None:
+        fcntl.fcntl(descriptor, full_fsync)  # On macOS, `fsync` leaves the data in the drive's volatile cache.
+    elif with_metadata or sys.platform != "linux":
+        os.fsync(descriptor)
+    else:
+        os.fdatasync(descriptor)
 
 
 class Durability(enum.Enum):
@@ -68,7 +74,7 @@ class Disk:
         with wrap_os_errors("sync", directory):
             descriptor = os.open(directory, os.O_RDONLY)
             try:
-                os.fsync(descriptor)
+                sync_data(descriptor, with_metadata=True)
             finally:
                 os.close(descriptor)
 
