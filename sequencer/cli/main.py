@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Sequence
 from typing import Annotated
@@ -50,9 +51,17 @@ def root(
         raise typer.Exit(ExitCode.ERROR)
 
 
+def _open_standard_descriptors() -> None:
+    """Attach closed standard streams to /dev/null. Otherwise a data file could get their number and receive output."""
+    while (descriptor := os.open(os.devnull, os.O_RDWR)) <= 2:
+        os.set_inheritable(descriptor, True)
+    os.close(descriptor)
+
+
 def main(argv: Sequence[str] | None = None) -> int:
     """Run a command and return its exit code."""
     arguments = sys.argv[1:] if argv is None else list(argv)
+    _open_standard_descriptors()
     # Override PYTHONDONTWRITEBYTECODE, because recompiling libp2p would dominate every startup.
     sys.dont_write_bytecode = False
 

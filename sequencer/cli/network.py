@@ -24,10 +24,10 @@ from sequencer.cli.common import (
     run_guarded,
 )
 from sequencer.cli.output import print_diagnostic, print_json
-from sequencer.devnet.signals import defer_signals, run_until_signal
 from sequencer.devnet.temporary import temporary_directory
 from sequencer.errors import LocalError
 from sequencer.keys import read_passphrase
+from sequencer.node.signals import defer_signals, run_until_signal
 
 DEFAULT_VALIDATORS = 4
 MAX_START_ATTEMPTS = 3

@@ -22,7 +22,7 @@ import trio
 
 from sequencer.api import methods
 from sequencer.devnet.errors import DevnetError
-from sequencer.devnet.signals import STOP_SIGNALS
+from sequencer.node.signals import STOP_SIGNALS
 from sequencer.sdk.errors import UnreachableError
 from sequencer.sdk.transport import Endpoint
 

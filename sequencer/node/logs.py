@@ -41,11 +41,17 @@ class _BestEffortHandler(RotatingFileHandler):
 
 @contextmanager
 def open_log(path: Path, level: str = "info", max_bytes: int = MAX_LOG_BYTES) -> Iterator[FilteringBoundLogger]:
-    """Yield a logger that appends events at `level` or above to `path`, and rotates it to `path.1` at `max_bytes`."""
+    """Yield a logger that appends events at `level` or above to `path`, and rotates it to `path.1` at `max_bytes`.
+
+    Warnings and errors also go to standard error, where a service manager collects them.
+    """
     with wrap_os_errors("open", path):
         handler = _BestEffortHandler(path, maxBytes=max_bytes, backupCount=1, encoding="utf-8")
     output = logging.Logger(path.name)
     output.addHandler(handler)
+    console = logging.StreamHandler()
+    console.setLevel(logging.WARNING)
+    output.addHandler(console)
     processors = (add_log_level, TimeStamper(fmt="iso"), JSONRenderer())
     try:
         yield structlog.wrap_logger(output, processors, structlog.make_filtering_bound_logger(level)).bind()

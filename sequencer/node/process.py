@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import faulthandler
 import gc
 import os
 import resource
@@ -21,8 +22,9 @@ from prometheus_client import disable_created_metrics
 from sequencer.errors import InvariantViolation, StoreError
 from sequencer.node.home import Home
 from sequencer.node.node import NetworkFactory, NodeAddresses, make_libp2p_network, run_node, unwrap_exception_group
+from sequencer.node.signals import list_stop_signals
 
-STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+STDERR_DESCRIPTOR = 2
 GC_THRESHOLDS = (10_000, 10, 1_000)
 """Automatic garbage collection handles only bursts. `collect_garbage` does the rest."""
 GC_INTERVAL_SECONDS = 0.25
@@ -56,13 +58,14 @@ def run_process(
     """Run a node, call `announce` once it is listening, and return the exit status.
 
     The status is 0 after a stop signal or, with `is_stdin_watched`, the end of standard input. It is 1 after a disk
-    failure or a violated invariant.
+    failure or a violated invariant. SIGUSR1 prints the stack of every thread to standard error.
 
     Raises:
         LocalError: The node cannot start.
     """
     raise_descriptor_limit()
     disable_created_metrics()  # type: ignore[no-untyped-call]  # omits a `_created` series per counter
+    faulthandler.register(signal.SIGUSR1, STDERR_DESCRIPTOR)
     gc.set_threshold(*GC_THRESHOLDS)
     sys.setswitchinterval(GIL_SWITCH_SECONDS)
     try:
@@ -106,7 +109,7 @@ async def collect_garbage(collect: Callable[[int], object] = gc.collect) -> None
 
 async def _stop_on_signal(scope: trio.CancelScope, task_status: trio.TaskStatus = trio.TASK_STATUS_IGNORED) -> None:  # type: ignore[name-defined]  # libp2p installs outdated trio stubs.
     """Cancel `scope` at the first stop signal, and exit immediately at the second."""
-    with trio.open_signal_receiver(*STOP_SIGNALS) as signals:
+    with trio.open_signal_receiver(*list_stop_signals()) as signals:
         task_status.started()
         await anext(signals)
         scope.cancel()

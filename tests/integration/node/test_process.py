@@ -64,6 +64,18 @@ def test_stop_signal_exits_with_status_0_and_no_error_output(
     assert process.stderr.read() == b""
 
 
+def test_node_started_with_nohup_survives_sighup_and_prints_its_stack_on_sigusr1(home: Path) -> None:
+    with start(home, ["nohup", sys.executable, "-c", PROGRAM, str(home)]) as process:
+        assert process.stdout is not None
+        assert process.stderr is not None
+        assert b"http" in process.stdout.readline()
+        process.send_signal(signal.SIGHUP)
+        process.send_signal(signal.SIGUSR1)
+        assert any(b"run_process" in line for line in process.stderr)
+        process.terminate()
+        assert process.wait(30) == 0  # A second stop signal would give 1.
+
+
 def test_closed_stdin_exits_with_status_0_and_no_error_output(process: subprocess.Popen[bytes]) -> None:
     """A node must not outlive a supervisor that was killed."""
     assert process.stdin is not None

@@ -1,4 +1,4 @@
-"""Shut a devnet down gracefully on SIGINT, SIGTERM or SIGHUP, and forcibly on a second signal.
+"""Shut a node or devnet down gracefully on SIGINT, SIGTERM or SIGHUP, and forcibly on a second signal.
 
 Outside the event loop, a signal only sets a flag. An exception raised by the handler could be swallowed by library code
 or interrupt cleanup.
@@ -13,6 +13,12 @@ from dataclasses import dataclass
 from types import FrameType
 
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+
+
+def list_stop_signals() -> list[signal.Signals]:
+    """Return the signals to handle. A process that was started with `nohup` keeps ignoring SIGHUP."""
+    is_nohup = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
+    return [number for number in STOP_SIGNALS if not (is_nohup and number is signal.SIGHUP)]
 
 
 @dataclass(slots=True)
@@ -30,7 +36,7 @@ def defer_signals() -> Iterator[StopFlag]:
     def on_signal(number: int, frame: FrameType | None) -> None:
         stop.is_set = True
 
-    previous = {number: signal.signal(number, on_signal) for number in STOP_SIGNALS}
+    previous = {number: signal.signal(number, on_signal) for number in list_stop_signals()}
     try:
         yield stop
     finally:
@@ -45,7 +51,7 @@ async def run_until_signal(work: Callable[[], Awaitable[None]], force_stop: Call
     """
     import trio
 
-    with trio.open_signal_receiver(*STOP_SIGNALS) as signals:
+    with trio.open_signal_receiver(*list_stop_signals()) as signals:
         async with trio.open_nursery() as nursery:
             scope = trio.CancelScope()
 

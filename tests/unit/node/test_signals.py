@@ -7,7 +7,7 @@ import signal
 import pytest
 import trio
 
-from sequencer.devnet.signals import STOP_SIGNALS, StopFlag, defer_signals, run_until_signal
+from sequencer.node.signals import STOP_SIGNALS, StopFlag, defer_signals, run_until_signal
 
 
 @pytest.mark.parametrize("number", STOP_SIGNALS)
