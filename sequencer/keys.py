@@ -49,19 +49,31 @@ def read_passphrase(path: Path | None) -> bytes | None:
 
 def write_key(path: Path, seed: bytes, passphrase: bytes | None = None) -> None:
     """Write a key file that only its owner can read, and encrypt it if a passphrase is given."""
-    from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-    from cryptography.hazmat.primitives.serialization import (
-        BestAvailableEncryption,
-        Encoding,
-        NoEncryption,
-        PrivateFormat,
-    )
-
-    encryption = NoEncryption() if passphrase is None else BestAvailableEncryption(passphrase)
-    pem = Ed25519PrivateKey.from_private_bytes(seed).private_bytes(Encoding.PEM, PrivateFormat.PKCS8, encryption)
+    pem = _encode_plain(seed) if passphrase is None else _encode_encrypted(seed, passphrase)
     path.touch(mode=0o600)
     path.chmod(0o600)  # An existing file may have wider permissions.
     path.write_bytes(pem)
+
+
+def _encode_plain(seed: bytes) -> bytes:
+    from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+
+    return Ed25519PrivateKey.from_private_bytes(seed).private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+
+
+def _encode_encrypted(seed: bytes, passphrase: bytes) -> bytes:
+    """Encrypt with PyCryptodome, because `cryptography` writes PKCS#8 with only 2,048 rounds of PBKDF2."""
+    from Crypto.PublicKey import ECC
+
+    pem = ECC.construct(curve="Ed25519", seed=seed).export_key(
+        format="PEM",
+        passphrase=passphrase,
+        protection="scryptAndAES256-CBC",
+        # Of OWASP's scrypt settings, this uses the most memory that OpenSSL accepts in a key file.
+        prot_params={"iteration_count": 1 << 14, "block_size": 8, "parallelization": 5, "salt_size": 16},
+    )
+    return f"{pem}\n".encode()
 
 
 def read_key(path: Path, passphrase: bytes | None = None) -> bytes:

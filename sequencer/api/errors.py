@@ -29,6 +29,8 @@ class ErrorCode(enum.IntEnum):
     """`data.limit` names the limit."""
     NOT_EXECUTED = -32006
     """This node does not execute the external rollup. `data.executors` lists the nodes that do."""
+    DROPPED = -32007
+    """The node gave up on the awaited transaction `data.id`. `data.status` tells why."""
     NOT_FINAL = 4
     """The transaction `data.id` was submitted but did not become final in time."""
 

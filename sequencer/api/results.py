@@ -25,6 +25,13 @@ MAX_BLOCKS_PER_QUERY = 100
 ItemStatus: TypeAlias = Literal["committed", "aborted", "inadmissible", "pending"]
 """The status of an ordered item. An inadmissible item has no effect and pays no fee."""
 PredictedStatus: TypeAlias = Literal["commit", "abort", "inadmissible", "unknown"]
+DROPPED_STATUSES = {
+    "replaced": "was replaced by another with the same payer, channel and sequence number",
+    "expired": "expired before it was included",
+    "inadmissible": "was not admitted and had no effect; it can be sent again",
+    "evicted": "was evicted from the mempool; it can be sent again",
+}
+"""The statuses of a transaction that a node has given up on, each with an explanation. They end every wait."""
 
 
 class EncodedObject(Struct, frozen=True):
@@ -52,7 +59,7 @@ class FailureInfo(Struct, frozen=True):
 
 
 class SubmissionResponse(Struct, frozen=True, omit_defaults=True):
-    """The result for one transaction of a bulk submission. The last four fields describe a rejection."""
+    """The result for one transaction of a bulk submission. `reason`, `path` and `detail` describe a rejection."""
 
     id: Hex32 | None
     """None if the transaction's JSON was invalid."""
@@ -63,6 +70,7 @@ class SubmissionResponse(Struct, frozen=True, omit_defaults=True):
     detail: str | None = None
     retry_after_ms: int | None = None
     """Set if and only if the node had no capacity, in which case `id` is None."""
+    already_known: bool = False
 
 
 class SubmissionsResponse(Struct, frozen=True):
@@ -85,12 +93,17 @@ class SimulationResponse(Struct, frozen=True):
     """The external rollups that the transaction touches and this node does not execute."""
 
 
-class TransactionStatus(Struct, frozen=True):
+class _SubmissionFlags(Struct, frozen=True, kw_only=True):
+    already_known: bool | UnsetType = UNSET
+    """True in the response to a submission if the mempool had the same transaction before."""
+
+
+class TransactionStatus(_SubmissionFlags, frozen=True):
     """A transaction's id and status."""
 
     id: Hex32
     status: str
-    """`accepted` or `held` after a submission. In a receipt, an `ItemStatus` or `unknown`."""
+    """`accepted` or `held` after a submission. In a receipt, a `BundleStatus`."""
 
 
 class TransactionInfo(TransactionStatus, frozen=True):
@@ -337,7 +350,9 @@ class AccountResponse(Struct, frozen=True):
     address: Hex32
     height: U64
     fee_balance: Amount
-    sequences: tuple[U64, ...]
+    sequences: Annotated[tuple[U64, ...], Meta(min_length=16)]
+    pending_sequences: Annotated[tuple[U64, ...], Meta(min_length=16)]
+    """The numbers for new transactions. They follow the consecutive ones in this node's mempool."""
 
 
 class ProofResponse(Struct, frozen=True):

@@ -38,10 +38,7 @@ from sequencer.types.bundle import AccessMode, AccessSet, Argument, Bundle, Cond
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import SignedBundle
 from sequencer.types.parameters import MAX_LEGS
-from sequencer.types.primitives import SYSTEM_NAMESPACE, RollupId, StateValue
-
-SYSTEM_NAME = "system"
-"""The name of namespace 0, which lists a block's items and holds fee balances and sequence numbers."""
+from sequencer.types.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, RollupId, StateValue
 
 Channel: TypeAlias = Annotated[int, Meta(ge=0, le=bundles.MAX_CHANNEL)]
 
@@ -217,7 +214,7 @@ def _to_bundle(transaction: TransactionObject, genesis: Genesis) -> Bundle:
 
 
 def _to_leg(leg: LegObject, genesis: Genesis, path: str) -> Leg:
-    rollup = read_rollup(leg.rollup, genesis, f"{path}.rollup")
+    rollup = read_rollup(leg.rollup, genesis, f"{path}.rollup", allow_system=True)
     conditions = [_to_condition(condition, f"{path}.conditions[{i}]") for i, condition in enumerate(leg.conditions)]
     if leg.conditional is not None:
         conditions += leg.conditional.to_conditions(f"{path}.conditional")

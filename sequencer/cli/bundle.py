@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 from typer import Argument, Option, Typer
 
@@ -22,13 +22,14 @@ from sequencer.cli.common import (
     RpcUrl,
     call_node,
     read_file,
-    resolve_url,
 )
 from sequencer.cli.output import print_json, print_line, print_result
-from sequencer.keys import read_passphrase
+
+if TYPE_CHECKING:
+    from sequencer.cli.wallet import Wallet
 
 MAX_DRAFT_BYTES = 1 << 20
-WAIT_MS = 9_000
+WAIT_SECONDS = 30
 EXAMPLE_DRAFT = """\
 {"payer": "alice", "legs": [
   {"rollup": "alpha", "signer": "alice",
@@ -41,25 +42,34 @@ EXAMPLE_DRAFT = """\
 DraftFile = Annotated[Path, Argument(metavar="FILE", help="The bundle as JSON.")]
 KeyFiles = Annotated[
     list[str] | None,
-    Option("--key", metavar="FILE", help="Key file, whose path serves as an account name. Repeatable."),
+    Option("--key", metavar="KEY", help="Key name or key file that signs. Repeatable."),
 ]
-Wait = Annotated[bool, Option(help=f"Wait up to {WAIT_MS // 1000} seconds for the outcome.")]
+Wait = Annotated[bool, Option(help=f"Wait up to {WAIT_SECONDS} seconds for the outcome.")]
+Sender = Annotated[str, Option("--from", metavar="ACCOUNT", help="Key name, key file or devnet account that pays.")]
+Recipient = Annotated[str, Option(metavar="ACCOUNT", help="Address (0x...), key name or devnet account.")]
+Amount = Annotated[int, Option(metavar="N", min=1, help="Amount to transfer.")]
+Channel = Annotated[int, Option(metavar="N", min=0, max=15, help="Which of the sender's sequence counters to use.")]
+SequenceNumber = Annotated[
+    int | None, Option(metavar="N", min=0, help="Sequence number. Defaults to the first that is not used or pending.")
+]
 AbortIfContended = Annotated[
     bool, Option("--abort-if-contended", help="Set `no_wait`: abort instead of queuing behind a pending bundle.")
 ]
 
-tx_app = Typer(help="Send a transfer on one rollup.")
+tx_app = Typer(help="Transfer an asset or fee balance.")
 bundle_app = Typer(help="Send, simulate, trace or cancel a cross-rollup bundle.")
 
 
 @tx_app.command("send")
 def transfer(
-    sender: Annotated[str, Option("--from", metavar="ACCOUNT", help="Devnet account or key file. Pays the fee.")],
-    to: Annotated[str, Option(metavar="ACCOUNT", help="Devnet account or address (0x...).")],
-    amount: Annotated[int, Option(metavar="N", min=1, help="Amount to transfer.")],
+    sender: Sender,
+    to: Recipient,
+    amount: Amount,
     asset: Annotated[str, Option(metavar="NAME", help="Asset to transfer.")] = "gold",
     rollup: Annotated[str, Option(metavar="NAME", help="Rollup to transfer on.")] = "alpha",
     no_wait: AbortIfContended = False,
+    channel: Channel = 0,
+    sequence: SequenceNumber = None,
     wait: Wait = True,
     passphrase_file: PassphraseFile = None,
     url: RpcUrl = None,
@@ -67,12 +77,31 @@ def transfer(
 ) -> None:
     """Transfer an asset between two accounts."""
     operation = {"name": "transfer", "arguments": [asset, {"account": to}, str(amount)]}
-    draft = {
-        "payer": sender,
-        "no_wait": no_wait,
-        "legs": [{"rollup": rollup, "signer": sender, "operations": [operation]}],
-    }
-    print_result(_submit(url, _prepare(url, draft, [sender], passphrase_file), wait), as_json)
+    draft = _make_draft(sender, rollup, operation, channel, sequence) | {"no_wait": no_wait}
+    print_result(_submit(url, draft, [sender], passphrase_file, wait), as_json)
+
+
+@tx_app.command()
+def pay(
+    sender: Sender,
+    to: Recipient,
+    amount: Amount,
+    channel: Channel = 0,
+    sequence: SequenceNumber = None,
+    wait: Wait = True,
+    passphrase_file: PassphraseFile = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Transfer fee balance, which an account needs to send transactions."""
+    operation = {"name": "pay", "arguments": [{"account": to}, str(amount)]}
+    draft = _make_draft(sender, "system", operation, channel, sequence)
+    print_result(_submit(url, draft, [sender], passphrase_file, wait), as_json)
+
+
+def _make_draft(sender: str, rollup: str, operation: object, channel: int, sequence: int | None) -> dict[str, Any]:
+    leg = {"rollup": rollup, "signer": sender, "operations": [operation]}
+    return {"payer": sender, "channel": channel, "sequence": sequence, "legs": [leg]}
 
 
 @bundle_app.command(epilog=f"\b\nExample FILE:\n{EXAMPLE_DRAFT}")
@@ -92,8 +121,7 @@ def send(
     outcome and exits with 0.
     """
     draft = _read_draft(file) | ({"no_wait": True} if no_wait else {})
-    transaction = _prepare(url, draft, keys, passphrase_file)
-    print_result(_submit(url, transaction, wait, preflight), as_json)
+    print_result(_submit(url, draft, keys, passphrase_file, wait, preflight), as_json)
 
 
 @bundle_app.command()
@@ -105,7 +133,11 @@ def simulate(
     as_json: JsonFlag = False,
 ) -> None:
     """Predict a bundle's outcome without sending it."""
-    transaction = _prepare(url, _read_draft(file), keys, passphrase_file, sign=False)
+    from sequencer.cli.wallet import is_signed, run_with_wallet
+
+    transaction = draft = _read_draft(file)
+    if not is_signed(draft):
+        transaction = run_with_wallet(url, keys, passphrase_file, lambda wallet: wallet.complete(draft))
     response = call_node(url, "seq_simulateBundle", {"transaction": transaction})
     if as_json:
         print_json(response)
@@ -160,7 +192,7 @@ def cancel(
     rollup = min(call_node(url, "seq_rollups", {}), key=lambda entry: (entry["kind"] != "embedded", entry["id"]))
     leg = {"rollup": rollup["name"], "signer": payer, "operations": [], "access": []}
     draft = {"payer": payer, "channel": channel, "sequence": sequence, "legs": [leg]}
-    print_result(_submit(url, _prepare(url, draft, keys, passphrase_file), wait), as_json)
+    print_result(_submit(url, draft, keys, passphrase_file, wait), as_json)
 
 
 def _read_draft(path: Path) -> dict[str, Any]:
@@ -173,32 +205,21 @@ def _read_draft(path: Path) -> dict[str, Any]:
     return draft
 
 
-def _prepare(
+def _submit(
     url: str | None,
     draft: Mapping[str, Any],
     keys: Sequence[str] | None,
     passphrase_file: Path | None,
-    sign: bool = True,
-) -> Mapping[str, Any]:
-    """Turn a draft into the RPC's `transaction` parameter. A transaction that is already signed is left unchanged."""
-    import trio
+    wait: bool,
+    preflight: bool = False,
+) -> dict[str, object]:
+    """Send a draft or a signed transaction, and return the fields to display."""
+    from sequencer.api.encoding import to_json
+    from sequencer.cli.wallet import run_with_wallet
 
-    from sequencer.cli.wallet import open_wallet
-    from sequencer.sdk.client import Client
+    async def submit(wallet: Wallet) -> Any:
+        submitted = await wallet.submit(draft, preflight)
+        return to_json(await wallet.wait(submitted.id, WAIT_SECONDS) if wait else submitted)
 
-    async def prepare() -> Mapping[str, Any]:
-        async with Client(resolve_url(url)) as client:
-            wallet = await open_wallet(client, keys or (), read_passphrase(passphrase_file))
-            bundle = await wallet.complete(draft)
-        return {"item": "0x" + wallet.sign(bundle).item_bytes.hex()} if sign else bundle
-
-    return draft if "signatures" in draft or "item" in draft else trio.run(prepare)
-
-
-def _submit(url: str | None, transaction: Mapping[str, Any], wait: bool, preflight: bool = False) -> dict[str, object]:
-    """Send a signed transaction and return the response fields to display."""
-    parameters: dict[str, object] = {"transaction": transaction, "preflight": preflight}
-    if wait:
-        parameters["wait_ms"] = WAIT_MS
-    response = call_node(url, "seq_sendTransaction", parameters)
+    response = run_with_wallet(url, keys, passphrase_file, submit)
     return {name: response[name] for name in ("id", "status", "height", "index", "reason", "fee") if name in response}

@@ -39,6 +39,15 @@ Rollups = Annotated[
         "With executors=N, N dedicated nodes execute the rollup instead of the validators.",
     ),
 ]
+Allocations = Annotated[
+    list[str] | None,
+    Option(
+        "--alloc",
+        metavar="ACCOUNT[,...]",
+        help="Fund an address or key in the genesis: ACCOUNT[,fees=N][,ROLLUP/ASSET=N]... "
+        "Without amounts, it gets the same balances as alice. Repeatable.",
+    ),
+]
 BundleId = Annotated[str, typer.Argument(metavar="ID", help="Transaction or bundle id (0x...).")]
 
 
@@ -79,7 +88,8 @@ def run_guarded(command: Callable[[], None], *, as_json: bool) -> int:
         message = _format_error(cause)
         print_diagnostic(f"error: {message}", style="red")
         if as_json:
-            print_json({"error": get_reason(cause), "message": message})
+            identity = {"id": "0x" + cause.bundle_id.hex()} if hasattr(cause, "bundle_id") else {}
+            print_json({"error": get_reason(cause), "message": message, **identity})
         return ExitCode.CHECK_FAILED if isinstance(cause, VerificationError | InvariantViolation) else ExitCode.ERROR
     return ExitCode.OK
 

@@ -13,9 +13,9 @@ from typer import Argument, Option, Typer
 
 from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RpcUrl, read_file, resolve_url
 from sequencer.cli.output import print_result
-from sequencer.keys import read_passphrase
 
 if TYPE_CHECKING:
+    from sequencer.cli.wallet import Wallet
     from sequencer.sdk.finality import FinalBlock
 
 MAX_INPUT_BYTES = 64 << 20
@@ -40,27 +40,22 @@ def publish(
 
     Entries are packed into bundles of up to 64 KiB. One result is printed for each bundle once its receipt is verified.
     """
-    import trio
-
     from sequencer.api.encoding import to_hex
-    from sequencer.cli.wallet import open_wallet
+    from sequencer.cli.wallet import run_with_wallet
     from sequencer.sdk.builder import pack_entries
-    from sequencer.sdk.client import Client
 
     groups = list(pack_entries(_read_entries(texts, files, lines)))
 
-    async def run() -> None:
-        async with Client(resolve_url(url)) as client:
-            wallet = await open_wallet(client, [sender], read_passphrase(passphrase_file))
-            client.genesis.get_data_rollup(rollup)
-            for entries in groups:
-                leg = {"rollup": rollup, "signer": sender, "entries": list(map(to_hex, entries))}
-                signed = wallet.sign(await wallet.complete({"payer": sender, "legs": [leg]}))
-                receipt = await client.send_and_wait(signed)
-                position = {"id": to_hex(signed.id), "height": receipt.decided_height}
-                print_result({**position, "entries": len(entries), "bytes": signed.bundle.data_bytes}, as_json)
+    async def run(wallet: Wallet) -> None:
+        wallet.client.genesis.get_data_rollup(rollup)
+        for entries in groups:
+            leg = {"rollup": rollup, "signer": sender, "entries": list(map(to_hex, entries))}
+            submitted = await wallet.submit({"payer": sender, "legs": [leg]})
+            receipt = await wallet.client.wait_for_final(submitted.id)
+            position = {"id": to_hex(submitted.id), "height": receipt.decided_height}
+            print_result({**position, "entries": len(entries), "bytes": sum(map(len, entries))}, as_json)
 
-    trio.run(run)
+    run_with_wallet(url, [sender], passphrase_file, run)
 
 
 @app.command()

@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from sequencer import __version__
-from sequencer.cli import bundle, data, init, network, proof, query, simulate, workloads
+from sequencer.cli import account, bundle, data, init, keys, network, proof, query, simulate, workloads
 from sequencer.cli.common import ExitCode, run_guarded
 from sequencer.cli.output import print_diagnostic
 
@@ -22,6 +22,8 @@ app.command()(network.node)
 app.command()(query.status)
 app.command()(query.validators)
 app.command()(query.rpc)
+app.command()(account.balance)
+app.command()(account.faucet)
 app.command()(proof.receipt)
 app.command()(proof.proof)
 app.command()(proof.verify)
@@ -29,6 +31,7 @@ app.command()(workloads.example)
 app.command()(workloads.load)
 app.command()(workloads.bench)
 app.command()(simulate.simulate)
+app.add_typer(keys.app, name="keys")
 app.add_typer(bundle.tx_app, name="tx")
 app.add_typer(bundle.bundle_app, name="bundle")
 app.add_typer(data.app, name="data")

@@ -1,9 +1,9 @@
-"""Complete and sign bundle drafts for the `tx`, `bundle` and `data` commands.
+"""Complete, sign and submit bundle drafts for the `tx`, `bundle` and `data` commands.
 
 A draft is an unsigned bundle in the RPC's JSON format, with these conveniences:
 
 - Only `payer` and `legs` are required, and a leg may omit `conditions` and `access`.
-- The payer, signers and ERC-7796 `knownAccounts` may be devnet account names or key file paths.
+- The payer, signers and ERC-7796 `knownAccounts` may be key names, key file paths or devnet account names.
 - An operation argument may be `{"account": NAME}` or `{"rollup": NAME}`.
 - A leg with `entries` may omit `operations`, and an entry may be `{"text": TEXT}` instead of hex.
 
@@ -12,25 +12,41 @@ Malformed parts pass through unchanged, so that the bundle decoder can report th
 
 from __future__ import annotations
 
-import re
-from collections.abc import Mapping, Sequence
+import fcntl
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import ExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import trio
 
+from sequencer.api import methods
 from sequencer.api.encoding import to_hex, to_json
-from sequencer.api.transactions import make_transaction_object, read_bundle
-from sequencer.cli.common import CommandError
-from sequencer.keys import read_key
-from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, DEFAULT_VALID_HEIGHTS, Account, declare_access, sign_bundle
-from sequencer.sdk.client import Client
-from sequencer.sdk.errors import ResponseError
+from sequencer.api.errors import ErrorCode
+from sequencer.api.results import TransactionInfo, TransactionStatus
+from sequencer.api.transactions import RawTransaction, make_transaction_object, read_bundle, read_item
+from sequencer.cli import keyring
+from sequencer.cli.common import CommandError, resolve_url
+from sequencer.crypto.signatures import verify_ed25519
+from sequencer.devnet.ready import get_discovery_path
+from sequencer.errors import DecodeError
+from sequencer.keys import read_passphrase
+from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, DEFAULT_VALID_HEIGHTS, Account, declare_access, make_unique, sign_bundle
+from sequencer.sdk.client import POLL_SECONDS, Client
+from sequencer.sdk.errors import ClientError, NotFinalError, ResponseError, UnreachableError
+from sequencer.sdk.transport import Backoff
 from sequencer.types.genesis import RollupKind
-from sequencer.types.item import SignedBundle
+from sequencer.types.item import SignedBundle, check_item, compute_item_id
+from sequencer.types.outcome import Status
+from sequencer.types.primitives import Address, Digest
 
-ADDRESS_PATTERN = re.compile(r"0x[0-9a-f]{64}")
+LOCK_SECONDS = 30
+"""How long a command waits for other commands of the same payer."""
+OVERLOAD_SECONDS = 10
+"""How long a command retries a node that has no capacity."""
+
+_T = TypeVar("_T")
 
 
 @dataclass(slots=True)
@@ -39,6 +55,51 @@ class Wallet:
 
     client: Client
     accounts: dict[str, Account]
+    passphrase: bytes | None
+
+    async def submit(self, draft: Mapping[str, Any], preflight: bool = False) -> TransactionStatus:
+        """Sign a draft unless it is signed, and send it. Raise `CommandError` if the node already has it."""
+        if is_signed(draft):
+            return await self._send(read_item(draft, self.client.genesis), preflight)
+        bundle = await self.complete(draft)
+        payer = self.get_address(bundle["payer"])
+        async with _lock_payer(payer):
+            if draft.get("sequence") is None:
+                bundle["sequence"] = (await self.client.get_account(payer)).pending_sequences[bundle["channel"]]
+            return await self._send(self._sign(bundle).item_bytes, preflight)
+
+    async def _send(self, item: bytes, preflight: bool) -> TransactionStatus:
+        try:
+            submitted = await self._send_with_backoff(methods.SendParams(RawTransaction(item), preflight=preflight))
+        except (UnreachableError, ResponseError) as error:
+            if isinstance(error, ResponseError) and error.code not in (ErrorCode.UNAVAILABLE, ErrorCode.INTERNAL_ERROR):
+                raise
+            item_id = compute_item_id(item, check_item(item, self.client.genesis.item_rules, verify_ed25519))
+            raise NotFinalError(item_id, f"may or may not have been submitted: {error}") from None
+        if submitted.already_known is True:
+            remedy = f"follow it with `sequencer bundle trace {to_hex(submitted.id)}`"
+            raise CommandError(
+                f"the node already has this transaction, and it runs only once; {remedy}", "already_known"
+            )
+        return submitted
+
+    async def _send_with_backoff(self, parameters: methods.SendParams) -> TransactionStatus:
+        backoff, deadline = Backoff(), trio.current_time() + OVERLOAD_SECONDS
+        while True:
+            try:
+                return await self.client.request(methods.SEND_TRANSACTION, parameters)
+            except ResponseError as error:
+                if error.code != ErrorCode.LIMIT_EXCEEDED or trio.current_time() >= deadline:
+                    raise
+                await trio.sleep(backoff.next_delay(error.retry_after_ms))
+
+    async def wait(self, bundle_id: Digest, seconds: float) -> TransactionInfo:
+        """Return the verified outcome of a submitted transaction, with the fee if the node reports it."""
+        receipt, fee = await self.client.wait_for_final(bundle_id, seconds), None
+        with suppress(ClientError, DecodeError):
+            fee = (await self.client.get_receipt(bundle_id)).fee
+        status = "committed" if receipt.status is Status.COMMIT else "aborted"
+        return TransactionInfo(bundle_id, status, receipt.height, receipt.index, receipt.reason, fee)
 
     async def complete(self, draft: Mapping[str, Any]) -> dict[str, Any]:
         """Resolve a draft's names and fill in its omitted fields and access sets, or raise `DecodeError`."""
@@ -60,25 +121,22 @@ class Wallet:
             "payer": payer,
             "legs": [self._complete_leg(leg) for leg in draft["legs"]],
         }
-        if "sequence" not in bundle:
+        if bundle.get("sequence") is None:
             sequences = (await self.client.get_account(bytes.fromhex(payer[2:]))).sequences
             is_valid_channel = isinstance(channel, int) and 0 <= channel < len(sequences)
             bundle["sequence"] = sequences[channel] if is_valid_channel else 0
         return dict(to_json(make_transaction_object(declare_access(read_bundle(bundle, genesis), genesis), genesis)))
 
-    def sign(self, bundle: dict[str, Any]) -> SignedBundle:
+    def _sign(self, bundle: dict[str, Any]) -> SignedBundle:
         """Sign a completed draft. Raise `DecodeError` for an invalid field or `LocalError` for a missing key."""
-        return sign_bundle(read_bundle(bundle, self.client.genesis), tuple(self.accounts.values()))
+        return sign_bundle(make_unique(read_bundle(bundle, self.client.genesis)), tuple(self.accounts.values()))
+
+    def get_address(self, name: str) -> Address:
+        """Return the address of an account name, key file or hex address, or raise `CommandError`."""
+        return self.accounts[name].address if name in self.accounts else keyring.resolve_address(name, self.passphrase)
 
     def _resolve(self, name: object) -> str:
-        """Return the hex address for an account name or address."""
-        if isinstance(name, str) and name in self.accounts:
-            return to_hex(self.accounts[name].address)
-        if isinstance(name, str) and name.startswith("0x"):
-            if not ADDRESS_PATTERN.fullmatch(name):
-                raise CommandError(f"invalid address {name!r}: expected 0x and 64 lowercase hex digits")
-            return name
-        raise CommandError(f"unknown account {name!r} (known: {', '.join(self.accounts) or 'none'})", "unknown_account")
+        return to_hex(self.get_address(str(name)))
 
     def _complete_leg(self, draft: object) -> object:
         if not isinstance(draft, dict):
@@ -120,18 +178,60 @@ def _complete_entry(entry: object) -> object:
             return entry
 
 
-async def open_wallet(client: Client, key_files: Sequence[str], passphrase: bytes | None) -> Wallet:
-    """Load the node's devnet accounts and the given key files. Account names and addresses in the list are skipped."""
+def is_signed(draft: Mapping[str, Any]) -> bool:
+    """Return whether a file holds a signed transaction, which must be sent unchanged."""
+    return "signatures" in draft or "item" in draft
+
+
+@asynccontextmanager
+async def _lock_payer(payer: Address) -> AsyncIterator[None]:
+    """Make this user's concurrent commands take turns, so that each sees the sequence numbers of the earlier ones.
+
+    A command proceeds without the lock if necessary. It then only risks being reported as replaced.
+    """
+    path = get_discovery_path().with_name(f"payer-{payer[:1].hex()}.lock")
+    with ExitStack() as stack:
+        with suppress(OSError), trio.move_on_after(LOCK_SECONDS):
+            path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            file = stack.enter_context(path.open("ab"))
+            while True:
+                with suppress(BlockingIOError):
+                    fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                    break
+                await trio.sleep(POLL_SECONDS)
+        yield
+
+
+def run_with_wallet(
+    url: str | None, keys: Sequence[str] | None, passphrase_file: Path | None, action: Callable[[Wallet], Awaitable[_T]]
+) -> _T:
+    """Connect to a node and run `action` with a wallet that can sign with `keys` and the node's devnet accounts."""
+
+    async def run() -> _T:
+        async with Client(resolve_url(url)) as client:
+            return await action(await _open_wallet(client, keys or (), read_passphrase(passphrase_file)))
+
+    return trio.run(run)
+
+
+async def _open_wallet(client: Client, keys: Sequence[str], passphrase: bytes | None) -> Wallet:
     await client.fetch_genesis()
     try:
-        accounts = {entry.name: Account(entry.seed, entry.name) for entry in await client.get_dev_accounts()}
-    except ResponseError:
-        accounts = {}  # Only devnet nodes serve accounts.
-    for name in key_files:
-        if name in accounts or name.startswith("0x"):
-            continue
-        if not await trio.Path(name).exists():
-            known = ", ".join(accounts) or "none"
+        served = await client.get_dev_accounts()
+    except ResponseError as error:
+        if error.code != ErrorCode.METHOD_NOT_FOUND:
+            raise
+        served = []  # Only devnet nodes serve accounts.
+    # A node must not be able to redirect a payment by redefining an address or one of the user's keys.
+    accounts = {
+        entry.name: Account(entry.seed, entry.name)
+        for entry in served
+        if entry.name.isidentifier() and keyring.find_key_file(entry.name) is None
+    }
+    for name in keys:
+        if (path := keyring.find_key_file(name)) is not None:
+            accounts[name] = Account(keyring.unlock(path, passphrase), name)
+        elif name not in accounts and not name.startswith("0x"):
+            known = ", ".join([*keyring.list_names(), *accounts]) or "none"
             raise CommandError(f"{name!r} is neither a key file nor an account (known: {known})", "unknown_key")
-        accounts[name] = Account(read_key(Path(name), passphrase), name)
-    return Wallet(client, accounts)
+    return Wallet(client, accounts, passphrase)

@@ -13,6 +13,7 @@ from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.execution.vm.builtin.amm import make_reserve_key
 from sequencer.execution.vm.builtin.interpreter import get_operations
 from sequencer.execution.vm.builtin.transfer import make_balance_key
+from sequencer.sdk.faucet import FAUCET_ACCOUNT
 from sequencer.types.primitives import Address, StateValue
 
 USER_ACCOUNTS = ("alice", "bob", "carol", "dave")
@@ -30,13 +31,14 @@ USER_FEE_BALANCE = 1_000_000_000
 USER_BALANCE = 1_000_000
 LOAD_FEE_BALANCE = 1_000_000_000_000
 LOAD_BALANCE = 1_000_000_000_000
+FAUCET_BALANCE = 10**16
 POOL_RESERVE = 100_000_000
 """Initial amount of each asset in a pool."""
 
 
 def make_accounts(derive_seed: Callable[[str], bytes]) -> tuple[DevAccount, ...]:
     """Create the accounts. `derive_seed` maps a label to a 32-byte private key seed."""
-    names = (*USER_ACCOUNTS, HOT_ACCOUNT, *(f"load{number}" for number in range(LOAD_ACCOUNTS)))
+    names = (*USER_ACCOUNTS, HOT_ACCOUNT, *(f"load{number}" for number in range(LOAD_ACCOUNTS)), FAUCET_ACCOUNT)
     seeds = {name: derive_seed(f"account {name}") for name in names}
     return tuple(DevAccount(name, Ed25519Signer(seed).public_key, seed) for name, seed in seeds.items())
 
@@ -47,7 +49,7 @@ def make_fee_balances(
     """Return (address, fee balance) pairs, sorted as the genesis requires."""
     balances = dict.fromkeys(unnamed, LOAD_FEE_BALANCE)
     for account in accounts:
-        balances[account.address] = USER_FEE_BALANCE if is_user_account(account) else LOAD_FEE_BALANCE
+        balances[account.address] = _choose_balance(account, USER_FEE_BALANCE, LOAD_FEE_BALANCE)
     return tuple(sorted(balances.items()))
 
 
@@ -65,14 +67,15 @@ def make_rollup_state(
     return tuple(sorted(state.items()))
 
 
-def is_user_account(account: DevAccount) -> bool:
-    """Return whether the account is for interactive use rather than load tests."""
-    return account.name in USER_ACCOUNTS
+def _choose_balance(account: DevAccount, for_users: int, for_load: int) -> int:
+    if account.name == FAUCET_ACCOUNT:
+        return FAUCET_BALANCE
+    return for_users if account.name in USER_ACCOUNTS else for_load
 
 
 def _make_balances(accounts: Sequence[DevAccount]) -> Mapping[str, int]:
     return {
-        make_balance_key(asset, account.address): USER_BALANCE if is_user_account(account) else LOAD_BALANCE
+        make_balance_key(asset, account.address): _choose_balance(account, USER_BALANCE, LOAD_BALANCE)
         for account in accounts
         for asset in ASSETS
     }

@@ -160,6 +160,11 @@ class Mempool:
         entry = self._entries.get(bundle_id)
         return None if entry is None else entry.signed
 
+    def get_pending_sequence(self, payer: Address, channel: int) -> int:
+        """Return the channel's lowest sequence number that is neither executed nor in the mempool."""
+        queue = self._channels.get((payer, channel))
+        return self._accounts.get_sequence(payer, channel) if queue is None else queue.first_missing
+
     @property
     def size(self) -> int:
         """The number of transactions."""
@@ -197,6 +202,7 @@ class Mempool:
         retry_ms = self.client_window.retry_after_ms
         for position, (item, result) in enumerate(zip(items, checked, strict=True)):
             item_id = compute_item_id(item, result)
+            is_known = item_id in self._entries
             rejection = self._admit_checked(result, now, waited_ms)
             if rejection is not None:
                 self.counters.rejected += 1
@@ -205,7 +211,7 @@ class Mempool:
                 continue
             stage = self._entries[item_id].stage
             status = SubmissionStatus.ACCEPTED if stage is EntryStage.BATCHED else SubmissionStatus.HELD
-            submissions.append(SubmissionResult(status, item_id))
+            submissions.append(SubmissionResult(status, item_id, is_known=is_known))
             if stage is EntryStage.IN_LANE:
                 pending.setdefault(item_id, []).append(position)
         self.counters.rejected += excess

@@ -57,7 +57,8 @@ class PendingResponses:
             if waiting is None:
                 continue
             for position in waiting.unbatched.pop(item_id, ()):
-                waiting.submissions[position] = SubmissionResult(SubmissionStatus.ACCEPTED, item_id)
+                is_known = waiting.submissions[position].is_known
+                waiting.submissions[position] = SubmissionResult(SubmissionStatus.ACCEPTED, item_id, is_known=is_known)
             if not waiting.unbatched:
                 self._respond(request)
 

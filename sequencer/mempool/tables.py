@@ -99,7 +99,7 @@ class FeeReservations:
         fees = self._by_sequence.setdefault(channel_key, {})
         total = self._totals.pop(channel_key[0], 0) - fees.pop(sequence, 0)
         if newest is not None:
-            fees[sequence] = self._compute_max_fee(newest)
+            fees[sequence] = self._compute_max_fee(newest) + newest.value
             total += fees[sequence]
             self._highest[channel_key] = max(sequence, self._highest.get(channel_key, 0))
         if total:

@@ -22,9 +22,10 @@ from sequencer.types.batch import decode_payload
 from sequencer.types.block import FinalizedBlock
 from sequencer.types.bundle import Bundle
 from sequencer.types.executed import Decision, ExecutedBlock
-from sequencer.types.genesis import Genesis, RollupKind
+from sequencer.types.genesis import Genesis
 from sequencer.types.item import CheckedItem, ItemKind, SignedBundle, check_item
 from sequencer.types.leaves import decode_envelope_leaf
+from sequencer.types.outcome import Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height
 
 MAX_SEARCH_HEIGHTS = 64
@@ -54,6 +55,8 @@ def read_bundle_trace(reader: BlockReader, genesis: Genesis, bundle_id: Digest) 
 
 def add_in_memory_details(trace: BundleTrace, replica: Replica) -> BundleTrace:
     """Add the mempool status and the engine's diagnostics. This reads the replica, so call it on the trio thread."""
+    if not is_admitted(trace) and replica.is_pending(trace.bundle_id):
+        trace = BundleTrace(trace.bundle_id)  # The mempool is retrying a copy that was ordered too early.
     held = replica.get_held(trace.bundle_id) if trace.result is None else None
     pending = replica.engine.get_pending(trace.bundle_id)
     return dataclasses.replace(
@@ -64,6 +67,11 @@ def add_in_memory_details(trace: BundleTrace, replica: Replica) -> BundleTrace:
         waits=replica.engine.get_waits(trace.bundle_id),
         failures=replica.engine.get_failures(trace.bundle_id),
     )
+
+
+def is_admitted(stored: BundleTrace | TransactionRow | None) -> bool:
+    """Return whether the store has a copy of the item that consumed its sequence number."""
+    return stored is not None and stored.result is not None and stored.result.status is not Status.INADMISSIBLE
 
 
 def _find_decision(decided: ExecutedBlock, bundle_id: Digest) -> Decision | None:
@@ -80,8 +88,7 @@ def _find_certificates(
     reader: BlockReader, genesis: Genesis, bundle: Bundle, row: TransactionRow
 ) -> tuple[OrderedCertificate, ...]:
     """Return the verdict certificates of a decided bundle, in log order."""
-    kinds = {genesis.get_rollup(rollup).kind for rollup in bundle.rollups}
-    if RollupKind.EXTERNAL not in kinds or row.decided_height is None:
+    if genesis.item_rules.executor_sets.keys().isdisjoint(bundle.rollups) or row.decided_height is None:
         return ()
     until = min(row.decided_height, row.height + MAX_SEARCH_HEIGHTS)
     heights = range(row.height, until + 1)

@@ -30,7 +30,7 @@ from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import LocalError
 from sequencer.execution.atomicity.dry_run import dry_run_item
 from sequencer.execution.proofs import build_receipt
-from sequencer.node.bundle_trace import add_in_memory_details, read_bundle_trace
+from sequencer.node.bundle_trace import add_in_memory_details, is_admitted, read_bundle_trace
 from sequencer.node.driver import Driver, TooManyRequests
 from sequencer.node.publisher import Publisher
 from sequencer.rpc.backend import (
@@ -56,7 +56,7 @@ if TYPE_CHECKING:
     from sequencer.execution.engine.history import StateListing, StateReading
     from sequencer.execution.vm.interface import LegFailure
     from sequencer.replica.replica import Replica
-    from sequencer.store.block_reader import BlockReader
+    from sequencer.store.block_reader import BlockReader, TransactionRow
     from sequencer.types.commitment import CommitmentCertificate
     from sequencer.types.cross_rollup import MessageDelivery
     from sequencer.types.evidence import Evidence
@@ -73,6 +73,7 @@ DRY_RUN_TIMEOUT_SECONDS = 1.0
 HALT_REASON = "too many commitments lack a certificate: leaders propose empty blocks until one forms"
 
 _T = TypeVar("_T")
+_Stored = TypeVar("_Stored", bound="BundleTrace | TransactionRow")
 
 
 class NodeBackend:
@@ -159,20 +160,37 @@ class NodeBackend:
 
     async def get_transaction(self, item_id: Digest) -> TransactionRecord | None:
         row = await self._look_up(item_id, self._reader.get_transaction, item_id)
+        if not is_admitted(row) and self._is_in_flight(item_id):
+            return TransactionRecord(item_id, None, None)
+        dropped = self._replica.get_dropped(item_id)
         if row is not None:
-            return TransactionRecord(item_id, row.height, row.result)
-        return TransactionRecord(item_id, None, None) if self._replica.is_pending(item_id) else None
+            return TransactionRecord(item_id, row.height, row.result, dropped)
+        return None if dropped is None else TransactionRecord(item_id, None, None, dropped)
 
-    async def _look_up(self, item_id: Digest, read: Callable[..., _T | None], *arguments: object) -> _T | None:
+    def _is_in_flight(self, item_id: Digest) -> bool:
+        """Return whether the item or its replacement is in the mempool. Until then, a gossiped copy can still win."""
+        seen: set[Digest] = set()
+        while not self._replica.is_pending(item_id):
+            seen.add(item_id)
+            dropped = self._replica.get_dropped(item_id)
+            if dropped is None or dropped.replaced_by is None or dropped.replaced_by in seen:
+                return False
+            item_id = dropped.replaced_by
+        return True
+
+    async def _look_up(
+        self, item_id: Digest, read: Callable[..., _Stored | None], *arguments: object
+    ) -> _Stored | None:
         """Read an item from the store, retrying once if it may be in a block that is executed but not yet stored.
 
-        Such an item has already left the mempool, so without the retry it would be reported as unknown.
+        Such an item has already left the mempool, so without the retry it would be reported as unknown or dropped.
         """
         seen_height = self._publisher.height
         found = await self._read(read, *arguments)
-        if found is None and not self._replica.is_pending(item_id) and self._replica.engine.height > seen_height:
-            height = self._replica.engine.height
-            await self._wait_until(lambda: self._publisher.height >= height, STORE_TIMEOUT_SECONDS)
+        height = self._replica.engine.height
+        if not is_admitted(found) and not self._is_in_flight(item_id) and height > seen_height:
+            if not await self._wait_until(lambda: self._publisher.height >= height, STORE_TIMEOUT_SECONDS):
+                raise UnavailableError("the node has not yet stored its latest block; retry later")
             found = await self._read(read, *arguments)
         return found
 
@@ -229,7 +247,8 @@ class NodeBackend:
         await trio.lowlevel.checkpoint()
         engine = self._replica.engine
         sequences = tuple(engine.get_sequence(address, channel) for channel in range(MAX_CHANNEL + 1))
-        return AccountResponse(address, engine.height, Amount(engine.get_fee_balance(address)), sequences)
+        pending = tuple(self._replica.get_pending_sequence(address, channel) for channel in range(MAX_CHANNEL + 1))
+        return AccountResponse(address, engine.height, Amount(engine.get_fee_balance(address)), sequences, pending)
 
     async def prove_state(self, height: Height, rollup: RollupId, key: str) -> bytes:
         await trio.lowlevel.checkpoint()

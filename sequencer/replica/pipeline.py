@@ -20,7 +20,7 @@ from sequencer.ordering.delivery import DeliveryQueue
 from sequencer.replica.item_checks import CheckedBatch, ItemChecks
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.executed import ExecutedBlock
-from sequencer.types.item import INVALID_ITEM_KIND, CheckedItem, ItemKind, SignedBundle, get_work
+from sequencer.types.item import INVALID_ITEM_KIND, SYSTEM_ITEM_KIND, CheckedItem, ItemKind, SignedBundle, get_work
 from sequencer.types.leaves import get_envelope_kind
 from sequencer.types.outcome import ItemResult, Reason, Status
 from sequencer.types.primitives import Address, Digest, Instant, ValidatorIndex
@@ -28,7 +28,7 @@ from sequencer.types.primitives import Address, Digest, Instant, ValidatorIndex
 SequenceKey: TypeAlias = tuple[tuple[Address, int], int]
 """((payer, channel), sequence number)."""
 
-_UNRELAYED_KINDS = (INVALID_ITEM_KIND, ItemKind.BUNDLE)
+_UNRELAYED_KINDS = (INVALID_ITEM_KIND, ItemKind.BUNDLE, SYSTEM_ITEM_KIND)
 _DUPLICATE_REASONS = (Reason.DUPLICATE.value, Reason.STALE.value, Reason.DELIVERED.value)
 _CAPACITY_REASONS = (Reason.PENDING_FULL.value, Reason.OUTBOX_FULL.value)
 

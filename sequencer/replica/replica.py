@@ -50,7 +50,7 @@ from sequencer.types.peer_messages import (
     SyncRequest,
     SyncResponse,
 )
-from sequencer.types.primitives import Digest, Instant, TableBounds, ValidatorIndex, get_earliest
+from sequencer.types.primitives import Address, Digest, Instant, TableBounds, ValidatorIndex, get_earliest
 from sequencer.types.recovery import EMPTY_RECOVERY, RecoveredState
 from sequencer.types.vote import Certificate, Vote
 
@@ -183,6 +183,10 @@ class Replica:
     def get_dropped(self, bundle_id: Digest) -> DroppedTx | None:
         """Return the record of a bundle that the mempool recently dropped without ordering it."""
         return self._mempool.dropped.get(bundle_id)
+
+    def get_pending_sequence(self, payer: Address, channel: int) -> int:
+        """Return the sequence number that the channel's next new transaction should use."""
+        return self._mempool.get_pending_sequence(payer, channel)
 
     def is_pending(self, bundle_id: Digest) -> bool:
         """Return whether the bundle is in the mempool."""

@@ -13,11 +13,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from sequencer.api.results import AccountResponse, DevAccount, StatusResponse
+from sequencer.api.results import AccountResponse, BundleStatus, DevAccount, StatusResponse
 from sequencer.errors import LocalError
 from sequencer.execution.atomicity.dry_run import DryRunResult
 from sequencer.execution.engine.history import StateListing, StateReading
 from sequencer.execution.vm.interface import LegFailure
+from sequencer.mempool.tables import DroppedTx
 from sequencer.rpc.bundle_trace import BundleTrace
 from sequencer.types.commitment import CommitmentCertificate
 from sequencer.types.cross_rollup import MessageDelivery
@@ -51,7 +52,8 @@ class NotExecutedError(LocalError):
 class TransactionRecord:
     """The position and result of an item that the node knows.
 
-    If the item was ordered more than once, this is the occurrence that was admitted or, failing that, the first one.
+    If the item was ordered more than once, this is the occurrence that was admitted. An inadmissible occurrence counts
+    only once the mempool has stopped retrying the item.
     """
 
     item_id: Digest
@@ -59,6 +61,13 @@ class TransactionRecord:
     """The height of the item's block, or None if it has not been ordered yet."""
     result: ItemResult | None
     """None if and only if `height` is None."""
+    dropped: DroppedTx | None = None
+
+    @property
+    def status(self) -> BundleStatus:
+        if self.result is None and self.dropped is None:
+            return BundleStatus.PENDING
+        return BundleTrace(self.item_id, result=self.result, dropped=self.dropped).status
 
 
 @dataclass(frozen=True, slots=True)

@@ -70,6 +70,8 @@ class BundleTrace:
             case Status.PENDING:
                 return BundleStatus.PENDING
             case Status.INADMISSIBLE:
+                if self.dropped is not None and self.dropped.reason in (DropReason.REPLACED, DropReason.EXPIRED):
+                    return _STATUS_BY_DROP_REASON[self.dropped.reason]
                 return _STATUS_BY_REJECTION.get(self.result.reason, BundleStatus.INADMISSIBLE)
 
     def _get_unordered_status(self) -> BundleStatus:

@@ -4,14 +4,13 @@ Example:
     async with Client("http://127.0.0.1:8600") as client:
         genesis = await client.fetch_genesis(trusted_chain_id)
         alice = Account(seed)
-        account = await client.get_account(alice.address)
         builder = BundleBuilder(genesis).add_leg("gamma", alice, [operation("set", "kv/color", b"blue")])
-        bundle = builder.build(alice, account.sequences[0], valid_from=account.height)
-        receipt = await client.send_and_wait(sign_bundle(bundle, [alice]))
+        receipt = await client.transact(builder, alice)
 """
 
 from sequencer.sdk.builder import Account, BundleBuilder, conditional, operation, pack_entries, sign_bundle
 from sequencer.sdk.client import Client
+from sequencer.sdk.faucet import request_funds
 from sequencer.sdk.send_queue import Completion, Fate
 from sequencer.sdk.sender import Sender, open_sender
 
@@ -26,5 +25,6 @@ __all__ = [
     "open_sender",
     "operation",
     "pack_entries",
+    "request_funds",
     "sign_bundle",
 ]

@@ -6,8 +6,10 @@ one rollup on behalf of its signer. The payer and every leg's signer sign the wh
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+
 
 from sequencer.api.encoding import from_json
 from sequencer.api.erc7796 import ConditionalOptions
@@ -22,13 +24,14 @@ from sequencer.types.bundle import (
     Argument,
     Bundle,
     Condition,
+    HeightWindow, PAY, MAX_CONDITIONS_PER_LEG,
     Leg,
     Operation,
 )
 from sequencer.types.genesis import Genesis, RollupKind
 from sequencer.types.item import SignedBundle
 from sequencer.types.parameters import MAX_ITEM_BYTES
-from sequencer.types.primitives import Address, Digest, Height
+from sequencer.types.primitives import SYSTEM_NAMESPACE, Address, Digest, Height
 
 DEFAULT_VALID_HEIGHTS = 1_000
 """The default length of the window in which a bundle can be included, in blocks."""
@@ -125,6 +128,12 @@ class BundleBuilder:
         self._legs.append(Leg(rollup_id, address, tuple(conditions), (), (), tuple(entries)))
         return self
 
+    def add_payment(self, payer: Account | Address, to: Address, amount: int) -> BundleBuilder:
+        """Append a transfer from the payer's fee balance. It must be the only leg and have no dependencies (A27)."""
+        address = payer.address if isinstance(payer, Account) else payer
+        self._legs.append(Leg(SYSTEM_NAMESPACE, address, (), (operation(PAY, to, amount),), None))
+        return self
+
     def add_dependency(self, bundle_id: Digest) -> BundleBuilder:
         """Make the bundle abort unless the given earlier bundle commits (A16)."""
         self._deps.append(bundle_id)
@@ -152,7 +161,7 @@ class BundleBuilder:
             decide_within: The timeout for verdicts, in blocks. The default is 64, or 0 if no rollup is external.
             no_wait: Abort with CONTENDED instead of waiting for a conflicting bundle or an undecided dependency.
         """
-        kinds = {self._genesis.get_rollup(leg.rollup).kind for leg in self._legs}
+        kinds = {self._genesis.get_rollup(leg.rollup).kind for leg in self._legs if leg.rollup != SYSTEM_NAMESPACE}
         default_timeout = DEFAULT_DECIDE_WITHIN if RollupKind.EXTERNAL in kinds else 0
         bundle = Bundle(
             chain_id=self._genesis.chain_id,
@@ -186,6 +195,19 @@ def declare_access(bundle: Bundle, genesis: Genesis) -> Bundle:
                 raise LocalError(f"legs[{index}]: uses more than {MAX_ACCESS_KEYS_PER_LEG} keys; split the leg")
             legs[index] = replace(leg, access=tuple(sorted(access.items())))
     return replace(bundle, legs=tuple(legs))
+
+
+def make_unique(bundle: Bundle) -> Bundle:
+    """Randomize a bundle's id with a condition that always holds, unless no leg has room for one.
+
+    Two senders that build the same payment would otherwise get the same id, and both would take its receipt for theirs.
+    """
+    for index, leg in enumerate(bundle.legs):
+        if len(leg.conditions) < MAX_CONDITIONS_PER_LEG:
+            salt = HeightWindow(0, 1 << 52 | secrets.randbits(52))  # JSON numbers are exact below 2^53.
+            salted = replace(leg, conditions=(*leg.conditions, salt))
+            return replace(bundle, legs=(*bundle.legs[:index], salted, *bundle.legs[index + 1 :]))
+    return bundle
 
 
 def sign_bundle(bundle: Bundle, accounts: Sequence[Account]) -> SignedBundle:

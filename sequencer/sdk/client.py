@@ -8,7 +8,9 @@ finality check those signatures against the genesis, so a faulty node cannot for
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Sequence
+from contextlib import suppress
 from typing import Any
+from weakref import WeakValueDictionary
 
 import trio
 
@@ -16,6 +18,7 @@ from sequencer.api import methods
 from sequencer.api.encoding import to_json
 from sequencer.api.errors import ErrorCode
 from sequencer.api.results import (
+    DROPPED_STATUSES,
     AccountResponse,
     BlocksResponse,
     DevAccount,
@@ -45,11 +48,12 @@ from sequencer.light import (
     verify_state_proof,
 )
 from sequencer.sdk.block_stream import follow_blocks
-from sequencer.sdk.errors import DEADLINE, NotFinalError, RejectedError, ResponseError, UnreachableError
+from sequencer.sdk.builder import Account, BundleBuilder, make_unique, sign_bundle
+from sequencer.sdk.errors import DEADLINE, DroppedError, NotFinalError, RejectedError, ResponseError, UnreachableError
 from sequencer.sdk.finality import FinalBlock, FinalityVerifier
 from sequencer.sdk.transport import MAX_RESPONSE_BYTES, Backoff, Endpoint, Params, RpcCaller
 from sequencer.types.attestation import VerdictAttestation
-from sequencer.types.bundle import Bundle
+from sequencer.types.bundle import MAX_CHANNEL, Bundle
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import SignedBundle
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId
@@ -59,6 +63,7 @@ POLL_SECONDS = 0.05
 DEFAULT_WAIT_SECONDS = 30.0
 LOSS_EVIDENCE_BLOCKS = 2
 """How many further blocks must be certified without an overdue transaction before it is resent."""
+_STATUS_BY_REJECTION = {"SEQUENCE_USED": "replaced", "EXPIRED": "expired", "UNFUNDED": "inadmissible"}
 
 
 class Client(RpcCaller):
@@ -86,6 +91,7 @@ class Client(RpcCaller):
             raise LocalError("a client needs at least one URL")
         self._current = 0
         self._genesis = genesis
+        self._channel_locks: WeakValueDictionary[tuple[Address, int], trio.Lock] = WeakValueDictionary()
 
     async def aclose(self) -> None:
         """Close all connections."""
@@ -210,6 +216,33 @@ class Client(RpcCaller):
         ]
         return tuple(verify_evidence(evidence.bytes, self.genesis, verify_ed25519) for evidence in page)
 
+    async def pay(self, payer: Account, to: Address, amount: int, *, channel: int = 0) -> VerifiedReceipt:
+        """Transfer fee balance with `transact` (A27)."""
+        return await self.transact(BundleBuilder(self.genesis).add_payment(payer, to, amount), payer, channel=channel)
+
+    async def transact(
+        self,
+        builder: BundleBuilder,
+        payer: Account,
+        signers: Sequence[Account] = (),
+        *,
+        channel: int = 0,
+        seconds: float = DEFAULT_WAIT_SECONDS,
+    ) -> VerifiedReceipt:
+        """Build and sign a new transaction, then proceed like `send_and_wait`. `signers` sign in addition to the payer.
+
+        Concurrent calls get consecutive sequence numbers and distinct ids. If another client takes the number, this
+        raises instead of signing again, because a node that lied about it could make the payer pay twice.
+        """
+        if not 0 <= channel <= MAX_CHANNEL:
+            raise LocalError(f"channel: must be in 0..{MAX_CHANNEL}, not {channel}")
+        async with self._channel_locks.setdefault((payer.address, channel), trio.Lock()):
+            account = await self.get_account(payer.address)
+            bundle = builder.build(payer, account.pending_sequences[channel], account.height, channel=channel)
+            submission = _Submission(self, sign_bundle(make_unique(bundle), [payer, *signers]), seconds)
+            await submission.start()
+        return await submission.finish()
+
     async def send_and_wait(self, signed: SignedBundle, seconds: float = DEFAULT_WAIT_SECONDS) -> VerifiedReceipt:
         """Submit a transaction, wait until it is final, and return the verified receipt (COMMIT or ABORT).
 
@@ -221,27 +254,26 @@ class Client(RpcCaller):
             RejectedError: No node took the transaction during this call, according to their unproven reports. The
                 reason is `DEADLINE` if none had capacity in `seconds`.
             UnreachableError: No node accepted a connection.
+            DroppedError: Every reachable node reports it as replaced, expired, inadmissible or evicted.
             NotFinalError: The transaction is not final after `seconds`, but a node may have it.
         """
-        submission = _Submission(self, signed)
-        with trio.move_on_after(seconds):
-            while True:
-                await submission.submit()
-                if (receipt := await submission.wait_unless_lost()) is not None:
-                    return receipt
-        if submission.is_exposed:
-            raise NotFinalError(signed.id, seconds)
-        message = f"no node had capacity for the transaction within {seconds:g} s; send it again later"
-        raise RejectedError(ErrorCode.LIMIT_EXCEEDED, message, {"reason": DEADLINE})
+        submission = _Submission(self, signed, seconds)
+        await submission.start()
+        return await submission.finish()
 
     async def wait_for_final(self, bundle_id: Digest, seconds: float = DEFAULT_WAIT_SECONDS) -> VerifiedReceipt:
-        """Return the verified receipt of a submitted transaction, or raise `NotFinalError` after `seconds`."""
+        """Return the verified receipt of a submitted transaction.
+
+        Raises:
+            DroppedError: A node has given up on the transaction, and no other reachable node has it.
+            NotFinalError: The transaction is not final after `seconds`.
+        """
         with trio.move_on_after(seconds):
             while True:
                 with trio.move_on_after(self.failover_seconds):
                     return await self._poll_receipt(bundle_id)
                 self.switch_endpoint()
-        raise NotFinalError(bundle_id, seconds)
+        raise _make_timeout(bundle_id, seconds)
 
     async def _poll_receipt(self, bundle_id: Digest) -> VerifiedReceipt:
         """Poll until a valid proof arrives, switching nodes after any error or invalid proof."""
@@ -250,9 +282,21 @@ class Client(RpcCaller):
                 receipt = await self.get_receipt(bundle_id)
                 if receipt.proof is not None:
                     return self.verify_receipt(receipt.proof, bundle_id)
+                if receipt.status in DROPPED_STATUSES and not await self._switch_to_holder(bundle_id):
+                    raise DroppedError(bundle_id, receipt.status, receipt.reason)
             except (VerificationError, DecodeError, UnreachableError, ResponseError):
                 self.switch_endpoint()
             await trio.sleep(POLL_SECONDS)
+
+    async def _switch_to_holder(self, bundle_id: Digest) -> bool:
+        """Switch to a node on which the transaction is pending or decided, and return whether there is one."""
+        for index, endpoint in enumerate(self.endpoints):
+            with suppress(UnreachableError):
+                receipt = await endpoint.request(methods.GET_TRANSACTION_RECEIPT, methods.IdParams(bundle_id))
+                if receipt.status not in (*DROPPED_STATUSES, "unknown"):
+                    self._current = index
+                    return True
+        return False
 
     async def get_blocks(self, start: Height) -> BlocksResponse:
         """Return up to 100 blocks from `start` and the latest certificate, unverified."""
@@ -312,16 +356,47 @@ def _check_matches_request(proven: VerifiedFile, request: methods.ProofParams, g
             raise VerificationError(f"the proof is not for the requested {field}", check=f"request.{field}")
 
 
+def _make_timeout(bundle_id: Digest, seconds: float) -> NotFinalError:
+    return NotFinalError(bundle_id, f"is not final after {seconds:g} s; it may still become final")
+
+
 class _Submission:
     """The attempts of one `Client.send_and_wait`. It calls nodes directly, because it must notice every failure."""
 
-    def __init__(self, client: Client, signed: SignedBundle) -> None:
+    def __init__(self, client: Client, signed: SignedBundle, seconds: float) -> None:
         self.is_exposed = False
         """Whether a node may have the transaction. A rejection then proves nothing, as that copy can still commit."""
         self._client = client
         self._signed = signed
+        self._seconds = seconds
+        self._deadline = trio.current_time() + seconds
         self._endpoint = client.endpoint
         self._backoff = Backoff()
+        self._has_given_up: dict[Endpoint, bool] = {}
+        """True for a node that has dropped the transaction or was never reached, and False if it may have it."""
+
+    async def start(self) -> None:
+        """Hand the transaction to its first node, or raise `RejectedError`."""
+        with trio.move_on_at(self._deadline):
+            await self.submit()
+        if not self.is_exposed:
+            message = f"no node had capacity for 0x{self._signed.id.hex()} in {self._seconds:g} s; send it again later"
+            raise RejectedError(ErrorCode.LIMIT_EXCEEDED, message, {"reason": DEADLINE})
+
+    async def finish(self) -> VerifiedReceipt:
+        """Wait for the receipt, and resend the transaction whenever it is lost."""
+        with trio.move_on_at(self._deadline):
+            while (receipt := await self.wait_unless_lost()) is None:
+                await self.submit()
+            return receipt
+        raise _make_timeout(self._signed.id, self._seconds)
+
+    def _on_dropped(self, status: str, detail: str | None) -> None:
+        """Try the next node, so that one node cannot censor the transaction. Raise `DroppedError` after the last."""
+        self._has_given_up[self._endpoint] = True
+        if all(map(self._has_given_up.get, self._client.endpoints)):
+            raise DroppedError(self._signed.id, status, detail)
+        self._fail_over()
 
     def _fail_over(self) -> None:
         if self._client.endpoint is self._endpoint:  # A concurrent call may have switched already.
@@ -339,14 +414,19 @@ class _Submission:
             try:
                 with trio.move_on_after(self._client.failover_seconds):
                     await self._endpoint.request(methods.SEND_TRANSACTION, parameters)
+                self._has_given_up[self._endpoint] = False
                 return
             except RejectedError as error:
-                is_known = error.reason == "DUPLICATE" or (error.reason == "SEQUENCE_USED" and "record" in error.data)
-                if is_known or was_exposed:
+                if error.reason == "DUPLICATE" or (error.reason == "SEQUENCE_USED" and "record" in error.data):
                     return
-                raise
+                if not was_exposed:
+                    raise
+                if error.reason not in _STATUS_BY_REJECTION:
+                    return
+                self._on_dropped(_STATUS_BY_REJECTION[error.reason], error.reason)
             except UnreachableError as error:
                 self.is_exposed = was_exposed or error.check != "connect"
+                self._has_given_up.setdefault(self._endpoint, error.check == "connect")
                 unreachable.add(self._endpoint)
                 if not self.is_exposed and len(unreachable) == len(self._client.endpoints):
                     raise
@@ -392,7 +472,11 @@ class _Submission:
                 receipt = await endpoint.request(methods.GET_TRANSACTION_RECEIPT, methods.IdParams(bundle_id))
                 if receipt.proof is not None:
                     return self._client.verify_receipt(receipt.proof, bundle_id)
-                if heights is not None and (receipt.height is None or receipt.status == "inadmissible"):
+                if receipt.status in DROPPED_STATUSES:
+                    self._on_dropped(receipt.status, receipt.reason)
+                    await trio.sleep(self._backoff.next_delay())
+                    return None
+                if heights is not None and receipt.height is None:
                     height = (await endpoint.request(methods.STATUS, methods.NoParams())).certified_height
                     if height >= heights.setdefault(endpoint, height) + LOSS_EVIDENCE_BLOCKS:
                         return None

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from sequencer.api.errors import ErrorCode
+from sequencer.api.results import DROPPED_STATUSES
 from sequencer.errors import SequencerError
 from sequencer.types.primitives import Digest
 
@@ -60,8 +61,18 @@ class RejectedError(ResponseError):
 
 
 class NotFinalError(ClientError):
-    """The wait for finality timed out. Pass `bundle_id` to `Client.wait_for_final` to keep waiting."""
+    """A wait ended without a proven outcome. Pass `bundle_id` to `Client.wait_for_final` to keep waiting."""
 
-    def __init__(self, bundle_id: Digest, seconds: float) -> None:
-        super().__init__(f"{bundle_id.hex()} is not final after {seconds:g} s; it may still become final")
+    reason = "not_final"
+
+    def __init__(self, bundle_id: Digest, problem: str) -> None:
+        super().__init__(f"transaction 0x{bundle_id.hex()} {problem}")
         self.bundle_id = bundle_id
+
+
+class DroppedError(NotFinalError):
+    """The nodes report, without proof, that they gave up on the transaction. `reason` is a key of `DROPPED_STATUSES`."""
+
+    def __init__(self, bundle_id: Digest, status: str, detail: str | None) -> None:
+        super().__init__(bundle_id, DROPPED_STATUSES[status] + (f" ({detail})" if detail else ""))
+        self.reason = status

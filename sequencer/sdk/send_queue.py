@@ -48,6 +48,7 @@ MAX_CHANNEL_WINDOW = 4_096
 """The limit on a channel's transactions that are sent but not yet ordered."""
 MAX_IDLE_CHANNELS = 65_536
 
+_PERMANENT_REASONS = (Reason.SEQUENCE_USED, Reason.EXPIRED)
 _get_sequence = attrgetter("sequence")
 
 
@@ -59,7 +60,7 @@ class Fate(enum.Enum):
     REJECTED = "rejected"
     """It was never sent, or every node that received it reported discarding it. Its sequence number is not consumed."""
     UNKNOWN = "unknown"
-    """It may have been ordered or may still be. `Client.wait_for_final` can keep waiting."""
+    """Its outcome is unproven. It timed out, or nodes report a `Reason` such as SEQUENCE_USED or EXPIRED for it."""
 
 
 class Completion(Struct, frozen=True):
@@ -86,6 +87,9 @@ class _Transaction:
     is_exposed: bool = False
     is_in_flight: bool = False
     is_ordered: bool = False
+    rejected_by: frozenset[int] = frozenset()
+    """The indices of the nodes that rejected it when it was resent."""
+    rejection: str = ""
 
 
 @dataclass(slots=True, eq=False)
@@ -210,6 +214,9 @@ class SendQueue:
                 retried.append(transaction)
             elif position in reasons and not transaction.is_exposed:
                 rejected.append((transaction, reasons[position]))
+            elif position in reasons:
+                transaction.rejected_by |= {node.index}
+                transaction.rejection = reasons[position]
             else:
                 transaction.is_exposed = True
         for channel in dict.fromkeys(transaction.channel for transaction in batch):
@@ -245,22 +252,28 @@ class SendQueue:
             self._fail_over(channel, now)
 
     def on_block(self, block: FinalBlock, now: float) -> None:
-        """Complete the transactions that a verified block decides."""
+        """Complete the transactions that a verified block decides, or shows to be replaced or expired."""
         if self._last_block_at is not None:
             self._chain_time += min(now - self._last_block_at, MAX_BLOCK_GAP_SECONDS)
         self._last_block_at = now
+        dropped = []
         for result in block.transactions:
             transaction = self._open.get(result.item_id)
             if transaction is None:
                 continue
             transaction.is_exposed = True
             if result.status is Status.INADMISSIBLE:
+                if result.reason in _PERMANENT_REASONS:
+                    dropped.append((transaction, result.reason))
                 continue  # This copy consumed nothing, and the node orders it again if it was merely too early.
             transaction.channel.node.last_ordered = self._chain_time
             self._unlink(transaction)
             transaction.is_ordered = True
             if result.status is not Status.PENDING:
                 self._end(transaction, Fate.FINAL, result.reason, result.status, block.height)
+        for transaction, reason in dropped:
+            if not transaction.is_ordered:  # Otherwise this was merely a second copy.
+                self._end(transaction, Fate.UNKNOWN, reason)
 
     def on_timer(self, now: float) -> list[NodeQueue]:
         """Apply the deadlines and resend lost transactions. Return the unresponsive nodes, to be disconnected."""
@@ -271,6 +284,7 @@ class SendQueue:
         unresponsive = []
         for node in self.nodes:
             lost = self._find_lost(node)
+            self._end_rejected(lost)
             if any(transaction.is_in_flight for transaction in lost):
                 unresponsive.append(node)
             for channel in dict.fromkeys(transaction.channel for transaction in lost):
@@ -285,6 +299,13 @@ class SendQueue:
         for transaction in list(self._open.values()):
             is_unknown = transaction.is_exposed or transaction.is_in_flight
             self._end(transaction, Fate.UNKNOWN if is_unknown else Fate.REJECTED, CLOSED)
+
+    def _end_rejected(self, lost: Sequence[_Transaction]) -> None:
+        """End the lost transactions that every reachable node has refused to take again."""
+        reachable = {node.index for node in self.nodes if node.is_reachable}
+        for transaction in lost:
+            if transaction.rejection and transaction.rejected_by >= reachable:
+                self._end(transaction, Fate.UNKNOWN, transaction.rejection)
 
     def _is_stalled(self, node: NodeQueue) -> bool:
         return self._chain_time - node.last_ordered >= self._failover_seconds

@@ -18,12 +18,12 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
 
 from msgspec import Meta, structs
 
-from sequencer.codec import U32_MAX, U64, U64_MAX, WireStruct, cached_property, convert, encode
+from sequencer.codec import U64, U64_MAX, WireStruct, cached_property, convert, encode
 from sequencer.crypto.hashing import Tag
 from sequencer.errors import DecodeError
 from sequencer.types.leaves import LegIndex
 from sequencer.types.parameters import MAX_LEGS
-from sequencer.types.primitives import Address, Digest, Height, RollupId
+from sequencer.types.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId
 from sequencer.types.signing import compute_client_signing_bytes
 
 MAX_CONDITIONS_PER_LEG = 64
@@ -36,6 +36,8 @@ MAX_CHANNEL = 15
 MAX_DECIDE_WITHIN = 256
 MAX_KEY_BYTES = 128
 MAX_VALUE_BYTES = 1_024
+PAY = "pay"
+"""The system operation pay(to, amount), which transfers fee balance (A27)."""
 
 _LEG_TAG, _BUNDLE_TAG = bytes(Tag.LEG), bytes(Tag.BUNDLE)
 _KEY = re.compile(r"\A[A-Za-z0-9._:/-]{1,128}\Z")
@@ -167,7 +169,7 @@ AccessSet: TypeAlias = Annotated[tuple[tuple[StateKey, AccessMode], ...], Meta(m
 class Leg(WireStruct, frozen=True, dict=True):
     """The part of a bundle that runs on one rollup."""
 
-    rollup: Annotated[int, Meta(ge=1, le=U32_MAX)]
+    rollup: RollupId
     signer: Address
     """The account on whose behalf the operations run. It must sign the bundle."""
     conditions: Annotated[tuple[Condition, ...], Meta(max_length=MAX_CONDITIONS_PER_LEG)]
@@ -229,6 +231,20 @@ class Bundle(WireStruct, frozen=True, dict=True):
     def rollups(self) -> tuple[RollupId, ...]:
         """The distinct rollups of the legs in ascending order."""
         return tuple(sorted({leg.rollup for leg in self.legs}))
+
+    @property
+    def is_system(self) -> bool:
+        """Whether this is a system item, whose only leg operates on the sequencer's own state (A27)."""
+        return self.legs[0].rollup == SYSTEM_NAMESPACE
+
+    @property
+    def value(self) -> int:
+        """The fee balance that the bundle spends in addition to its fee if it commits."""
+        if self.is_system:
+            match self.legs[0].operations:
+                case (Operation(name, (_, int(amount))),) if name == PAY:
+                    return amount
+        return 0
 
     @property
     def signers(self) -> tuple[Address, ...]:

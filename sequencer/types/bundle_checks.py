@@ -13,10 +13,10 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import TypeAlias
 
-from sequencer.types.bundle import Argument, Bundle, Operation, OutputReference
+from sequencer.types.bundle import Argument, Bundle, HeightWindow, Operation, OutputReference, TimeWindow
 from sequencer.types.genesis import ExecutorSet, ItemRules
 from sequencer.types.outcome import Reason, Rejection
-from sequencer.types.primitives import RollupId
+from sequencer.types.primitives import SYSTEM_NAMESPACE, RollupId
 
 BURN = "burn"
 """The operation burn(asset, amount), which debits the leg's signer."""
@@ -37,6 +37,8 @@ def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
         if leg.entries and leg.rollup not in rules.data_rollups:
             detail = f"rollup {leg.rollup} is not a data rollup; publish to a rollup whose VM is 'data'"
             return Rejection(Reason.UNKNOWN_ROLLUP, f"item.body.legs[{index}].entries", detail)
+    if SYSTEM_NAMESPACE in bundle.rollups:
+        return _check_system_item(bundle) or _check_references(bundle)
     if rules.embedded_rollups.issuperset(bundle.rollups):
         if bundle.decide_within != 0:
             return Rejection(
@@ -49,6 +51,24 @@ def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
         or _check_cycles(bundle, rules.executor_sets)
         or _check_access(bundle, rules)
     )
+
+
+def _check_system_item(bundle: Bundle) -> Rejection | None:
+    """Exclude everything that could make a system item wait, or write anything but its operation's keys (A27)."""
+    leg = bundle.legs[0]
+    has_only_windows = all(isinstance(condition, HeightWindow | TimeWindow) for condition in leg.conditions)
+    for field, is_valid, requirement in (
+        ("legs", len(bundle.legs) == 1, "must have one element"),
+        ("decide_within", bundle.decide_within == 0, "must be 0"),
+        ("deps", not bundle.deps, "must be empty"),
+        ("legs[0].signer", leg.signer == bundle.payer, "must be the payer"),
+        ("legs[0].conditions", has_only_windows, "must be height or time windows"),
+        ("legs[0].operations", len(leg.operations) == 1, "must have one element"),
+        ("legs[0].access", leg.access is None, "must be null"),
+    ):
+        if not is_valid:
+            return Rejection(Reason.MALFORMED, f"item.body.{field}", f"{requirement} in a system item")
+    return None
 
 
 def _check_external(bundle: Bundle, rules: ItemRules) -> Rejection | None:

@@ -197,6 +197,8 @@ class SubmissionResult:
     rejection: Rejection | None = None
     retry_after_ms: int = 0
     """How long the client should wait before it retries after `QUEUE_FULL`."""
+    is_known: bool = False
+    """Whether the mempool already had the item."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,7 +23,7 @@ from sequencer.types.block import BlockHeader, make_genesis_header
 from sequencer.types.bundle import MAX_DECIDE_WITHIN, StateKey, StoredValue
 from sequencer.types.committee import Committee, Validator
 from sequencer.types.parameters import BATCH_OVERHEAD_BYTES, MAX_COMMITTEE_SIZE, MAX_LANES_MEMORY_BYTES, Parameters
-from sequencer.types.primitives import Address, Digest, Epoch, PublicKey, RollupId
+from sequencer.types.primitives import SYSTEM_NAME, Address, Digest, Epoch, PublicKey, RollupId
 
 NAME_PATTERN = re.compile(r"\A[a-z][a-z0-9-]{0,31}\Z")
 """Matches the names of validators, rollups and executors."""
@@ -116,6 +116,8 @@ class Rollup(WireStruct, frozen=True):
     executors: Annotated[tuple[GenesisExecutor, ...], Meta(max_length=MAX_EXECUTORS)] = ()
 
     def validate(self) -> None:
+        if self.name == SYSTEM_NAME:
+            raise DecodeError("name", f"must not be {SYSTEM_NAME!r}, which is reserved")
         if (self.kind is RollupKind.EXTERNAL) != bool(self.executors):
             raise DecodeError("executors", "must be non-empty for an external rollup and empty for an embedded one")
         if self.vm == DATA_VM and self.executors:

@@ -50,6 +50,8 @@ class ItemKind(enum.IntEnum):
 
 INVALID_ITEM_KIND = 0
 """The kind under which a block lists an item that fails the stateless checks."""
+SYSTEM_ITEM_KIND = 6
+"""The kind under which a block lists a system item. It tells a verifier that the bundle has no leg leaves (A27)."""
 
 _KINDS_BY_PREFIX = {bytes((0x93, kind)): kind for kind in ItemKind}  # 0x93 starts an array of three elements.
 
@@ -122,9 +124,9 @@ CheckedItem: TypeAlias = SignedBundle | ExecutorCertificate | MessageDelivery | 
 
 
 def get_item_kind(checked: CheckedItem) -> int:
-    """Return the item's `ItemKind`, or `INVALID_ITEM_KIND` if it was rejected."""
+    """Return the kind under which a block lists the item."""
     if isinstance(checked, SignedBundle):
-        return ItemKind.BUNDLE
+        return SYSTEM_ITEM_KIND if checked.bundle.is_system else ItemKind.BUNDLE
     match checked:
         case ExecutorCertificate(attestation):
             return attestation.KIND

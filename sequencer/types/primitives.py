@@ -33,6 +33,8 @@ RollupId: TypeAlias = U32
 """Identifies a rollup and its namespace in the Merkle trees of a block. Rollup ids start at 1."""
 SYSTEM_NAMESPACE: RollupId = 0
 """The namespace of the sequencer's own state and of the list of all items in a block."""
+SYSTEM_NAME = "system"
+"""The name of that namespace in the API and in abort reasons. No rollup may use it."""
 
 StateValue: TypeAlias = int | bytes
 """A positive 64-bit amount or 1..1024 bytes. Writing zero or empty bytes deletes the key."""

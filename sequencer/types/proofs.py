@@ -22,7 +22,7 @@ from sequencer.types.attestation import Attestation, ExecutorBitmap, ExecutorCer
 from sequencer.types.bundle import MAX_DECIDE_WITHIN
 from sequencer.types.commitment import CertifiedChain
 from sequencer.types.cross_rollup import CrossRollupMessage
-from sequencer.types.item import INVALID_ITEM_KIND, ItemKind
+from sequencer.types.item import INVALID_ITEM_KIND, SYSTEM_ITEM_KIND
 from sequencer.types.leaves import ExecutionEntry, MerklePath, encode_namespace_entry
 from sequencer.types.outcome import OutcomeLeaf
 from sequencer.types.parameters import MAX_LEGS
@@ -41,7 +41,7 @@ MAX_LEAF_BYTES = 128
 MAX_DECIDED_AFTER = MAX_DECIDE_WITHIN
 """Every item is decided within this many blocks, even if it waits for earlier items (A21)."""
 
-_EnvelopeKind: TypeAlias = Annotated[int, Meta(ge=INVALID_ITEM_KIND, le=max(ItemKind).value)]
+_EnvelopeKind: TypeAlias = Annotated[int, Meta(ge=INVALID_ITEM_KIND, le=SYSTEM_ITEM_KIND)]
 _Leaf: TypeAlias = Annotated[bytes, Meta(max_length=MAX_LEAF_BYTES)]
 
 
@@ -92,8 +92,8 @@ class Receipt(ProofFile, frozen=True, tag=RECEIPT_FORMAT):
     outcome: OutcomeLeaf
     outcome_path: MerklePath
     envelope: NamespaceInclusion
-    legs: Annotated[tuple[LegInclusion, ...], Meta(min_length=1, max_length=MAX_LEGS)]
-    """All legs in order. A delivery has two, on its destination and its source."""
+    legs: Annotated[tuple[LegInclusion, ...], Meta(max_length=MAX_LEGS)]
+    """All legs in order. A delivery has two, on its destination and its source. A system item has none."""
 
     def validate(self) -> None:
         if self.decided_after >= len(self.chain.commitments):

@@ -312,7 +312,11 @@ class InMemoryBackend:
 
     async def get_account(self, address: bytes) -> AccountResponse:
         sequences = tuple(self.engine.get_sequence(address, channel) for channel in range(16))
-        return AccountResponse(address, self.engine.height, Amount(self.engine.get_fee_balance(address)), sequences)
+        held = [(s.bundle.payer, s.bundle.channel) for _, s in self.pending if isinstance(s, SignedBundle)]
+        pending = tuple(sequence + held.count((address, channel)) for channel, sequence in enumerate(sequences))
+        return AccountResponse(
+            address, self.engine.height, Amount(self.engine.get_fee_balance(address)), sequences, pending
+        )
 
     async def prove_state(self, height: int, rollup: int, key: str) -> bytes:
         return self.engine.prove_state(height, rollup, key)

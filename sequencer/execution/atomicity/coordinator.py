@@ -39,6 +39,7 @@ from sequencer.execution.atomicity.pending_item import PendingItem
 from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.atomicity.pending_table import PendingTable
 from sequencer.execution.atomicity.runner import BundleRunner, TentativeRun
+from sequencer.execution.atomicity.system_vm import SystemVM
 from sequencer.execution.atomicity.verdicts import collect_verdicts
 from sequencer.execution.messaging import deliveries
 from sequencer.execution.vm.evaluation import Evaluation
@@ -84,7 +85,7 @@ class Coordinator:
         self._system = system
         self._decisions = BlockDecisions()
         self._admission = AdmissionChecks(self._config, block, self._system, self._table, self._window, self._decisions)
-        self.runner.begin(vms)
+        self.runner.begin({**vms, SYSTEM_NAMESPACE: SystemVM(system)})
 
     def resume(self) -> None:
         """Recompute the verdicts of pending bundles after a restore, because snapshots do not store them."""
@@ -161,7 +162,7 @@ class Coordinator:
     # Bundles and deliveries
 
     def _apply_bundle(self, index: int, bundle: Bundle) -> ItemResult:
-        if self._table.is_independent(bundle) and not deliveries.count_sends(bundle):
+        if bundle.is_system or (self._table.is_independent(bundle) and not deliveries.count_sends(bundle)):
             return self._apply_independent(index, bundle)
         max_fee = system_state.compute_max_fee(bundle, self._config.parameters)
         item = self._admission.check_bundle(index, bundle, max_fee)
@@ -224,7 +225,20 @@ class Coordinator:
 
     def dry_run(self, bundle: Bundle) -> DryRunResult:
         """Predict the bundle's result as the next item without changing any state."""
+        if bundle.is_system:
+            return self._dry_run_system_item(bundle)
         return dry_run_bundle(bundle, self._config, self._admission, self.runner)
+
+    def _dry_run_system_item(self, bundle: Bundle) -> DryRunResult:
+        """Charge the fee tentatively, because it comes out of the balance that the operation spends."""
+        checkpoint, fee = self._system.checkpoint(), system_state.compute_fee(bundle, self._config.parameters)
+        rejection = system_state.admit_and_charge(self._system, bundle, self._block.height, fee)
+        if rejection is not None:
+            return DryRunResult(rejection, Status.INADMISSIBLE, rejection.reason.value, 0, ())
+        evaluation = self.runner.run_independent(bundle, self._block).evaluation
+        self._system.revert(checkpoint)
+        outcome = self._find_independent_outcome(bundle, evaluation)
+        return DryRunResult(None, outcome.status, outcome.reason, fee, evaluation.get_failures())
 
     # Certificates
 

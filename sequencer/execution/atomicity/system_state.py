@@ -79,7 +79,10 @@ def check_admission(bundle: Bundle, height: Height, expected_sequence: int, bala
     if height > bundle.valid_until:
         return Rejection(Reason.EXPIRED, "item.body.valid_until", f"is below height {height}")
     if balance < fee:
-        return Rejection(Reason.UNFUNDED, "item.body.payer", f"has a fee balance of {balance} but needs {fee}")
+        remedy = "fund it with `sequencer tx pay` or, on a devnet, `sequencer faucet`"
+        return Rejection(
+            Reason.UNFUNDED, "item.body.payer", f"has a fee balance of {balance} but needs {fee}; {remedy}"
+        )
     return None
 
 

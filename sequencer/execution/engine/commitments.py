@@ -57,7 +57,7 @@ class BlockLeaves:
         """Append the leaves of an ordered item, even if it is inadmissible."""
         namespaces = self._namespaces
         namespaces[SYSTEM_NAMESPACE].append(encode_envelope_leaf(get_item_kind(checked), item_id))
-        if isinstance(checked, SignedBundle):
+        if isinstance(checked, SignedBundle) and not checked.bundle.is_system:
             legs = checked.bundle.legs
             for index, leg in enumerate(legs):
                 namespaces[leg.rollup].append(encode_leg_leaf(item_id, index, len(legs), leg.digest))

@@ -51,7 +51,7 @@ from sequencer.types.genesis import Genesis, RollupKind
 from sequencer.types.item import CheckedItem
 from sequencer.types.leaves import ExecutionEntry
 from sequencer.types.outcome import Rejection
-from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
+from sequencer.types.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Digest, Height, RollupId
 
 MAX_DRY_RUN_BACKLOG = 2_048
 """The most pending work for which a dry run during a block is cheap. Rebuilding such a table takes about 70 ms."""
@@ -62,7 +62,7 @@ def make_execution_config(genesis: Genesis, vm_factories: Mapping[RollupId, VMFa
     """Read the execution settings from the genesis. Without `vm_factories`, the built-in VMs are used."""
     return ExecutionConfig(
         {rollup.id: rollup.kind is RollupKind.EXTERNAL for rollup in genesis.rollups},
-        {rollup.id: rollup.name for rollup in genesis.rollups},
+        {SYSTEM_NAMESPACE: SYSTEM_NAME} | {rollup.id: rollup.name for rollup in genesis.rollups},
         vm_factories or make_builtin_factories(genesis),
         genesis.parameters,
         genesis.item_rules.min_decide_within,

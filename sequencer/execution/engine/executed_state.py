@@ -163,7 +163,7 @@ class ExecutedState:
 
         `expected_sequence` and `pending_fees` account for the payer's bundles that are already queued.
         """
-        fee = pending_fees + system_state.compute_max_fee(bundle, self._config.parameters)
+        fee = pending_fees + bundle.value + system_state.compute_max_fee(bundle, self._config.parameters)
         return system_state.check_admission(bundle, height, expected_sequence, self.get_fee_balance(bundle.payer), fee)
 
     def get_failures(self, bundle_id: Digest) -> tuple[LegFailure, ...]:

@@ -7,10 +7,12 @@ and contents to the node. A transaction is final once a quorum of validators has
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from typing import NoReturn
 
 import trio
-from msgspec.structs import asdict
+from msgspec import UNSET
+from msgspec.structs import asdict, replace
 
 from sequencer.api import results
 from sequencer.api.encoding import Amount
@@ -19,9 +21,8 @@ from sequencer.api.methods import IdParams, SendManyParams, SendParams, Simulate
 from sequencer.api.transactions import get_rollup_name, read_draft, read_item
 from sequencer.errors import DecodeError
 from sequencer.execution.vm.interface import LegFailure
-from sequencer.rpc.backend import TransactionRecord
+from sequencer.rpc.backend import TransactionRecord, UnavailableError
 from sequencer.rpc.dispatch import CallContext
-from sequencer.rpc.methods.blocks import STATUS_NAMES
 from sequencer.types.effects import SubmissionResult
 from sequencer.types.genesis import Genesis
 from sequencer.types.outcome import Reason, Rejection, Status
@@ -43,6 +44,7 @@ _PREDICTIONS: Mapping[Status, results.PredictedStatus] = {
 
 async def send_transaction(call: CallContext, params: SendParams) -> results.TransactionStatus:
     """Submit one transaction. With `wait_ms`, wait until it is final and return its receipt."""
+    started_at = trio.current_time()
     item = read_item(params.transaction, call.backend.genesis)
     call.charge(1)
     if params.preflight:
@@ -50,9 +52,10 @@ async def send_transaction(call: CallContext, params: SendParams) -> results.Tra
     (submission,) = await call.backend.submit_items((item,))
     if submission.rejection is not None:
         await _raise_rejected(call, submission, submission.rejection)
-    if params.wait_ms is None:
-        return results.TransactionStatus(submission.item_id, submission.status.value)
-    return await _wait_for_final(call, submission.item_id, params.wait_ms)
+    status = results.TransactionStatus(submission.item_id, submission.status.value)
+    if params.wait_ms is not None:
+        status = await _wait_for_final(call, submission.item_id, started_at, params.wait_ms)
+    return replace(status, already_known=submission.is_known or UNSET)
 
 
 async def _run_preflight(call: CallContext, item: bytes) -> None:
@@ -81,17 +84,29 @@ async def _raise_rejected(call: CallContext, submission: SubmissionResult, rejec
     record = await call.backend.get_transaction(submission.item_id)
     if record is not None:
         data["record"] = _make_transaction_info(record)
+        message += f"; this same transaction, 0x{record.item_id.hex()}, is already {record.status.value}"
     raise RpcError(ErrorCode.REJECTED, message, data)
 
 
-async def _wait_for_final(call: CallContext, bundle_id: Digest, wait_ms: int) -> results.ReceiptResponse:
-    with trio.move_on_after(wait_ms / 1_000):
+async def _wait_for_final(
+    call: CallContext, bundle_id: Digest, started_at: float, wait_ms: int
+) -> results.ReceiptResponse:
+    """Wait for a terminal status. The time counts from the start of the call, to stay within the request deadline."""
+    subject = f"transaction 0x{bundle_id.hex()}"
+    with trio.move_on_at(started_at + wait_ms / 1_000):
         update_count = 0
-        while (proof := await call.backend.get_receipt(bundle_id)) is None:
+        while True:
+            with suppress(UnavailableError):
+                receipt = await get_receipt(call, IdParams(bundle_id))
+                if receipt.is_final:
+                    return receipt
+                if explanation := results.DROPPED_STATUSES.get(receipt.status):
+                    data = {"id": bundle_id, "status": receipt.status, "reason": receipt.reason}
+                    raise RpcError(ErrorCode.DROPPED, f"{subject} {explanation}", data)
             update_count = await call.backend.wait_for_update(update_count)
-        return await _make_receipt(call, bundle_id, proof)
-    message = f"the transaction was submitted but is not final after {wait_ms} ms"
-    raise RpcError(ErrorCode.NOT_FINAL, message, {"id": bundle_id})
+    raise RpcError(
+        ErrorCode.NOT_FINAL, f"{subject} was submitted but is not final after {wait_ms} ms", {"id": bundle_id}
+    )
 
 
 async def send_transactions(call: CallContext, params: SendManyParams) -> results.SubmissionsResponse:
@@ -117,7 +132,9 @@ def _make_submission_response(submission: SubmissionResult) -> results.Submissio
     rejection = asdict(_make_rejection_info(submission.rejection)) if submission.rejection else {}
     if rejection.get("reason") == Reason.QUEUE_FULL:
         return results.SubmissionResponse(None, "rejected", **rejection, retry_after_ms=submission.retry_after_ms)
-    return results.SubmissionResponse(submission.item_id, submission.status.value, **rejection)
+    return results.SubmissionResponse(
+        submission.item_id, submission.status.value, **rejection, already_known=submission.is_known
+    )
 
 
 async def simulate_bundle(call: CallContext, params: SimulateParams) -> results.SimulationResponse:
@@ -139,10 +156,8 @@ async def simulate_bundle(call: CallContext, params: SimulateParams) -> results.
 
 async def get_receipt(call: CallContext, params: IdParams) -> results.ReceiptResponse:
     """Return a transaction's status and, once it is final, the proof of its outcome."""
-    return await _make_receipt(call, params.id, await call.backend.get_receipt(params.id))
-
-
-async def _make_receipt(call: CallContext, bundle_id: Digest, proof: bytes | None) -> results.ReceiptResponse:
+    bundle_id = params.id
+    proof = await call.backend.get_receipt(bundle_id)
     record = await call.backend.get_transaction(bundle_id)
     info = _make_transaction_info(record) if record else results.TransactionInfo(bundle_id, "unknown")
     return results.ReceiptResponse(
@@ -166,9 +181,9 @@ def _get_leg_positions(receipt: Receipt, genesis: Genesis) -> tuple[results.LegP
 def _make_transaction_info(record: TransactionRecord) -> results.TransactionInfo:
     result = record.result
     if result is None:
-        return results.TransactionInfo(record.item_id, "pending")
+        return results.TransactionInfo(record.item_id, record.status.value)
     return results.TransactionInfo(
-        record.item_id, STATUS_NAMES[result.status], record.height, result.index, result.reason, Amount(result.fee)
+        record.item_id, record.status.value, record.height, result.index, result.reason, Amount(result.fee)
     )
 
 

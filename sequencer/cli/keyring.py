@@ -1,0 +1,103 @@
+"""The user's named account keys, and the resolution of the account names that commands accept.
+
+The keyring is a directory with two files per key. `NAME.pem` holds the private key, and `NAME.address` holds its
+address, so that an encrypted key can be listed and paid without its passphrase.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+import tempfile
+from getpass import getpass
+from pathlib import Path
+
+from sequencer.cli.common import CommandError
+from sequencer.keys import KeyFileError, read_key, write_key
+
+KEYRING_VARIABLE = "SEQUENCER_KEYRING"
+_NAME = re.compile(r"[A-Za-z][A-Za-z0-9_-]{0,63}")
+
+
+def get_directory() -> Path:
+    """Return the keyring's directory, which may not exist yet."""
+    return Path(os.environ.get(KEYRING_VARIABLE) or Path.home() / ".sequencer" / "keys")
+
+
+def list_names() -> list[str]:
+    """Return the names of all keys in alphabetical order."""
+    return sorted(path.stem for path in get_directory().glob("*.pem") if _NAME.fullmatch(path.stem))
+
+
+def add_key(name: str, seed: bytes, passphrase: bytes | None) -> None:
+    """Store a key durably. Raise `CommandError` if the name is invalid or taken."""
+    if not _NAME.fullmatch(name):
+        raise CommandError(f"invalid key name {name!r}: use a letter followed by up to 63 letters, digits, _ or -")
+    path = get_directory() / f"{name}.pem"
+    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    with tempfile.NamedTemporaryFile(dir=path.parent) as partial:
+        write_key(Path(partial.name), seed, passphrase)
+        os.fsync(partial.fileno())
+        try:
+            path.hardlink_to(partial.name)  # Unlike a rename, this never replaces an existing key.
+        except FileExistsError:
+            raise CommandError(f"the key {name!r} already exists; choose another name", "key_exists") from None
+    path.with_suffix(".address").write_text(f"0x{_derive_address(seed).hex()}\n")
+
+
+def find_key_file(account: str) -> Path | None:
+    """Return the file of a named key, or else the file at the path `account`, if there is one."""
+    named = [get_directory() / f"{account}.pem"] if _NAME.fullmatch(account) else []
+    return next((path for path in (*named, Path(account)) if os.path.exists(path) and not path.is_dir()), None)
+
+
+def unlock(path: Path, passphrase: bytes | None) -> bytes:
+    """Return the seed in a key file. On a terminal, prompt for a missing passphrase."""
+    try:
+        return read_key(path, passphrase)
+    except KeyFileError as error:
+        if error.reason != "passphrase_required" or not sys.stdin.isatty():
+            raise
+    return read_key(path, prompt_secret(f"Passphrase for {path}: "))
+
+
+def prompt_secret(prompt: str) -> bytes:
+    """Read a line from the terminal without echoing it."""
+    try:
+        return os.fsencode(getpass(prompt))
+    except EOFError:
+        raise CommandError("the input ended at the prompt") from None
+
+
+def resolve_address(account: str, passphrase: bytes | None = None) -> bytes:
+    """Return the address of a named key, a key file or a hex address, or raise `CommandError`."""
+    path = None if re.fullmatch(r"0x\w*", account) else find_key_file(account)
+    if path is not None:
+        try:
+            return _derive_address(read_key(path))
+        except KeyFileError:
+            if not path.with_suffix(".address").is_file():
+                return _derive_address(unlock(path, passphrase))
+        account = path.with_suffix(".address").read_text(errors="replace").strip()
+    elif not account.startswith("0x"):
+        remedy = "use an address (0x...), a key file or a name from `sequencer keys list`"
+        raise CommandError(f"unknown account {account!r}; {remedy}", "unknown_account")
+    if not re.fullmatch(r"0x[0-9a-fA-F]{64}", account):
+        raise CommandError(f"invalid address {account!r}: expected 0x and 64 hex digits")
+    return bytes.fromhex(account[2:])
+
+
+def resolve_allocation(entry: str) -> str:
+    """Replace the account at the start of an `--alloc` value with its address."""
+    account, comma, amounts = entry.partition(",")
+    try:
+        return f"0x{resolve_address(account).hex()}{comma}{amounts}"
+    except CommandError as error:
+        raise CommandError(f"--alloc: {error}", error.reason) from None
+
+
+def _derive_address(seed: bytes) -> bytes:
+    from sequencer.crypto.signatures import Ed25519Signer
+
+    return Ed25519Signer(seed).public_key

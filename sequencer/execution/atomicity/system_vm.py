@@ -1,0 +1,35 @@
+"""The VM of namespace 0, which runs the operations of system items (A27).
+
+A system item is a bundle whose only leg has one operation on the sequencer's own state. The coordinator charges its fee
+first and then decides it at its position, like any other bundle that has nothing to wait for.
+"""
+
+from __future__ import annotations
+
+from sequencer.execution.atomicity.system_state import make_fee_balance_key
+from sequencer.execution.vm.builtin.context import LegContext, Revert, Value, expect_count, parse_address, parse_amount
+from sequencer.execution.vm.builtin.interpreter import BuiltinVM, OperationTable
+from sequencer.state.journal import Journal
+from sequencer.types.bundle import PAY
+
+
+def pay(context: LegContext, arguments: tuple[Value, ...]) -> None:
+    """`pay(to, amount)` transfers fee balance. The total supply fits in a u64, so the credit cannot overflow."""
+    expect_count(arguments, 2)
+    source, target = make_fee_balance_key(context.signer), make_fee_balance_key(parse_address(arguments, 0))
+    amount, balance = parse_amount(arguments, 1), context.get_amount(source)
+    if balance < amount:
+        raise Revert("INSUFFICIENT", f"a fee balance of at least {amount} after the fee", str(balance))
+    context.set(source, balance - amount)
+    context.set(target, context.get_amount(target) + amount)
+
+
+SYSTEM_OPERATIONS: OperationTable = {PAY: pay}
+
+
+class SystemVM(BuiltinVM):
+    """Runs `SYSTEM_OPERATIONS` on the journal in which the coordinator also records fees and sequence numbers."""
+
+    def __init__(self, system: Journal) -> None:
+        super().__init__(SYSTEM_OPERATIONS, (), system.base)
+        self._journal = system

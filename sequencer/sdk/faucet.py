@@ -1,0 +1,88 @@
+"""The devnet faucet, which funds any address with ordinary transactions from the devnet account `faucet`.
+
+Only devnet nodes publish that account's key. Independent callers share the account, so each picks a random sequence
+channel and signs again if another caller took its sequence number.
+"""
+
+from __future__ import annotations
+
+import random
+
+import trio
+
+from sequencer.api.errors import ErrorCode
+from sequencer.execution.vm.builtin.transfer import make_balance_key
+from sequencer.sdk.builder import Account, BundleBuilder, operation
+from sequencer.sdk.client import Client
+from sequencer.sdk.errors import ClientError, DroppedError, RejectedError, ResponseError
+from sequencer.sdk.transport import Backoff
+from sequencer.types.bundle import MAX_CHANNEL, AccessMode
+from sequencer.types.genesis import Rollup
+from sequencer.types.outcome import Reason, Status
+from sequencer.types.primitives import Address
+
+FAUCET_ACCOUNT = "faucet"
+FEE_AMOUNT = 1_000_000_000
+ASSET_AMOUNT = 1_000_000
+MAX_ATTEMPTS = 32
+
+
+class FaucetError(ClientError):
+    """The network has no faucet, or a transfer from it did not commit."""
+
+    reason = "faucet"
+
+
+async def request_funds(
+    client: Client, to: Address, *, fee_amount: int = FEE_AMOUNT, asset_amount: int = ASSET_AMOUNT
+) -> dict[str, int]:
+    """Fund an address, wait for finality, and return the amounts sent under the keys `fees` and `ROLLUP/ASSET`.
+
+    An amount of 0 is skipped. Each rollup is funded separately, so earlier transfers stand if a later one fails.
+
+    Raises:
+        FaucetError: The network is not a devnet, or a transfer aborted.
+    """
+    faucet, sent = await _fetch_account(client), {}
+    if fee_amount:
+        await _send(client, faucet, BundleBuilder(client.genesis).add_payment(faucet, to, fee_amount))
+        sent["fees"] = fee_amount
+    # External rollups come last, because their executors may be down.
+    for rollup in sorted(client.genesis.rollups, key=lambda rollup: bool(rollup.executors)):
+        if asset_amount and (assets := _list_assets(rollup, faucet.address)):
+            transfers = [operation("transfer", asset, to, asset_amount) for asset in assets]
+            await _send(client, faucet, BundleBuilder(client.genesis).add_leg(rollup.name, faucet, transfers))
+            sent |= {f"{rollup.name}/{asset}": asset_amount for asset in assets}
+    return sent
+
+
+async def _fetch_account(client: Client) -> Account:
+    try:
+        for account in await client.get_dev_accounts():
+            if account.name == FAUCET_ACCOUNT:
+                return Account(account.seed)
+    except ResponseError as error:
+        if error.code != ErrorCode.METHOD_NOT_FOUND:
+            raise
+    raise FaucetError("only a devnet has a faucet; on this network, use `sequencer tx pay` from a funded account")
+
+
+def _list_assets(rollup: Rollup, owner: Address) -> list[str]:
+    suffix = f"/{owner.hex()}"
+    return [key.split("/")[1] for key, _ in rollup.state if key.endswith(suffix)]
+
+
+async def _send(client: Client, faucet: Account, builder: BundleBuilder) -> None:
+    backoff = Backoff()
+    for _ in range(MAX_ATTEMPTS):
+        try:
+            receipt = await client.transact(builder, faucet, channel=random.randint(0, MAX_CHANNEL))
+        except (DroppedError, RejectedError) as error:
+            if error.reason not in ("replaced", Reason.SEQUENCE_USED):
+                raise
+            await trio.sleep(backoff.next_delay())
+            continue
+        if receipt.status is not Status.COMMIT:
+            raise FaucetError(f"the faucet's transfer 0x{receipt.bundle_id.hex()} aborted: {receipt.reason}")
+        return
+    raise FaucetError("too many callers are using the faucet; try again later")
