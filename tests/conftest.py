@@ -1,4 +1,4 @@
-"""Make skipped tests fail in CI, where every optional tool must be installed."""
+"""Hide the user's keys, and make skipped tests fail in CI, where every optional tool must be installed."""
 
 from __future__ import annotations
 
@@ -15,3 +15,8 @@ def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.Tes
         report.outcome = "failed"
         report.longrepr = f"tests must not be skipped in CI: {report.longrepr}"
     return report
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _empty_keyring(tmp_path_factory: pytest.TempPathFactory) -> None:
+    os.environ["SEQUENCER_KEYRING"] = str(tmp_path_factory.mktemp("keyring"))

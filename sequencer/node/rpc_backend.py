@@ -168,15 +168,19 @@ class NodeBackend:
         return None if dropped is None else TransactionRecord(item_id, None, None, dropped)
 
     def _is_in_flight(self, item_id: Digest) -> bool:
-        """Return whether the item or its replacement is in the mempool. Until then, a gossiped copy can still win."""
-        seen: set[Digest] = set()
-        while not self._replica.is_pending(item_id):
-            seen.add(item_id)
+        """Return whether the item is in the mempool, or its replacement is about to be ordered.
+
+        In the second case a copy that was gossiped before the replacement arrived can still be ordered first.
+        """
+        replaced: set[Digest] = set()
+        while (held := self._replica.get_held(item_id)) is None:
+            replaced.add(item_id)
             dropped = self._replica.get_dropped(item_id)
-            if dropped is None or dropped.replaced_by is None or dropped.replaced_by in seen:
+            if dropped is None or dropped.replaced_by is None or dropped.replaced_by in replaced:
                 return False
             item_id = dropped.replaced_by
-        return True
+        bundle = held.bundle
+        return not replaced or bundle.sequence < self._replica.get_pending_sequence(bundle.payer, bundle.channel)
 
     async def _look_up(
         self, item_id: Digest, read: Callable[..., _Stored | None], *arguments: object

@@ -71,7 +71,7 @@ class NotFinalError(ClientError):
 
 
 class DroppedError(NotFinalError):
-    """The nodes report, without proof, that they gave up on the transaction. `reason` is a key of `DROPPED_STATUSES`."""
+    """Nodes report, without proof, that they gave up on the transaction. `reason` is a key of `DROPPED_STATUSES`."""
 
     def __init__(self, bundle_id: Digest, status: str, detail: str | None) -> None:
         super().__init__(bundle_id, DROPPED_STATUSES[status] + (f" ({detail})" if detail else ""))

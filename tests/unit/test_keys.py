@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from base64 import b64encode
+from base64 import b64decode, b64encode
 from pathlib import Path
 
 import pytest
@@ -11,6 +11,7 @@ from sequencer.keys import PASSPHRASE_VARIABLE, KeyFileError, read_key, read_pas
 
 SEED = bytes(range(32))
 DER = bytes.fromhex("302e020100300506032b657004220420") + SEED  # The PKCS#8 structure of RFC 8410, section 7.
+SCRYPT_OID = bytes.fromhex("2b06010401da47040b")
 PEM = f"-----BEGIN PRIVATE KEY-----\n{b64encode(DER).decode()}\n-----END PRIVATE KEY-----\n"
 
 
@@ -34,6 +35,7 @@ def test_unencrypted_key_matches_rfc_8410_and_ignores_a_passphrase(path: Path) -
 def test_encrypted_key_requires_its_passphrase(path: Path) -> None:
     write_key(path, SEED, b"secret")
     assert read_key(path, b"secret") == SEED
+    assert SCRYPT_OID in b64decode(path.read_text().split("-----")[2])
     assert get_failure(path) == "passphrase_required"
     assert get_failure(path, b"guess") == "wrong_passphrase"
 

@@ -197,3 +197,25 @@ def test_under_random_faults_each_transaction_ends_once_and_no_node_has_a_reject
         assert not taken & {completion.tag for completion in harness.done if completion.fate is Fate.REJECTED}
         assert not harness.queue.size_bytes
         assert not any(node.sent or node.ready for node in harness.nodes)
+
+
+@pytest.mark.parametrize("reason", ["SEQUENCE_USED", "EXPIRED"])
+def test_replaced_or_expired_transaction_ends_with_its_block_but_a_second_copy_is_ignored(reason: str) -> None:
+    harness = Harness(2)
+    harness.exchange(ACCEPTED, ACCEPTED)
+    harness.order(0, status=Status.PENDING)
+    results = tuple(FinalTransaction(bytes([number]), 0, Status.INADMISSIBLE, reason) for number in (0, 1))
+    harness.queue.on_block(FinalBlock(2, 0, bytes(32), 2, results), harness.now)
+    assert [(done.tag, done.fate, done.reason) for done in harness.done] == [(1, Fate.UNKNOWN, reason)]
+
+
+def test_lost_transaction_ends_once_every_node_refuses_it() -> None:
+    harness = Harness(1)
+    harness.order()
+    harness.exchange(ACCEPTED)
+    for node in (1, 0):
+        harness.wait(3, has_blocks=True)
+        harness.exchange(REJECTED, node=node)
+    assert harness.ends == []
+    harness.wait(3, has_blocks=True)
+    assert harness.ends == [(Fate.UNKNOWN, "UNFUNDED")]

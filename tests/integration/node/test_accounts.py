@@ -1,0 +1,148 @@
+"""Funding, concurrent senders and dropped transactions, on a real node with the SDK and the CLI."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+import trio
+
+from sequencer.api.errors import ErrorCode
+from sequencer.cli.main import main
+from sequencer.sdk import Account, BundleBuilder, Client, request_funds, sign_bundle
+from sequencer.sdk.errors import DroppedError, RejectedError, ResponseError
+from sequencer.sdk.faucet import FaucetError
+from sequencer.types.item import SignedBundle
+from sequencer.types.outcome import Status
+from tests.support.node_cluster import NodeCluster
+
+ERIN = Account(bytes(32))
+
+
+@pytest.fixture
+async def cluster(nursery: trio.Nursery, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> NodeCluster:
+    monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
+    monkeypatch.setenv("SEQUENCER_KEYRING", str(tmp_path / "keys"))
+    cluster = NodeCluster(tmp_path, nursery, ("val0",))
+    await cluster.start()
+    return cluster
+
+
+@pytest.fixture
+async def client(cluster: NodeCluster) -> AsyncIterator[Client]:
+    async with cluster.nodes["val0"].client as client:
+        yield client
+
+
+def sign_payment(cluster: NodeCluster, amount: int, sequence: int = 0, valid_until: int | None = None) -> SignedBundle:
+    alice = cluster.accounts["alice"]
+    builder = BundleBuilder(cluster.genesis).add_payment(alice, ERIN.address, amount)
+    return sign_bundle(builder.build(alice, sequence, 0, valid_until=valid_until), [alice])
+
+
+async def run(client: Client, command: str) -> int:
+    return await trio.to_thread.run_sync(main, [*command.split(), "--rpc", client.endpoint.url, "--json"])
+
+
+async def test_new_key_can_send_after_the_faucet(client: Client, capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["keys", "new", "erin", "--json"]) == 0
+    send = "tx send --from erin --to bob --amount 5 --channel 3 --sequence 0"
+    commands = (send, "faucet erin", send, send, "tx pay --from bob --to erin --amount 7", "balance erin --asset gold")
+    assert [await run(client, command) for command in commands] == [2, 0, 0, 2, 0, 0]
+    _, unfunded, funds, sent, repeated, paid, balance = map(json.loads, capsys.readouterr().out.splitlines())
+    assert (unfunded["error"], repeated["error"]) == ("UNFUNDED", "SEQUENCE_USED")
+    assert int(balance["fee_balance"]) == int(funds["fees"]) - int(sent["fee"]) + 7
+    assert int(balance["alpha/gold"]) == int(funds["alpha/gold"]) - 5
+    assert await run(client, f"bundle trace {paid['id']}") == 0
+
+
+async def test_identical_concurrent_commands_each_pay(cluster: NodeCluster, client: Client) -> None:
+    async with trio.open_nursery() as nursery:
+        for _ in range(4):
+            nursery.start_soon(run, client, "tx send --from alice --to bob --amount 5")
+    assert await cluster.get_gold("val0", "bob") == 1_000_020
+
+
+async def test_identical_concurrent_sdk_calls_each_pay(cluster: NodeCluster, client: Client) -> None:
+    async with trio.open_nursery() as nursery:
+        for _ in range(4):
+            nursery.start_soon(client.pay, cluster.accounts["alice"], ERIN.address, 5)
+    assert (await client.get_state_proof("fee_balance", address=ERIN.address)).value == 20
+
+
+async def test_faucet_pays_competing_clients_once_each(
+    cluster: NodeCluster, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def request() -> None:
+        async with cluster.nodes["val0"].client as own:
+            await request_funds(own, ERIN.address, fee_amount=5, asset_amount=0)
+
+    monkeypatch.setattr("sequencer.sdk.faucet.MAX_CHANNEL", 0)
+    async with trio.open_nursery() as nursery:
+        for _ in range(4):
+            nursery.start_soon(request)
+    assert (await client.get_account(ERIN.address)).fee_balance == 20
+
+
+async def test_node_without_devnet_accounts_has_no_faucet(cluster: NodeCluster) -> None:
+    await cluster.start_full_node("full0")
+    async with cluster.nodes["full0"].client as client:
+        with pytest.raises(FaucetError):
+            await request_funds(client, ERIN.address)
+
+
+async def test_A27_mempool_reserves_the_amounts_of_payments(cluster: NodeCluster, client: Client) -> None:
+    await client.send(sign_payment(cluster, 600_000_000, sequence=1))
+    with pytest.raises(RejectedError) as caught:
+        await client.send(sign_payment(cluster, 600_000_000, sequence=2))
+    assert caught.value.reason == "UNFUNDED"
+
+
+async def test_second_submission_is_reported_as_known(cluster: NodeCluster, client: Client, tmp_path: Path) -> None:
+    parked = sign_payment(cluster, 1, sequence=1)
+    assert [result.already_known for result in await client.send_many([parked, parked])] == [False, True]
+    (tmp_path / "signed").write_text(json.dumps({"item": "0x" + parked.item_bytes.hex()}))
+    assert await run(client, f"bundle send {tmp_path}/signed --no-wait") == 2
+
+
+async def test_wait_for_an_ordered_loser_ends_as_replaced(cluster: NodeCluster, client: Client) -> None:
+    winner, loser = sign_payment(cluster, 1), sign_payment(cluster, 2)
+    await client.send_many([winner, loser])
+    with pytest.raises(DroppedError) as caught:
+        await client.wait_for_final(loser.id)
+    assert (caught.value.bundle_id, caught.value.reason) == (loser.id, "replaced")
+    assert (await client.wait_for_final(winner.id)).status is Status.COMMIT
+
+
+async def test_rpc_wait_ends_when_the_transaction_is_replaced(cluster: NodeCluster, client: Client) -> None:
+    parked = sign_payment(cluster, 1, sequence=1)
+
+    async def replace() -> None:
+        while (await client.get_receipt(parked.id)).status != "pending":
+            await trio.lowlevel.checkpoint()
+        await client.send(sign_payment(cluster, 2, sequence=1))
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(replace)
+        with pytest.raises(ResponseError) as caught:
+            await client.call("seq_sendTransaction", [{"item": "0x" + parked.item_bytes.hex()}, 9_000])
+    assert (caught.value.code, caught.value.data["status"]) == (ErrorCode.DROPPED, "replaced")
+
+
+async def test_send_and_wait_ends_when_the_transaction_expires(cluster: NodeCluster, client: Client) -> None:
+    parked = sign_payment(cluster, 1, sequence=1, valid_until=await cluster.get_height("val0") + 25)
+    with pytest.raises(DroppedError) as caught:
+        await client.send_and_wait(parked)
+    assert caught.value.reason == "expired"
+
+
+async def test_timeout_reports_the_id(
+    client: Client, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sequencer.cli.bundle.WAIT_SECONDS", 0)
+    assert await run(client, "tx send --from alice --to bob --amount 1 --sequence 5") == 2
+    error = json.loads(capsys.readouterr().out)
+    assert error["error"] == "not_final"
+    assert (await client.get_receipt(bytes.fromhex(error["id"][2:]))).status == "pending"
