@@ -32,7 +32,14 @@ from sequencer.crypto.signatures import verify_ed25519
 from sequencer.devnet.ready import get_discovery_path
 from sequencer.errors import DecodeError
 from sequencer.keys import read_passphrase
-from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, DEFAULT_VALID_HEIGHTS, Account, declare_access, make_unique, sign_bundle
+from sequencer.sdk.builder import (
+    DEFAULT_DECIDE_WITHIN,
+    DEFAULT_VALID_HEIGHTS,
+    Account,
+    declare_access,
+    make_unique,
+    sign_bundle,
+)
 from sequencer.sdk.client import POLL_SECONDS, Client
 from sequencer.sdk.errors import ClientError, NotFinalError, ResponseError, UnreachableError
 from sequencer.sdk.transport import Backoff

@@ -10,7 +10,6 @@ import secrets
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-
 from sequencer.api.encoding import from_json
 from sequencer.api.erc7796 import ConditionalOptions
 from sequencer.crypto.signatures import Ed25519Signer
@@ -19,12 +18,14 @@ from sequencer.execution.vm.builtin.interpreter import OPERATION_TABLES
 from sequencer.execution.vm.builtin.tracing import trace_access
 from sequencer.types.bundle import (
     MAX_ACCESS_KEYS_PER_LEG,
+    MAX_CONDITIONS_PER_LEG,
     MAX_ENTRIES_PER_LEG,
+    PAY,
     AccessSet,
     Argument,
     Bundle,
     Condition,
-    HeightWindow, PAY, MAX_CONDITIONS_PER_LEG,
+    HeightWindow,
     Leg,
     Operation,
 )

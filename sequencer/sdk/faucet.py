@@ -11,12 +11,11 @@ import random
 import trio
 
 from sequencer.api.errors import ErrorCode
-from sequencer.execution.vm.builtin.transfer import make_balance_key
 from sequencer.sdk.builder import Account, BundleBuilder, operation
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ClientError, DroppedError, RejectedError, ResponseError
 from sequencer.sdk.transport import Backoff
-from sequencer.types.bundle import MAX_CHANNEL, AccessMode
+from sequencer.types.bundle import MAX_CHANNEL
 from sequencer.types.genesis import Rollup
 from sequencer.types.outcome import Reason, Status
 from sequencer.types.primitives import Address

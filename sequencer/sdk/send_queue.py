@@ -284,7 +284,7 @@ class SendQueue:
         unresponsive = []
         for node in self.nodes:
             lost = self._find_lost(node)
-            self._end_rejected(lost)
+            self._end_rejected(lost, now)
             if any(transaction.is_in_flight for transaction in lost):
                 unresponsive.append(node)
             for channel in dict.fromkeys(transaction.channel for transaction in lost):
@@ -300,11 +300,11 @@ class SendQueue:
             is_unknown = transaction.is_exposed or transaction.is_in_flight
             self._end(transaction, Fate.UNKNOWN if is_unknown else Fate.REJECTED, CLOSED)
 
-    def _end_rejected(self, lost: Sequence[_Transaction]) -> None:
-        """End the lost transactions that every reachable node has refused to take again."""
-        reachable = {node.index for node in self.nodes if node.is_reachable}
+    def _end_rejected(self, lost: Sequence[_Transaction], now: float) -> None:
+        """End the lost transactions that every healthy node has refused to take again."""
+        healthy = {node.index for node in self.nodes if node.is_reachable and now >= node.avoid_until}
         for transaction in lost:
-            if transaction.rejection and transaction.rejected_by >= reachable:
+            if transaction.rejection and transaction.rejected_by >= healthy:
                 self._end(transaction, Fate.UNKNOWN, transaction.rejection)
 
     def _is_stalled(self, node: NodeQueue) -> bool:

@@ -209,13 +209,12 @@ def test_replaced_or_expired_transaction_ends_with_its_block_but_a_second_copy_i
     assert [(done.tag, done.fate, done.reason) for done in harness.done] == [(1, Fate.UNKNOWN, reason)]
 
 
-def test_lost_transaction_ends_once_every_node_refuses_it() -> None:
+def test_lost_transaction_ends_once_every_healthy_node_refuses_it() -> None:
     harness = Harness(1)
     harness.order()
     harness.exchange(ACCEPTED)
-    for node in (1, 0):
-        harness.wait(3, has_blocks=True)
-        harness.exchange(REJECTED, node=node)
+    harness.wait(3, has_blocks=True)
+    harness.exchange(REJECTED, node=1)
     assert harness.ends == []
     harness.wait(3, has_blocks=True)
     assert harness.ends == [(Fate.UNKNOWN, "UNFUNDED")]
