@@ -1,17 +1,26 @@
-"""Parse TCP multiaddresses and derive libp2p peer ids.
+"""Parse network addresses and derive libp2p peer ids.
 
-This module avoids importing libp2p, which is slow to load, so that the CLI can create and inspect node homes quickly.
+Operators write addresses as HOST:PORT, and libp2p writes them as multiaddresses. This module avoids importing libp2p,
+which is slow to load, so that the CLI can create and inspect node homes quickly.
 """
 
 from __future__ import annotations
 
 import ipaddress
+import re
+from dataclasses import dataclass
 from typing import Final
 
 from nacl.signing import SigningKey
 
 from p2p.errors import ConfigurationError
 
+MAX_PORT: Final = 65_535
+_HOST_AND_PORT: Final = re.compile(
+    r"(?:\[(?P<ipv6>[\w.%-]*:[\w:.%-]*)\]|(?P<host>[\w.-]+)):(?P<port>\d{1,9})", re.ASCII
+)
+_HOST_NAME: Final = re.compile(r"(?=.{1,254}$)((?!-)[\w-]{1,63}\.)*(?!-|(\d+|0x[\da-f]*)\.?$)[\w-]{1,63}\.?", re.ASCII)
+"""The last label is not a number, so that a mistyped IPv4 address is not taken for a name."""
 _NAME_PROTOCOLS: Final = ("dns", "dns4", "dns6")
 _ALPHABET: Final = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
 _ED25519_KEY_PREFIX: Final = b"\x08\x01\x12\x20"
@@ -22,37 +31,73 @@ _MULTIHASH_CODES: Final = (0x00, 0x12)  # identity and sha2-256
 _MAX_PEER_ID_LENGTH: Final = 64
 
 
+@dataclass(frozen=True, slots=True)
+class HostPort:
+    """A TCP address. `host` is a DNS name, an IPv4 address, or an IPv6 address without brackets."""
+
+    host: str
+    port: int
+
+    def __post_init__(self) -> None:
+        if self.ip is None and not _HOST_NAME.fullmatch(self.host):
+            raise ConfigurationError(f"{self.host[:80]!r} is neither an IP address nor a host name")
+        if not 0 <= self.port <= MAX_PORT:
+            raise ConfigurationError(f"the port must be in 0..{MAX_PORT}, got {self.port}")
+
+    @classmethod
+    def parse(cls, text: str) -> HostPort:
+        """Parse HOST:PORT or [IPV6]:PORT without resolving the host, or raise `ConfigurationError`."""
+        match = _HOST_AND_PORT.fullmatch(text)
+        if match is None:
+            raise ConfigurationError(f"expected HOST:PORT or [IPV6]:PORT, got {text[:80]!r}")
+        return cls(match["ipv6"] or match["host"].lower(), int(match["port"]))
+
+    def __str__(self) -> str:
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+    @property
+    def ip(self) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
+        """The IP address, or None if the host is a name."""
+        try:
+            return ipaddress.ip_address(self.host)
+        except ValueError:
+            return None
+
+    @property
+    def is_loopback(self) -> bool:
+        return self.ip.is_loopback if self.ip else self.host == "localhost"
+
+    @property
+    def is_wildcard(self) -> bool:
+        return self.ip is not None and self.ip.is_unspecified
+
+    @property
+    def multiaddress(self) -> str:
+        protocol = f"ip{self.ip.version}" if self.ip else "dns"
+        return f"/{protocol}/{self.host}/tcp/{self.port}"
+
+    def check(self, port_count: int, *, is_dialed: bool) -> None:
+        """Raise `ConfigurationError` unless this can be the first of `port_count` ports that are bound or dialed."""
+        if is_dialed and (self.is_wildcard or (self.ip and self.ip.is_multicast)):
+            raise ConfigurationError(f"{self.host} cannot be dialed; use a name or an address that reaches the host")
+        lowest, highest = int(is_dialed), MAX_PORT + 1 - port_count
+        if not lowest <= self.port <= highest:
+            raise ConfigurationError(f"the port must be in {lowest}..{highest}, got {self.port}")
+
+
 def parse_address(address: str) -> tuple[str, int]:
     """Return the host and port of /ip4/HOST/tcp/PORT. ip6, dns, dns4 and dns6 are also accepted.
 
     Raises:
         ConfigurationError: The address has any other form.
     """
-    parts = address.split("/")
-    if len(parts) != 5 or parts[0] or parts[3] != "tcp" or not parts[4].isascii() or not parts[4].isdigit():
+    match = re.fullmatch(r"/(\w+)/([^/]+)/tcp/([0-9]{1,9})", address)
+    if match is None:
         raise ConfigurationError(f"address {address!r}: expected /ip4/HOST/tcp/PORT")
-    protocol, host, port = parts[1], parts[2], int(parts[4])
-    if port > 0xFFFF:
-        raise ConfigurationError(f"address {address!r}: the port is above 65535")
-    if protocol in ("ip4", "ip6"):
-        _verify_ip(address, protocol, host)
-    elif protocol not in _NAME_PROTOCOLS or not host:
-        raise ConfigurationError(f"address {address!r}: {protocol!r} is not one of ip4, ip6, dns, dns4, dns6")
-    return host, port
-
-
-def format_address(host: str, port: int) -> str:
-    """Return the multiaddress of an IP address and port."""
-    return f"/ip{ipaddress.ip_address(host).version}/{host}/tcp/{port}"
-
-
-def _verify_ip(address: str, protocol: str, host: str) -> None:
-    try:
-        version = ipaddress.ip_address(host).version
-    except ValueError as error:
-        raise ConfigurationError(f"address {address!r}: {error}") from error
-    if protocol != f"ip{version}":
-        raise ConfigurationError(f"address {address!r}: {host} is not {protocol}")
+    parsed = HostPort(match[2], int(match[3]))
+    if match[1] not in ((f"ip{parsed.ip.version}",) if parsed.ip else _NAME_PROTOCOLS):
+        raise ConfigurationError(f"address {address!r}: {parsed.host} is not a {match[1]} host")
+    return parsed.host, parsed.port
 
 
 def compute_peer_id(seed: bytes) -> str:

@@ -1,6 +1,7 @@
-"""Maintain an outbound connection, redialing with exponential backoff.
+"""Keep a connection to a remote host, redialing with exponential backoff.
 
-`Libp2pNetwork` runs one `Dialer` for each remote host that this node is responsible for dialing.
+Two validators that dial each other at once lose both connections. One is therefore the fallback, which dials only after
+the other has had time to. That connects the pair even if only one knows the other's address.
 """
 
 from __future__ import annotations
@@ -12,6 +13,10 @@ import trio
 
 from p2p.host import ConnectionHandler, Host
 from p2p.network import RemoteHost
+
+FALLBACK_SECONDS = 2.0
+"""The fallback waits between one and two times this long before each dial."""
+FAILURES_BEFORE_REPORT = 3
 
 
 def compute_backoff(attempt: int, random_value: float, min_seconds: float, max_seconds: float) -> float:
@@ -34,6 +39,9 @@ class Dialer:
         serve: ConnectionHandler,
         is_banned: Callable[[str], bool],
         delay_seconds: tuple[float, float],
+        on_unreachable: Callable[[str], None],
+        *,
+        is_fallback: bool,
     ) -> None:
         self._host = host
         self._remote = remote
@@ -41,6 +49,10 @@ class Dialer:
         self._is_banned = is_banned
         self._delay_seconds = delay_seconds
         self._retry = trio.Event()
+        self._on_unreachable = on_unreachable
+        self._is_fallback = is_fallback
+        self._failures = 0
+        self._reported: set[str] = set()
 
     def retry_now(self) -> None:
         """Skip the current backoff, because the peer has just connected to another of this node's hosts."""
@@ -48,12 +60,28 @@ class Dialer:
 
     async def run(self) -> None:
         """Dial and serve connections until cancelled. A connection that became usable resets the backoff."""
-        failures = 0
         while True:
+            if self._is_fallback:
+                await trio.sleep(FALLBACK_SECONDS * (1 + random.random()))
             self._retry = trio.Event()
-            is_usable = not self._is_banned(self._remote.peer_id) and await self._host.dial(self._remote, self._serve)
-            if is_usable:
+            if await self._connect():
                 self._retry = trio.Event()  # Discard retry requests that were made while the connection was still up.
-            failures = 0 if is_usable else failures + 1
-            with trio.move_on_after(compute_backoff(max(failures - 1, 0), random.random(), *self._delay_seconds)):
+                self._failures = 0
+                self._reported.clear()
+            else:
+                self._failures += 1
+            with trio.move_on_after(compute_backoff(max(self._failures - 1, 0), random.random(), *self._delay_seconds)):
                 await self._retry.wait()
+
+    async def _connect(self) -> bool:
+        peer_id = self._remote.peer_id
+        if inbound := self._host.get_connection(peer_id):
+            await inbound.wait_closed()
+            return True
+        return not self._is_banned(peer_id) and await self._host.dial(self._remote, self._serve, self._report)
+
+    def _report(self, reason: str) -> None:
+        """Report each cause of a lasting outage once."""
+        if self._failures + 1 >= FAILURES_BEFORE_REPORT and reason not in self._reported:
+            self._reported.add(reason)
+            self._on_unreachable(reason)

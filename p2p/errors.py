@@ -5,17 +5,18 @@ class NetworkError(Exception):
     """The base class of this package's exceptions."""
 
 
-class ConfigurationError(NetworkError):
+class ConfigurationError(NetworkError, ValueError):
     """The caller passed an invalid configuration or an oversized payload."""
 
 
 class ListenError(NetworkError):
     """A listen address is in use or does not exist."""
 
-    def __init__(self, address: str, reason: str) -> None:
+    def __init__(self, address: str, reason: str, *, is_busy: bool = False) -> None:
         super().__init__(f"cannot listen on {address}: {reason}")
         self.address = address
         self.reason = reason
+        self.is_busy = is_busy
 
 
 class ProtocolViolation(NetworkError):

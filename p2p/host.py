@@ -8,9 +8,7 @@ to each dial and blocks a peer for 60 s after a failure. Its connection and reso
 
 from __future__ import annotations
 
-import errno
 import math
-import os
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -19,12 +17,13 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 import trio
 
-from p2p.addresses import format_address, parse_address
+from p2p.addresses import HostPort, parse_address
 from p2p.connection import Connection
-from p2p.errors import ConnectionLost, ListenError
+from p2p.errors import ConnectionLost
 from p2p.libp2p_adapter import Libp2pHost
 from p2p.network import NetworkConfig, RemoteHost
 from p2p.protocols import ChannelName, get_protocol_id
+from p2p.sockets import describe_socket_error, open_listeners
 from p2p.yamux import Muxer, Stream
 
 if TYPE_CHECKING:
@@ -68,13 +67,8 @@ class Host:
 
     async def bind(self) -> None:
         """Open the listening sockets. Raises `ListenError` if the address is unavailable."""
-        host, port = parse_address(self._requested_address)
-        try:
-            self._listeners = list(await trio.open_tcp_listeners(port, host=host, backlog=LISTEN_BACKLOG))
-        except OSError as error:
-            reason = "the port is busy" if error.errno == errno.EADDRINUSE else os.strerror(error.errno or 0)
-            raise ListenError(self._requested_address, reason) from error
-        self._address = format_address(*self._listeners[0].socket.getsockname()[:2])
+        self._listeners = await open_listeners(HostPort(*parse_address(self._requested_address)), LISTEN_BACKLOG)
+        self._address = HostPort(*self._listeners[0].socket.getsockname()[:2]).multiaddress
 
     async def close(self) -> None:
         """Close the listening sockets of a host that was bound but never run."""
@@ -93,16 +87,34 @@ class Host:
                 for connection in self.connections:
                     connection.abort()
 
-    async def dial(self, peer: RemoteHost, serve: ConnectionHandler) -> bool:
+    async def dial(
+        self, peer: RemoteHost, serve: ConnectionHandler, on_failure: Callable[[str], None] = lambda reason: None
+    ) -> bool:
         """Connect to `peer`, serve the connection until it ends, and return whether it became usable."""
-        connection = None
-        with trio.move_on_after(DIAL_SECONDS), suppress(OSError, ConnectionLost):
-            stream = await trio.open_tcp_stream(*parse_address(peer.address))
-            connection = Connection(*await self.libp2p.upgrade(stream, peer.peer_id))
+        connection, reason = None, "timed out"
+        with trio.move_on_after(DIAL_SECONDS):
+            try:
+                stream = await trio.open_tcp_stream(*parse_address(peer.address))
+                if self.get_connection(peer.peer_id):  # The peer's own dial was faster.
+                    stream.socket.close()
+                    return False
+                connection = Connection(*await self.libp2p.upgrade(stream, peer.peer_id))
+            except OSError as error:
+                reason = describe_socket_error(error)
+            except ConnectionLost:
+                reason = "the handshake failed; check the port, and that the peer has the same genesis"
         if connection is None:
             self._counters["dial_failed"] += 1
-            return False
-        return await self._serve(connection, serve)
+        elif await self._serve(connection, serve):
+            return True
+        else:
+            reason = "the peer closed the connection; it may be full, have banned this node or have another genesis"
+        on_failure(reason)
+        return False
+
+    def get_connection(self, peer_id: str) -> Connection | None:
+        """Return an open connection with a peer, whichever side dialed it."""
+        return next((each for each in self.connections if each.peer_id == peer_id and not each.is_closed), None)
 
     def close_peer(self, peer_id: str) -> None:
         """Abort every connection of one peer."""

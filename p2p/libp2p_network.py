@@ -26,6 +26,7 @@ from p2p.network import EventHandler, NetworkConfig, NetworkStatistics, RemoteHo
 from p2p.peer import Peer
 from p2p.protocols import LIMITS, ChannelName, TopicName, get_protocol_id
 from p2p.session import Session
+from p2p.sockets import IsolatedResolver
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
@@ -115,6 +116,7 @@ class Libp2pNetwork:
 
     async def run(self, handler: EventHandler, *, task_status: TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         self._handler = handler
+        trio.socket.set_custom_hostname_resolver(IsolatedResolver())
         await self._bind_all()
         async with trio.open_nursery() as nursery:
             await self._start_hosts(nursery)
@@ -142,11 +144,17 @@ class Libp2pNetwork:
     def _start_dialing(self, nursery: trio.Nursery, peer: RemotePeer, channel: ChannelName) -> None:
         remote: RemoteHost = getattr(peer, channel)
         host, config = self._hosts[channel], self._config
-        # Between validators, the lower peer id dials. A full node always dials, because its address is not known.
-        if config.is_validator and host.peer_id > remote.peer_id:
+        if not remote.address:
             return
-        delays = (config.min_backoff_seconds, config.max_backoff_seconds)
-        dialer = Dialer(host, remote, partial(self._serve, channel), self._is_banned, delays)
+        dialer = Dialer(
+            host,
+            remote,
+            partial(self._serve, channel),
+            self._is_banned,
+            (config.min_backoff_seconds, config.max_backoff_seconds),
+            partial(config.on_unreachable, peer.name, remote.address),
+            is_fallback=config.is_validator and host.peer_id > remote.peer_id,
+        )
         self._dialers.setdefault(peer.name, []).append(dialer)
         nursery.start_soon(dialer.run)
 

@@ -44,7 +44,7 @@ class RemoteHost:
     peer_id: str
     """The base58 libp2p peer id."""
     address: str
-    """A multiaddress without the peer id, such as /ip4/127.0.0.1/tcp/21000."""
+    """A multiaddress without the peer id, such as /dns/a.example.org/tcp/21000. If empty, the host is not dialed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +100,8 @@ class NetworkConfig:
     """The idle timeout of a connection, which must span at least two heartbeats."""
     min_backoff_seconds: float = 0.1
     max_backoff_seconds: float = 0.5
+    on_unreachable: Callable[[str, str, str], None] = lambda name, address, reason: None
+    """Called with a peer's name, its address and the cause when dials keep failing."""
 
     def __post_init__(self) -> None:
         names = [peer.name for peer in self.peers]

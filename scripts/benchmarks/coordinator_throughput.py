@@ -42,7 +42,6 @@ from sequencer.types.genesis import (
     Genesis,
     GenesisExecutor,
     GenesisValidator,
-    HostAddress,
     Rollup,
     RollupKind,
 )
@@ -226,7 +225,7 @@ def make_verdict(bundle: Bundle, rollup: RollupId, must_fail: bool, assumption: 
 
 def make_genesis() -> Genesis:
     """Return a genesis with four validators, and three external rollups with three executors each."""
-    host = HostAddress("peer", "/ip4/127.0.0.1/tcp/1")
+    host = "peer"
     keys = [Ed25519Signer(bytes([number]) * 32).public_key for number in range(1, 14)]
     executors = [tuple(GenesisExecutor(f"r{r}-{i}", keys[4 + 3 * r + i]) for i in range(3)) for r in range(3)]
     return Genesis(

@@ -20,7 +20,7 @@ from sequencer.types.attestation import ExecutorVote, VerdictAttestation
 from sequencer.types.block import BlockHeader
 from sequencer.types.bundle import Bundle, Leg
 from sequencer.types.executed import Decision, ExecutedBlock
-from sequencer.types.genesis import Genesis, GenesisExecutor, GenesisValidator, HostAddress, Rollup, RollupKind
+from sequencer.types.genesis import Genesis, GenesisExecutor, GenesisValidator, Rollup, RollupKind
 from sequencer.types.item import CheckedItem, SignedBundle, check_item
 from sequencer.types.outcome import Status
 from sequencer.types.parameters import Parameters
@@ -58,7 +58,7 @@ def make_balance_key(number: int) -> str:
 
 def make_genesis(rollups: int, accounts: int) -> Genesis:
     """Return a genesis with external rollups numbered from 1, each with the same funded accounts."""
-    host = HostAddress("peer", "/ip4/127.0.0.1/tcp/1")
+    host = "peer"
     state: list[tuple[str, StateValue]] = sorted((make_balance_key(n), BALANCE) for n in range(accounts))
     validators = [KEYS.make_signer(f"validator {index}").public_key for index in range(4)]
     return Genesis(

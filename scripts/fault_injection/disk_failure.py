@@ -37,7 +37,7 @@ def scenario(report: Report) -> None:
 
 def restart_traced(cluster: Cluster, durability: str, *strace_options: str) -> subprocess.Popen[bytes]:
     cluster.kill(VICTIM)
-    cluster.change_settings(VICTIM, durability=durability)
+    cluster.change_setting(VICTIM, "storage.durability", durability)
     return cluster.restart(VICTIM, [*STRACE, *strace_options])
 
 

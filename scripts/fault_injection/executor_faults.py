@@ -100,7 +100,7 @@ def corrupt_one(harness: Harness, report: Report) -> None:
 
     def restart_with(behaviour: str) -> None:
         cluster.kill(victim)
-        cluster.change_settings(victim, behaviour=behaviour)
+        cluster.change_setting(victim, "executor.behaviour", behaviour)
         cluster.restart(victim)
         cluster.wait_until_synced(victim, cluster.validators)
 

@@ -27,7 +27,7 @@ def scenario(report: Report, rounds: int) -> None:
         wallet = ChaosWallet(cluster)
         audit = VoteAudit(wallet.genesis)
         for name in cluster.validators:
-            cluster.change_settings(name, is_wire_recorded=True)
+            cluster.change_setting(name, "validator.record_wire", True)
             crash_and_recover(cluster, name)
 
         with BackgroundLoad(cluster, wallet):

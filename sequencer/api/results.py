@@ -431,7 +431,8 @@ class HostInfo(Struct, frozen=True):
     """The peer id and multiaddress of a libp2p host."""
 
     peer_id: str
-    address: str
+    address: str | None
+    """The address in the answering node's settings, if it has one."""
 
 
 class ValidatorInfo(Struct, frozen=True):

@@ -26,6 +26,10 @@ RpcUrl = Annotated[
 PassphraseFile = Annotated[
     Path | None, Option(metavar="FILE", help="File with the passphrase for key files. Overrides $SEQUENCER_PASSPHRASE.")
 ]
+NodeHome = Annotated[Path, Option(metavar="DIR", help="The node's home directory, created by `init` or `devnet`.")]
+Retain = Annotated[
+    int | None, Option(metavar="N", min=1, max=10**9, help="Number of blocks that each node retains (default 10,000).")
+]
 RetainBytes = Annotated[
     int | None,
     Option(metavar="N", min=1 << 20, max=2**63 - 1, help="Bytes of blocks that each node retains (default 2 GiB)."),

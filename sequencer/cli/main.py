@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from sequencer import __version__
-from sequencer.cli import account, bundle, data, init, keys, network, proof, query, simulate, workloads
+from sequencer.cli import account, bundle, config, data, init, keys, network, proof, query, simulate, workloads
 from sequencer.cli.common import ExitCode, run_guarded
 from sequencer.cli.output import print_diagnostic
 
@@ -32,6 +32,7 @@ app.command()(workloads.load)
 app.command()(workloads.bench)
 app.command()(simulate.simulate)
 app.add_typer(keys.app, name="keys")
+app.add_typer(config.app, name="config")
 app.add_typer(bundle.tx_app, name="tx")
 app.add_typer(bundle.bundle_app, name="bundle")
 app.add_typer(data.app, name="data")

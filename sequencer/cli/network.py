@@ -14,9 +14,10 @@ from typer import Exit, Option
 
 from p2p.lazy_imports import defer_imports
 from sequencer.cli.common import (
-    CommandError,
     JsonFlag,
+    NodeHome,
     PassphraseFile,
+    Retain,
     RetainBytes,
     Rollups,
     find_cause,
@@ -40,11 +41,13 @@ def devnet(
     home: Annotated[Path | None, Option(metavar="DIR", help="Store the network here, or resume it.")] = None,
     port: Annotated[int | None, Option(metavar="N", help="First RPC port (default 8600); 0 picks free ports.")] = None,
     seed: Annotated[int | None, Option(metavar="N", help="Derive all keys from this seed.")] = None,
-    retain: Annotated[int | None, Option(metavar="N", help="Number of blocks to retain before pruning.")] = None,
+    retain: Retain = None,
     retain_bytes: RetainBytes = None,
     ready_file: Annotated[Path | None, Option(metavar="FILE", help="Describe the network here once it is up.")] = None,
-    durability: Annotated[Literal["fsync", "os"], Option(help="Sync writes, or leave them to the OS.")] = "fsync",
-    gossip: Annotated[bool, Option(help="Gossip transactions between nodes.")] = True,
+    durability: Annotated[
+        Literal["fsync", "os"] | None, Option(help="Sync writes (default), or leave them to the OS.")
+    ] = None,
+    gossip: Annotated[bool | None, Option(help="Gossip transactions between nodes (default).")] = None,
     allow_peer: Annotated[list[str] | None, Option(metavar="ID", help="Always accept this peer. Repeatable.")] = None,
     disable_lane: Annotated[
         list[str] | None, Option(metavar="NAME", help="Stop this validator from batching transactions. Repeatable.")
@@ -58,7 +61,7 @@ def devnet(
     """Start a local network with funded accounts.
 
     Each node runs in its own process until you press Ctrl-C. Without --home, all data is deleted on exit. A resumed
-    network cannot change its --validators, --rollups, --seed or --retain.
+    network cannot change its --validators, --rollups or --seed.
     """
     started_at = time.monotonic()
     with defer_signals() as stop, nullcontext(home.absolute()) if home else temporary_directory() as directory:
@@ -76,7 +79,6 @@ def devnet(
             DEFAULT_VALIDATORS if validators is None else validators,
             DEFAULT_ROLLUPS if rollups is None else rollups,
             seed,
-            retain,
         )
         options = RunOptions(
             port=port,
@@ -87,10 +89,11 @@ def devnet(
             full_nodes=full_nodes,
             behaviours=tuple(misbehave or ()),
             retain_bytes=retain_bytes,
+            retain_heights=retain,
         )
         is_resumed = is_devnet(directory)
         if is_resumed:
-            check_genesis_options(directory, validators, rollups, seed, retain)
+            check_genesis_options(directory, validators, rollups, seed)
         key_source = "resumed" if is_resumed else "random keys" if seed is None else f"seed {seed}"
         reporter = JsonReporter() if as_json else TextReporter(key_source)
 
@@ -98,7 +101,7 @@ def devnet(
             homes = resume(directory, options) if is_resumed else create(directory, config, options)
             preload()  # Import libp2p before forking, so that the children share the cost.
             if not stop.is_set:
-                children = [fork_node(entry.settings.name, entry.path, _run_child) for entry in homes]
+                children = [fork_node(entry.config.name, entry.path, _run_child) for entry in homes]
                 supervisor = Supervisor(directory, homes, children, reporter, ready_file, started_at, is_resumed)
                 trio.run(run_until_signal, supervisor.run, supervisor.kill, stop)
 
@@ -108,7 +111,7 @@ def devnet(
 def start_with_retries(start: Callable[[], None], directory: Path, requested_port: int | None) -> None:
     """Call `start`, and retry if another process binds one of the chosen ports before the node does.
 
-    The genesis contains the ports, so a retry empties the directory. Resumed networks are therefore never retried.
+    A retry empties the directory to choose new ports, so resumed networks are never retried.
     """
     from sequencer.devnet.directory import is_devnet
 
@@ -132,7 +135,7 @@ def _run_child(home: Path) -> int:
 
 
 def node(
-    home: Annotated[Path, Option(metavar="DIR", help="The node's home directory, created by `init` or `devnet`.")],
+    home: NodeHome,
     passphrase_file: PassphraseFile = None,
     stop_when_stdin_closes: Annotated[
         bool, Option("--stop-when-stdin-closes", help="Exit when standard input closes.")
@@ -141,20 +144,17 @@ def node(
 ) -> None:
     """Run a validator, full node or executor.
 
-    The node runs until Ctrl-C or SIGTERM. Its settings are in node.json in the home directory.
+    The node runs until Ctrl-C or SIGTERM. Its settings are in config.toml in the home directory.
     """
     # structlog imports rich for its console renderer, but a node logs only JSON.
     with _permanent_allocations(), defer_imports("rich.console", "rich.traceback"):
-        from sequencer.devnet.ports import describe_owner, is_port_free
         from sequencer.node.home import read_home
         from sequencer.node.node import NodeAddresses
         from sequencer.node.process import preload, run_process
 
         node_home = read_home(home, read_passphrase(passphrase_file))
         preload()
-    name, port = node_home.settings.name, int(node_home.settings.rpc.rpartition(":")[2])
-    if port and not is_port_free(port):
-        raise CommandError(f"RPC port {port} is in use{describe_owner(port)}", "port_busy")
+    name = node_home.config.name
 
     def announce(addresses: NodeAddresses) -> None:
         if as_json:

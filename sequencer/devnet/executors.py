@@ -9,11 +9,12 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from p2p.addresses import HostPort
 from sequencer.crypto.signatures import Ed25519Signer
-from sequencer.devnet.ports import HOST
 from sequencer.devnet.rollups import RollupConfig
 from sequencer.errors import LocalError
-from sequencer.node.home import BEHAVIOURS, NodeKeys
+from sequencer.node.config import ANY_LOOPBACK_PORT, BEHAVIOURS
+from sequencer.node.home import NodeKeys
 from sequencer.types.genesis import NAME_PATTERN, Genesis, GenesisExecutor
 
 
@@ -23,8 +24,7 @@ class ExecutorConfig:
 
     rollup: str
     name: str
-    open: str = f"{HOST}:0"
-    """HOST:PORT of the executor's public p2p listener."""
+    listen: HostPort = ANY_LOOPBACK_PORT
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,6 @@
 """Generate the keys and genesis of a new network, for `sequencer devnet` and `sequencer init`.
 
-Keys are random unless a seed is given. A seed also fixes the genesis time and the start of the port search, so it
-reproduces the chain id as long as the same ports are free.
+Keys are random unless a seed is given. A seed also fixes the genesis time, so it reproduces the chain id.
 """
 
 from __future__ import annotations
@@ -11,27 +10,21 @@ import secrets
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from pathlib import Path
 
 from sequencer.api.results import DevAccount
 from sequencer.crypto.signatures import SCHEME, Ed25519Signer
 from sequencer.devnet.accounts import make_accounts, make_fee_balances, make_rollup_state
 from sequencer.devnet.executors import ExecutorConfig, ExecutorSpec, generate_executors, make_default_executors
-from sequencer.devnet.ports import HOST, find_free_ports
 from sequencer.devnet.rollups import parse_rollups
 from sequencer.errors import LocalError
-from sequencer.node.home import NodeKeys, NodeSettings, compute_peer_ids, write_home
-from sequencer.types.genesis import Genesis, GenesisValidator, HostAddress, Rollup, RollupKind
+from sequencer.node.home import VALIDATOR_HOSTS, NodeKeys, compute_peer_ids
+from sequencer.types.genesis import Genesis, GenesisValidator, Rollup, RollupKind
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Address
 
 MAX_LOCAL_VALIDATORS = 32
 SEEDED_GENESIS_TIME_MS = 1_767_225_600_000
 """2026-01-01 00:00 UTC."""
-SNAPSHOTS_PER_RETAIN = 2
-"""Snapshots per retention period. Nodes can only prune blocks below a snapshot."""
-HOST_ROLES = ("votes", "data", "open")
-"""A validator's three libp2p listeners: for consensus votes, for bulk data, and for public peers."""
 DEFAULT_TIMING_VALIDATORS = 4
 """The number of validators that can share a small machine with the default timing."""
 
@@ -44,19 +37,7 @@ class DevnetConfig:
     rollups: str
     """Comma-separated `NAME[:VM][:executors=N]` entries."""
     seed: int | None
-    retain_heights: int | None
     name: str = "devnet"
-
-
-@dataclass(frozen=True, slots=True)
-class Endpoints:
-    """A validator's name and listening addresses."""
-
-    name: str
-    host: str
-    """IPv4 address."""
-    ports: tuple[int, int, int]
-    """One port for each of `HOST_ROLES`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,20 +54,20 @@ class NetworkSpec:
 
 def generate_network(
     config: DevnetConfig,
-    validators: Sequence[Endpoints] | None = None,
+    names: Sequence[str] | None = None,
     executor_configs: Sequence[ExecutorConfig] | None = None,
     funded: Sequence[Address] = (),
 ) -> NetworkSpec:
     """Generate a network in memory. Raise `LocalError` if the configuration is invalid.
 
-    By default, validators listen on free loopback ports and executors are named after their rollups. The genesis
+    By default, validators are named `val0`, `val1`, ... and executors are named after their rollups. The genesis
     gives balances to the `funded` addresses as well as to the named accounts.
     """
     if not 1 <= config.validators <= MAX_LOCAL_VALIDATORS:
         raise LocalError(f"--validators: expected 1..{MAX_LOCAL_VALIDATORS}, got {config.validators}")
     root = secrets.token_bytes(32) if config.seed is None else derive_secret(b"", f"seed {config.seed}")
-    validators = choose_endpoints(config.validators, root) if validators is None else validators
-    keys = tuple(_make_keys(root, validator.name) for validator in validators)
+    names = names or [f"val{index}" for index in range(config.validators)]
+    keys = tuple(_make_keys(root, name) for name in names)
     accounts = make_accounts(lambda label: derive_secret(root, label))
     if executor_configs is None:
         executor_configs = [
@@ -97,44 +78,18 @@ def generate_network(
         name=config.name,
         time_ms=SEEDED_GENESIS_TIME_MS if config.seed is not None else time.time_ns() // 1_000_000,
         scheme=SCHEME,
-        validators=tuple(_make_validator(validator, key) for validator, key in zip(validators, keys, strict=True)),
+        validators=tuple(map(_make_validator, names, keys)),
         rollups=_make_rollups(config.rollups, accounts, funded, executors),
         fee_balances=make_fee_balances(accounts, funded),
-        parameters=_make_parameters(config.validators, config.retain_heights),
+        parameters=_scale_timing(config.validators),
     )
     genesis.verify()
     return NetworkSpec(genesis, keys, accounts, executors)
 
 
-def choose_endpoints(count: int, root: bytes) -> tuple[Endpoints, ...]:
-    """Assign free loopback ports to `val0`, `val1`, ... The root secret determines where the search starts."""
-    ports = find_free_ports(3 * count, int.from_bytes(derive_secret(root, "ports")[:4], "big"))
-    return tuple(
-        Endpoints(f"val{index}", HOST, (ports[3 * index], ports[3 * index + 1], ports[3 * index + 2]))
-        for index in range(count)
-    )
-
-
 def derive_secret(root: bytes, label: str) -> bytes:
     """Derive a 32-byte secret from a root secret and a label."""
     return hashlib.sha256(b"sequencer devnet\0" + root + label.encode()).digest()
-
-
-def write_homes(
-    network: NetworkSpec,
-    directory: Path,
-    settings: Sequence[NodeSettings],
-    is_devnet: bool = True,
-    passphrase: bytes | None = None,
-) -> None:
-    """Write each node's home directory. `settings` lists the validators, followed by the executors.
-
-    Devnet homes also contain the account keys, which the nodes serve over RPC. A passphrase encrypts the node keys.
-    """
-    accounts = network.accounts if is_devnet else None
-    all_keys = (*network.keys, *(executor.keys for executor in network.executors))
-    for keys, setting in zip(all_keys, settings, strict=True):
-        write_home(directory / setting.name, setting, keys, network.genesis, accounts, passphrase=passphrase)
 
 
 def make_full_node_keys(seed: int | None, name: str) -> NodeKeys:
@@ -144,17 +99,12 @@ def make_full_node_keys(seed: int | None, name: str) -> NodeKeys:
 
 
 def _make_keys(root: bytes, name: str) -> NodeKeys:
-    return NodeKeys(*(derive_secret(root, f"{name} {role}") for role in ("vote", *HOST_ROLES)))
+    return NodeKeys(*(derive_secret(root, f"{name} {role}") for role in ("vote", *VALIDATOR_HOSTS)))
 
 
-def _make_validator(validator: Endpoints, keys: NodeKeys) -> GenesisValidator:
+def _make_validator(name: str, keys: NodeKeys) -> GenesisValidator:
     assert keys.consensus is not None
-    peer_ids = compute_peer_ids(keys)
-    hosts = [
-        HostAddress(peer_ids[role], f"/ip4/{validator.host}/tcp/{port}")
-        for role, port in zip(HOST_ROLES, validator.ports, strict=True)
-    ]
-    return GenesisValidator(validator.name, Ed25519Signer(keys.consensus).public_key, 1, *hosts)
+    return GenesisValidator(name, Ed25519Signer(keys.consensus).public_key, 1, **compute_peer_ids(keys))
 
 
 def _make_rollups(
@@ -188,13 +138,3 @@ def _scale_timing(validators: int) -> Parameters:
         "fetch_retry_ms",
     )
     return replace(defaults, **{name: int(getattr(defaults, name) * scale) for name in names})
-
-
-def _make_parameters(validators: int, retain_heights: int | None) -> Parameters:
-    parameters = _scale_timing(validators)
-    if retain_heights is None:
-        return parameters
-    interval = min(parameters.snapshot_interval_heights, max(1, retain_heights // SNAPSHOTS_PER_RETAIN))
-    parameters = replace(parameters, retain_heights=retain_heights, snapshot_interval_heights=interval)
-    parameters.verify()
-    return parameters

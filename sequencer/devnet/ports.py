@@ -6,9 +6,10 @@ reserved, and callers must handle another process binding one first.
 
 from __future__ import annotations
 
+import random
 import socket
-from collections.abc import Iterator
 
+from p2p.addresses import HostPort
 from sequencer.errors import LocalError
 
 MIN_PORT = 10_000
@@ -28,34 +29,17 @@ def is_port_free(port: int) -> bool:
     return True
 
 
-def find_free_ports(count: int, start: int) -> tuple[int, ...]:
-    """Return `count` free ports, or raise `LocalError` if there are too few.
+def find_free_addresses(count: int, width: int = 1) -> list[HostPort]:
+    """Return `count` loopback addresses that each start `width` free ports, or raise `LocalError`.
 
-    The search begins at offset `start` in the port range and wraps around, so any integer is valid.
+    The search starts at a random port, so that concurrent devnets rarely collide.
     """
-    found: list[int] = []
-    for port in _iterate_from(start):
+    candidates = range(MIN_PORT, MAX_PORT + 2 - width, width)
+    start = random.SystemRandom().randrange(len(candidates))
+    found: list[HostPort] = []
+    for port in (*candidates[start:], *candidates[:start]):
         if len(found) == count:
-            return tuple(found)
-        if is_port_free(port):
-            found.append(port)
-    raise LocalError(f"cannot find {count} free TCP ports in {MIN_PORT}..{MAX_PORT}")
-
-
-def _iterate_from(start: int) -> Iterator[int]:
-    span = MAX_PORT - MIN_PORT + 1
-    first = start % span
-    return (MIN_PORT + (first + step) % span for step in range(span))
-
-
-def describe_owner(port: int) -> str:
-    """Return a message suffix such as ` by pid 4711 (python)`, or an empty string if the listener is unknown."""
-    import psutil
-
-    try:
-        for connection in psutil.net_connections("tcp"):
-            if connection.status == psutil.CONN_LISTEN and connection.laddr.port == port and connection.pid:
-                return f" by pid {connection.pid} ({psutil.Process(connection.pid).name()})"
-    except psutil.Error:
-        return ""
-    return ""
+            return found
+        if all(map(is_port_free, range(port, port + width))):
+            found.append(HostPort(HOST, port))
+    raise LocalError(f"cannot find {count * width} free TCP ports in {MIN_PORT}..{MAX_PORT}")

@@ -32,8 +32,10 @@ def make_ready(directory: Path, homes: Sequence[Home], children: Sequence[NodePr
         "genesis": str(directory / GENESIS_FILE),
         "rollups": [{"name": r.name, "vm": r.vm, "kind": r.kind.value} for r in genesis.rollups],
         "validators": [node for home, node in nodes if home.keys.consensus is not None],
-        "executors": [{**node, "rollup": home.settings.executes} for home, node in nodes if home.settings.executes],
-        "full_nodes": [node for home, node in nodes if home.keys.consensus is None and not home.settings.executes],
+        "executors": [
+            {**node, "rollup": home.config.executor.rollup} for home, node in nodes if home.config.executor.rollup
+        ],
+        "full_nodes": [node for home, node in nodes if home.keys.consensus is None and not home.config.executor.rollup],
         "accounts": [
             {
                 "name": account.name,
@@ -49,9 +51,9 @@ def _describe(home: Home, child: NodeProcess) -> dict[str, object]:
     from sequencer.node.home import compute_peer_ids, get_p2p_addresses
 
     return {
-        "name": home.settings.name,
+        "name": home.config.name,
         "peer_ids": compute_peer_ids(home.keys),
-        "p2p": get_p2p_addresses(home),
+        "p2p": {role: address.multiaddress for role, address in get_p2p_addresses(home).items()},
         "rpc": child.rpc,
         "pid": child.pid,
         "home": str(home.path),

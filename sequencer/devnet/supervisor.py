@@ -114,7 +114,7 @@ class Supervisor:
     async def _watch(self, child: NodeProcess) -> None:
         """Report the node's exit. A normal shutdown cancels this task first."""
         await child.wait(EXIT_POLL_SECONDS)
-        rollup = self.homes[self.children.index(child)].settings.executes
+        rollup = self.homes[self.children.index(child)].config.executor.rollup
         remaining, has_quorum = self._check_executors(rollup) if rollup else self._check_validators()
         message = f"{child.describe_exit()}; {remaining} running, quorum {'intact' if has_quorum else 'lost'}"
         self.reporter.on_node_exited(child.name, message, has_quorum)
@@ -128,7 +128,7 @@ class Supervisor:
     def _check_executors(self, name: str) -> tuple[str, bool]:
         rollup = self.homes[0].genesis.get_rollup_by_name(name)
         nodes = zip(self.homes, self.children, strict=True)
-        count = sum(child.is_running for home, child in nodes if home.settings.executes == name)
+        count = sum(child.is_running for home, child in nodes if home.config.executor.rollup == name)
         return f"{count} of {len(rollup.executors)} {name} executors", count >= rollup.executor_threshold
 
     async def _follow(self) -> None:

@@ -1,7 +1,8 @@
 """Create and read a node's home directory, which holds its settings, keys and genesis.
 
-    node.json             `NodeSettings`, read at startup
+    config.toml           `NodeConfig`, read at startup
     genesis.bin           the canonical encoding of the genesis
+    chain_id              the network that the keys and data belong to, which exposes a replaced genesis
     keys/consensus.pem    signs proposals, votes and batches (validators only)
     keys/p2p-votes.pem    identifies the libp2p host for votes (validators only)
     keys/p2p-data.pem     identifies the libp2p host for batches (validators only)
@@ -17,25 +18,26 @@ chain of batches.
 
 from __future__ import annotations
 
-import ipaddress
 import json
-import re
+import os
+import stat
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, dataclass
 from pathlib import Path
 
-import msgspec
-
-from p2p.addresses import compute_peer_id, is_peer_id
+from p2p.addresses import HostPort, compute_peer_id
+from p2p.errors import ConfigurationError
 from sequencer.api.results import DevAccount
 from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.errors import DecodeError, LocalError
-from sequencer.keys import KeyFileError, read_key, write_key
+from sequencer.keys import read_key, write_key
+from sequencer.node.config import NodeConfig, Role
+from sequencer.node.config_file import CONFIG_FILE, ConfigError, edit_config, parse_config, render_config
 from sequencer.store.disk import Disk
-from sequencer.store.node_store import DEFAULT_RETAIN_BYTES, MIN_RETAIN_BYTES, initialize_store
+from sequencer.store.node_store import initialize_store
 from sequencer.types.genesis import Genesis
 
-SETTINGS_FILE = "node.json"
+CHAIN_ID_FILE = "chain_id"
 GENESIS_FILE = "genesis.bin"
 ACCOUNTS_FILE = "accounts.json"
 KEY_DIRECTORY = "keys"
@@ -47,59 +49,19 @@ KEY_FILES = {
     "executor": "executor.pem",
 }
 """The file name for each field of `NodeKeys`."""
-BEHAVIOURS = ("false-attestations",)
-"""Byzantine behaviours that a devnet node can be given."""
+VALIDATOR_HOSTS = ("votes", "data", "open")
+"""A validator's libp2p hosts, in the order of their consecutive ports."""
 MAX_FILE_BYTES = 32 << 20
-MAX_PORT = 65_535
-
-_CHOICES = {
-    "durability": ("fsync", "os"),
-    "behaviour": ("", *BEHAVIOURS),
-    "log_level": ("debug", "info", "warning", "error"),
-}
+MAX_PATH_BYTES = 480
+"""SQLite cannot open a database whose resolved path, including the journal's suffix, exceeds 512 bytes."""
 
 
-class SettingsError(LocalError):
-    """The setting named by `field` is missing, unknown or invalid."""
+class HomeError(LocalError):
+    """A directory cannot serve as a home. `reason` is a machine-readable code."""
 
-    reason = "invalid_settings"
-
-    def __init__(self, field: str, problem: str, path: Path | None = None) -> None:
-        super().__init__(f"{path or 'invalid setting'}: {field}: {problem}")
-        self.field = field
-        self.problem = problem
-
-
-@dataclass(frozen=True, slots=True)
-class NodeSettings:
-    """The contents of `node.json`."""
-
-    name: str
-    """The node's name. For a validator, this must be its name in the genesis."""
-    rpc: str
-    """The HOST:PORT of the RPC server. Port 0 selects a free port."""
-    durability: str = "fsync"
-    """`fsync` survives a power loss. `os` skips syncs and survives only a process crash (D2)."""
-    is_gossip_enabled: bool = True
-    """Whether the node publishes and receives transactions by gossip."""
-    is_lane_enabled: bool = True
-    """Whether the validator adds transactions to its lane (its own chain of batches)."""
-    allowed_peer_ids: tuple[str, ...] = ()
-    """Peers, typically executors, that are exempt from the connection limit and are served first."""
-    is_wire_recorded: bool = False
-    """Whether to record signatures received from validators in `wire.jsonl`, for later audits."""
-    open: str = "127.0.0.1:0"
-    """The IPV4:PORT of a full node's public libp2p host. Validators use their addresses from the genesis."""
-    peers: tuple[str, ...] = ()
-    """The validators that a full node follows, as NAME or NAME=IPV4:PORT. Empty means all."""
-    executes: str = ""
-    """The external rollup that this node executes and attests to, if any (A9)."""
-    behaviour: str = ""
-    """One of `BEHAVIOURS`, or empty for an honest node."""
-    log_level: str = "info"
-    """The lowest level written to `events.jsonl`. `debug` adds one line per transaction."""
-    retain_bytes: int = DEFAULT_RETAIN_BYTES
-    """The size of the stored blocks above which the oldest are pruned, even within `retain_heights` (L7)."""
+    def __init__(self, path: Path, problem: str, reason: str) -> None:
+        super().__init__(f"{path}: {problem}")
+        self.reason = reason
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -118,7 +80,7 @@ class Home:
     """The contents of a home directory."""
 
     path: Path
-    settings: NodeSettings
+    config: NodeConfig
     keys: NodeKeys
     genesis: Genesis
     accounts: tuple[DevAccount, ...] | None
@@ -127,7 +89,7 @@ class Home:
 
 def write_home(
     path: Path,
-    settings: NodeSettings,
+    config: NodeConfig,
     keys: NodeKeys,
     genesis: Genesis,
     accounts: Sequence[DevAccount] | None = None,
@@ -139,8 +101,11 @@ def write_home(
     Raises:
         LocalError: The settings are invalid, or `path` already contains a home.
     """
-    validate_settings(settings)
-    if (path / SETTINGS_FILE).exists():
+    role: Role = "validator" if keys.consensus else "executor" if keys.executor else "full node"
+    text = render_config(config, role).encode(errors="surrogateescape")
+    _parse_config(text, role, genesis, is_devnet=accounts is not None)
+    _check_path_length(path)
+    if (path / CONFIG_FILE).exists() or (path / KEY_DIRECTORY).exists():
         raise LocalError(f"{path} is already a node home; choose another directory")
     (path / KEY_DIRECTORY).mkdir(mode=0o700, parents=True, exist_ok=True)
     path.chmod(0o700)
@@ -148,33 +113,65 @@ def write_home(
         if seed is not None:
             write_key(get_key_path(path, role), seed, passphrase)
     (path / GENESIS_FILE).write_bytes(genesis.to_bytes())
+    (path / CHAIN_ID_FILE).write_text(f"0x{genesis.chain_id.hex()}\n")
     if accounts is not None:
         _write_json(path / ACCOUNTS_FILE, [{"name": account.name, "seed": account.seed.hex()} for account in accounts])
     if keys.consensus is not None:
         # Creating the vote log now lets the node distinguish a lost log from a first start (D1).
         initialize_store(path, genesis.header.digest, Disk())
-    write_settings(path, settings)  # Written last, because its presence marks the home as complete.
+    Disk().replace(path / CONFIG_FILE, text)  # Written last, because its presence marks the home as complete.
 
 
-def write_settings(path: Path, settings: NodeSettings) -> None:
-    """Validate the settings and atomically replace `node.json` in the home at `path`."""
-    validate_settings(settings)
-    _write_json(path / SETTINGS_FILE, asdict(settings))
+def write_config(home: Path, config: NodeConfig) -> None:
+    """Validate the settings and atomically regenerate `config.toml`."""
+    _replace_config(home, render_config(config, get_role(home)).encode())
+
+
+def change_setting(home: Path, setting: str, value: str) -> None:
+    """Atomically change one setting in `config.toml`, or raise `ConfigError` if the result is invalid."""
+    _replace_config(home, edit_config(_read_config_file(home), setting, value))
+
+
+def _replace_config(home: Path, text: bytes) -> None:
+    _load_config(home, text)
+    path = (home / CONFIG_FILE).resolve()
+    previous = path.stat()
+    Disk().replace(path, text)
+    path.chmod(previous.st_mode)
+    if os.geteuid() == 0:  # The node's user must still be able to read a file that root has changed.
+        os.chown(path, previous.st_uid, previous.st_gid)
 
 
 def read_home(path: Path, passphrase: bytes | None = None) -> Home:
     """Read a home, decrypting its keys with `passphrase` if necessary.
 
     Raises:
-        KeyFileError: A key is unusable, or the home was created by an incompatible version.
+        KeyFileError: A key is unusable.
         LocalError: Another file is missing or invalid.
     """
-    settings = read_settings(path)
-    genesis = read_genesis(path / GENESIS_FILE)
-    accounts = _read_accounts(path / ACCOUNTS_FILE)
-    if settings.behaviour and accounts is None:
-        raise SettingsError("behaviour", "this setting is for devnets only", path / SETTINGS_FILE)
-    return Home(path, settings, _read_keys(path, passphrase), genesis, accounts)
+    config, genesis = read_config(path)
+    return Home(path, config, _read_keys(path, passphrase), genesis, _read_accounts(path / ACCOUNTS_FILE))
+
+
+def get_role(home: Path) -> Role:
+    """Return the role that a home's key files give it."""
+    if any(get_key_path(home, key).exists() for key in ("consensus", "votes")):
+        return "validator"
+    return "executor" if get_key_path(home, "executor").exists() else "full node"
+
+
+def check_storage(home: Path) -> None:
+    """Raise `HomeError` if a node could not keep its data in this home."""
+    _check_path_length(home)
+    read_only = (CONFIG_FILE, GENESIS_FILE, CHAIN_ID_FILE, ACCOUNTS_FILE, KEY_DIRECTORY, "lost+found")
+    for path in (home, *(entry for entry in home.iterdir() if entry.name not in read_only and entry.is_dir())):
+        if not os.access(path, os.W_OK):
+            raise HomeError(path, "the directory is read-only; check its owner, mode and mount options", "read_only")
+
+
+def _check_path_length(home: Path) -> None:
+    if len(os.fsencode(os.path.realpath(home))) > MAX_PATH_BYTES:
+        raise HomeError(home, f"the absolute path exceeds {MAX_PATH_BYTES} bytes; use a shorter one", "path_too_long")
 
 
 def get_key_path(home: Path, role: str) -> Path:
@@ -188,20 +185,16 @@ def compute_peer_ids(keys: NodeKeys) -> dict[str, str]:
     return {role: compute_peer_id(seed) for role, seed in hosts.items() if seed is not None}
 
 
-def get_p2p_addresses(home: Home) -> dict[str, str]:
-    """Return the configured multiaddress of each of the node's libp2p hosts, by role."""
-    if home.keys.consensus is None:
-        return {"open": to_multiaddress(home.settings.open)}
-    validator = home.genesis.validators[
-        home.genesis.get_committee(home.genesis.header.epoch).get_index(home.settings.name)
-    ]
-    return {"votes": validator.votes.address, "data": validator.data.address, "open": validator.open.address}
+def get_p2p_addresses(home: Home) -> dict[str, HostPort]:
+    """Return the listen address of each of the node's libp2p hosts, by role."""
+    listen = home.config.p2p.listen
+    return {"open": listen} if home.keys.consensus is None else get_validator_hosts(listen)
 
 
-def to_multiaddress(host_and_port: str) -> str:
-    """Convert HOST:PORT to /ip4/HOST/tcp/PORT."""
-    host, _, port = host_and_port.rpartition(":")
-    return f"/ip4/{host}/tcp/{port}"
+def get_validator_hosts(first: HostPort) -> dict[str, HostPort]:
+    """Return the addresses of a validator's hosts, by role. If the first port is 0, all are."""
+    ports = [first.port + offset if first.port else 0 for offset in range(len(VALIDATOR_HOSTS))]
+    return {role: HostPort(first.host, port) for role, port in zip(VALIDATOR_HOSTS, ports, strict=True)}
 
 
 def read_genesis(path: Path) -> Genesis:
@@ -216,82 +209,70 @@ def read_genesis(path: Path) -> Genesis:
         ) from None
 
 
-def read_settings(home: Path) -> NodeSettings:
-    """Read `node.json` from a home.
+def read_config(home: Path) -> tuple[NodeConfig, Genesis]:
+    """Read a home's settings and genesis, and check them against each other.
 
     Raises:
-        SettingsError: A field is missing, unknown or invalid.
-        LocalError: The directory is not a home of this version, or the file is not a JSON object.
+        ConfigError: A setting is missing, unknown or invalid.
+        LocalError: A file is unreadable, the home is of another version, or the genesis is of another network.
     """
-    path = home / SETTINGS_FILE
-    if not path.is_file():
-        raise LocalError(f"{home} is not a node home: {SETTINGS_FILE} is missing; create one with `sequencer init`")
-    if (home / KEY_DIRECTORY / "open.key").exists():
-        problem = (
-            "this home was created by an older, incompatible version (its keys are *.key files); "
-            "create a new network in another directory with `sequencer init` or `sequencer devnet`"
-        )
-        raise KeyFileError(home, problem, "old_key_format")
-    try:
-        return _parse_settings(msgspec.json.decode(_read(path), type=dict[str, object]))
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise LocalError(f"{path} is not a JSON object: {error}") from None
-    except SettingsError as error:
-        raise SettingsError(error.field, error.problem, path) from None
+    return _load_config(home, _read_config_file(home))
 
 
-def _parse_settings(values: dict[str, object]) -> NodeSettings:
-    known = [field.name for field in fields(NodeSettings)]
-    if unknown := values.keys() - known:
-        raise SettingsError(min(unknown), f"unknown setting; expected one of {', '.join(known)}")
-    try:
-        settings = msgspec.convert(values, NodeSettings)
-    except msgspec.ValidationError as error:
-        # msgspec's message ends with "field `name`" or " - at `$.name[0]`".
-        field = re.findall(r"`(?:\$\.)?(\w+)", str(error))[-1]
-        raise SettingsError(field, str(error).partition(" - at ")[0]) from None
-    validate_settings(settings)
-    return settings
+def _read_config_file(home: Path) -> bytes:
+    if (home / "node.json").exists():
+        problem = f"node.json belongs to an older, incompatible version; create a home with {CONFIG_FILE} elsewhere"
+        raise HomeError(home, f"{problem} with `sequencer init` or `sequencer devnet`", "old_home")
+    if not (home / CONFIG_FILE).exists():
+        raise HomeError(home, f"not a node home: {CONFIG_FILE} is missing; create one with `sequencer init`", "no_home")
+    return _read(home / CONFIG_FILE)
 
 
-def validate_settings(settings: NodeSettings) -> None:
-    """Raise `SettingsError` if a setting has the right type but an invalid value."""
-    for field, choices in _CHOICES.items():
-        if (value := getattr(settings, field)) not in choices:
-            raise SettingsError(field, f"expected one of {', '.join(map(repr, choices))}, got {value!r}")
-    if not is_host_and_port(settings.rpc):
-        raise SettingsError("rpc", f"expected HOST:PORT with a port of 0 to {MAX_PORT}, got {settings.rpc!r}")
-    if not is_p2p_address(settings.open):
-        raise SettingsError("open", f"expected IPV4:PORT with a port of 0 to {MAX_PORT}, got {settings.open!r}")
-    for peer in settings.peers:
-        if "=" in peer and not is_p2p_address(peer.partition("=")[2]):
-            raise SettingsError("peers", f"expected NAME or NAME=IPV4:PORT, got {peer!r}")
-    for peer_id in settings.allowed_peer_ids:
-        if not is_peer_id(peer_id):
-            raise SettingsError("allowed_peer_ids", f"expected a libp2p peer id (12D3Koo… or Qm…), got {peer_id!r}")
-    if not MIN_RETAIN_BYTES <= settings.retain_bytes < 2**63:
-        raise SettingsError("retain_bytes", f"expected {MIN_RETAIN_BYTES} to 2^63 - 1, got {settings.retain_bytes}")
-    if settings.behaviour and not settings.executes:
-        raise SettingsError("behaviour", "this setting applies only to executors")
+def _load_config(home: Path, text: bytes) -> tuple[NodeConfig, Genesis]:
+    genesis = read_genesis(home / GENESIS_FILE)
+    found, expected = f"0x{genesis.chain_id.hex()}", _read(home / CHAIN_ID_FILE).decode(errors="replace").strip()
+    if found != expected:
+        problem = f"this is the genesis of another network ({found}); restore that of {expected} or create a new home"
+        raise HomeError(home / GENESIS_FILE, problem, "foreign_genesis")
+    return _parse_config(text, get_role(home), genesis, is_devnet=(home / ACCOUNTS_FILE).exists()), genesis
 
 
-def is_host_and_port(text: str) -> bool:
-    """Return whether `text` has the form HOST:PORT. The host is not resolved."""
-    host, _, port = text.rpartition(":")
-    try:
-        host.encode("idna")  # The resolver raises UnicodeError for an empty or overlong label.
-    except UnicodeError:
-        return False
-    return bool(host) and re.fullmatch(r"[0-9]{1,5}", port) is not None and int(port) <= MAX_PORT
+def _parse_config(text: bytes, role: Role, genesis: Genesis, *, is_devnet: bool) -> NodeConfig:
+    config = parse_config(text, role)
+    _check_names(config, role, [validator.name for validator in genesis.validators])
+    _check_addresses(config, len(VALIDATOR_HOSTS) if role == "validator" else 1)
+    external = [rollup.name for rollup in genesis.rollups if rollup.executors]
+    if role == "executor" and config.executor.rollup not in external:
+        raise ConfigError("executor.rollup", f"expected one of the external rollups: {', '.join(external)}")
+    if config.executor.behaviour and not is_devnet:
+        raise ConfigError("executor.behaviour", "this setting is for devnets only")
+    return config
 
 
-def is_p2p_address(text: str) -> bool:
-    """Return whether `text` has the form IPV4:PORT. The p2p layer does not resolve host names."""
-    try:
-        ipaddress.IPv4Address(text.rpartition(":")[0])
-    except ValueError:
-        return False
-    return is_host_and_port(text)
+def _check_names(config: NodeConfig, role: Role, validators: Sequence[str]) -> None:
+    if (role == "validator") != (config.name in validators):
+        problem = f"validators, and only they, use the names in the genesis ({', '.join(validators)})"
+        raise ConfigError("name", f"{problem}; got {config.name!r} for the role {role!r}")
+    others = [name for name in validators if name != config.name]
+    for name in config.p2p.peers:
+        if name not in others:
+            raise ConfigError(f"p2p.peers.{name}", f"expected another validator's name ({', '.join(others) or 'none'})")
+    if role != "validator" and not config.p2p.peers:
+        raise ConfigError("p2p.peers", 'list at least one validator to follow, as NAME = "HOST:PORT"')
+
+
+def _check_addresses(config: NodeConfig, port_count: int) -> None:
+    p2p, rpc = config.p2p.listen, config.rpc.listen
+    peers = {f"p2p.peers.{name}": address for name, address in config.p2p.peers.items()}
+    for setting, address in {"p2p.listen": p2p, "p2p.advertise": config.p2p.advertise, **peers}.items():
+        try:
+            if address is not None:
+                address.check(port_count, is_dialed=setting != "p2p.listen")
+        except ConfigurationError as error:
+            raise ConfigError(setting, str(error)) from None
+    is_same_interface = p2p.host == rpc.host or p2p.is_wildcard or rpc.is_wildcard
+    if is_same_interface and 0 < p2p.port <= rpc.port < p2p.port + port_count:
+        raise ConfigError("rpc.listen", f"p2p.listen already uses port {rpc.port}; choose another")
 
 
 def _write_json(path: Path, value: object) -> None:
@@ -300,7 +281,10 @@ def _write_json(path: Path, value: object) -> None:
 
 def _read(path: Path) -> bytes:
     try:
-        if path.stat().st_size > MAX_FILE_BYTES:
+        status = path.stat()
+        if not stat.S_ISREG(status.st_mode):
+            raise LocalError(f"{path} is not a regular file")
+        if status.st_size > MAX_FILE_BYTES:
             raise LocalError(f"{path} is larger than {MAX_FILE_BYTES} bytes")
         return path.read_bytes()
     except OSError as error:

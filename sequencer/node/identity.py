@@ -7,14 +7,20 @@ node has neither. `run_node` calls these functions at startup, so a mismatched k
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
 
 from p2p.network import LocalHost, NetworkConfig, RemoteHost, RemotePeer
 from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.interop.attester import ExecutorIdentity
 from sequencer.keys import KeyFileError
-from sequencer.node.home import Home, SettingsError, compute_peer_ids, get_key_path, to_multiaddress
-from sequencer.types.genesis import Genesis, GenesisValidator, HostAddress
+from sequencer.node.home import (
+    VALIDATOR_HOSTS,
+    Home,
+    compute_peer_ids,
+    get_key_path,
+    get_p2p_addresses,
+    get_validator_hosts,
+)
+from sequencer.types.genesis import GenesisValidator
 from sequencer.types.primitives import ValidatorIndex
 
 
@@ -25,17 +31,17 @@ def find_validator_index(home: Home) -> ValidatorIndex | None:
         KeyFileError: A validator's key is missing or does not match the genesis.
     """
     if home.keys.consensus is None:
-        if any(validator.name == home.settings.name for validator in home.genesis.validators):
-            raise _key_error(home, "consensus", f"the file is missing, but {home.settings.name} is a validator")
+        if any(validator.name == home.config.name for validator in home.genesis.validators):
+            raise _key_error(home, "consensus", f"the file is missing, but {home.config.name} is a validator")
         return None
-    index = home.genesis.get_committee(home.genesis.header.epoch).get_index(home.settings.name)
+    index = home.genesis.get_committee(home.genesis.header.epoch).get_index(home.config.name)
     validator = home.genesis.validators[index]
     if Ed25519Signer(home.keys.consensus).public_key != validator.public_key:
-        raise _key_error(home, "consensus", f"the key does not match validator {validator.name} in the genesis")
+        raise _key_error(home, "consensus", f"the key is not that of {validator.name}, the `name` in config.toml")
     own_ids = compute_peer_ids(home.keys)
-    for role, host in (("votes", validator.votes), ("data", validator.data), ("open", validator.open)):
-        if own_ids.get(role) != host.peer_id:
-            raise _key_error(home, role, f"expected the key of {host.peer_id}, this host's peer id in the genesis")
+    for role, peer_id in _get_peer_ids(validator).items():
+        if own_ids.get(role) != peer_id:
+            raise _key_error(home, role, f"expected the key of {peer_id}, this host's peer id in the genesis")
     return index
 
 
@@ -43,16 +49,14 @@ def find_executor_identity(home: Home) -> ExecutorIdentity | None:
     """Return the node's rollup, executor index and signer, or None if it is not an executor (A9).
 
     Raises:
-        LocalError: The executor key, the `executes` setting and the genesis do not agree.
+        LocalError: The executor key, the `executor.rollup` setting and the genesis do not agree.
     """
-    settings, seed = home.settings, home.keys.executor
-    if seed is None or not settings.executes:
-        if seed is not None or settings.executes:
-            raise _key_error(home, "executor", "the file must exist if and only if node.json sets `executes`")
+    seed = home.keys.executor
+    if seed is None:
         return None
     if home.keys.consensus is not None:
-        raise SettingsError("executes", "a validator cannot also be an executor; run a separate node", home.path)
-    rollup = home.genesis.get_rollup_by_name(settings.executes)
+        raise _key_error(home, "executor", "a validator cannot also be an executor; run a separate node")
+    rollup = home.genesis.get_rollup_by_name(home.config.executor.rollup)
     signer = Ed25519Signer(seed)
     for index, executor in enumerate(rollup.executors):
         if executor.public_key == signer.public_key:
@@ -67,49 +71,43 @@ def make_network_config(
 
     `validate_verdicts` filters executor gossip. That topic is disabled if the network has no external rollup.
     """
-    genesis, keys, settings = home.genesis, home.keys, home.settings
-    own = None if index is None else genesis.validators[index]
+    genesis, config, addresses = home.genesis, home.config, get_peer_addresses(home)
+    hosts = {
+        role: LocalHost(getattr(home.keys, role), address.multiaddress)
+        for role, address in get_p2p_addresses(home).items()
+    }
+    peers = tuple(
+        RemotePeer(peer.name, *(RemoteHost(each, addresses.get(each, "")) for each in _get_peer_ids(peer).values()))
+        for position, peer in enumerate(genesis.validators)
+        if (peer.name in config.p2p.peers if index is None else position != index)
+    )
     return NetworkConfig(
-        name=settings.name,
+        name=config.name,
         network_id=genesis.chain_id,
-        open=LocalHost(keys.open, to_multiaddress(settings.open) if own is None else own.open.address),
-        votes=None if own is None or keys.votes is None else LocalHost(keys.votes, own.votes.address),
-        data=None if own is None or keys.data is None else LocalHost(keys.data, own.data.address),
-        peers=select_peers(genesis, index, settings.peers),
-        allowed_peer_ids=frozenset(settings.allowed_peer_ids),
-        is_gossip_enabled=settings.is_gossip_enabled,
+        open=hosts["open"],
+        votes=hosts.get("votes"),
+        data=hosts.get("data"),
+        peers=peers,
+        allowed_peer_ids=frozenset(config.p2p.allowed_peer_ids),
+        is_gossip_enabled=config.p2p.gossip,
         validate_verdicts=validate_verdicts if any(rollup.executors for rollup in genesis.rollups) else None,
     )
 
 
-def select_peers(genesis: Genesis, index: int | None, requested: tuple[str, ...]) -> tuple[RemotePeer, ...]:
-    """Return the validators that the node connects to.
-
-    Validator `index` connects to all others. A full node connects to those in `requested` (NAME or NAME=HOST:PORT), or
-    to all if `requested` is empty.
-
-    Raises:
-        SettingsError: A requested name is not a validator.
-    """
-    peers = {v.name: _make_peer(v) for position, v in enumerate(genesis.validators) if position != index}
-    selected = {}
-    for name, _, address in (entry.partition("=") for entry in requested):
-        if name not in peers:
-            raise SettingsError("peers", f"{name!r} is not a validator; expected one of {', '.join(peers)}")
-        host = peers[name].open
-        selected[name] = replace(peers[name], open=replace(host, address=to_multiaddress(address)) if address else host)
-    return tuple((selected if index is None and selected else peers).values())
+def get_peer_addresses(home: Home) -> dict[str, str]:
+    """Return the multiaddress of each validator host that the settings locate, including its own, by peer id."""
+    known = {**home.config.p2p.peers, home.config.name: home.config.p2p.advertise}
+    addresses: dict[str, str] = {}
+    for validator in home.genesis.validators:
+        if address := known.get(validator.name):
+            hosts = {"open": address} if home.keys.consensus is None else get_validator_hosts(address)
+            addresses |= {_get_peer_ids(validator)[role]: host.multiaddress for role, host in hosts.items()}
+    return addresses
 
 
 def _key_error(home: Home, role: str, problem: str) -> KeyFileError:
     return KeyFileError(get_key_path(home.path, role), problem, "key_mismatch")
 
 
-def _make_peer(validator: GenesisValidator) -> RemotePeer:
-    return RemotePeer(
-        validator.name, _make_host(validator.votes), _make_host(validator.data), _make_host(validator.open)
-    )
-
-
-def _make_host(host: HostAddress) -> RemoteHost:
-    return RemoteHost(host.peer_id, host.address)
+def _get_peer_ids(validator: GenesisValidator) -> dict[str, str]:
+    return dict(zip(VALIDATOR_HOSTS, (validator.votes, validator.data, validator.open), strict=True))

@@ -14,9 +14,9 @@ Executors are dedicated nodes that run an external rollup in place of the valida
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from contextlib import ExitStack
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
@@ -28,13 +28,19 @@ from p2p.errors import ListenError
 from p2p.network import Network, NetworkConfig
 from p2p.protocols import ChannelName
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
-from sequencer.errors import InvariantViolation, LocalError, StoreError
 from sequencer.interop.faulty_executor import falsify_votes
+from sequencer.errors import InvariantViolation, StoreError
+from sequencer.node.config_file import ConfigError
 from sequencer.node.driver import Driver, run_abandonable
 from sequencer.node.follower_server import FollowerServer
 from sequencer.node.gossip import GossipBatcher, make_item_validator
-from sequencer.node.home import Home
-from sequencer.node.identity import find_executor_identity, find_validator_index, make_network_config
+from sequencer.node.home import Home, check_storage
+from sequencer.node.identity import (
+    find_executor_identity,
+    find_validator_index,
+    get_peer_addresses,
+    make_network_config,
+)
 from sequencer.node.logs import EVENT_LOG_FILE, WIRE_LOG_FILE, WireRecorder, open_log
 from sequencer.node.metrics import NodeCollector
 from sequencer.node.publisher import Publisher
@@ -71,12 +77,6 @@ class NodeAddresses:
     """Set if the validator's vote log is unusable, so that it follows the chain without signing (D1)."""
 
 
-class PortBusyError(LocalError):
-    """A libp2p host cannot listen on its address."""
-
-    reason = "port_busy"
-
-
 def make_libp2p_network(config: NetworkConfig) -> Network:
     """Create the production network. libp2p is imported here because it is slow to load."""
     from p2p.libp2p_network import Libp2pNetwork
@@ -99,17 +99,19 @@ async def run_node(
         InvariantViolation: The node detected an internal inconsistency.
     """
     index = find_validator_index(home)
+    check_storage(home.path)
     store = await trio.to_thread.run_sync(partial(_open_store, home, sync_file, is_validator=index is not None))
     with ExitStack() as stack:
         stack.callback(store.close)
-        log = stack.enter_context(open_log(home.path / EVENT_LOG_FILE, home.settings.log_level))
+        log = stack.enter_context(open_log(home.path / EVENT_LOG_FILE, home.config.log.level))
         recorder = None
-        if home.settings.is_wire_recorded:
+        if home.config.validator.record_wire:
             wire_log = stack.enter_context(open_log(home.path / WIRE_LOG_FILE))
             recorder = WireRecorder(wire_log, [validator.name for validator in home.genesis.validators])
         try:
             replica = await _load_replica(home, index, store)
-            network = make_network(make_network_config(home, index, make_verdict_validator(home.genesis)))
+            network_config = make_network_config(home, index, make_verdict_validator(home.genesis))
+            network = make_network(replace(network_config, on_unreachable=partial(_log_unreachable, log)))
             await _run_services(home, store, replica, network, log, recorder, task_status)
         except* (StoreError, InvariantViolation) as failures:
             log.error("stopped", reason=str(unwrap_exception_group(failures)))
@@ -123,10 +125,14 @@ def unwrap_exception_group(error: BaseException) -> BaseException:
     return error
 
 
+def _log_unreachable(log: FilteringBoundLogger, peer: str, address: str, reason: str) -> None:
+    log.warning("peer_unreachable", peer=peer, address=address, reason=reason)
+
+
 def _open_store(home: Home, sync_file: SyncFile, *, is_validator: bool) -> NodeStore:
-    disk = Disk(Durability(home.settings.durability), sync_file)
+    disk = Disk(Durability(home.config.storage.durability), sync_file)
     options = StoreOptions(
-        retain_heights=home.genesis.parameters.retain_heights, retain_bytes=home.settings.retain_bytes
+        retain_heights=home.config.storage.retain_heights, retain_bytes=home.config.storage.retain_bytes
     )
     return NodeStore(home.path, disk, is_validator=is_validator, options=options)
 
@@ -134,23 +140,24 @@ def _open_store(home: Home, sync_file: SyncFile, *, is_validator: bool) -> NodeS
 def make_verdict_gossip(home: Home, network: Network) -> VerdictGossip:
     """Create the gossip endpoint for executor votes. For a Byzantine devnet executor, it falsifies outgoing votes."""
     identity = find_executor_identity(home)
-    if identity is None or not home.settings.behaviour:
+    if identity is None or not home.config.executor.behaviour:
         return VerdictGossip(network)
     return VerdictGossip(network, partial(falsify_votes, home.genesis.chain_id, identity))
 
 
 async def _load_replica(home: Home, index: int | None, store: NodeStore) -> Replica:
     """Recover the replica from the store. Blocks are replayed in a thread so that signals can still stop the node."""
-    snapshot_bytes = min(SnapshotLimits().max_bytes, home.settings.retain_bytes // MIN_SNAPSHOTS_PER_RETENTION)
+    snapshot_bytes = min(SnapshotLimits().max_bytes, home.config.storage.retain_bytes // MIN_SNAPSHOTS_PER_RETENTION)
     config = ReplicaConfig(
         home.genesis,
         index,
         None if index is None or home.keys.consensus is None else Ed25519Signer(home.keys.consensus),
         verify_ed25519,
-        home.settings.is_lane_enabled,
-        home.settings.is_gossip_enabled,
+        home.config.validator.lane,
+        home.config.p2p.gossip,
         executor=find_executor_identity(home),
         snapshot_limits=SnapshotLimits(max_bytes=snapshot_bytes),
+        local_retain_heights=home.config.storage.retain_heights,
     )
     return await run_abandonable(lambda: Replica(config, store.load()))
 
@@ -164,8 +171,8 @@ async def _run_services(
     recorder: WireRecorder | None,
     task_status: TaskStatus[NodeAddresses],
 ) -> None:
-    genesis, settings, identity = home.genesis, home.settings, find_executor_identity(home)
-    followers = FollowerServer(network, store, replica.get_evidence, frozenset(settings.allowed_peer_ids))
+    genesis, config, identity = home.genesis, home.config, find_executor_identity(home)
+    followers = FollowerServer(network, store, replica.get_evidence, frozenset(config.p2p.allowed_peer_ids))
     gossip = GossipBatcher(network, is_valid=make_item_validator(genesis.item_rules))
     verdicts = make_verdict_gossip(home, network)
     is_validator = home.keys.consensus is not None
@@ -185,20 +192,25 @@ async def _run_services(
     counters = (driver.counters, followers.counters, router.counters, gossip.counters, verdicts.counters)
     registry.register(NodeCollector(genesis, replica, driver, store, network, followers, counters))
     backend = NodeBackend(
-        settings.name,
+        config.name,
         genesis,
         replica,
         driver,
         publisher,
         store.reader,
-        durability=settings.durability,
+        durability=config.storage.durability,
         executes=None if identity is None else identity.rollup,
         accounts=home.accounts,
+        peer_addresses=get_peer_addresses(home),
     )
-    host, _, port = settings.rpc.rpartition(":")
+    listen = config.rpc.listen
     async with trio.open_nursery() as nursery:
-        await _start_network(nursery, router, driver)
-        rpc_port = await nursery.start(partial(serve_rpc, backend, RpcAddress(host, int(port)), registry=registry))
+        with _listening_on("p2p.listen"):
+            await nursery.start(router.run, driver.inbox)
+        with _listening_on("rpc.listen"):
+            rpc_port = await nursery.start(
+                partial(serve_rpc, backend, RpcAddress(listen.host, listen.port), registry=registry)
+            )
         for task in (
             gossip.run,
             verdicts.run,
@@ -207,7 +219,8 @@ async def _run_services(
             partial(_maintain_store, store),
         ):
             nursery.start_soon(task)
-        addresses = NodeAddresses(f"http://{host}:{rpc_port}", network.get_listen_addresses(), replica.observer_reason)
+        url = f"http://{replace(listen, port=rpc_port)}"
+        addresses = NodeAddresses(url, network.get_listen_addresses(), replica.observer_reason)
         log.info("started", height=publisher.height, rpc=addresses.rpc)
         if replica.observer_reason is not None:
             log.warning("observer_mode", reason=replica.observer_reason)
@@ -220,8 +233,10 @@ async def _maintain_store(store: NodeStore) -> None:
         await trio.to_thread.run_sync(store.maintain)
 
 
-async def _start_network(nursery: trio.Nursery, router: MessageRouter, driver: Driver) -> None:
+@contextmanager
+def _listening_on(setting: str) -> Iterator[None]:
+    """Attribute a failed bind to the setting that holds the address."""
     try:
-        await nursery.start(router.run, driver.inbox)
+        yield
     except ListenError as error:
-        raise PortBusyError(str(error)) from error
+        raise ConfigError(setting, str(error), "port_busy" if error.is_busy else "address_unavailable") from error

@@ -71,9 +71,7 @@ def run_process(
     try:
         trio.run(_run, partial(run_node, home, make_network=make_network), announce, is_stdin_watched)
     except* (StoreError, InvariantViolation) as failures:
-        print(
-            f"sequencer: {home.settings.name} stopped: {unwrap_exception_group(failures)}", file=sys.stderr, flush=True
-        )
+        print(f"sequencer: {home.config.name} stopped: {unwrap_exception_group(failures)}", file=sys.stderr, flush=True)
         return_code = 1
     else:
         return_code = 0

@@ -216,7 +216,7 @@ class Components:
         rotation = PeerRotation() if config.index is None else None
         self.block_sync = BlockSync(genesis.chain_id, self.committee, config.verifier, rotation)
         self.state_sync = StateSync(
-            genesis.chain_id, self.committee, config.verifier, genesis.parameters.retain_heights, config.index
+            genesis.chain_id, self.committee, config.verifier, config.retain_heights, config.index
         )
         self.block_server = BlockServer()
         self.snapshot_server = SnapshotServer()
@@ -248,7 +248,7 @@ class Components:
         return SnapshotNeed.NONE if is_disabled else need
 
     def _compute_need(self) -> SnapshotNeed:
-        retain_heights = self.config.genesis.parameters.retain_heights
+        retain_heights = self.config.retain_heights
         return self.block_sync.get_snapshot_need(
             self.pipeline.delivered.height, retain_heights, self.state_sync.has_requested
         )

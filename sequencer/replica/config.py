@@ -40,6 +40,18 @@ class ReplicaConfig:
     executor: ExecutorIdentity | None = None
     """Set if this full node is an executor of an external rollup (A9)."""
     snapshot_limits: SnapshotLimits = field(default_factory=SnapshotLimits)
+    local_retain_heights: int | None = None
+    """The operator's choice of retention, which replaces the genesis parameter (L7)."""
+
+    @property
+    def retain_heights(self) -> int:
+        return self.local_retain_heights or self.genesis.parameters.retain_heights
+
+    @property
+    def snapshot_interval_heights(self) -> int:
+        """Only blocks below the second newest snapshot can be pruned, so a short retention needs more snapshots."""
+        interval = self.genesis.parameters.snapshot_interval_heights
+        return min(interval, max(1, self.local_retain_heights // 2)) if self.local_retain_heights else interval
 
     @property
     def external_rollups(self) -> frozenset[RollupId]:

@@ -61,7 +61,7 @@ def recover(
         restored = _restore_engine(config, recovery)
     engine = restored
     replayed: deque[ExecutedBlock] = deque(maxlen=MAX_REINDEXED_BLOCKS)
-    schedule = SnapshotSchedule(engine, config.genesis.parameters.snapshot_interval_heights, config.snapshot_limits)
+    schedule = SnapshotSchedule(engine, config.snapshot_interval_heights, config.snapshot_limits)
     for block in recovery.blocks:
         executed = execute_block(config, engine, block, recovery.get_admitted_items(block.header))
         replayed.append(executed)

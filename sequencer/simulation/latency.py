@@ -23,7 +23,7 @@ from sequencer.simulation.runtime.store import StoreRecord
 from sequencer.types.batch import Batch
 from sequencer.types.block import FinalizedBlock, Proposal
 from sequencer.types.bundle import Bundle, Leg, Operation
-from sequencer.types.genesis import Genesis, GenesisValidator, HostAddress, Rollup, RollupKind
+from sequencer.types.genesis import Genesis, GenesisValidator, Rollup, RollupKind
 from sequencer.types.item import CheckedItem, SignedBundle, check_item
 from sequencer.types.parameters import MAX_COMMITTEE_SIZE, Parameters
 from sequencer.types.peer_messages import PeerMessage, encode_message
@@ -293,7 +293,7 @@ class _LatencyRun:
 
 
 def _make_genesis(options: LatencyOptions, scheme: SimulatedScheme, payers: Sequence[SimulatedSigner]) -> Genesis:
-    host = HostAddress("simulated", "/memory/0")
+    host = "simulated"
     validators = tuple(
         GenesisValidator(f"val{index}", scheme.make_signer(f"val{index}").public_key, 1, host, host, host)
         for index in range(options.validators)

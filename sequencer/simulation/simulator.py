@@ -48,7 +48,7 @@ from sequencer.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND,
 from sequencer.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 from sequencer.simulation.trace import Recorder, Trace
 from sequencer.types.events import ExecutorVotesReceived, ItemsGossiped
-from sequencer.types.genesis import Genesis, GenesisValidator, HostAddress
+from sequencer.types.genesis import Genesis, GenesisValidator
 from sequencer.types.item import check_item
 
 PROGRESS_US = 10 * SECOND
@@ -334,7 +334,7 @@ def make_genesis(
     seed: int, options: SimulationOptions, scheme: SimulatedScheme, allocation: GenesisAllocation
 ) -> Genesis:
     """Return the genesis for a seed. Each seed has its own chain id and therefore its own leader schedule."""
-    host = HostAddress("simulated", "/memory/0")
+    host = "simulated"
     validators = tuple(
         GenesisValidator(f"val{index}", scheme.make_signer(f"val{index}").public_key, power, host, host, host)
         for index, power in enumerate(options.get_powers())

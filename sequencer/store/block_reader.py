@@ -57,7 +57,7 @@ class BlockReader:
         self._segments = SegmentReader(directory)
         self._lock = threading.Lock()
         with wrap_sqlite_errors("open"):
-            self._db = sqlite3.connect(f"file:{index_path}?mode=ro", uri=True, check_same_thread=False)
+            self._db = sqlite3.connect(f"{index_path.absolute().as_uri()}?mode=ro", uri=True, check_same_thread=False)
 
     def get_batch(self, digest: Digest) -> Batch | None:
         """Return the batch with this digest."""

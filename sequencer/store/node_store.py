@@ -66,6 +66,7 @@ MIN_SEGMENT_HEIGHTS = 32
 """A block segment is rotated after a quarter of `retain_heights` or after this many heights, whichever is more."""
 MIN_RETAINED_SEGMENTS = 8
 """Segments are small enough for this many to fit in `retain_bytes`."""
+DEFAULT_RETAIN_HEIGHTS = 10_000
 DEFAULT_RETAIN_BYTES = 2 << 30
 MIN_RETAIN_BYTES = 1 << 20
 VOTE_LOG_DIRECTORY = "votes"
@@ -77,7 +78,7 @@ LOCK_FILE = "lock"
 class StoreOptions:
     """Local storage settings, which may differ between nodes."""
 
-    retain_heights: int = 10_000
+    retain_heights: int = DEFAULT_RETAIN_HEIGHTS
     """The number of recent heights whose blocks and execution results are retained. It must be at least 1."""
     max_segment_bytes: int = MAX_SEGMENT_BYTES
     """The size at which a block segment is rotated."""

@@ -38,29 +38,21 @@ DATA_VM = "data"
 """The VM of a data rollup, which orders opaque entries without executing them (A22)."""
 
 _Name: TypeAlias = Annotated[str, Meta(pattern=NAME_PATTERN.pattern)]
+_PeerId: TypeAlias = Annotated[str, Meta(max_length=128)]
 _Ordered = TypeVar("_Ordered", int, bytes, str)
 
 
-class HostAddress(WireStruct, frozen=True):
-    """The identity and address of a libp2p host."""
-
-    peer_id: Annotated[str, Meta(max_length=128)]
-    """The peer id in base58."""
-    address: Annotated[str, Meta(max_length=256)]
-    """A multiaddress without the peer id, such as /ip4/127.0.0.1/tcp/21000."""
-
-
 class GenesisValidator(WireStruct, frozen=True):
-    """A validator's consensus key, voting power and three libp2p hosts."""
+    """A validator's consensus key, voting power and three libp2p peer ids. Its address is a setting of each node."""
 
     name: _Name
     public_key: PublicKey
     power: Annotated[int, Meta(ge=1, le=U32_MAX)]
-    votes: HostAddress
+    votes: _PeerId
     """The host for consensus messages between validators."""
-    data: HostAddress
+    data: _PeerId
     """The host for batches and block sync between validators."""
-    open: HostAddress
+    open: _PeerId
     """The host that accepts untrusted peers."""
 
     def validate(self) -> None:

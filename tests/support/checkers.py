@@ -14,7 +14,7 @@ from sequencer.simulation.runtime.signatures import SimulatedScheme
 from sequencer.types.batch import Batch, BatchHeader, compute_payload_hash
 from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.effects import PersistBatch, PersistVote
-from sequencer.types.genesis import Genesis, GenesisValidator, HostAddress
+from sequencer.types.genesis import Genesis, GenesisValidator
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Digest, Tip
@@ -29,7 +29,7 @@ class CheckerHarness:
         self.scheduler = Scheduler()
         self.observers = Observers()
         scheme = SimulatedScheme()
-        host = HostAddress("simulated", "/memory/0")
+        host = "simulated"
         signers = [scheme.make_signer(f"val{index}") for index in range(size)]
         validators = tuple(
             GenesisValidator(f"val{index}", signer.public_key, 1, host, host, host)

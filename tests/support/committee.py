@@ -13,7 +13,7 @@ from sequencer.types.batch import Batch, BatchHeader, compute_payload_hash, enco
 from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.commitment import CommitmentCertificate, CommitmentVote
 from sequencer.types.committee import Committee
-from sequencer.types.genesis import Genesis, GenesisValidator, HostAddress, Rollup, RollupKind
+from sequencer.types.genesis import Genesis, GenesisValidator, Rollup, RollupKind
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Cut, Digest, Instant, Tip
 from sequencer.types.signing import SignatureKind, compute_signing_bytes, encode_signers
@@ -49,7 +49,7 @@ def name_digest(name: str) -> Digest:
 @lru_cache(maxsize=64)
 def make_genesis(powers: tuple[int, ...] = (1, 1, 1, 1), parameters: Parameters = PARAMETERS) -> Genesis:
     """Return a genesis with one validator per power, one key-value rollup and four funded payers."""
-    host = HostAddress("peer", "/ip4/127.0.0.1/tcp/1")
+    host = "peer"
     return Genesis(
         name="core",
         time_ms=START_MS,

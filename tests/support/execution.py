@@ -14,7 +14,7 @@ from sequencer.types.bundle import AccessSet, Bundle, Condition, Leg, Operation
 from sequencer.types.commitment import Commitment, CommitmentCertificate
 from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.executed import ExecutedBlock
-from sequencer.types.genesis import Genesis, GenesisValidator, HostAddress, Rollup, RollupKind
+from sequencer.types.genesis import Genesis, GenesisValidator, Rollup, RollupKind
 from sequencer.types.item import CheckedItem, SignedBundle, check_item
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Address, Digest, Signature, StateValue
@@ -36,7 +36,7 @@ UNFUNDED_ACCOUNT: Address = Ed25519Signer(bytes(32)).public_key
 
 def make_genesis(accounts: Sequence[Address] = ACCOUNTS, name: str = "test", fee_balance: int = FEE_BALANCE) -> Genesis:
     """Return a genesis in which every account has `BALANCE` of ETH and USD on alpha and beta."""
-    host = HostAddress("peer", "/ip4/127.0.0.1/tcp/1")
+    host = "peer"
     balances: list[tuple[str, StateValue]] = [
         (f"balance/{asset}/{account.hex()}", BALANCE) for asset in ("ETH", "USD") for account in accounts
     ]

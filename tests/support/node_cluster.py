@@ -14,11 +14,14 @@ import httpx
 import trio
 
 from p2p.memory import MemoryHub
-from sequencer.devnet.network import DevnetConfig, generate_network, write_homes
+from sequencer.devnet.configs import get_public_addresses, make_configs, write_homes
+from sequencer.devnet.network import DevnetConfig, generate_network
 from sequencer.errors import InvariantViolation, StoreError
 from sequencer.execution.vm.builtin.transfer import make_balance_key
 from sequencer.light import VerifiedReceipt
-from sequencer.node.home import Home, NodeKeys, NodeSettings, read_home, write_home
+from sequencer.node.config import NodeConfig, P2pConfig
+from sequencer.node.config_file import override
+from sequencer.node.home import Home, NodeKeys, read_home, write_home
 from sequencer.node.logs import EVENT_LOG_FILE
 from sequencer.node.node import NetworkFactory, NodeAddresses, run_node, unwrap_exception_group
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
@@ -64,17 +67,17 @@ class NodeCluster:
         behaviours: Mapping[str, str] | None = None,
     ) -> None:
         """Create the homes. `behaviours` maps the names of Byzantine executors to their behaviour."""
-        network = generate_network(DevnetConfig(len(names), rollups, 7, retain_heights))
+        network = generate_network(DevnetConfig(len(names), rollups, 7))
         parameters = replace(network.genesis.parameters, idle_ms=60, pace_ms=10)
         network = replace(network, genesis=replace(network.genesis, parameters=parameters))
         self.executor_names = tuple(executor.config.name for executor in network.executors)
         faults = behaviours or {}
-        configs = [executor.config for executor in network.executors]
-        settings = [NodeSettings(name, "127.0.0.1:0") for name in names] + [
-            NodeSettings(config.name, "127.0.0.1:0", executes=config.rollup, behaviour=faults.get(config.name, ""))
-            for config in configs
+        configs = [
+            override(config, {"storage.retain_heights": retain_heights, "executor.behaviour": faults.get(config.name)})
+            for config in make_configs(network)
         ]
-        write_homes(network, directory, settings)
+        write_homes(network, directory, configs)
+        self._full_node = NodeConfig("full", P2pConfig(peers=get_public_addresses(configs)), storage=configs[0].storage)
         self.genesis = network.genesis
         self.accounts = {account.name: Account(account.seed, account.name) for account in network.accounts}
         self.names = names
@@ -91,7 +94,7 @@ class NodeCluster:
         """Create and start a full node that follows all validators."""
         seed = hashlib.sha256(name.encode()).digest()
         write_home(
-            self.get_home(name), NodeSettings(name, "127.0.0.1:0"), NodeKeys(None, None, None, seed), self.genesis
+            self.get_home(name), replace(self._full_node, name=name), NodeKeys(None, None, None, seed), self.genesis
         )
         await self.start(name)
 

@@ -31,7 +31,7 @@ from sequencer.types.commitment import Commitment, CommitmentCertificate
 from sequencer.types.cross_rollup import MessageDelivery
 from sequencer.types.effects import SubmissionResult, SubmissionStatus
 from sequencer.types.evidence import Evidence, SignedDigest, find_equivocation
-from sequencer.types.genesis import Genesis, GenesisValidator, HostAddress, Rollup, RollupKind
+from sequencer.types.genesis import Genesis, GenesisValidator, Rollup, RollupKind
 from sequencer.types.item import CheckedItem, SignedBundle, check_items, compute_item_id
 from sequencer.types.outcome import Reason, Rejection, Status
 from sequencer.types.parameters import Parameters
@@ -57,8 +57,8 @@ def make_genesis(validators: int = 4, name: str = "test") -> Genesis:
         owners = (ALICE.public_key, BOB.public_key)
         return tuple(sorted((f"balance/{asset}/{owner.hex()}", 1_000) for asset in assets for owner in owners))
 
-    def host(role: str, index: int) -> HostAddress:
-        return HostAddress(f"12D3{role}{index}", f"/ip4/127.0.0.1/tcp/{21_000 + index}")
+    def host(role: str, index: int) -> str:
+        return f"12D3{role}{index}"
 
     fee_balances = sorted((signer.public_key, 10_000_000) for signer in (ALICE, BOB))
     return Genesis(

@@ -128,12 +128,12 @@ def bench_network(
     if not 2 <= accounts <= MAX_ACCOUNTS:
         raise LocalError(f"--accounts: expected 2..{MAX_ACCOUNTS}, got {accounts}")
     signers = [Account(secrets.token_bytes(32)) for _ in range(accounts)]
-    config = DevnetConfig(validators, WORKLOADS[workload].rollups, seed=None, retain_heights=None)
+    config = DevnetConfig(validators, WORKLOADS[workload].rollups, seed=None)
     options = RunOptions(port=0, durability="fsync", is_gossip_enabled=True, disabled_lanes=(), allowed_peer_ids=())
     with temporary_directory() as directory:
         homes = create(directory, config, options, [signer.address for signer in signers])
         genesis = homes[0].genesis
-        nodes = [fork_node(home.settings.name, home.path, exec_node) for home in homes]
+        nodes = [fork_node(home.config.name, home.path, exec_node) for home in homes]
         try:
             trio.run(wait_until_ready, nodes, validators - 1)
             yield BenchNetwork(genesis, nodes, LoadGenerator(BenchTraffic(genesis, signers), ACCEPT_SECONDS))

@@ -25,6 +25,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from sequencer.node.home import change_setting
+
 MAX_READY_SECONDS = 60.0
 MAX_STOP_SECONDS = 15.0
 """The time that a process has to exit after SIGINT before it is killed."""
@@ -231,10 +233,9 @@ class Cluster:
         self._added.append({"name": name, "rpc": f"http://127.0.0.1:{port}", "home": str(home)})
         self.restart(name)
 
-    def change_settings(self, name: str, **changes: object) -> None:
-        """Update a node's `node.json`. The changes take effect at its next start."""
-        path = self.get_home(name) / "node.json"
-        path.write_text(json.dumps({**json.loads(path.read_text()), **changes}))
+    def change_setting(self, name: str, setting: str, value: object) -> None:
+        """Change a setting such as `log.level` in a node's `config.toml`. It takes effect at the next start."""
+        change_setting(self.get_home(name), setting, json.dumps(value))
 
     def _start(self) -> None:
         ready_file = self.directory / "ready.json"

@@ -20,7 +20,7 @@ async def get_status(call: CallContext, params: NoParams) -> results.StatusRespo
 
 
 async def get_validators(call: CallContext, params: NoParams) -> results.ValidatorsResponse:
-    """Return the validator set from the genesis."""
+    """Return the validator set from the genesis, with the addresses that this node knows."""
     genesis = call.backend.genesis
     committee = genesis.get_committee(genesis.header.epoch)
     return results.ValidatorsResponse(
@@ -28,12 +28,13 @@ async def get_validators(call: CallContext, params: NoParams) -> results.Validat
         total_power=committee.total_power,
         quorum_power=committee.total_power - committee.fault_power,
         validators_hash=committee.digest,
-        validators=tuple(_make_validator_info(index, validator) for index, validator in enumerate(genesis.validators)),
+        validators=tuple(_make_validator_info(call, index, each) for index, each in enumerate(genesis.validators)),
     )
 
 
-def _make_validator_info(index: int, validator: GenesisValidator) -> results.ValidatorInfo:
-    hosts = (results.HostInfo(host.peer_id, host.address) for host in (validator.votes, validator.data, validator.open))
+def _make_validator_info(call: CallContext, index: int, validator: GenesisValidator) -> results.ValidatorInfo:
+    peer_ids = (validator.votes, validator.data, validator.open)
+    hosts = (results.HostInfo(peer_id, call.backend.peer_addresses.get(peer_id)) for peer_id in peer_ids)
     return results.ValidatorInfo(index, validator.name, validator.public_key, validator.power, *hosts)
 
 

@@ -11,7 +11,7 @@ from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 from sequencer.simulation.workload import ASSETS, Mix, Workload
 from sequencer.types.bundle import AccessMode, AccessSet, Bundle, Leg, NonceIs, Operation, OutputReference
-from sequencer.types.genesis import Genesis, GenesisExecutor, GenesisValidator, HostAddress, Rollup, RollupKind
+from sequencer.types.genesis import Genesis, GenesisExecutor, GenesisValidator, Rollup, RollupKind
 from sequencer.types.item import SignedBundle
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Address, Digest, Height, RollupId, StateValue
@@ -54,7 +54,7 @@ def make_genesis(external: frozenset[RollupId]) -> Genesis:
         state = tuple(sorted(_make_state(vm)))
         rollups.append(Rollup(rollup, name, vm, kind, state, executors if rollup in external else ()))
     fee_balances = tuple(sorted((account, FEE_BALANCE) for account in ACCOUNTS[:-1]))
-    host = HostAddress("peer", "/ip4/127.0.0.1/tcp/1")
+    host = "peer"
     keys = (Ed25519Signer(bytes([number]) * 32).public_key for number in range(9, 13))
     validators = tuple(GenesisValidator(f"val{index}", key, 1, host, host, host) for index, key in enumerate(keys))
     return Genesis(

@@ -105,6 +105,6 @@ class Shell:
 @pytest.fixture
 async def shell(nursery: trio.Nursery, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Shell:
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
-    node = InstantNode(generate_network(DevnetConfig(4, DEFAULT_ROLLUPS, 5, None)))
+    node = InstantNode(generate_network(DevnetConfig(4, DEFAULT_ROLLUPS, 5)))
     port = await nursery.start(serve_rpc, node, RpcAddress())
     return Shell(node, f"http://127.0.0.1:{port}", tmp_path)

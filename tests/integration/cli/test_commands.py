@@ -327,7 +327,7 @@ async def test_load_exits_1_when_accepted_transactions_are_never_ordered(
 
 
 async def test_load_rejects_endpoints_of_different_networks(shell: Shell, nursery: trio.Nursery) -> None:
-    other = InstantNode(generate_network(DevnetConfig(4, DEFAULT_ROLLUPS, 6, None)))
+    other = InstantNode(generate_network(DevnetConfig(4, DEFAULT_ROLLUPS, 6)))
     port = await nursery.start(serve_rpc, other, RpcAddress())
     endpoints = ("--rpc", shell.url, "--rpc", f"http://127.0.0.1:{port}")
     command = await shell.run("load", "--rate", "20", "--seconds", "1", *endpoints)

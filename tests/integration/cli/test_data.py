@@ -21,7 +21,7 @@ GUIDE = read_document("docs/guides/data-rollups.md")
 
 @pytest.fixture
 async def shell(nursery: trio.Nursery, tmp_path: Path) -> Shell:
-    node = InstantNode(generate_network(DevnetConfig(4, "alpha,feed:data", 5, None)))
+    node = InstantNode(generate_network(DevnetConfig(4, "alpha,feed:data", 5)))
     return Shell(node, f"http://127.0.0.1:{await nursery.start(serve_rpc, node, RpcAddress())}", tmp_path)
 
 

@@ -99,7 +99,7 @@ def test_second_process_on_a_home_exits_2(devnet: DevnetProcess) -> None:
     result = devnet.run("node", "--home", home)
     assert result.returncode == 2
     assert "Traceback" not in result.stderr
-    assert read_home(Path(home)).settings.name == "val0"
+    assert read_home(Path(home)).config.name == "val0"
 
 
 def test_every_node_serves_prometheus_metrics(devnet: DevnetProcess) -> None:

@@ -13,16 +13,16 @@ from pathlib import Path
 import pytest
 
 from sequencer.cli.main import main
-from sequencer.devnet.network import DevnetConfig, generate_network, write_homes
+from sequencer.devnet.configs import write_homes
+from sequencer.devnet.network import DevnetConfig, generate_network
 from sequencer.devnet.ports import find_free_ports
 from sequencer.keys import PASSPHRASE_VARIABLE, write_key
-from sequencer.node.home import NodeSettings
 
 
 @pytest.fixture
 def home(tmp_path: Path) -> Path:
-    network = generate_network(DevnetConfig(1, "alpha", None, None))
-    write_homes(network, tmp_path, [NodeSettings("val0", "127.0.0.1:0")])
+    network = generate_network(DevnetConfig(1, "alpha", None))
+    write_homes(network, tmp_path)
     return tmp_path / "val0"
 
 

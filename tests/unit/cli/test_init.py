@@ -35,7 +35,7 @@ def test_full_node_follows_all_validators_by_default(
     assert result["follows"] == [peer.name for peer in network.peers] == ["a", "b", "c"]
     assert network.peers[1].open.address == "/ip4/10.0.0.2/tcp/21502"
     assert (network.votes, network.data, home.accounts) == (None, None, None)
-    assert home.settings.rpc == "127.0.0.1:8700"
+    assert home.config.rpc.listen == "127.0.0.1:8700"
 
 
 def test_full_node_options_set_peers_rpc_address_and_name(genesis: Path, tmp_path: Path) -> None:
@@ -48,7 +48,7 @@ def test_full_node_options_set_peers_rpc_address_and_name(genesis: Path, tmp_pat
         ("c", "/ip4/10.0.0.3/tcp/21502"),
         ("a", "/ip4/192.0.2.7/tcp/99"),
     ]
-    assert (home.settings.name, home.settings.rpc) == ("mine", "127.0.0.1:1")
+    assert (home.config.name, home.config.rpc.listen) == ("mine", "127.0.0.1:1")
 
 
 @pytest.mark.parametrize(
@@ -90,13 +90,13 @@ def test_executors_get_homes_genesis_keys_and_allowlist_entries(
     assert main(["init", *arguments, *validators]) == 0
     result = json.loads(capsys.readouterr().out)
     validator, *executors = (read_home(Path(home)) for home in result["homes"])
-    assert [home.settings.name for home in executors] == ["yan", "zoe"]
-    assert [home.settings.open for home in executors] == ["127.0.0.1:0", "10.0.0.9:21000"]
-    assert [home.settings.rpc for home in executors] == ["127.0.0.1:8700", "127.0.0.1:8701"]
+    assert [home.config.name for home in executors] == ["yan", "zoe"]
+    assert [home.config.p2p.listen for home in executors] == ["127.0.0.1:0", "10.0.0.9:21000"]
+    assert [home.config.rpc.listen for home in executors] == ["127.0.0.1:8700", "127.0.0.1:8701"]
     identities = [find_executor_identity(home) for home in executors]
     assert [(identity.rollup, identity.index) if identity else None for identity in identities] == [(2, 0), (2, 1)]
     assert {home.accounts for home in executors} == {None}
-    assert set(validator.settings.allowed_peer_ids) == {compute_peer_ids(home.keys)["open"] for home in executors}
+    assert set(validator.config.p2p.allowed_peer_ids) == {compute_peer_ids(home.keys)["open"] for home in executors}
 
 
 @pytest.mark.parametrize(
@@ -141,4 +141,4 @@ def test_retain_bytes_is_written_to_the_settings(genesis: Path, tmp_path: Path) 
     option = ("--retain-bytes", "5000000")
     assert init(genesis, tmp_path / "full", *option) == 0
     assert main(["init", "--validators", "a=10.0.0.1:21500", "--home", str(tmp_path / "net"), *option]) == 0
-    assert {read_home(tmp_path / home).settings.retain_bytes for home in ("full", "net/a")} == {5_000_000}
+    assert {read_home(tmp_path / home).config.storage.retain_bytes for home in ("full", "net/a")} == {5_000_000}

@@ -10,12 +10,13 @@ from p2p.addresses import compute_peer_id, encode_base58, is_peer_id
 from sequencer.cli.common import CommandError
 from sequencer.cli.init import parse_validators
 from sequencer.cli.main import main
+from sequencer.devnet.configs import write_homes
 from sequencer.devnet.directory import DEFAULT_RPC_PORT, RunOptions, make_settings
 from sequencer.devnet.errors import DevnetError
 from sequencer.devnet.load.generator import Phase
-from sequencer.devnet.network import DevnetConfig, generate_network, write_homes
+from sequencer.devnet.network import DevnetConfig, generate_network
 from sequencer.errors import LocalError
-from sequencer.node.home import NodeSettings, read_home
+from sequencer.node.home import read_home
 from sequencer.node.identity import find_validator_index
 
 
@@ -56,9 +57,7 @@ def test_identity_and_sha256_peer_ids_are_valid() -> None:
 
 
 def test_validator_without_its_consensus_key_is_not_treated_as_a_full_node(tmp_path: Path) -> None:
-    write_homes(
-        generate_network(DevnetConfig(1, "alpha", None, None)), tmp_path, [NodeSettings("val0", "127.0.0.1:9000")]
-    )
+    write_homes(generate_network(DevnetConfig(1, "alpha", None)), tmp_path)
     (tmp_path / "val0" / "keys" / "consensus.pem").unlink()
     with pytest.raises(LocalError, match=r"keys/consensus\.pem"):
         find_validator_index(read_home(tmp_path / "val0"))

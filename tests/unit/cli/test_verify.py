@@ -17,7 +17,7 @@ from sequencer.devnet.rollups import DEFAULT_ROLLUPS
 from sequencer.types.evidence import SignedDigest, encode_evidence, find_equivocation
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 
-NETWORK = generate_network(DevnetConfig(4, DEFAULT_ROLLUPS, 5, None))
+NETWORK = generate_network(DevnetConfig(4, DEFAULT_ROLLUPS, 5))
 
 
 def make_evidence(network: NetworkSpec, signer: int = 2, view: int = 9) -> bytes:
@@ -101,7 +101,7 @@ def test_json_without_evidence_exits_1(
 def test_invalid_list_entry_is_reported_by_index_and_fails_the_file(
     tmp_path: Path, genesis: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    other = generate_network(DevnetConfig(4, DEFAULT_ROLLUPS, 6, None))
+    other = generate_network(DevnetConfig(4, DEFAULT_ROLLUPS, 6))
     path = tmp_path / "evidence.json"
     path.write_text(json.dumps([make_element(make_evidence(NETWORK)), make_element(make_evidence(other))]))
     status, results = verify(path, genesis, capsys)

@@ -25,7 +25,7 @@ CAPACITY = 2_700
 
 
 def make_genesis(workload: str, funded: list[bytes]) -> Genesis:
-    return generate_network(DevnetConfig(1, WORKLOADS[workload].rollups, 1, None), funded=funded).genesis
+    return generate_network(DevnetConfig(1, WORKLOADS[workload].rollups, 1), funded=funded).genesis
 
 
 def make_weighted_bundles(workload: str, count: int, max_weight: int) -> list[tuple[int, Bundle]]:

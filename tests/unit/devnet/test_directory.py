@@ -20,7 +20,7 @@ from sequencer.node.identity import find_executor_identity, find_validator_index
 
 OPTIONS = RunOptions(0, "os", True, (), ())
 PEER_ID = "12D3KooWGXKVpoxHAXg1sRPyz5u3CaD6YZnWRT5Eg3f6zSyxKrjk"
-CONFIG = DevnetConfig(2, "alpha", 1, None)
+CONFIG = DevnetConfig(2, "alpha", 1)
 
 
 @pytest.mark.parametrize(
@@ -94,8 +94,8 @@ def test_port_conflict_does_not_erase_a_resumed_network(tmp_path: Path) -> None:
 def test_resume_reuses_rpc_ports_and_applies_new_options(tmp_path: Path) -> None:
     created = create(tmp_path / "net", CONFIG, OPTIONS)
     resumed = resume(tmp_path / "net", RunOptions(None, "fsync", True, (), ()))
-    assert [home.settings.rpc for home in resumed] == [home.settings.rpc for home in created]
-    assert [home.settings.durability for home in resumed] == ["fsync", "fsync"]
+    assert [home.config.rpc.listen for home in resumed] == [home.config.rpc.listen for home in created]
+    assert [home.config.storage.durability for home in resumed] == ["fsync", "fsync"]
 
 
 @pytest.mark.parametrize(
@@ -129,14 +129,14 @@ def test_resume_fails_if_a_p2p_port_is_in_use(tmp_path: Path) -> None:
 
 def test_lane_is_disabled_only_on_the_named_validator(tmp_path: Path) -> None:
     created = create(tmp_path / "net", CONFIG, RunOptions(0, "os", False, ("val1",), (PEER_ID,)))
-    assert [home.settings.is_lane_enabled for home in created] == [True, False]
-    assert {home.settings.is_gossip_enabled for home in created} == {False}
-    assert {home.settings.allowed_peer_ids for home in created} == {(PEER_ID,)}
+    assert [home.config.validator.lane for home in created] == [True, False]
+    assert {home.config.p2p.gossip for home in created} == {False}
+    assert {home.config.p2p.allowed_peer_ids for home in created} == {(PEER_ID,)}
 
 
 def test_full_nodes_share_the_genesis_and_have_no_validator_keys(tmp_path: Path) -> None:
     created = create(tmp_path / "net", CONFIG, replace(OPTIONS, full_nodes=2))
-    assert [home.settings.name for home in created] == ["val0", "val1", "full0", "full1"]
+    assert [home.config.name for home in created] == ["val0", "val1", "full0", "full1"]
     full = created[2]
     assert (full.genesis, full.accounts) == (created[0].genesis, created[0].accounts)
     assert (full.keys.consensus, full.keys.votes, full.keys.data) == (None, None, None)
@@ -149,14 +149,14 @@ def test_resume_preserves_executors_but_resets_misbehaviour(tmp_path: Path) -> N
     options = replace(OPTIONS, full_nodes=1, behaviours=("gamma-1=false-attestations",))
     created = create(tmp_path / "net", config, options)
     resumed = resume(tmp_path / "net", RunOptions(None, "os", True, (), ()))
-    assert [home.settings.name for home in created] == ["val0", "val1", "gamma-0", "gamma-1", "gamma-2", "full0"]
-    assert [home.settings.executes for home in created] == ["", "", "gamma", "gamma", "gamma", ""]
-    assert [home.settings.behaviour for home in created[2:5]] == ["", "false-attestations", ""]
-    assert [home.settings.behaviour for home in resumed[2:5]] == ["", "", ""]
-    assert [replace(home.settings, behaviour="") for home in created] == [home.settings for home in resumed]
+    assert [home.config.name for home in created] == ["val0", "val1", "gamma-0", "gamma-1", "gamma-2", "full0"]
+    assert [home.config.executor.rollup for home in created] == ["", "", "gamma", "gamma", "gamma", ""]
+    assert [home.config.executor.behaviour for home in created[2:5]] == ["", "false-attestations", ""]
+    assert [home.config.executor.behaviour for home in resumed[2:5]] == ["", "", ""]
+    assert [replace(home.config, behaviour="") for home in created] == [home.config for home in resumed]
     assert [home.keys for home in resumed] == [home.keys for home in created]
     peer_ids = tuple(compute_peer_ids(home.keys)["open"] for home in created[2:5])
-    assert [home.settings.allowed_peer_ids for home in created] == [peer_ids] * 2 + [()] * 3 + [peer_ids]
+    assert [home.config.p2p.allowed_peer_ids for home in created] == [peer_ids] * 2 + [()] * 3 + [peer_ids]
     identities = [find_executor_identity(home) for home in created]
     assert [(identity.rollup, identity.index) if identity else None for identity in identities] == [
         None,
@@ -177,7 +177,7 @@ def test_mismatched_missing_or_unused_executor_key_is_rejected(tmp_path: Path) -
     with pytest.raises(KeyFileError, match=r"executor\.pem.*`executes`"):
         find_executor_identity(replace(gamma_home, keys=replace(gamma_home.keys, executor=None)))
     with pytest.raises(KeyFileError, match=r"executor\.pem.*`executes`"):
-        find_executor_identity(replace(gamma_home, settings=replace(gamma_home.settings, executes="")))
+        find_executor_identity(replace(gamma_home, settings=replace(gamma_home.config, executes="")))
 
 
 def test_misbehaviour_is_rejected_outside_a_devnet(tmp_path: Path) -> None:
@@ -191,9 +191,9 @@ def test_misbehaviour_is_rejected_outside_a_devnet(tmp_path: Path) -> None:
 def test_resume_adds_full_nodes_but_never_removes_them(tmp_path: Path) -> None:
     created = create(tmp_path / "net", CONFIG, replace(OPTIONS, full_nodes=1))
     resumed = resume(tmp_path / "net", RunOptions(None, "os", True, (), ()))
-    assert [home.settings for home in resumed] == [home.settings for home in created]
+    assert [home.config for home in resumed] == [home.config for home in created]
     more = resume(tmp_path / "net", RunOptions(0, "os", True, (), (), full_nodes=3))
-    assert [home.settings.name for home in more] == ["val0", "val1", "full0", "full1", "full2"]
+    assert [home.config.name for home in more] == ["val0", "val1", "full0", "full1", "full2"]
     assert more[2].keys == created[2].keys
     assert len({get_p2p_addresses(home)["open"] for home in more}) == 5
-    assert len({home.settings.rpc for home in more}) == 5
+    assert len({home.config.rpc.listen for home in more}) == 5

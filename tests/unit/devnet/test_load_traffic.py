@@ -24,7 +24,7 @@ FIRST_SEQUENCE = 3
 
 @pytest.fixture(scope="module")
 def network() -> NetworkSpec:
-    return generate_network(DevnetConfig(1, DEFAULT_ROLLUPS, 1, None))
+    return generate_network(DevnetConfig(1, DEFAULT_ROLLUPS, 1))
 
 
 def make_traffic(network: NetworkSpec, share: float = SHARE) -> MixedTraffic:
@@ -66,7 +66,7 @@ def test_kind_determines_the_rollups_conditions_and_signers(network: NetworkSpec
 
 @pytest.mark.parametrize("rollups", [DEFAULT_ROLLUPS, "solo", "a:key_value,b:key_value", "one:amm", "a:data,b"])
 def test_every_leg_of_a_bundle_has_its_own_marker(rollups: str) -> None:
-    network = generate_network(DevnetConfig(1, rollups, 1, None))
+    network = generate_network(DevnetConfig(1, rollups, 1))
     traffic = make_traffic(network)
     legs = [len(bundle.legs) for kind, bundle in make_checked_bundles(network, traffic) if kind is not TxKind.PLAIN]
     assert min(legs) == 2
@@ -81,7 +81,7 @@ def test_network_without_load_accounts_is_rejected(network: NetworkSpec) -> None
 @pytest.mark.parametrize(("rollups", "share"), [("alpha", 1.1), ("alpha:data", 0.1)])
 def test_impossible_share_of_bundles_is_rejected(rollups: str, share: float) -> None:
     with pytest.raises(LocalError, match="--bundles"):
-        make_traffic(generate_network(DevnetConfig(1, rollups, 1, None)), share)
+        make_traffic(generate_network(DevnetConfig(1, rollups, 1)), share)
 
 
 def test_pool_supplies_rejected_transactions_first_and_in_order(network: NetworkSpec) -> None:

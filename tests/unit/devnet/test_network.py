@@ -10,7 +10,8 @@ import pytest
 
 from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.devnet import accounts, network
-from sequencer.devnet.network import DevnetConfig, generate_network, write_homes
+from sequencer.devnet.configs import write_homes
+from sequencer.devnet.network import DevnetConfig, generate_network
 from sequencer.devnet.rollups import DEFAULT_ROLLUPS, RollupConfig, parse_rollups
 from sequencer.errors import LocalError
 from sequencer.execution.vm.builtin.amm import make_reserve_key
@@ -18,7 +19,7 @@ from sequencer.execution.vm.builtin.transfer import make_balance_key
 from sequencer.node.home import NodeSettings, compute_peer_ids, read_home
 from sequencer.types.genesis import Genesis, RollupKind
 
-CONFIG = DevnetConfig(4, DEFAULT_ROLLUPS, 42, None)
+CONFIG = DevnetConfig(4, DEFAULT_ROLLUPS, 42)
 
 
 @pytest.fixture
@@ -71,13 +72,13 @@ def test_home_keys_match_the_genesis(tmp_path: Path) -> None:
 
 
 def test_keys_are_readable_by_their_owner_only(tmp_path: Path) -> None:
-    write_homes(generate_network(replace(CONFIG, validators=1)), tmp_path, [NodeSettings("val0", "127.0.0.1:9000")])
+    write_homes(generate_network(replace(CONFIG, validators=1)), tmp_path)
     files = [*(tmp_path / "val0" / "keys").iterdir(), tmp_path / "val0" / "accounts.json"]
     assert {stat.S_IMODE(file.stat().st_mode) for file in files} == {0o600}
 
 
 def test_existing_home_is_not_overwritten(tmp_path: Path) -> None:
-    spec, settings = generate_network(replace(CONFIG, validators=1)), [NodeSettings("val0", "127.0.0.1:9000")]
+    spec, settings = generate_network(replace(CONFIG, validators=1))
     write_homes(spec, tmp_path, settings)
     with pytest.raises(LocalError, match="already"):
         write_homes(spec, tmp_path, settings)
@@ -115,7 +116,7 @@ def test_existing_home_is_not_overwritten(tmp_path: Path) -> None:
     ],
 )
 def test_corrupted_home_is_rejected_with_the_file_or_field_named(tmp_path: Path, corrupt: object, text: str) -> None:
-    write_homes(generate_network(replace(CONFIG, validators=1)), tmp_path, [NodeSettings("val0", "127.0.0.1:9000")])
+    write_homes(generate_network(replace(CONFIG, validators=1)), tmp_path)
     assert callable(corrupt)
     corrupt(tmp_path / "val0")
     with pytest.raises(LocalError, match=text):

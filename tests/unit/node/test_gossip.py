@@ -119,7 +119,7 @@ def test_malformed_envelope_gives_its_origin_a_strike(data: bytes) -> None:
 
 
 def test_envelope_with_an_invalid_item_gives_its_origin_a_strike() -> None:
-    genesis = generate_network(DevnetConfig(1, "alpha", None, None)).genesis
+    genesis = generate_network(DevnetConfig(1, "alpha", None)).genesis
     account = Account(bytes(32))
     builder = BundleBuilder(genesis).add_leg("alpha", account, [operation("set", "kv/a", 1)])
     good = sign_bundle(builder.build(account, 0, 1), (account,))

@@ -11,16 +11,17 @@ import msgspec
 import pytest
 
 from sequencer.codec import encode
-from sequencer.devnet.network import DevnetConfig, generate_network, write_homes
+from sequencer.devnet.configs import write_homes
+from sequencer.devnet.network import DevnetConfig, generate_network
 from sequencer.errors import LocalError, StoreError
 from sequencer.keys import KeyFileError
-from sequencer.node.home import GENESIS_FILE, Home, NodeSettings, SettingsError, read_home, write_home, write_settings
+from sequencer.node.home import GENESIS_FILE, Home, SettingsError, read_home, write_home, write_settings
 from sequencer.node.logs import open_log
 
 
 @pytest.fixture
 def home(tmp_path: Path) -> Home:
-    write_homes(generate_network(DevnetConfig(1, "alpha", None, None)), tmp_path, [NodeSettings("val0", "127.0.0.1:0")])
+    write_homes(generate_network(DevnetConfig(1, "alpha", None)), tmp_path)
     return read_home(tmp_path / "val0")
 
 
@@ -29,7 +30,7 @@ def test_failed_write_preserves_the_old_settings(home: Home) -> None:
     resource.setrlimit(resource.RLIMIT_FSIZE, (10, hard))
     try:
         with pytest.raises(StoreError):
-            write_settings(home.path, replace(home.settings, rpc="127.0.0.1:1"))
+            write_settings(home.path, replace(home.config, rpc="127.0.0.1:1"))
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
     assert read_home(home.path) == home
@@ -54,7 +55,7 @@ def test_failed_write_preserves_the_old_settings(home: Home) -> None:
     ],
 )
 def test_invalid_setting_is_reported_with_its_field(home: Home, field: str, value: object) -> None:
-    settings = {**asdict(home.settings), field: value}
+    settings = {**asdict(home.config), field: value}
     if value is None:
         del settings[field]
     (home.path / "node.json").write_text(json.dumps(settings))
@@ -79,7 +80,7 @@ def test_malformed_file_is_reported_with_its_name(home: Home, file: str, text: s
 
 def test_passphrase_encrypts_every_key(home: Home, tmp_path: Path) -> None:
     keys, path = replace(home.keys, executor=bytes(32)), tmp_path / "encrypted"
-    write_home(path, home.settings, keys, home.genesis, passphrase=b"secret")
+    write_home(path, home.config, keys, home.genesis, passphrase=b"secret")
     assert ["ENCRYPTED" in file.read_text() for file in (path / "keys").iterdir()] == [True] * 5
     assert read_home(path, b"secret").keys == keys
 

@@ -52,7 +52,7 @@ MESSAGE = GetBlockHeaders(bytes(32), 3)
 
 @pytest.fixture(scope="module")
 def genesis() -> Genesis:
-    return generate_network(DevnetConfig(2, "alpha", 7, None)).genesis
+    return generate_network(DevnetConfig(2, "alpha", 7)).genesis
 
 
 class RouterHarness:

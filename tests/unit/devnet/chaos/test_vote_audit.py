@@ -12,7 +12,7 @@ from sequencer.types.recovery import RecordKind
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 
 A, B = b"a" * 32, b"b" * 32
-CONFIG = DevnetConfig(4, "alpha", 7, None)
+CONFIG = DevnetConfig(4, "alpha", 7)
 HONEST = [
     SignedRecord("val0", RecordKind.PROPOSAL, 5, A),
     SignedRecord("val0", RecordKind.NOTARIZE, 5, A),

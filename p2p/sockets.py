@@ -1,0 +1,73 @@
+"""Bind TCP addresses, resolve host names, and explain failures to the operator."""
+
+from __future__ import annotations
+
+import errno
+import os
+import socket
+from collections import defaultdict
+from typing import Any
+
+import trio
+
+from p2p.addresses import HostPort
+from p2p.errors import ListenError
+
+
+async def open_listeners(address: HostPort, backlog: int) -> list[trio.SocketListener]:
+    """Listen on every IP address of `address`, or raise `ListenError`. `[::]` with a fixed port includes IPv4."""
+    host = None if address.host == "::" and address.port else address.host
+    try:
+        return list(await trio.open_tcp_listeners(address.port, host=host, backlog=backlog))
+    except OSError as error:
+        if error.errno == errno.EADDRINUSE:
+            reason = f"port {address.port} is in use{describe_owner(address.port)}"
+        elif error.errno == errno.EADDRNOTAVAIL:
+            reason = "no local interface has this address; behind NAT, listen on 0.0.0.0 or [::]"
+        else:
+            reason = describe_socket_error(error)
+        raise ListenError(str(address), reason, is_busy=error.errno == errno.EADDRINUSE) from error
+
+
+def describe_socket_error(error: OSError) -> str:
+    """Return the cause of a failed bind or dial. trio reports the attempts of a dial as an exception group."""
+    if isinstance(error, socket.gaierror):
+        return f"the host name does not resolve ({error.strerror})"
+    cause = error.__cause__.exceptions[0] if isinstance(error.__cause__, ExceptionGroup) else error
+    return os.strerror(cause.errno) if isinstance(cause, OSError) and cause.errno else str(cause)
+
+
+def describe_owner(port: int) -> str:
+    """Return a message suffix such as ` by pid 4711 (python)`, or an empty string if the listener is unknown."""
+    import psutil
+
+    try:
+        for connection in psutil.net_connections("tcp"):
+            if connection.status == psutil.CONN_LISTEN and connection.laddr.port == port and connection.pid:
+                return f" by pid {connection.pid} ({psutil.Process(connection.pid).name()})"
+    except psutil.Error:
+        return ""
+    return ""
+
+
+class IsolatedResolver(trio.abc.HostnameResolver):
+    """The system resolver, with at most one thread per host name.
+
+    A lookup cannot be interrupted. With trio's resolver, redials during a DNS outage would therefore occupy all of
+    trio's worker threads, which the node also needs for its disk.
+    """
+
+    def __init__(self) -> None:
+        self._limiters: defaultdict[object, trio.CapacityLimiter] = defaultdict(lambda: trio.CapacityLimiter(1))
+
+    async def getaddrinfo(
+        self, host: Any, port: Any, family: int = 0, type: int = 0, proto: int = 0, flags: int = 0
+    ) -> Any:
+        return await self._run(socket.getaddrinfo, host, port, family, type, proto, flags)
+
+    async def getnameinfo(self, sockaddr: Any, flags: int) -> Any:
+        return await self._run(socket.getnameinfo, sockaddr, flags)
+
+    async def _run(self, lookup: Any, host: object, *arguments: object) -> Any:
+        options: dict[str, Any] = {"abandon_on_cancel": True, "limiter": self._limiters[host]}
+        return await trio.to_thread.run_sync(lookup, host, *arguments, **options)

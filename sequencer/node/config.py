@@ -1,0 +1,123 @@
+"""The schema of `config.toml`, a node's only settings file.
+
+Each nested dataclass is a TOML table, and each attribute docstring becomes the comment on its setting. `config_file`
+derives parsing, validation and the generated file from these definitions. A section checks further constraints in
+`__post_init__` by raising `ValueError("setting: problem")`.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Annotated, Literal, TypeAlias
+
+from msgspec import Meta
+
+from p2p.addresses import HostPort, is_peer_id
+from sequencer.store.node_store import DEFAULT_RETAIN_BYTES, DEFAULT_RETAIN_HEIGHTS, MIN_RETAIN_BYTES
+
+Role: TypeAlias = Literal["validator", "executor", "full node"]
+DurabilityName: TypeAlias = Literal["fsync", "os"]
+
+BEHAVIOURS = ("false-attestations",)
+"""Byzantine behaviours that a devnet executor can be given."""
+ANY_LOOPBACK_PORT = HostPort("127.0.0.1", 0)
+
+
+@dataclass(frozen=True, slots=True)
+class P2pConfig:
+    """The `[p2p]` table."""
+
+    listen: HostPort = ANY_LOOPBACK_PORT
+    """The local address to bind. A validator binds PORT for votes, PORT+1 for data and PORT+2 for public peers.
+    "0.0.0.0:PORT" selects all IPv4 interfaces, and "[::]:PORT" all IPv4 and IPv6 interfaces. Port 0 picks free ports.
+    """
+    advertise: HostPort | None = field(default=None, metadata={"role": "validator"})
+    """The address at which others reach this validator. The node never binds it, but publishes it in `seq_validators`
+    for operators to copy into their `p2p.peers`.
+    """
+    gossip: bool = True
+    """Whether the node publishes and receives transactions by gossip."""
+    allowed_peer_ids: tuple[str, ...] = ()
+    """Peers, typically executors, that are exempt from the connection limits and are served first."""
+    peers: dict[str, HostPort] = field(default_factory=dict)
+    """The validators to dial, as NAME = "HOST:PORT". Host names are resolved at each dial. A validator lists the first
+    port of the others, and also accepts connections from those that it does not list. A full node or executor lists the
+    public port (the first port + 2) of the validators that it follows.
+    """
+
+    def __post_init__(self) -> None:
+        for peer_id in self.allowed_peer_ids:
+            if not is_peer_id(peer_id):
+                raise ValueError(f"allowed_peer_ids: expected a libp2p peer id (12D3Koo... or Qm...), got {peer_id!r}")
+
+
+@dataclass(frozen=True, slots=True)
+class RpcConfig:
+    """The `[rpc]` table."""
+
+    listen: HostPort = ANY_LOOPBACK_PORT
+    """The local address to bind. The server has no TLS or authentication, so expose it through a reverse proxy."""
+
+
+@dataclass(frozen=True, slots=True)
+class StorageConfig:
+    """The `[storage]` table (D2, L7)."""
+
+    durability: DurabilityName = "fsync"
+    """With "fsync", the node survives a power loss. With "os", it skips syncs and survives only a process crash."""
+    retain_heights: Annotated[int, Meta(ge=1, le=10**9)] = DEFAULT_RETAIN_HEIGHTS
+    """The number of recent blocks to keep, with their receipts. An idle network adds about two blocks per second."""
+    retain_bytes: Annotated[int, Meta(ge=MIN_RETAIN_BYTES, le=2**63 - 1)] = DEFAULT_RETAIN_BYTES
+    """The size of the stored blocks above which the oldest are pruned, even within `retain_heights`."""
+
+
+@dataclass(frozen=True, slots=True)
+class ValidatorConfig:
+    """The `[validator]` table."""
+
+    lane: bool = True
+    """Whether the validator batches transactions itself. Otherwise it gossips them to the other validators."""
+    record_wire: bool = False
+    """Whether to record the signatures received from validators in wire.jsonl, for later audits."""
+
+
+@dataclass(frozen=True, slots=True)
+class ExecutionConfig:
+    """The `[executor]` table (A9)."""
+
+    rollup: str = ""
+    """The external rollup that this node executes and attests to."""
+    behaviour: str = ""
+    """On a devnet, "false-attestations" makes the executor Byzantine."""
+
+    def __post_init__(self) -> None:
+        if self.behaviour not in ("", *BEHAVIOURS):
+            raise ValueError(f"behaviour: expected an empty string or one of {', '.join(BEHAVIOURS)}")
+
+
+@dataclass(frozen=True, slots=True)
+class LogConfig:
+    """The `[log]` table."""
+
+    level: Literal["debug", "info", "warning", "error"] = "info"
+    """The lowest level to log. "debug" adds one line per transaction."""
+
+
+@dataclass(frozen=True, slots=True)
+class NodeConfig:
+    """The contents of `config.toml`."""
+
+    name: Annotated[str, Meta(min_length=1, max_length=64)]
+    """The node's name. For a validator, this must be its name in the genesis."""
+    p2p: P2pConfig = field(default_factory=P2pConfig)
+    """Connections to other nodes."""
+    rpc: RpcConfig = field(default_factory=RpcConfig)
+    """The HTTP server for JSON-RPC, streams, /health and /metrics."""
+    storage: StorageConfig = field(default_factory=StorageConfig)
+    """Durability and retention."""
+    validator: ValidatorConfig = field(default_factory=ValidatorConfig, metadata={"role": "validator"})
+    """Settings that only a validator accepts."""
+    executor: ExecutionConfig = field(default_factory=ExecutionConfig, metadata={"role": "executor"})
+    """Settings that only an executor accepts."""
+    log: LogConfig = field(default_factory=LogConfig)
+    """The event log, events.jsonl."""
