@@ -17,7 +17,7 @@ from sequencer.devnet.chaos.bit_rot import BitRot
 from sequencer.devnet.chaos.cluster import Cluster, wait_until
 from sequencer.devnet.chaos.report import Report, run
 from sequencer.devnet.chaos.wallet import VALID_UNTIL, BackgroundLoad, ChaosWallet
-from sequencer.devnet.ports import find_free_ports
+from sequencer.devnet.ports import find_free_addresses
 from sequencer.light import VerifiedState, verify_file
 from sequencer.node.home import compute_peer_ids, read_home
 from sequencer.sdk.builder import BundleBuilder, operation, sign_bundle
@@ -66,7 +66,7 @@ def fill_state(wallet: ChaosWallet) -> None:
 
 
 def start_full_node(cluster: Cluster, name: str) -> str:
-    cluster.add_full_node(name, find_free_ports(1, hash(name))[0])
+    cluster.add_full_node(name, find_free_addresses(1)[0].port)
     wait_until(partial(cluster.is_responding, name), MAX_JOIN_SECONDS, f"{name} to start")
     return name
 

@@ -51,7 +51,9 @@ def validators(url: RpcUrl = None, as_json: JsonFlag = False) -> None:
         return
     for entry in committee["validators"]:
         print_line(entry["name"], "bold cyan")
-        hosts = {role: f"{entry[role]['address']}/p2p/{entry[role]['peer_id']}" for role in ("votes", "data", "open")}
+        hosts = {
+            role: f"{entry[role]['address'] or ''}/p2p/{entry[role]['peer_id']}" for role in ("votes", "data", "open")
+        }
         print_result({"power": entry["power"], "public_key": entry["public_key"], **hosts}, indent="  ")
     print_line(f"Total power {committee['total_power']}, quorum {committee['quorum_power']}")
 

@@ -109,9 +109,9 @@ def write_home(
         raise LocalError(f"{path} is already a node home; choose another directory")
     (path / KEY_DIRECTORY).mkdir(mode=0o700, parents=True, exist_ok=True)
     path.chmod(0o700)
-    for role, seed in asdict(keys).items():
+    for key, seed in asdict(keys).items():
         if seed is not None:
-            write_key(get_key_path(path, role), seed, passphrase)
+            write_key(get_key_path(path, key), seed, passphrase)
     (path / GENESIS_FILE).write_bytes(genesis.to_bytes())
     (path / CHAIN_ID_FILE).write_text(f"0x{genesis.chain_id.hex()}\n")
     if accounts is not None:

@@ -91,7 +91,9 @@ class NodeBackend:
         durability: str,
         executes: RollupId | None,
         accounts: Sequence[DevAccount] | None,
+        peer_addresses: dict[str, str] | None = None,
     ) -> None:
+        self.peer_addresses = peer_addresses or {}
         self._name = name
         self._genesis = genesis
         self._replica = replica

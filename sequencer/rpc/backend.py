@@ -81,6 +81,9 @@ class BlockRecord:
 class RpcBackend(Protocol):
     """The queries that a node must support. Any of them may raise `UnavailableError`."""
 
+    peer_addresses: dict[str, str]
+    """The multiaddresses of the validators' hosts that this node knows, by peer id."""
+
     @property
     def genesis(self) -> Genesis:
         """The genesis of the node's network."""

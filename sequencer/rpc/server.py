@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 import trio
 from prometheus_client import CollectorRegistry
 
-from sequencer.errors import LocalError
+from p2p.addresses import HostPort
+from p2p.sockets import open_listeners
 from sequencer.rpc.application import RpcApplication
 from sequencer.rpc.backend import RpcBackend
 from sequencer.rpc.connections import ConnectionManager
@@ -50,7 +51,7 @@ async def serve_rpc(
     `GET /metrics` exposes `registry`, to which the server adds its own metrics.
 
     Raises:
-        LocalError: The port cannot be bound.
+        ListenError: The port cannot be bound.
         InvariantViolation: A handler detected an inconsistency, so the node must stop.
     """
     limits = limits or RpcLimits()
@@ -58,10 +59,7 @@ async def serve_rpc(
     dispatcher = RpcDispatcher(backend, HANDLERS, limits, metrics)
     guard = RequestGuard((*address.allowed_hosts, f"[{address.host}]" if ":" in address.host else address.host))
     application = RpcApplication(backend, dispatcher, guard, limits, metrics)
-    try:
-        listeners = await trio.open_tcp_listeners(address.port, host=address.host, backlog=LISTEN_BACKLOG)
-    except OSError as error:
-        raise LocalError(f"cannot listen on {address.host} port {address.port}: {error.strerror or error}") from None
+    listeners = await open_listeners(HostPort(address.host, address.port), LISTEN_BACKLOG)
     connections = ConnectionManager(application.asgi, application.serve_websocket, limits, metrics)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(dispatcher.watch_invariants)

@@ -99,7 +99,9 @@ class BlockIndex:
     def __init__(self, path: Path) -> None:
         """Open or create the index. Raise `CorruptIndexError` if it is corrupt or has another schema version."""
         with wrap_sqlite_errors("open"), ExitStack() as opened:
-            self._db = sqlite3.connect(path, isolation_level=None, check_same_thread=False, cached_statements=64)
+            self._db = sqlite3.connect(
+                path.absolute(), isolation_level=None, check_same_thread=False, cached_statements=64
+            )
             opened.callback(self._db.close)
             self._db.execute("PRAGMA journal_mode = WAL")
             self._db.execute("PRAGMA synchronous = NORMAL")

@@ -123,6 +123,7 @@ class InMemoryBackend:
     """Implements `RpcBackend`. Tests produce blocks with `advance`, and set `is_stuck` to make submissions hang."""
 
     def __init__(self, genesis: Genesis | None = None, is_devnet: bool = True) -> None:
+        self.peer_addresses = {"12D3votes0": "/ip4/127.0.0.1/tcp/21000"}
         self._genesis = genesis or make_genesis()
         self.engine = ExecutionEngine(self._genesis)
         self.pending: list[tuple[bytes, CheckedItem]] = []

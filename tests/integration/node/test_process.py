@@ -15,7 +15,7 @@ import pytest
 from sequencer.cli.main import main
 from sequencer.devnet.configs import write_homes
 from sequencer.devnet.network import DevnetConfig, generate_network
-from sequencer.devnet.ports import find_free_ports
+from sequencer.devnet.ports import find_free_addresses
 from sequencer.keys import PASSPHRASE_VARIABLE, write_key
 
 
@@ -113,8 +113,7 @@ def test_key_that_does_not_match_the_genesis_prevents_startup(home: Path) -> Non
 
 
 def test_encrypted_home_starts_only_with_its_passphrase(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    candidates = (find_free_ports(4, os.getpid() + 4 * attempt) for attempt in range(100))
-    port = next(ports[0] for ports in candidates if ports[3] == ports[0] + 3)
+    port = find_free_addresses(1, width=4)[0].port
     monkeypatch.setenv(PASSPHRASE_VARIABLE, "secret")
     assert main(["init", "--home", str(tmp_path / "net"), "--validators", f"a=127.0.0.1:{port}"]) == 0
     home = tmp_path / "net" / "a"

@@ -53,7 +53,7 @@ async def test_busy_port_raises_an_error_with_the_address() -> None:
         address = f"/ip4/127.0.0.1/tcp/{busy.getsockname()[1]}"
         with pytest.raises(ListenError) as caught:
             await Libp2pNetwork(make_config(1, 2, {}, {"data": address})).run(EventLog())
-        assert caught.value.address == address
+        assert caught.value.address == f"127.0.0.1:{busy.getsockname()[1]}"
 
 
 async def test_port_of_another_libp2p_host_is_not_shared() -> None:

@@ -10,7 +10,7 @@ import httpx
 import pytest
 import trio
 
-from sequencer.errors import LocalError
+from p2p.errors import ListenError
 from sequencer.rpc.limits import RpcLimits
 from sequencer.rpc.server import RpcAddress, serve_rpc
 from tests.integration.rpc.conftest import RunningServer, serve
@@ -247,5 +247,5 @@ async def test_client_over_the_rate_limit_is_rejected_until_the_bucket_refills(n
 
 
 async def test_server_fails_to_start_on_a_port_in_use(server: RunningServer) -> None:
-    with pytest.raises(LocalError, match=str(server.port)):
+    with pytest.raises(ListenError, match=str(server.port)):
         await serve_rpc(InMemoryBackend(), RpcAddress(port=server.port))

@@ -35,27 +35,28 @@ def test_full_node_follows_all_validators_by_default(
     assert result["follows"] == [peer.name for peer in network.peers] == ["a", "b", "c"]
     assert network.peers[1].open.address == "/ip4/10.0.0.2/tcp/21502"
     assert (network.votes, network.data, home.accounts) == (None, None, None)
-    assert home.config.rpc.listen == "127.0.0.1:8700"
+    assert str(home.config.rpc.listen) == "127.0.0.1:8700"
 
 
 def test_full_node_options_set_peers_rpc_address_and_name(genesis: Path, tmp_path: Path) -> None:
     assert (
-        init(genesis, tmp_path / "full", "--peers", "c,a=192.0.2.7:99", "--rpc", "127.0.0.1:1", "--name", "mine") == 0
+        init(genesis, tmp_path / "full", "--peers", "c,a=a.example.org:99", "--rpc", "127.0.0.1:1", "--name", "mine")
+        == 0
     )
     home = read_home(tmp_path / "full")
     peers = make_network_config(home, None).peers
     assert [(peer.name, peer.open.address) for peer in peers] == [
+        ("a", "/dns/a.example.org/tcp/99"),
         ("c", "/ip4/10.0.0.3/tcp/21502"),
-        ("a", "/ip4/192.0.2.7/tcp/99"),
     ]
-    assert (home.config.name, home.config.rpc.listen) == ("mine", "127.0.0.1:1")
+    assert (home.config.name, str(home.config.rpc.listen)) == ("mine", "127.0.0.1:1")
 
 
 @pytest.mark.parametrize(
     ("arguments", "detail"),
     [
         (["--peers", "a,missing"], "peers: 'missing'"),
-        (["--peers", "a=nowhere"], "'a=nowhere'"),
+        (["--peers", "a=nowhere"], "'nowhere'"),
         (["--rollups", "alpha"], "--rollups"),
         (["--rpc", "here"], "rpc:"),
         (["--name", "b"], "--name b"),
@@ -91,8 +92,8 @@ def test_executors_get_homes_genesis_keys_and_allowlist_entries(
     result = json.loads(capsys.readouterr().out)
     validator, *executors = (read_home(Path(home)) for home in result["homes"])
     assert [home.config.name for home in executors] == ["yan", "zoe"]
-    assert [home.config.p2p.listen for home in executors] == ["127.0.0.1:0", "10.0.0.9:21000"]
-    assert [home.config.rpc.listen for home in executors] == ["127.0.0.1:8700", "127.0.0.1:8701"]
+    assert [str(home.config.p2p.listen) for home in executors] == ["127.0.0.1:0", "10.0.0.9:21000"]
+    assert [str(home.config.rpc.listen) for home in executors] == ["127.0.0.1:8700", "127.0.0.1:8701"]
     identities = [find_executor_identity(home) for home in executors]
     assert [(identity.rollup, identity.index) if identity else None for identity in identities] == [(2, 0), (2, 1)]
     assert {home.accounts for home in executors} == {None}
@@ -105,7 +106,7 @@ def test_executors_get_homes_genesis_keys_and_allowlist_entries(
         ("gamma=x", "'gamma'"),
         ("gamma=x,gamma=y,alpha=z", "'alpha'"),
         ("gamma=x,gamma=y,delta=z", "'delta'"),
-        ("gamma=x,gamma=y@localhost:1", "'localhost:1'"),
+        ("gamma=x,gamma=y@::1:1", "'::1:1'"),
         ("gamma=x,gamma=x", "'x'"),
         ("gamma=x,gamma=a", "'a'"),
         ("gamma=x,delta", "ROLLUP=NAME"),
@@ -137,8 +138,20 @@ def test_passphrase_encrypts_validator_executor_account_and_full_node_keys(tmp_p
         assert len(read_key(path, b"secret")) == 32
 
 
-def test_retain_bytes_is_written_to_the_settings(genesis: Path, tmp_path: Path) -> None:
-    option = ("--retain-bytes", "5000000")
+@pytest.mark.parametrize(
+    ("host", "listen"),
+    [("203.0.113.7", "0.0.0.0"), ("a.example.org", "::"), ("[2001:db8::1]", "::"), ("[::1]", "::1")],
+)
+def test_validator_binds_all_interfaces_unless_it_advertises_loopback(host: str, listen: str, tmp_path: Path) -> None:
+    assert main(["init", "--validators", f"a={host}:21500", "--home", str(tmp_path)]) == 0
+    p2p = read_home(tmp_path / "a").config.p2p
+    assert (str(p2p.advertise), p2p.listen.host) == (f"{host}:21500", listen)
+
+
+def test_retention_is_written_to_the_settings(genesis: Path, tmp_path: Path) -> None:
+    option = ("--retain-bytes", "5000000", "--retain", "5")
     assert init(genesis, tmp_path / "full", *option) == 0
     assert main(["init", "--validators", "a=10.0.0.1:21500", "--home", str(tmp_path / "net"), *option]) == 0
-    assert {read_home(tmp_path / home).config.storage.retain_bytes for home in ("full", "net/a")} == {5_000_000}
+    for home in ("full", "net/a"):
+        storage = read_home(tmp_path / home).config.storage
+        assert (storage.retain_bytes, storage.retain_heights) == (5_000_000, 5)

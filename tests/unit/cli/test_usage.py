@@ -11,7 +11,7 @@ from sequencer.cli.common import CommandError
 from sequencer.cli.init import parse_validators
 from sequencer.cli.main import main
 from sequencer.devnet.configs import write_homes
-from sequencer.devnet.directory import DEFAULT_RPC_PORT, RunOptions, make_settings
+from sequencer.devnet.directory import RunOptions, choose_rpc_ports, create
 from sequencer.devnet.errors import DevnetError
 from sequencer.devnet.load.generator import Phase
 from sequencer.devnet.network import DevnetConfig, generate_network
@@ -26,7 +26,7 @@ from sequencer.node.identity import find_validator_index
         ("a=127.0.0.1:21500,b=127.0.0.1:21503", "overlap"),
         ("accounts=127.0.0.1:21500", "'accounts'"),
         ("a=127.0.0.1:21500,a=127.0.0.1:21510", "'a'"),
-        ("a=localhost:21500", "IPv4"),
+        ("a=0.0.0.0:21500", "cannot be dialed"),
         ("a=127.0.0.1:65533", "1..65532"),
     ],
 )
@@ -42,13 +42,13 @@ def test_validators_may_use_adjacent_port_ranges_or_the_same_ports_on_other_host
 @pytest.mark.parametrize("port", [-1, 65_533, 70_000])
 def test_devnet_port_range_must_fit_all_nodes(port: int) -> None:
     with pytest.raises(DevnetError, match=r"--port.*0\.\.65532"):
-        make_settings(["val0", "val1", "val2", "val3"], RunOptions(port, "os", True, (), ()))
+        choose_rpc_ports(4, port)
 
 
 @pytest.mark.parametrize("peer_id", ["x", "", "0OIl", encode_base58(bytes(38)), "1" * 5_000])
-def test_malformed_allowed_peer_id_is_rejected(peer_id: str) -> None:
+def test_malformed_allowed_peer_id_is_rejected(peer_id: str, tmp_path: Path) -> None:
     with pytest.raises(DevnetError, match="--allow-peer"):
-        make_settings(["val0"], RunOptions(DEFAULT_RPC_PORT, "os", True, (), (peer_id,)))
+        create(tmp_path, DevnetConfig(1, "alpha", None), RunOptions(0, "os", True, (), (peer_id,)))
 
 
 def test_identity_and_sha256_peer_ids_are_valid() -> None:

@@ -15,7 +15,8 @@ from sequencer.devnet.directory import RunOptions, create, resume
 from sequencer.devnet.errors import DevnetError
 from sequencer.devnet.network import DevnetConfig
 from sequencer.keys import KeyFileError
-from sequencer.node.home import SettingsError, compute_peer_ids, get_p2p_addresses, read_home
+from sequencer.node.config_file import ConfigError, override
+from sequencer.node.home import change_setting, compute_peer_ids, get_p2p_addresses, read_home
 from sequencer.node.identity import find_executor_identity, find_validator_index, make_network_config
 
 OPTIONS = RunOptions(0, "os", True, (), ())
@@ -36,7 +37,7 @@ CONFIG = DevnetConfig(2, "alpha", 1)
         (["--rollups", "alpha:evm"], "'evm'"),
         (["--validators", "0"], "--validators"),
         (["--disable-lane", "val9"], "--disable-lane val9"),
-        (["--retain", "0"], "retain_heights"),
+        (["--retain", "0"], "--retain"),
         (["--retain-bytes", "5"], "--retain-bytes"),
     ],
 )
@@ -98,13 +99,19 @@ def test_resume_reuses_rpc_ports_and_applies_new_options(tmp_path: Path) -> None
     assert [home.config.storage.durability for home in resumed] == ["fsync", "fsync"]
 
 
+def test_resume_keeps_edited_settings(tmp_path: Path) -> None:
+    change_setting(create(tmp_path, CONFIG, OPTIONS)[0].path, "log.level", "debug")
+    resumed = resume(tmp_path, RunOptions(0, None, None, (), ()))[0].config
+    assert (resumed.log.level, resumed.storage.durability) == ("debug", "os")
+
+
 @pytest.mark.parametrize(
     ("arguments", "reason"),
     [
         (["--validators", "4"], "conflicting_option"),
         (["--rollups", "alpha,beta,gamma"], "conflicting_option"),
         (["--seed", "0"], "conflicting_option"),
-        (["--retain", "100"], "conflicting_option"),
+        (["--retain", "100"], "port_busy"),
         (["--validators", "2", "--rollups", "alpha:transfer", "--seed", "1"], "port_busy"),
         ([], "port_busy"),
     ],
@@ -122,7 +129,7 @@ def test_resume_rejects_only_options_that_conflict_with_the_genesis(
 
 def test_resume_fails_if_a_p2p_port_is_in_use(tmp_path: Path) -> None:
     created = create(tmp_path / "net", CONFIG, OPTIONS)
-    port = int(created[1].genesis.validators[1].data.address.rpartition("/")[2])
+    port = get_p2p_addresses(created[1])["data"].port
     with socket.create_server(("127.0.0.1", port)), pytest.raises(DevnetError, match=f"val1.*{port}"):
         resume(tmp_path / "net", OPTIONS)
 
@@ -141,7 +148,7 @@ def test_full_nodes_share_the_genesis_and_have_no_validator_keys(tmp_path: Path)
     assert (full.genesis, full.accounts) == (created[0].genesis, created[0].accounts)
     assert (full.keys.consensus, full.keys.votes, full.keys.data) == (None, None, None)
     assert find_validator_index(full) is None
-    assert make_network_config(full, None).open.address == get_p2p_addresses(full)["open"]
+    assert make_network_config(full, None).open.address == get_p2p_addresses(full)["open"].multiaddress
 
 
 def test_resume_preserves_executors_but_resets_misbehaviour(tmp_path: Path) -> None:
@@ -153,10 +160,10 @@ def test_resume_preserves_executors_but_resets_misbehaviour(tmp_path: Path) -> N
     assert [home.config.executor.rollup for home in created] == ["", "", "gamma", "gamma", "gamma", ""]
     assert [home.config.executor.behaviour for home in created[2:5]] == ["", "false-attestations", ""]
     assert [home.config.executor.behaviour for home in resumed[2:5]] == ["", "", ""]
-    assert [replace(home.config, behaviour="") for home in created] == [home.config for home in resumed]
+    assert [override(home.config, {"executor.behaviour": ""}) for home in created] == [home.config for home in resumed]
     assert [home.keys for home in resumed] == [home.keys for home in created]
     peer_ids = tuple(compute_peer_ids(home.keys)["open"] for home in created[2:5])
-    assert [home.config.p2p.allowed_peer_ids for home in created] == [peer_ids] * 2 + [()] * 3 + [peer_ids]
+    assert [home.config.p2p.allowed_peer_ids for home in created] == [peer_ids] * 2 + [()] * 4
     identities = [find_executor_identity(home) for home in created]
     assert [(identity.rollup, identity.index) if identity else None for identity in identities] == [
         None,
@@ -174,17 +181,18 @@ def test_mismatched_missing_or_unused_executor_key_is_rejected(tmp_path: Path) -
     alpha_home, gamma_home = create(tmp_path / "net", config, OPTIONS)[2:]
     with pytest.raises(KeyFileError, match=r"executor\.pem.*'gamma'"):
         find_executor_identity(replace(gamma_home, keys=alpha_home.keys))
-    with pytest.raises(KeyFileError, match=r"executor\.pem.*`executes`"):
-        find_executor_identity(replace(gamma_home, keys=replace(gamma_home.keys, executor=None)))
-    with pytest.raises(KeyFileError, match=r"executor\.pem.*`executes`"):
-        find_executor_identity(replace(gamma_home, settings=replace(gamma_home.config, executes="")))
+    with pytest.raises(ConfigError, match=r"executor\.rollup"):
+        change_setting(gamma_home.path, "executor.rollup", "")
+    (gamma_home.path / "keys" / "executor.pem").unlink()
+    with pytest.raises(ConfigError, match="executor:"):
+        read_home(gamma_home.path)
 
 
 def test_misbehaviour_is_rejected_outside_a_devnet(tmp_path: Path) -> None:
     options = replace(OPTIONS, behaviours=("gamma-0=false-attestations",))
     home = create(tmp_path / "net", replace(CONFIG, rollups="gamma:key_value:executors=1"), options)[2]
     (home.path / "accounts.json").unlink()
-    with pytest.raises(SettingsError, match="behaviour:"):
+    with pytest.raises(ConfigError, match="behaviour:"):
         read_home(home.path)
 
 

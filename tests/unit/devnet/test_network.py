@@ -9,33 +9,24 @@ from pathlib import Path
 import pytest
 
 from sequencer.crypto.signatures import Ed25519Signer
-from sequencer.devnet import accounts, network
+from sequencer.devnet import accounts
 from sequencer.devnet.configs import write_homes
 from sequencer.devnet.network import DevnetConfig, generate_network
 from sequencer.devnet.rollups import DEFAULT_ROLLUPS, RollupConfig, parse_rollups
 from sequencer.errors import LocalError
 from sequencer.execution.vm.builtin.amm import make_reserve_key
 from sequencer.execution.vm.builtin.transfer import make_balance_key
-from sequencer.node.home import NodeSettings, compute_peer_ids, read_home
+from sequencer.node.home import compute_peer_ids, read_home
 from sequencer.types.genesis import Genesis, RollupKind
 
 CONFIG = DevnetConfig(4, DEFAULT_ROLLUPS, 42)
 
 
-@pytest.fixture
-def _fixed_ports(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(network, "find_free_ports", lambda count, start: tuple(range(20_000, 20_000 + count)))
-
-
-@pytest.mark.usefixtures("_fixed_ports")
-def test_same_seed_and_ports_give_the_same_chain_id() -> None:
+def test_same_seed_gives_the_same_chain_id() -> None:
     assert generate_network(CONFIG).genesis.chain_id == generate_network(CONFIG).genesis.chain_id
 
 
-@pytest.mark.usefixtures("_fixed_ports")
-@pytest.mark.parametrize(
-    "other", [replace(CONFIG, seed=43), replace(CONFIG, seed=None), replace(CONFIG, retain_heights=50)]
-)
+@pytest.mark.parametrize("other", [replace(CONFIG, seed=43), replace(CONFIG, seed=None), replace(CONFIG, validators=5)])
 def test_different_seed_or_parameters_change_the_chain_id(other: DevnetConfig) -> None:
     assert generate_network(other).genesis.chain_id != generate_network(CONFIG).genesis.chain_id
 
@@ -61,13 +52,13 @@ def test_network_has_user_and_load_accounts() -> None:
 
 def test_home_keys_match_the_genesis(tmp_path: Path) -> None:
     spec = generate_network(CONFIG)
-    write_homes(spec, tmp_path, [NodeSettings(f"val{index}", f"127.0.0.1:{9000 + index}") for index in range(4)])
+    write_homes(spec, tmp_path)
     for validator in spec.genesis.validators:
         home = read_home(tmp_path / validator.name)
         assert home.keys.consensus is not None
         assert Ed25519Signer(home.keys.consensus).public_key == validator.public_key
         hosts = {"votes": validator.votes, "data": validator.data, "open": validator.open}
-        assert compute_peer_ids(home.keys) == {role: host.peer_id for role, host in hosts.items()}
+        assert compute_peer_ids(home.keys) == hosts
         assert (home.genesis, home.accounts) == (spec.genesis, spec.accounts)
 
 
@@ -78,36 +69,16 @@ def test_keys_are_readable_by_their_owner_only(tmp_path: Path) -> None:
 
 
 def test_existing_home_is_not_overwritten(tmp_path: Path) -> None:
-    spec, settings = generate_network(replace(CONFIG, validators=1))
-    write_homes(spec, tmp_path, settings)
+    spec = generate_network(replace(CONFIG, validators=1))
+    write_homes(spec, tmp_path)
     with pytest.raises(LocalError, match="already"):
-        write_homes(spec, tmp_path, settings)
+        write_homes(spec, tmp_path)
 
 
 @pytest.mark.parametrize(
     ("corrupt", "text"),
     [
-        (lambda home: (home / "node.json").unlink(), "node.json"),
-        (lambda home: (home / "node.json").write_text("{"), "node.json.*JSON"),
-        (lambda home: (home / "node.json").write_text('{"name":"val0","rpc":"x","colour":1}'), "colour"),
-        (lambda home: (home / "node.json").write_text('{"name":"val0","rpc":"x","durability":"hope"}'), "durability"),
-        (lambda home: (home / "node.json").write_text('{"name":"val0","rpc":"a:99999"}'), "node.json: rpc:"),
-        (lambda home: (home / "node.json").write_text('{"name":"val0","rpc":"here"}'), "node.json: rpc:"),
-        (
-            lambda home: (home / "node.json").write_text('{"name":"val0","rpc":"a:1","allowed_peer_ids":["x"]}'),
-            "allowed_peer_ids:.*'x'",
-        ),
-        (
-            lambda home: (home / "node.json").write_text('{"name":"val0","rpc":"a:1","is_lane_enabled":"no"}'),
-            "is_lane_enabled",
-        ),
-        (
-            lambda home: (home / "node.json").write_text(
-                '{"name":"val0","rpc":"a:1","behaviour":"false-attestations"}'
-            ),
-            "behaviour:",
-        ),
-        (lambda home: (home / "node.json").write_text('{"name":"val0","rpc":"a:1","executes":7}'), "executes:"),
+        (lambda home: (home / "config.toml").unlink(), "config.toml"),
         (lambda home: (home / "genesis.bin").unlink(), "genesis.bin"),
         (lambda home: (home / "genesis.bin").write_bytes(b"\x90"), "genesis.bin.*genesis"),
         (lambda home: (home / "keys" / "p2p-open.pem").unlink(), "p2p-open.pem"),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import resource
-from dataclasses import asdict, replace
+from dataclasses import replace
 from pathlib import Path
 
 import msgspec
@@ -14,8 +14,7 @@ from sequencer.codec import encode
 from sequencer.devnet.configs import write_homes
 from sequencer.devnet.network import DevnetConfig, generate_network
 from sequencer.errors import LocalError, StoreError
-from sequencer.keys import KeyFileError
-from sequencer.node.home import GENESIS_FILE, Home, SettingsError, read_home, write_home, write_settings
+from sequencer.node.home import GENESIS_FILE, Home, HomeError, change_setting, read_home, write_home
 from sequencer.node.logs import open_log
 
 
@@ -30,44 +29,16 @@ def test_failed_write_preserves_the_old_settings(home: Home) -> None:
     resource.setrlimit(resource.RLIMIT_FSIZE, (10, hard))
     try:
         with pytest.raises(StoreError):
-            write_settings(home.path, replace(home.config, rpc="127.0.0.1:1"))
+            change_setting(home.path, "rpc.listen", "127.0.0.1:1")
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
     assert read_home(home.path) == home
 
 
 @pytest.mark.parametrize(
-    ("field", "value"),
-    [
-        pytest.param("name", None, id="missing"),
-        ("is_lane_enabled", "no"),
-        ("peers", [1]),
-        ("peers", ["val0=nowhere"]),
-        ("rpc", "localhost:65536"),
-        ("rpc", "127..0.1:1"),
-        ("peers", ["val0=localhost:1"]),
-        ("open", "localhost:1"),
-        ("durability", "never"),
-        ("log_level", "loud"),
-        ("allowed_peer_ids", ["val0"]),
-        ("behaviour", "false-attestations"),
-        ("misspelled", True),
-    ],
-)
-def test_invalid_setting_is_reported_with_its_field(home: Home, field: str, value: object) -> None:
-    settings = {**asdict(home.config), field: value}
-    if value is None:
-        del settings[field]
-    (home.path / "node.json").write_text(json.dumps(settings))
-    with pytest.raises(SettingsError) as caught:
-        read_home(home.path)
-    assert caught.value.field == field
-
-
-@pytest.mark.parametrize(
     ("file", "text"),
     [
-        pytest.param("node.json", '{"name":' + "[" * 100_000, id="nested settings"),
+        pytest.param("config.toml", "name = " + "[" * 100_000, id="nested settings"),
         pytest.param("accounts.json", "[" * 100_000, id="nested accounts"),
         pytest.param("accounts.json", '[{"name": "alice", "seed": "00"}]', id="short seed"),
     ],
@@ -86,11 +57,18 @@ def test_passphrase_encrypts_every_key(home: Home, tmp_path: Path) -> None:
 
 
 def test_home_of_an_older_version_is_recognized_before_its_settings_are_parsed(home: Home) -> None:
-    (home.path / "keys" / "open.key").write_text("11" * 32)
+    (home.path / "config.toml").unlink()
     (home.path / "node.json").write_text("{}")
-    with pytest.raises(KeyFileError) as caught:
+    with pytest.raises(HomeError) as caught:
         read_home(home.path)
-    assert caught.value.reason == "old_key_format"
+    assert caught.value.reason == "old_home"
+
+
+def test_genesis_of_another_network_is_named_as_such(home: Home) -> None:
+    (home.path / GENESIS_FILE).write_bytes(msgspec.structs.replace(home.genesis, time_ms=1).to_bytes())
+    with pytest.raises(HomeError) as caught:
+        read_home(home.path)
+    assert caught.value.reason == "foreign_genesis"
 
 
 def test_log_omits_events_below_its_level(tmp_path: Path) -> None:

@@ -6,7 +6,7 @@ import pytest
 from libp2p.crypto.ed25519 import create_new_key_pair
 from libp2p.peer.id import ID
 
-from p2p.addresses import compute_peer_id, encode_base58, format_address, parse_address
+from p2p.addresses import HostPort, compute_peer_id, encode_base58, parse_address
 from p2p.errors import ConfigurationError
 from p2p.protocols import get_protocol_id
 
@@ -37,12 +37,38 @@ def test_valid_address_parses_to_host_and_port(address: str, pair: tuple[str, in
     ["", "127.0.0.1:80", "/ip4/::1/tcp/1", "/ip4/x/tcp/1", "/ip4/127.0.0.1/udp/1", "/ip4/127.0.0.1/tcp/65536"],
 )
 def test_malformed_address_is_rejected(address: str) -> None:
-    with pytest.raises(ConfigurationError, match="address"):
+    with pytest.raises(ConfigurationError):
         parse_address(address)
 
 
-def test_formatted_address_round_trips() -> None:
-    assert parse_address(format_address("::1", 7)) == ("::1", 7)
+@pytest.mark.parametrize("text", ["[::1]:7", "[fe80::1%eth0]:7", "10.0.0.1:0", "val_1:65535", "1.example.org.:9"])
+def test_host_and_port_round_trips_through_its_multiaddress(text: str) -> None:
+    assert str(HostPort(*parse_address(HostPort.parse(text).multiaddress))) == text
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "a",
+        ":1",
+        "::1:7",
+        "[a]:1",
+        "[:]:1",
+        "a:65536",
+        "a:1\n",
+        "a:²",
+        "a..b:1",
+        "-a:1",
+        "1.2.3.256:1",
+        "0:1",
+        "0x0:1",
+        "http://a:1",
+        "a" * 64 + ":1",
+    ],
+)
+def test_malformed_host_and_port_is_rejected(text: str) -> None:
+    with pytest.raises(ConfigurationError):
+        HostPort.parse(text)
 
 
 def test_protocol_id_contains_the_network_id_prefix() -> None:

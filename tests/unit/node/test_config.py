@@ -1,0 +1,128 @@
+"""Generating, validating and editing `config.toml`."""
+
+from __future__ import annotations
+
+import os
+import socket
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+import trio
+
+from p2p.addresses import HostPort
+from sequencer.cli.main import main
+from sequencer.node.config import NodeConfig, Role
+from sequencer.node.config_file import ConfigError, parse_config, render_config
+from sequencer.node.home import HomeError, change_setting, read_config, read_home
+from sequencer.node.node import run_node, unwrap_exception_group
+from tests.support.node_cluster import NodeCluster
+
+
+@pytest.fixture
+def home(tmp_path: Path) -> Path:
+    assert main(["init", "--home", str(tmp_path), "--validators", "a=a.test:21000,b=b.test:21000"]) == 0
+    return tmp_path / "a"
+
+
+@pytest.mark.parametrize("role", ["validator", "executor", "full node"])
+def test_generated_file_round_trips_and_documents_every_setting(role: Role) -> None:
+    config = NodeConfig('"é\\')
+    text = render_config(config, role)
+    assert parse_config(text.encode("utf-8-sig"), role) == config
+    assert [line for above, line in pairwise(text.splitlines()) if not above and not line.startswith("#")] == []
+
+
+@pytest.mark.parametrize(
+    ("line", "detail"),
+    [
+        (b"p2p.lisen = 1", "p2p.lisen: unknown setting; did you mean p2p.listen?"),
+        (b"retain_heights = 1", "storage.retain_heights?"),
+        (b'"a\\nb" = 1', "'a\\nb':"),
+        (b'rpc = "a:1"', "rpc:"),
+        (b'rpc.listen = "::1:80"', "rpc.listen:"),
+        (b"rpc.listen = 80", "rpc.listen:"),
+        (b'rpc.listen = "127.0.0.1:82"\np2p.listen = "[::]:80"', "rpc.listen:"),
+        (b'p2p.listen = "a:65534"', "p2p.listen:"),
+        (b'p2p.advertise = "0.0.0.0:1"', "p2p.advertise:"),
+        (b'p2p.peers.b = "b:0"', "p2p.peers.b:"),
+        (b'p2p.peers.a = "a:1"', "p2p.peers.a:"),
+        (b'p2p.peers = ["b=b:1"]', "p2p.peers:"),
+        (b'p2p.allowed_peer_ids = ["b"]', "p2p.allowed_peer_ids:"),
+        (b'p2p.gossip = "no"', "p2p.gossip:"),
+        (b"storage.retain_heights = 0", "storage.retain_heights:"),
+        (b"storage.retain_heights = true", "storage.retain_heights:"),
+        (b"storage.retain_bytes = nan", "storage.retain_bytes:"),
+        (b'log.level = "loud"', "log.level:"),
+        (b'executor.rollup = ""', "executor:"),
+        (b"log.level = info", "log.level"),
+        (b'name = "a"', "line 2:"),
+        (b"# \xff", "line 2:"),
+    ],
+)
+def test_bad_configuration_exits_2_with_one_line_that_names_the_setting(
+    home: Path, line: bytes, detail: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (home / "config.toml").write_bytes(b'name = "a"\n' + line)
+    for command in (["config", "check"], ["node"]):
+        assert main([*command, "--home", str(home)]) == 2
+        [error] = capsys.readouterr().err.splitlines()
+        assert detail in error
+
+
+@pytest.mark.parametrize("text", ["", 'name = "c"'])
+def test_missing_or_unknown_validator_name_is_rejected(home: Path, text: str) -> None:
+    (home / "config.toml").write_text(text)
+    with pytest.raises(ConfigError) as caught:
+        read_config(home)
+    assert caught.value.field == "name"
+
+
+def test_named_pipe_is_rejected_without_blocking(home: Path) -> None:
+    (home / "config.toml").unlink()
+    os.mkfifo(home / "config.toml")
+    assert main(["config", "check", "--home", str(home)]) == 2
+
+
+def test_set_changes_only_its_value_and_refuses_invalid_ones(home: Path) -> None:
+    path = home / "config.toml"
+    path.write_text(before := "# Mine.\n" + path.read_text())
+    assert main(["config", "set", "--home", str(home), "p2p.peers.b", "[::1]:7"]) == 0
+    for setting in ("storage.retain_heights", "name.x", "x.y.z", "", "p2p"):
+        assert main(["config", "set", "--home", str(home), setting, "-1"]) == 2
+    assert path.read_text() == before.replace("b.test:21000", "[::1]:7")
+    assert read_config(home)[0].p2p.peers == {"b": HostPort("::1", 7)}
+
+
+@pytest.mark.parametrize("setting", ["p2p.listen", "rpc.listen"])
+@pytest.mark.parametrize(("host", "reason"), [("127.0.0.1", "port_busy"), ("203.0.113.7", "address_unavailable")])
+async def test_failed_bind_names_its_setting(home: Path, setting: str, host: str, reason: str) -> None:
+    await trio.Path(home / "config.toml").write_text('name = "a"\n')
+    with socket.create_server(("127.0.0.1", 0)) as busy:
+        change_setting(home, setting, f"{host}:{busy.getsockname()[1]}")
+        with pytest.raises((ExceptionGroup, ConfigError)) as caught:
+            await run_node(read_home(home))
+    error = unwrap_exception_group(caught.value)
+    assert isinstance(error, ConfigError)
+    assert (error.field, error.reason) == (setting, reason)
+
+
+async def test_node_restarts_in_a_relative_linked_home_with_an_unusual_name(
+    tmp_path: Path, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    name = "file:a b?c#d%41[é]*"
+    await trio.Path("x" * 250).mkdir()
+    await trio.Path(name).symlink_to("x" * 250)
+    cluster = NodeCluster(Path(name), nursery, ("val0",))
+    for _ in range(2):
+        await cluster.start()
+        await cluster.transfer("val0", 1)
+        await cluster.kill()
+    assert len(list(await trio.Path().iterdir())) == 2
+
+
+async def test_path_too_long_for_the_index_is_refused(tmp_path: Path, nursery: trio.Nursery) -> None:
+    with pytest.raises(HomeError) as caught:
+        NodeCluster(tmp_path / ("x" * 250) / ("y" * 250), nursery, ("val0",))
+    assert caught.value.reason == "path_too_long"
