@@ -28,8 +28,8 @@ from p2p.errors import ListenError
 from p2p.network import Network, NetworkConfig
 from p2p.protocols import ChannelName
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
-from sequencer.interop.faulty_executor import falsify_votes
 from sequencer.errors import InvariantViolation, StoreError
+from sequencer.interop.faulty_executor import falsify_votes
 from sequencer.node.config_file import ConfigError
 from sequencer.node.driver import Driver, run_abandonable
 from sequencer.node.follower_server import FollowerServer
