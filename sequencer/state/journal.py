@@ -37,6 +37,15 @@ class Journal:
         self._undo.append((key, self._writes.get(key, _UNWRITTEN)))
         self._writes[key] = value or None
 
+    def get_amount(self, key: str) -> int:
+        """Return the integer under a key, or 0 if it holds none."""
+        value = self.get(key)
+        return value if isinstance(value, int) else 0
+
+    def add(self, key: str, change: int) -> None:
+        """Add to the integer under a key. The caller ensures that the result is a u64."""
+        self.set(key, self.get_amount(key) + change)
+
     def checkpoint(self) -> int:
         """Return a marker for `revert`. It is valid until the next flush."""
         return len(self._undo)

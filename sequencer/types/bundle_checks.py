@@ -115,7 +115,7 @@ def _check_balance(bundle: Bundle) -> Rejection | None:
     """Check that burns and mints cancel out. References have no value yet, so they are matched by count (A20)."""
     balance: _Balance = defaultdict(int)
     for path, operation in _find_burns_and_mints(bundle):
-        parsed = _get_asset_and_amount(operation)
+        parsed = get_asset_and_amount(operation)
         if parsed is None:
             return Rejection(Reason.UNBALANCED, path, "expected burn(asset, amount) or mint(asset, to, amount)")
         asset, amount = parsed
@@ -138,7 +138,7 @@ def _find_burns_and_mints(bundle: Bundle) -> Iterator[tuple[str, Operation]]:
                 yield f"item.body.legs[{leg_index}].operations[{op_index}]", operation
 
 
-def _get_asset_and_amount(operation: Operation) -> tuple[str, int | OutputReference] | None:
+def get_asset_and_amount(operation: Operation) -> tuple[str, int | OutputReference] | None:
     """Return the asset and amount of a burn or mint, or None if its arguments are invalid."""
     arguments: tuple[Argument, ...] = operation.arguments
     if len(arguments) != (2 if operation.name == BURN else 3):

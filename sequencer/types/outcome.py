@@ -62,6 +62,8 @@ class Reason(str, enum.Enum):
     """A delivery's Merkle path does not lead to the source rollup's outbox root (A19)."""
     DELIVERED = "DELIVERED"
     """This message, or every message that its source has sent, has already been delivered (A19)."""
+    RESERVE = "RESERVE"
+    """A delivery's amount exceeds what its source rollup holds of the asset (A24)."""
     DUPLICATE = "DUPLICATE"
     """The log already contains the certificate, or the mempool already contains the bundle."""
     QUEUE_FULL = "QUEUE_FULL"

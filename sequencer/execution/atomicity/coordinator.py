@@ -41,7 +41,7 @@ from sequencer.execution.atomicity.pending_table import PendingTable
 from sequencer.execution.atomicity.runner import BundleRunner, TentativeRun
 from sequencer.execution.atomicity.system_vm import SystemVM
 from sequencer.execution.atomicity.verdicts import collect_verdicts
-from sequencer.execution.messaging import deliveries
+from sequencer.execution.messaging import deliveries, reserves
 from sequencer.execution.vm.evaluation import Evaluation
 from sequencer.execution.vm.interface import VM, BlockContext, Outputs
 from sequencer.state.journal import Journal
@@ -172,7 +172,7 @@ class Coordinator:
         outcome, run = self._admission.find_early_abort(item, bundle, max_fee), None
         if outcome is None:
             run = collect_verdicts(item, bundle, self.runner, self._block.height)
-            outcome = find_outcome(item, self._config.names)
+            outcome = self._find_outcome(item, bundle)
         if outcome is None or outcome.status is Status.COMMIT:
             deliveries.reserve_sends(self._system, item.sends)
         if outcome is None:
@@ -189,6 +189,8 @@ class Coordinator:
             return ItemResult(index, bundle.id, Status.INADMISSIBLE, rejection.reason.value, 0)
         run = self.runner.run_independent(bundle, self._block)
         outcome = self._find_independent_outcome(bundle, run.evaluation)
+        if outcome is COMMIT and len(bundle.rollups) > 1:
+            outcome = self._move_reserves(bundle, dict(enumerate(run.evaluation.outputs)))
         if outcome is not COMMIT:
             run.revert()
         self._decisions.add_independent(bundle, (self._block.height, index), outcome, fee, run.evaluation)
@@ -261,8 +263,20 @@ class Coordinator:
 
     # Decisions
 
+    def _find_outcome(self, item: PendingItem, bundle: Bundle) -> BundleOutcome | None:
+        outcome = find_outcome(item, self._config.names)
+        return self._move_reserves(bundle, item.outputs) if outcome is COMMIT else outcome
+
+    def _move_reserves(self, bundle: Bundle, outputs: Mapping[int, Outputs | None]) -> BundleOutcome:
+        """Update the reserves for a bundle that all its rollups accept, or abort it if one is overdrawn (A24)."""
+        overdrawn = reserves.apply_burns_and_mints(self._system, bundle, outputs)
+        if overdrawn is None:
+            return COMMIT
+        return BundleOutcome(Status.ABORT, f"RESERVE:{self._config.names[overdrawn]}", pays_full_fee=True)
+
     def _decide_delivery(self, item: PendingItem, message: CrossRollupMessage) -> None:
         self.runner.deliver(message)
+        reserves.record_arrival(self._system, message)
         self._record_decision(item, COMMIT, 0, ())
 
     def _decide(self, item: PendingItem, bundle: Bundle, outcome: BundleOutcome, run: TentativeRun | None) -> int:
@@ -339,7 +353,7 @@ class Coordinator:
         if item.bundle is None:
             return
         run = collect_verdicts(item, item.bundle, self.runner, self._block.height)
-        outcome = find_outcome(item, self._config.names)
+        outcome = self._find_outcome(item, item.bundle)
         if outcome is not None:
             self._decide(item, item.bundle, outcome, run)
         elif run is not None:

@@ -36,6 +36,7 @@ from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.execution.engine.history import StateVersion
 from sequencer.execution.engine.snapshot import EngineSnapshot, NamespaceSnapshot, read_snapshot
 from sequencer.execution.messaging.outbox import OutboxTracker
+from sequencer.execution.messaging.reserves import make_genesis_reserves
 from sequencer.execution.vm.builtin.assets import verify_genesis_assets
 from sequencer.execution.vm.builtin.interpreter import make_builtin_factories
 from sequencer.execution.vm.interface import VM, BlockContext, VMFactory
@@ -73,7 +74,7 @@ def make_execution_config(genesis: Genesis, vm_factories: Mapping[RollupId, VMFa
 def make_genesis_states(genesis: Genesis) -> Mapping[RollupId, StateTree]:
     """Return the initial state of every namespace, or raise `LocalError` if the genesis balances are invalid."""
     verify_genesis_assets(genesis)
-    states = {SYSTEM_NAMESPACE: build_tree(system_state.make_genesis_entries(genesis))}
+    states = {SYSTEM_NAMESPACE: build_tree(system_state.make_genesis_entries(genesis) + make_genesis_reserves(genesis))}
     states.update((rollup.id, build_tree(rollup.state)) for rollup in genesis.rollups)
     return states
 

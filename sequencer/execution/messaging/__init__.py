@@ -1,1 +1,1 @@
-"""Asynchronous cross-rollup messages: the outboxes of source rollups and exactly-once delivery (A19)."""
+"""Movement between rollups: outboxes, exactly-once delivery (A19) and the reserves that limit exports (A24)."""

@@ -17,6 +17,7 @@ from collections.abc import Callable, Mapping
 from typing import TypeAlias
 
 from sequencer.crypto.merkle import compute_root
+from sequencer.execution.messaging import reserves
 from sequencer.execution.vm.builtin.transfer import SEND, make_balance_key
 from sequencer.execution.vm.interface import VM
 from sequencer.state.journal import Journal
@@ -74,7 +75,7 @@ def get_latest_root_height(read: SystemReader, rollup: RollupId) -> Height | Non
 
 
 def check_delivery(read: SystemReader, delivery: MessageDelivery) -> Rejection | None:
-    """Return a rejection if the message was already delivered or its proof is invalid."""
+    """Return a rejection if the message was already delivered, has an invalid proof or overdraws its source."""
     message = delivery.message
     # mutant: message_delivered_twice
     if read(make_inbox_key(message.id)) is not None:
@@ -89,13 +90,19 @@ def check_delivery(read: SystemReader, delivery: MessageDelivery) -> Rejection |
     if not get_in_flight(read, message.source):
         detail = f"rollup {message.source} has no messages in flight"
         return Rejection(Reason.DELIVERED, "item.body.message.source", detail)
+    reserve = int(read(reserves.make_reserve_key(message.source, message.asset)) or 0)
+    # mutant: delivery_reserve_unchecked
+    if message.amount > reserve:
+        detail = f"exceeds the {reserve} {message.asset} that rollup {message.source} holds"
+        return Rejection(Reason.RESERVE, "item.body.message.amount", detail)
     return None
 
 
 def record_delivery(system: Journal, message: CrossRollupMessage, height: Height) -> None:
-    """Mark the message as delivered, so that later copies are rejected."""
+    """Mark the message as delivered, so that later copies are rejected, and debit its source's reserve."""
     system.set(make_inbox_key(message.id), height)
     _change_in_flight(system, message.source, -1)
+    reserves.record_departure(system, message)
 
 
 def apply_delivery(vms: Mapping[RollupId, VM], message: CrossRollupMessage) -> None:

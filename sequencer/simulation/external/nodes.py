@@ -115,7 +115,7 @@ class NodeChecker:
         reference = self._generator.reference
         expected: State = {f"deposit/{payer.hex()}": amount for payer, amount in reference.fee_balances.items()}
         expected |= {f"sequence/{p.hex()}/{channel}": number for (p, channel), number in reference.sequences.items()}
-        expected |= {"held": reference.held, "burned": reference.burned}
+        expected |= {"held": reference.held, "burned": reference.burned} | reference.reserves.entries
         for key, value in expected.items():
             require(
                 system.get(key, 0) == value,
@@ -154,6 +154,7 @@ def find_violated_rule(actual: ItemResult, expected: ItemResult) -> str:
         "SEQUENCE": "A6",
         "DELIVERED": "A19",
         "NO_PROOF": "A19",
+        "RESERVE": "A24",
     }
     rules |= {"STALE": "A9", "DUPLICATE": "A9", "UNFUNDED": "A17", "PENDING_FULL": "A3", "ACCESS": "A7"}
     reasons = (actual.reason, expected.reason)

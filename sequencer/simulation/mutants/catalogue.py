@@ -343,6 +343,7 @@ _ATOMICITY = (
     Mutant("partner_share_ignored", "A3", Edit("$_ >= $_ * $_", "False")),
     Mutant("message_delivered_twice", "A19", Edit("$A is not None", "$A == 0")),
     Mutant("unreferenced_outputs_accepted", "A9", NEVER, seed=6),
+    Mutant("bundle_reserve_unchecked", "A24", NEVER),
     Mutant("diverged_rollup_not_frozen", "A12", DROP, seed=22, killed_by=("A11", "A12")),
 )
 

@@ -23,6 +23,7 @@ from sequencer.simulation.reference.access import read_access
 from sequencer.simulation.reference.entry import LogEntry, find_parents
 from sequencer.simulation.reference.legs import LegsResult, RollupTable, get_inputs, get_outputs, run_legs
 from sequencer.simulation.reference.messages import MessageTracker
+from sequencer.simulation.reference.reserves import Reserves
 from sequencer.simulation.reference.vm import BlockPosition, State
 from sequencer.types.attestation import (
     ExecutorCertificate,
@@ -123,6 +124,7 @@ class ReferenceInterpreter:
         self.rollups = RollupTable.from_genesis(genesis)
         self.accounts = FeeAccounts(genesis)
         self.messages = MessageTracker(self.rollups)
+        self.reserves = Reserves(genesis)
         self.height: Height = 0
         self.decisions: list[ReferenceDecision] = []
         """The decisions of the latest block, in the order in which they were made."""
@@ -333,12 +335,13 @@ class ReferenceInterpreter:
         message = delivery.message
         key = f"balance/{message.asset}/{message.to.hex()}"
         entry = LogEntry(message.id, index, block, {message.destination: {key: True}}, message=message)
-        rejection = self.messages.check_delivery(delivery)
+        rejection = self.messages.check_delivery(delivery) or self.reserves.check_delivery(message)
         if not rejection:
             self._link(entry)
             rejection = self._check_limits(entry)
         if not rejection:
             self.messages.mark_delivered(message)
+            self.reserves.depart(message)
             self._append(entry)
         return self._get_result(entry, rejection)
 
@@ -452,7 +455,19 @@ class ReferenceInterpreter:
         elif len(entry.verdicts) == len(entry.access) and not any(
             other.is_undecided for _, other in entry.pending_deps
         ):
-            self._decide(entry, Status.COMMIT, "")
+            reason = self._account_for_commit(entry)
+            self._decide(entry, Status.ABORT if reason else Status.COMMIT, reason)
+
+    def _account_for_commit(self, entry: LogEntry) -> str:
+        """Update the reserves for an item that all its rollups accept, or return why it aborts (A24)."""
+        if entry.message is not None:
+            self.reserves.arrive(entry.message)
+        elif entry.bundle is not None:
+            held = self.reserves.compute_held_after(entry.bundle, entry.exports)
+            if overdrawn := [rollup for (rollup, _), amount in held.items() if amount < 0]:
+                return f"RESERVE:{self.rollups.names[min(overdrawn)]}"
+            self.reserves.held = held
+        return ""
 
     def _decide(self, entry: LogEntry, status: Status, reason: str) -> None:
         entry.status = status

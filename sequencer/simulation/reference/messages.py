@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping
 
-from sequencer.codec import U64_MAX
 from sequencer.simulation.reference.legs import RollupTable
 from sequencer.simulation.reference.vm import OUTBOX, State
 from sequencer.types.bundle import Bundle
@@ -50,7 +49,7 @@ class MessageTracker:
 
     def release(self, bundle: Bundle) -> None:
         """Release the capacity reserved by an aborted bundle."""
-        self.in_flight.subtract(count_sends(bundle))
+        self.in_flight -= count_sends(bundle)  # This stops at zero, since forged deliveries can use the capacity.
 
     def check_delivery(self, delivery: MessageDelivery) -> str:
         """Check that the message is undelivered and is proven against a known outbox root."""
@@ -74,7 +73,7 @@ class MessageTracker:
         assert isinstance(balance, int)
         return {
             message.source: {OUTBOX + message.id.hex(): 0},
-            message.destination: {key: min(balance + message.amount, U64_MAX)},
+            message.destination: {key: balance + message.amount},
         }
 
     def record_root(self, rollup: RollupId, height: Height, root: Digest) -> None:

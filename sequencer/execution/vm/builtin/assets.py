@@ -11,7 +11,7 @@ from collections.abc import Iterable
 
 from sequencer.codec import U64_MAX, decode
 from sequencer.errors import LocalError
-from sequencer.execution.vm.builtin.context import OUTBOX_PREFIX
+from sequencer.execution.vm.builtin.context import MAX_ASSET_LENGTH, OUTBOX_PREFIX
 from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.genesis import Genesis
 from sequencer.types.primitives import StateValue
@@ -49,5 +49,7 @@ def verify_genesis_assets(genesis: Genesis) -> None:
                 raise LocalError(f"genesis.rollups.{rollup.name}: {key}: must be an amount")
         totals.update(sum_assets(rollup.state))
     for asset, total in sorted(totals.items()):
+        if len(asset) > MAX_ASSET_LENGTH:
+            raise LocalError(f"genesis.rollups: the asset name {asset} must have at most {MAX_ASSET_LENGTH} characters")
         if total > U64_MAX:
             raise LocalError(f"genesis.rollups: the total supply of {asset} is {total}, above the limit of {U64_MAX}")

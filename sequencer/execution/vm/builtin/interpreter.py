@@ -85,7 +85,7 @@ class BuiltinVM:
     def credit_message(self, message: CrossRollupMessage) -> None:
         key = transfer.make_balance_key(message.asset, message.to)
         balance = self._journal.get(key)
-        # The genesis supply fits in a u64, so only a message forged by Byzantine executors can saturate the balance.
+        # Reserves keep committed balances within a u64 (A24), but speculation can assume a mint that will abort.
         self._journal.set(key, min((balance if isinstance(balance, int) else 0) + message.amount, U64_MAX))
 
     def remove_message(self, message_id: Digest) -> None:

@@ -1,0 +1,24 @@
+"""An engine harness that checks every block against the reference interpreter."""
+
+from __future__ import annotations
+
+from sequencer.simulation.reference.interpreter import ReferenceInterpreter
+from sequencer.types.executed import ExecutedBlock
+from tests.support.external_rollups import ExternalHarness, Item
+
+
+class ComparedHarness(ExternalHarness):
+    """Asserts that both implementations agree on results, decisions, fees and reserves."""
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self.reference = ReferenceInterpreter(self.genesis)
+
+    def run(self, *items: Item) -> ExecutedBlock:
+        block, reference = super().run(*items), self.reference
+        assert reference.apply(block.header, [self.make_item(item) for item in items]) == block.results
+        expected = [(each.item_id, each.reason, each.fee) for each in reference.decisions]
+        assert [(each.item_id, each.reason, each.fee) for each in block.decisions] == expected
+        counts = reference.reserves.entries
+        assert {key: self.get(0, key) or 0 for key in counts} == counts
+        return block

@@ -1,0 +1,95 @@
+"""Reserves limit what Byzantine executors can export from their rollup (A24)."""
+
+from __future__ import annotations
+
+import pytest
+
+from sequencer.codec import U64_MAX
+from sequencer.crypto.hashing import ZERO_DIGEST
+from sequencer.crypto.merkle import compute_root
+from sequencer.types.attestation import RootAttestation
+from sequencer.types.bundle import Bundle, Operation, OutputReference
+from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
+from sequencer.types.leaves import MerklePath
+from tests.support.execution import ACCOUNTS, ALICE, ALPHA, BALANCE, BETA, BOB, RESERVE, make_leg, transfer
+from tests.support.external_rollups import DELTA, EPSILON, burn, declare, mint, no_verdict, yes_verdict
+from tests.support.reference import ComparedHarness
+
+HELD = BALANCE * len(ACCOUNTS)
+"""The initial reserve of each asset on alpha, delta and epsilon."""
+AMOUNT = OutputReference(0, "amount")
+
+
+def make_export(chain: ComparedHarness, amount: int, asset: str = "USD", destination: int = ALPHA) -> Bundle:
+    return chain.bundle(make_leg(DELTA, burn(amount, asset), access=()), make_leg(destination, mint(amount, asset)))
+
+
+def get_reserves(chain: ComparedHarness, *rollups: int) -> list[object]:
+    return [chain.get(0, f"reserve/{rollup}/USD") or 0 for rollup in rollups]
+
+
+def test_A24_false_burn_cannot_empty_the_pool_of_another_rollup() -> None:
+    chain, swap = ComparedHarness(), Operation("swap", ("USD", "ETH", 10**18 // 2, 0))
+    attack = chain.bundle(make_leg(DELTA, burn(10**18)), make_leg(BETA, mint(10**18), swap))
+    chain.run(attack, yes_verdict(attack))
+    assert chain.get_reasons() == ["RESERVE:delta"]
+    assert (chain.get(BETA, "pool/ETH-USD/ETH"), chain.get_balance(BETA, ALICE)) == (RESERVE, BALANCE)
+
+
+@pytest.mark.parametrize(
+    ("amount", "asset", "reason"),
+    [(HELD, "USD", "COMMIT"), (HELD + 1, "USD", "RESERVE:delta"), (1, "invented", "RESERVE:delta")],
+)
+def test_A24_rollup_exports_at_most_its_reserve(amount: int, asset: str, reason: str) -> None:
+    chain = ComparedHarness()
+    bundle = make_export(chain, amount, asset)
+    chain.run(bundle, yes_verdict(bundle))
+    assert chain.get_reasons() == [reason]
+
+
+def test_A24_pending_bundles_share_one_reserve_across_a_restart() -> None:
+    chain = ComparedHarness()
+    first, second = make_export(chain, HELD), make_export(chain, HELD, destination=BETA)
+    chain.run(first, second)
+    chain.restart()
+    chain.run(yes_verdict(second), yes_verdict(first))
+    assert chain.get_reasons() == ["COMMIT", "RESERVE:delta"]
+
+
+@pytest.mark.parametrize(("output", "moved"), [(5, 5), (HELD + 1, 0)])
+def test_A24_referenced_amount_has_its_certified_value(output: int, moved: int) -> None:
+    chain = ComparedHarness()
+    legs = make_leg(DELTA, transfer(BOB, 5)), make_leg(DELTA, burn(AMOUNT)), make_leg(ALPHA, mint(AMOUNT))
+    bundle = chain.bundle(*legs)
+    chain.run(bundle, yes_verdict(bundle, outputs=((0, "amount", output),)))
+    assert get_reserves(chain, DELTA, ALPHA) == [HELD - moved, HELD + moved]
+
+
+@pytest.mark.parametrize("asset", ["USD", "not/an asset é"])
+def test_A24_two_byzantine_rollups_cannot_overflow_or_invent_a_reserve(asset: str) -> None:
+    chain = ComparedHarness()
+    bundle = chain.bundle(make_leg(DELTA, *[mint(U64_MAX, asset)] * 2), make_leg(EPSILON, *[burn(U64_MAX, asset)] * 2))
+    chain.run(bundle, yes_verdict(bundle), yes_verdict(bundle, EPSILON))
+    assert chain.get_reasons() == ["RESERVE:epsilon"]
+
+
+def test_A24_honest_bundle_may_burn_more_than_the_reserve_if_it_first_mints_it() -> None:
+    chain = ComparedHarness()
+    chain.run(chain.bundle(make_leg(ALPHA, mint(2 * HELD), burn(2 * HELD + 1)), make_leg(BETA, mint(1))))
+    assert (chain.get_reasons(), get_reserves(chain, ALPHA)) == (["COMMIT"], [HELD - 1])
+
+
+def test_A24_forged_messages_export_at_most_the_reserve_even_while_they_wait() -> None:
+    chain = ComparedHarness()
+    sends = chain.bundle(make_leg(DELTA, *[Operation("send", (EPSILON, "USD", BOB, 1))] * 4))
+    blocker = chain.bundle(make_leg(EPSILON, access=declare(write=[f"balance/USD/{BOB.hex()}"])))
+    chain.run(sends, yes_verdict(sends), blocker)
+    forged = [("USD", U64_MAX), ("invented", 1), ("USD", HELD), ("USD", 1)]
+    messages = [CrossRollupMessage(DELTA, EPSILON, asset, ALICE, BOB, n, sends.id, 0, 0) for asset, n in forged]
+    leaves = tuple(message.to_bytes() for message in messages)
+    chain.run(RootAttestation(DELTA, 1, 1, ZERO_DIGEST, ZERO_DIGEST, compute_root(leaves)))
+    block = chain.run(*(MessageDelivery(each, 1, MerklePath.build(leaves, i)) for i, each in enumerate(messages)))
+    assert [result.reason for result in block.results] == ["RESERVE", "RESERVE", "", "RESERVE"]
+    assert (get_reserves(chain, DELTA, EPSILON), chain.get(0, "in_transit/USD")) == ([0, HELD], HELD)
+    chain.run(no_verdict(blocker, EPSILON))
+    assert (get_reserves(chain, DELTA, EPSILON), chain.get(0, "in_transit/USD")) == ([0, 2 * HELD], None)
