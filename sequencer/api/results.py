@@ -474,16 +474,22 @@ class GenesisResponse(Struct, frozen=True):
 
 
 class EvidenceInfo(EncodedObject, frozen=True, omit_defaults=True):
-    """Proof that a validator misbehaved. Exactly one of `view`, `position` (in its lane) and `height` is set."""
+    """Proof that a validator misbehaved, or an executor certificate that the node disputes (rule A12).
+
+    Exactly one of `view`, `position` (in a lane), `height` and `bundle_id` is set.
+    """
 
     index: int
     id: Hex32
     rule: str
     offence: str
-    validator: str
-    signer: int
     epoch: int
     digests: tuple[Hex32, ...]
+    validator: str | None = None
+    signer: int | None = None
+    rollup: str | None = None
+    executors: tuple[str, ...] = ()
+    bundle_id: Hex32 | None = None
     view: int | None = None
     position: int | None = None
     height: int | None = None

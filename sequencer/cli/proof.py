@@ -41,7 +41,7 @@ def proof(
     kind: Annotated[str, Argument(metavar="KIND", help="One of the kinds above.")],
     out: OutputFile,
     item_id: Annotated[str | None, Option("--id", metavar="ID", help="Bundle, item or message id (0x...).")] = None,
-    rollup: Annotated[str | None, Option(metavar="NAME", help="Rollup name, or `system` to list all items.")] = None,
+    rollup: Annotated[str | None, Option(metavar="NAME", help="Rollup name, or `system` for namespace 0.")] = None,
     key: Annotated[str | None, Option("--key", metavar="KEY", help="State key.")] = None,
     address: Annotated[str | None, Option(metavar="HEX", help="Account address (0x...).")] = None,
     channel: Annotated[int | None, Option(metavar="N", help="Sequence channel (0..15).")] = None,

@@ -1,4 +1,4 @@
-"""The commands that print a node's RPC responses: `status`, `validators` and `rpc`."""
+"""The commands that print a node's RPC responses: `status`, `validators`, `reserves` and `rpc`."""
 
 from __future__ import annotations
 
@@ -8,8 +8,10 @@ from typing import Annotated, Any
 
 from typer import Argument, Option
 
+from sequencer.api.transactions import SYSTEM_NAME
 from sequencer.cli.common import CommandError, JsonFlag, RpcUrl, call_node
 from sequencer.cli.output import print_json, print_line, print_result
+from sequencer.execution.messaging.reserves import make_in_transit_key, make_reserve_key
 
 
 def status(
@@ -56,6 +58,24 @@ def validators(url: RpcUrl = None, as_json: JsonFlag = False) -> None:
         }
         print_result({"power": entry["power"], "public_key": entry["public_key"], **hosts}, indent="  ")
     print_line(f"Total power {committee['total_power']}, quorum {committee['quorum_power']}")
+
+
+def reserves(
+    asset: Annotated[str, Argument(metavar="ASSET", help="Asset name, such as gold.")],
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Show how much of an asset each rollup holds and can export.
+
+    To prove an amount: sequencer proof state --rollup system --key reserve/ROLLUP_ID/ASSET --out FILE
+    """
+    in_transit = call_node(url, "seq_getState", {"rollup": SYSTEM_NAME, "key": make_in_transit_key(asset)})
+    height, held = in_transit["height"], {}
+    for rollup in call_node(url, "seq_rollups", {}):
+        query = {"rollup": SYSTEM_NAME, "key": make_reserve_key(rollup["id"], asset), "height": height}
+        held[rollup["name"]] = call_node(url, "seq_getState", query)["value"] or "0"
+    rollups = {"rollups": held} if as_json else {f"rollup {name}": amount for name, amount in held.items()}
+    print_result({"height": height, "in_transit": in_transit["value"] or "0", **rollups}, as_json)
 
 
 def rpc(

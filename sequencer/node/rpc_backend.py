@@ -51,6 +51,7 @@ from sequencer.types.outcome import Reason, Rejection, Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE
 
 if TYPE_CHECKING:
+    from sequencer.execution.atomicity.audit import Dispute
     from sequencer.execution.atomicity.dry_run import DryRunResult
     from sequencer.execution.engine.engine import ExecutionEngine
     from sequencer.execution.engine.history import StateListing, StateReading
@@ -103,6 +104,8 @@ class NodeBackend:
         self._durability = durability
         self._executes = executes
         self._accounts = None if accounts is None else tuple(accounts)
+        self._evidence: dict[Evidence | Dispute, None] = {}
+        """Both kinds in the order in which they were first served, so that a new entry shifts no index."""
         self._limiter = trio.CapacityLimiter(READ_THREADS)
 
     async def _read(self, read: Callable[..., _T], *arguments: object) -> _T:
@@ -142,7 +145,7 @@ class NodeBackend:
             network=self._genesis.name,
             role=statistics.role,
             observer_reason=statistics.observer_reason,
-            alarm=statistics.alarm,
+            alarm=statistics.alarm or self._describe_dispute(),
             view=statistics.view,
             height=height,
             commitment=self._publisher.commitment if height else None,
@@ -276,8 +279,23 @@ class NodeBackend:
         """Return the engine, or raise `NotExecutedError` if it does not execute the rollup."""
         engine = self._replica.engine
         if rollup != SYSTEM_NAMESPACE and rollup not in engine.local_rollups:
-            raise NotExecutedError(self._genesis.get_rollup(rollup))
+            raise self._make_not_executed_error(rollup)
         return engine
+
+    def _make_not_executed_error(self, rollup: RollupId) -> NotExecutedError:
+        definition, executor = self._genesis.get_rollup(rollup), self._replica.get_statistics().executor
+        if executor is None or executor.rollup != rollup:
+            return NotExecutedError(definition)
+        signers = [name for dispute in self._replica.engine.disputes for name in dispute.list_signers(self._genesis)]
+        own_name = definition.executors[executor.index].name
+        return NotExecutedError(definition, self._describe_dispute(), {own_name, *signers})
+
+    def _describe_dispute(self) -> str | None:
+        """Describe the false certificate that froze this executor, or else the first one that it found (A12)."""
+        engine = self._replica.engine
+        if self._executes is None or not engine.disputes:
+            return None
+        return engine.disputes[-1 if engine.is_frozen(self._executes) else 0].describe(self._genesis)
 
     def _read_history(self, read: Callable[..., _T], *arguments: object) -> _T:
         try:
@@ -285,8 +303,9 @@ class NodeBackend:
         except LocalError as error:
             raise HeightNotRetainedError(str(error)) from None
 
-    def get_evidence(self) -> tuple[Evidence, ...]:
-        return self._replica.get_evidence()
+    def get_evidence(self) -> tuple[Evidence | Dispute, ...]:
+        self._evidence.update(dict.fromkeys((*self._replica.get_evidence(), *self._replica.engine.disputes)))
+        return tuple(self._evidence)
 
     def get_dev_accounts(self) -> tuple[DevAccount, ...] | None:
         return self._accounts

@@ -9,12 +9,13 @@ block's commitment (its Merkle roots), and covers that height and all lower ones
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
 from sequencer.api.results import AccountResponse, BundleStatus, DevAccount, StatusResponse
 from sequencer.errors import LocalError
+from sequencer.execution.atomicity.audit import Dispute
 from sequencer.execution.atomicity.dry_run import DryRunResult
 from sequencer.execution.engine.history import StateListing, StateReading
 from sequencer.execution.vm.interface import LegFailure
@@ -41,10 +42,12 @@ class HeightNotRetainedError(LocalError):
 class NotExecutedError(LocalError):
     """The node does not execute the external rollup, or has stopped serving its state (A12)."""
 
-    def __init__(self, rollup: Rollup) -> None:
-        self.executors = tuple(executor.name for executor in rollup.executors)
-        names = ", ".join(self.executors)
-        super().__init__(f"this node has no state for external rollup {rollup.name!r}; query an executor ({names})")
+    def __init__(self, rollup: Rollup, cause: str | None = None, excluded: Collection[str] = ()) -> None:
+        """`cause` says why the rollup is frozen. Clients are not referred to the `excluded` executors."""
+        self.executors = tuple(executor.name for executor in rollup.executors if executor.name not in excluded)
+        problem = f"this node has no state for external rollup {rollup.name!r}" + (f" because {cause}" if cause else "")
+        remedy = f"query an executor ({', '.join(self.executors)})" if self.executors else "contact its operators"
+        super().__init__(f"{problem}; {remedy}")
         self.rollup = rollup.name
 
 
@@ -152,8 +155,8 @@ class RpcBackend(Protocol):
 
     async def prove_fee_balance(self, height: Height, payer: Address) -> bytes: ...
 
-    def get_evidence(self) -> tuple[Evidence, ...]:
-        """Return all verified evidence against validators, oldest first. Indices are stable."""
+    def get_evidence(self) -> tuple[Evidence | Dispute, ...]:
+        """Return the evidence against validators and executors. Indices are stable while the node runs."""
 
     def get_dev_accounts(self) -> tuple[DevAccount, ...] | None:
         """Return the funded accounts of a devnet, or None on any other network."""

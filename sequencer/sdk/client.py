@@ -42,6 +42,7 @@ from sequencer.light import (
     VerifiedMessage,
     VerifiedReceipt,
     VerifiedState,
+    verify_certificate,
     verify_evidence,
     verify_file,
     verify_receipt,
@@ -205,8 +206,10 @@ class Client(RpcCaller):
         _check_matches_request(proven, request, self.genesis)
         return proven
 
-    async def get_evidence(self, start: int = 0) -> tuple[EvidenceSummary, ...]:
-        """Fetch and verify a page of evidence against validators, from index `start`. An empty page marks the end.
+    async def get_evidence(self, start: int = 0) -> tuple[EvidenceSummary | VerifiedCertificate, ...]:
+        """Fetch and verify a page of evidence, from index `start`. An empty page marks the end.
+
+        An executor also returns the certificates that it disputes. Their signers are proven, but not their falsity.
 
         Raises:
             VerificationError: The node returned invalid evidence.
@@ -214,7 +217,12 @@ class Client(RpcCaller):
         page = (await self.request(methods.GET_EVIDENCE, methods.EvidenceParams(start)))[
             : methods.MAX_EVIDENCE_PER_QUERY
         ]
-        return tuple(verify_evidence(evidence.bytes, self.genesis, verify_ed25519) for evidence in page)
+        return tuple(
+            (verify_certificate if evidence.executors else verify_evidence)(
+                evidence.bytes, self.genesis, verify_ed25519
+            )
+            for evidence in page
+        )
 
     async def pay(self, payer: Account, to: Address, amount: int, *, channel: int = 0) -> VerifiedReceipt:
         """Transfer fee balance with `transact` (A27)."""

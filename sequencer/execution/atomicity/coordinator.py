@@ -23,6 +23,7 @@ from heapq import heappop, heappush
 
 from sequencer.execution.atomicity import certificates, system_state
 from sequencer.execution.atomicity.admission import AdmissionChecks
+from sequencer.execution.atomicity.audit import Auditor
 from sequencer.execution.atomicity.decisions import BlockDecisions, DecidedItem, OutcomeWindow
 from sequencer.execution.atomicity.dry_run import DryRunResult, dry_run_bundle
 from sequencer.execution.atomicity.key_fee import compute_key_deposit, compute_key_fee
@@ -69,11 +70,13 @@ class Coordinator:
         window: OutcomeWindow,
         table: PendingTable,
         certified_entries: dict[RollupId, ExecutionEntry],
+        auditors: Mapping[RollupId, Auditor],
     ) -> None:
         self._config = config
         self._window = window
         self._table = table
-        self.runner = BundleRunner()
+        self._auditors = auditors
+        self.runner = BundleRunner(auditors)
         self.certified_entries = certified_entries
         """The most recently certified roots of each external rollup."""
         self._queue: list[tuple[tuple[Height, int], PendingItem]] = []
@@ -101,7 +104,7 @@ class Coordinator:
             return self._apply_bundle(index, checked.bundle)
         item_id = compute_item_id(item_bytes, checked)
         if isinstance(checked, ExecutorCertificate):
-            rejection = self._apply_attestation(checked.attestation)
+            rejection = self._apply_certificate(checked)
         elif isinstance(checked, Rejection):
             rejection = checked
         else:
@@ -248,9 +251,12 @@ class Coordinator:
         """Return a rejection if a certificate of the attestation would have no effect as the next item."""
         return certificates.check_attestation(attestation, self._table, self._system, self._block.height)
 
-    def _apply_attestation(self, attestation: Attestation) -> Rejection | None:
+    def _apply_certificate(self, certificate: ExecutorCertificate) -> Rejection | None:
+        attestation = certificate.attestation
         rejection = self.check_attestation(attestation)
         if rejection is None:
+            if self.runner.is_local(attestation.rollup):
+                self._auditors[attestation.rollup].on_certificate(certificate)
             match attestation:
                 case VerdictAttestation():
                     self._enqueue(certificates.store_verdict(attestation, self._table))
@@ -287,7 +293,9 @@ class Coordinator:
         else:
             if run is not None:
                 run.revert()
-            self.runner.explain(item, bundle)
+            self.runner.abort(item, bundle)
+        for auditor in self._auditors.values():
+            auditor.on_decided(item.id)
         fee = self._compute_fee(item, bundle, outcome)
         if item.id in self._table.items:
             fee += compute_key_fee(item, self._block.height - item.context.height, self._config)

@@ -17,11 +17,11 @@ from msgspec import Struct
 
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.errors import InvariantViolation
+from sequencer.execution.atomicity.audit import Auditor
 from sequencer.execution.atomicity.pending_item import Participant, PendingItem
 from sequencer.execution.messaging.deliveries import apply_delivery
 from sequencer.execution.vm.evaluation import NO_OUTPUTS, Evaluation, evaluate, make_rollup_result
 from sequencer.execution.vm.interface import VM, BlockContext, Outputs
-from sequencer.types.attestation import Verdict
 from sequencer.types.bundle import Bundle
 from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.primitives import RollupId
@@ -44,7 +44,8 @@ class TentativeRun(Struct, frozen=True):
 class BundleRunner:
     """Holds the current block's VMs and runs bundles on subsets of them."""
 
-    def __init__(self) -> None:
+    def __init__(self, auditors: Mapping[RollupId, Auditor]) -> None:
+        self._auditors = auditors
         self._vms: Mapping[RollupId, VM] = {}
         self.frozen: set[RollupId] = set()
         """External rollups that this node stopped executing because a certificate contradicted its result (A12)."""
@@ -76,18 +77,20 @@ class BundleRunner:
             participant.record_verdict(run.evaluation)
         return run
 
-    def explain(self, item: PendingItem, bundle: Bundle) -> None:
-        """Reproduce a certified NO locally, if possible, to obtain the failure's details. The state is unchanged."""
+    def abort(self, item: PendingItem, bundle: Bundle) -> None:
+        """Audit an aborted bundle's certified verdicts and obtain the details of a NO. The state is unchanged."""
         for participant in item.participants.values():
-            if (
-                participant.is_external
-                and participant.verdict is Verdict.NO
-                and participant.failure is None
-                and self.is_local(participant.rollup)
-            ):
+            if participant.is_external and participant.verdict is not None and self.is_local(participant.rollup):
                 run = self._run(item, bundle, (participant,))
-                participant.failure = run.evaluation.failures.get(participant.rollup)
+                if self._check_verdict(bundle, participant, run, is_committed=False):
+                    participant.failure = run.evaluation.failures.get(participant.rollup)
                 run.revert()
+
+    def _check_verdict(self, bundle: Bundle, participant: Participant, run: TentativeRun, is_committed: bool) -> bool:
+        certified = participant.certificates.get(participant.final_assumption or ZERO_DIGEST)
+        result = make_rollup_result(bundle, participant.rollup, run.evaluation)
+        auditor = self._auditors[participant.rollup]
+        return certified is not None and auditor.check_verdict(certified, result, is_committed)
 
     def run_independent(self, bundle: Bundle, block: BlockContext) -> TentativeRun:
         """Run all legs of a bundle that touches only embedded rollups and has nothing to wait for."""
@@ -136,9 +139,7 @@ class BundleRunner:
         """Apply the legs of an external rollup, or freeze it if the result differs from the certificate (A12)."""
         rollup = participant.rollup
         run = self._run(item, bundle, (participant,))
-        result = make_rollup_result(bundle, rollup, run.evaluation)
-        certified = participant.certificates.get(participant.final_assumption or ZERO_DIGEST)
-        if certified is None or (result.verdict, result.outputs) != (certified.verdict, certified.outputs):
+        if not self._check_verdict(bundle, participant, run, is_committed=True):
             run.revert()
             # mutant: diverged_rollup_not_frozen
             self.frozen.add(rollup)

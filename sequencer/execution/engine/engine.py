@@ -20,6 +20,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from sequencer.errors import LocalError
 from sequencer.execution.atomicity import system_state
+from sequencer.execution.atomicity.audit import Auditor, AuditRecord, Dispute
 from sequencer.execution.atomicity.coordinator import Coordinator
 from sequencer.execution.atomicity.decisions import DecidedHeight
 from sequencer.execution.atomicity.dry_run import DryRunResult
@@ -34,7 +35,7 @@ from sequencer.execution.engine.commitments import (
 )
 from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.execution.engine.history import StateVersion
-from sequencer.execution.engine.snapshot import EngineSnapshot, NamespaceSnapshot, read_snapshot
+from sequencer.execution.engine.snapshot import EngineSnapshot, ExternalSnapshot, NamespaceSnapshot, read_snapshot
 from sequencer.execution.messaging.outbox import OutboxTracker
 from sequencer.execution.messaging.reserves import make_genesis_reserves
 from sequencer.execution.vm.builtin.assets import verify_genesis_assets
@@ -117,7 +118,8 @@ class ExecutionEngine(ExecutedState):
         local_states = select_states(config, states, external_rollups)
         local_entries = {entry.namespace: entry for entry in entries if entry.namespace in external_rollups}
         version = StateVersion(genesis.header, commitment, entries, local_states, (), local_entries)
-        self._set_up(genesis, config, version, (DecidedHeight(commitment, ()),), external_rollups)
+        audits = dict.fromkeys(sorted(external_rollups), AuditRecord())
+        self._set_up(genesis, config, version, (DecidedHeight(commitment, ()),), external_rollups, audits)
 
     @classmethod
     def restore(
@@ -136,11 +138,13 @@ class ExecutionEngine(ExecutedState):
         decoded = read_snapshot(snapshot, header, genesis)
         entries = tuple(namespace.entry for namespace in decoded.namespaces)
         states = {each.entry.namespace: each.state for each in decoded.namespaces if each.state is not None}
-        states.update({rollup: state for rollup, state in decoded.external_states if rollup in external_rollups})
+        external = [each for each in decoded.external_states if each.rollup in external_rollups]
+        states.update({each.rollup: each.state for each in external if each.state is not None})
+        audits = {each.rollup: each.audit for each in external}
         version = StateVersion(header, decoded.decided[-1].commitment, entries, states, decoded.pending, {})
         engine = cls.__new__(cls)
         engine._set_up(
-            genesis, make_execution_config(genesis, vm_factories), version, decoded.decided, external_rollups
+            genesis, make_execution_config(genesis, vm_factories), version, decoded.decided, external_rollups, audits
         )
         return engine
 
@@ -151,9 +155,11 @@ class ExecutionEngine(ExecutedState):
         version: StateVersion,
         decided: Iterable[DecidedHeight],
         external_rollups: frozenset[RollupId],
+        audits: Mapping[RollupId, AuditRecord],
     ) -> None:
         super().__init__(config, version, decided, external_rollups)
         self._genesis = genesis
+        self._auditors = {rollup: Auditor(record) for rollup, record in audits.items()}
         self._run: BlockRun | None = None
         self._coordinator = self._make_coordinator()
         self._coordinator.resume()
@@ -170,7 +176,7 @@ class ExecutionEngine(ExecutedState):
         latest, config = self._latest, self._config
         table = restore_table(config, latest.pending)
         certified = {entry.namespace: entry for entry in latest.entries if config.is_external.get(entry.namespace)}
-        coordinator = Coordinator(config, self._window, table, certified)
+        coordinator = Coordinator(config, self._window, table, certified, self._auditors)
         self._begin_scratch_block(coordinator)
         return coordinator
 
@@ -203,8 +209,16 @@ class ExecutionEngine(ExecutedState):
             NamespaceSnapshot(entry, None if is_external.get(entry.namespace) else latest.states[entry.namespace])
             for entry in latest.entries
         )
-        external = tuple((rollup, state) for rollup, state in sorted(latest.states.items()) if is_external.get(rollup))
+        external = tuple(
+            ExternalSnapshot(rollup, latest.states.get(rollup), auditor.make_record())
+            for rollup, auditor in self._auditors.items()
+        )
         return EngineSnapshot(tuple(self._window.heights), namespaces, latest.pending, external)
+
+    @property
+    def disputes(self) -> tuple[Dispute, ...]:
+        """The certificates that contradict this node's execution of an external rollup, oldest first (A12)."""
+        return tuple(dispute for auditor in self._auditors.values() for dispute in auditor.disputes)
 
     @property
     def is_busy(self) -> bool:
@@ -238,6 +252,8 @@ class ExecutionEngine(ExecutedState):
         run.end()
         outcomes = run.leaves.get_outcomes()
         version = self._make_version(run)
+        for rollup, entry in version.local_entries.items():
+            self._auditors[rollup].on_executed(run.header.height, entry)
         is_checkpoint = is_checkpoint_block(
             self.header, run.header, bool(outcomes), self._genesis.parameters.commitment_interval_ms
         )

@@ -177,6 +177,6 @@ class VersionHistory:
             if state is not None and state.root == entry.state_root:
                 return state
         raise LocalError(
-            f"the last certified state of rollup {entry.namespace} is older than the retained heights",
+            f"the last certified state of rollup {entry.namespace} is disputed (see the node's alarm) or too old",
             check="state.not_retained",
         )

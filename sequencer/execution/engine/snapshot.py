@@ -30,6 +30,7 @@ from sequencer.codec import (
     join_chunks,
 )
 from sequencer.errors import DecodeError, StoreError
+from sequencer.execution.atomicity.audit import AuditRecord
 from sequencer.execution.atomicity.decisions import DEPENDENCY_HEIGHTS, DecidedHeight, is_complete_window
 from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.engine.commitments import compute_exec_root, compute_outcome_root, compute_pending_root
@@ -66,13 +67,20 @@ class _WireNamespace(WireStruct, frozen=True):
     """An external rollup has only its state root here."""
 
 
+class _WireExternal(WireStruct, frozen=True):
+    rollup: RollupId
+    root: Digest | None
+    """Serves to detect corruption. It is None if the rollup is frozen."""
+    state: _StateEntries
+    audit: AuditRecord
+
+
 class _WireSnapshot(WireStruct, frozen=True, tag=SNAPSHOT_FORMAT, tag_field="format"):
     commitment_digest: Digest
     decided: Annotated[tuple[_WireHeight, ...], Meta(min_length=1, max_length=DEPENDENCY_HEIGHTS)]
     namespaces: Annotated[tuple[_WireNamespace, ...], Meta(min_length=1, max_length=MAX_NAMESPACES)]
     pending: _Chunked[PendingRecord]
-    external_states: Annotated[tuple[tuple[RollupId, Digest, _StateEntries], ...], Meta(max_length=MAX_NAMESPACES)]
-    """The id, state root and entries of each rollup. The root serves only to detect corruption."""
+    external_states: Annotated[tuple[_WireExternal, ...], Meta(max_length=MAX_NAMESPACES)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +93,16 @@ class NamespaceSnapshot:
 
 
 @dataclass(frozen=True, slots=True)
+class ExternalSnapshot:
+    """An executor's private data on its rollup."""
+
+    rollup: RollupId
+    state: StateTree | None
+    """None if the rollup is frozen (A12)."""
+    audit: AuditRecord
+
+
+@dataclass(frozen=True, slots=True)
 class EngineSnapshot:
     """Everything that the engine needs to continue after a block."""
 
@@ -94,7 +112,7 @@ class EngineSnapshot:
     """Sorted by namespace."""
     pending: tuple[PendingRecord, ...] = ()
     """In log order."""
-    external_states: tuple[tuple[RollupId, StateTree], ...] = ()
+    external_states: tuple[ExternalSnapshot, ...] = ()
     """The states of the external rollups that the writing node executes, sorted by rollup."""
 
     def estimate_entry_count(self) -> int:
@@ -108,17 +126,13 @@ class EngineSnapshot:
         in small parts, and `bytes.join` releases the GIL while it copies them.
         """
         decided = (_dump_array([encode(each.commitment)], _dump_chunks(each.outcomes)) for each in self.decided)
-        external = (
-            _dump_array([encode(rollup)], [encode(state.root)], _dump_chunks(state.iterate_encoded_entries()))
-            for rollup, state in self.external_states
-        )
         parts = _dump_array(
             [encode(SNAPSHOT_FORMAT)],
             [encode(self.decided[-1].commitment.digest)],
             _dump_array(*decided),
             _dump_array(*map(_dump_namespace, self.namespaces)),
             _dump_chunks(self.pending),
-            _dump_array(*external),
+            _dump_array(*map(_dump_external, self.external_states)),
         )
         return b"".join(parts)
 
@@ -128,17 +142,13 @@ class EngineSnapshot:
         wire = decode(data, _WireSnapshot, "snapshot")
         if wire.decided[-1].commitment.digest != wire.commitment_digest:
             raise DecodeError("snapshot.commitment_digest", "does not match the newest commitment")
-        external_states = []
-        for index, (rollup, root, entries) in enumerate(wire.external_states):
-            state = _load_state(entries, f"snapshot.external_states[{index}].state")
-            if state.root != root:
-                raise DecodeError(f"snapshot.external_states[{index}].root", "does not match the entries")
-            external_states.append((rollup, state))
         return cls(
             tuple(DecidedHeight(height.commitment, join_chunks(height.outcomes)) for height in wire.decided),
             tuple(_load_namespace(entry, f"snapshot.namespaces[{i}]") for i, entry in enumerate(wire.namespaces)),
             join_chunks(wire.pending),
-            tuple(external_states),
+            tuple(
+                _load_external(each, f"snapshot.external_states[{i}]") for i, each in enumerate(wire.external_states)
+            ),
         )
 
 
@@ -194,6 +204,19 @@ def _dump_namespace(namespace: NamespaceSnapshot) -> list[bytes]:
     fields = (entry.namespace, entry.resolved_height, entry.receipt_root, entry.outbox_root)
     state = [encode(entry.state_root)] if tree is None else _dump_chunks(tree.iterate_encoded_entries())
     return _dump_array(*([encode(field)] for field in fields), state)
+
+
+def _dump_external(external: ExternalSnapshot) -> list[bytes]:
+    tree = external.state
+    root, entries = (None, ()) if tree is None else (tree.root, tree.iterate_encoded_entries())
+    return _dump_array([encode(external.rollup)], [encode(root)], _dump_chunks(entries), [encode(external.audit)])
+
+
+def _load_external(wire: _WireExternal, path: str) -> ExternalSnapshot:
+    state = None if wire.root is None else _load_state(wire.state, f"{path}.state")
+    if state is not None and state.root != wire.root:
+        raise DecodeError(f"{path}.root", "does not match the entries")
+    return ExternalSnapshot(wire.rollup, state, wire.audit)
 
 
 def read_namespace(value: object, path: str) -> NamespaceSnapshot:

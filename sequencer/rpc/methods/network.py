@@ -5,10 +5,12 @@ from __future__ import annotations
 from sequencer.api import results
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import MAX_EVIDENCE_PER_QUERY, EvidenceParams, NoParams, SubscribeParams
-from sequencer.light import EvidenceSummary, describe_evidence
+from sequencer.execution.atomicity.audit import Dispute
+from sequencer.light import describe_evidence
 from sequencer.rpc.dispatch import CallContext
-from sequencer.types.evidence import encode_evidence
-from sequencer.types.genesis import GenesisValidator
+from sequencer.types.attestation import EXECUTOR_EPOCH, VerdictAttestation
+from sequencer.types.evidence import Evidence, encode_evidence
+from sequencer.types.genesis import Genesis, GenesisValidator
 
 _EVIDENCE_OVERHEAD_BYTES = 1_024
 """An upper bound on the JSON size of an `EvidenceInfo`, excluding its `bytes`."""
@@ -54,22 +56,43 @@ async def get_genesis(call: CallContext, params: NoParams) -> results.GenesisRes
 
 
 async def get_evidence(call: CallContext, params: EvidenceParams) -> list[results.EvidenceInfo]:
-    """Return a page of evidence against validators, oldest first, truncated at the response size limit."""
+    """Return a page of evidence against validators and executors, truncated at the response size limit."""
     start, limit = params.start or 0, params.limit or MAX_EVIDENCE_PER_QUERY
     page: list[results.EvidenceInfo] = []
     size = 0
     for index, evidence in enumerate(call.backend.get_evidence()[start : start + limit], start):
-        data = encode_evidence(evidence)
-        size += 2 * len(data) + _EVIDENCE_OVERHEAD_BYTES
+        info = _make_evidence_info(index, evidence, call.backend.genesis)
+        size += 2 * len(info.bytes) + _EVIDENCE_OVERHEAD_BYTES
         if page and size > call.limits.max_response_bytes:
             break
-        page.append(_make_evidence_info(index, describe_evidence(evidence, call.backend.genesis), data))
+        page.append(info)
     return page
 
 
-def _make_evidence_info(index: int, summary: EvidenceSummary, data: bytes) -> results.EvidenceInfo:
+def _make_dispute_info(index: int, dispute: Dispute, genesis: Genesis) -> results.EvidenceInfo:
+    attestation = dispute.certificate.attestation
     return results.EvidenceInfo(
-        bytes=data,
+        bytes=dispute.certificate_file,
+        index=index,
+        id=attestation.digest,
+        rule="A12",
+        offence=f"certified {dispute.offence}",
+        epoch=EXECUTOR_EPOCH,
+        digests=(attestation.digest,),
+        rollup=genesis.get_rollup(attestation.rollup).name,
+        executors=dispute.list_signers(genesis),
+        bundle_id=attestation.bundle_id if isinstance(attestation, VerdictAttestation) else None,
+        height=attestation.number or None,
+    )
+
+
+def _make_evidence_info(index: int, evidence: Evidence | Dispute, genesis: Genesis) -> results.EvidenceInfo:
+    if isinstance(evidence, Dispute):
+        return _make_dispute_info(index, evidence, genesis)
+    summary = describe_evidence(evidence, genesis)
+    number = {summary.number_kind: summary.number}
+    return results.EvidenceInfo(
+        bytes=encode_evidence(evidence),
         index=index,
         id=summary.evidence_id,
         rule=summary.rule,
@@ -78,7 +101,9 @@ def _make_evidence_info(index: int, summary: EvidenceSummary, data: bytes) -> re
         signer=summary.signer,
         epoch=summary.epoch,
         digests=summary.digests,
-        **{summary.number_kind: summary.number},  # One of view, position and height.
+        view=number.get("view"),
+        position=number.get("position"),
+        height=number.get("height"),
     )
 
 

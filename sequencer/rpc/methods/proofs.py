@@ -55,7 +55,7 @@ async def get_proof(call: CallContext, params: methods.ProofParams) -> ProofResp
     backend, genesis = call.backend, call.backend.genesis
     match params:
         case methods.StateProofParams():
-            rollup = read_rollup(params.rollup, genesis)
+            rollup = read_rollup(params.rollup, genesis, allow_system=True)
             height = await _choose_height(call, params.height)
             return await _prove_value(call, height, await backend.prove_state(height, rollup, params.key))
         case methods.SequenceProofParams(address, channel):

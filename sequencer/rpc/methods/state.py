@@ -16,7 +16,7 @@ MAX_ENTRIES_PER_QUERY = 5_000
 
 async def get_state(call: CallContext, params: StateParams) -> StateResponse:
     """Return the value of a key at the end of a height, by default the latest."""
-    rollup = read_rollup(params.rollup, call.backend.genesis)
+    rollup = read_rollup(params.rollup, call.backend.genesis, allow_system=True)
     await _reject_future_height(call, params.height)
     reading = await call.backend.get_state(rollup, params.key, params.height)
     is_resolved = reading.resolved_height == reading.height

@@ -12,6 +12,7 @@ from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.snapshot_verification import verify_snapshot
 from sequencer.simulation.external.checks import LogChecker, State, check_markers, require
 from sequencer.simulation.external.generator import Items, LogGenerator
+from sequencer.types.attestation import VerdictAttestation
 from sequencer.types.block import BlockHeader
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.genesis import Genesis
@@ -109,6 +110,10 @@ class NodeChecker:
             require(
                 node.engine.get_resolved_height(listed.id) == height, "A11", f"wrong resolved height of {listed.name}"
             )
+        for attestation in (dispute.certificate.attestation for dispute in node.engine.disputes):
+            if isinstance(attestation, VerdictAttestation):
+                is_false = (attestation.bundle_id, attestation.rollup) in reference.false_verdicts
+                require(is_false, "A12", f"a true verdict on {attestation.bundle_id.hex()} is disputed")
         self._compare_system(dict(node.engine.get_state(SYSTEM_NAMESPACE).get_entries()))
 
     def _compare_system(self, system: State) -> None:

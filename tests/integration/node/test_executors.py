@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import trio
 
-from sequencer.light import VerifiedReceipt
+from sequencer.light import VerifiedCertificate, VerifiedReceipt
 from sequencer.replica.components import EXECUTOR_TOO_FAR_BEHIND
 from sequencer.sdk.builder import BundleBuilder, operation, sign_bundle
 from sequencer.sdk.errors import ResponseError
@@ -138,8 +138,19 @@ async def test_A12_false_certified_verdict_commits_and_freezes_the_honest_execut
     assert (await get_rollup_status(cluster, "gamma-0"))["is_frozen"]
     assert not (await get_rollup_status(cluster, "val0"))["is_frozen"]
     assert await read(cluster, "val0", "alpha", "kv/false") == "1"
-    with pytest.raises(ResponseError, match="gamma"):
+    await cluster.kill("gamma-0")
+    await cluster.start("gamma-0")
+    bundle_id, alarm = f"0x{outcome.bundle_id.hex()}", (await get_status(cluster, "gamma-0"))["alarm"]
+    assert all(name in alarm for name in (bundle_id, *behaviours))
+    with pytest.raises(ResponseError, match=bundle_id) as error:
         await read(cluster, "gamma-0", "gamma", "kv/false")
+    assert error.value.data["executors"] == []
+    async with cluster.nodes["gamma-0"].client as client:
+        evidence = (await client.call("seq_getEvidence", {}))[-1]
+        certificate = (await client.get_evidence())[-1]
+    assert (evidence["bundle_id"], evidence["executors"]) == (bundle_id, list(behaviours))
+    assert isinstance(certificate, VerifiedCertificate)
+    assert certificate.executors == tuple(behaviours)
     nursery.cancel_scope.cancel()
 
 

@@ -15,6 +15,7 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 from sequencer.api.errors import ErrorCode
 from sequencer.api.results import StatusResponse
 from sequencer.errors import LocalError, VerificationError
+from sequencer.light import EvidenceSummary
 from sequencer.rpc.backend import BlockRecord, UnavailableError
 from sequencer.sdk.builder import Account, BundleBuilder, conditional, operation, sign_bundle
 from sequencer.sdk.client import Client
@@ -352,7 +353,9 @@ async def test_follower_raises_if_blocks_are_pruned(server: RunningServer) -> No
 async def test_valid_evidence_is_returned_from_the_start_index(server: RunningServer) -> None:
     server.node.evidence = tuple(make_evidence(server.node.genesis, view) for view in (3, 5))
     async with Client(server.url, server.node.genesis) as client:
-        assert [(verified.name, verified.number) for verified in await client.get_evidence(1)] == [("val1", 5)]
+        (verified,) = await client.get_evidence(1)
+        assert isinstance(verified, EvidenceSummary)
+        assert (verified.name, verified.number) == ("val1", 5)
 
 
 async def test_evidence_from_another_chain_is_rejected(server: RunningServer) -> None:

@@ -1,0 +1,72 @@
+"""An executor reports the certificates that contradict its own results (A12)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from sequencer.crypto.hashing import ZERO_DIGEST
+from sequencer.execution.atomicity.audit import MAX_REPEATED_DISPUTES
+from sequencer.types.attestation import Attestation
+from sequencer.types.bundle import Operation, OutputReference
+from tests.support.execution import ALPHA, BALANCE, BOB, make_leg, transfer
+from tests.support.external_rollups import DELTA, EPSILON, NodePair, burn, certify, mint, no_verdict, yes_verdict
+
+
+def assert_disputed(pair: NodePair, attestation: Attestation, is_frozen: bool) -> None:
+    pair.executor.restart()
+    assert [dispute.certificate for dispute in pair.executor.engine.disputes] == [certify(attestation)]
+    assert pair.executor.engine.is_frozen(DELTA) == is_frozen
+    assert not pair.validator.engine.disputes
+
+
+def test_A12_false_yes_keeps_its_signers_across_a_restart_before_the_commit() -> None:
+    pair = NodePair()
+    bundle = pair.executor.bundle(make_leg(DELTA, transfer(BOB, BALANCE + 1)), make_leg(EPSILON))
+    pair.run(bundle, yes_verdict(bundle))
+    pair.executor.restart()
+    pair.run(yes_verdict(bundle, EPSILON))
+    assert_disputed(pair, yes_verdict(bundle), is_frozen=True)
+
+
+def test_A12_false_yes_that_the_reserve_stops_is_disputed_without_a_freeze() -> None:
+    pair = NodePair()
+    bundle = pair.executor.bundle(make_leg(DELTA, burn(10**18)), make_leg(ALPHA, mint(10**18)))
+    pair.run(bundle, yes_verdict(bundle))
+    assert_disputed(pair, yes_verdict(bundle), is_frozen=False)
+
+
+@pytest.mark.parametrize("amount", [1, BALANCE + 1])
+def test_A12_false_no_or_false_reason_is_disputed_without_a_freeze(amount: int) -> None:
+    pair = NodePair()
+    bundle = pair.executor.bundle(make_leg(DELTA, transfer(BOB, amount)))
+    pair.run(bundle, no_verdict(bundle))
+    assert_disputed(pair, no_verdict(bundle), is_frozen=False)
+    assert pair.executor.get_balance(DELTA, BOB) == BALANCE
+
+
+def test_A12_false_outputs_are_disputed() -> None:
+    pair, copy = NodePair(), Operation("set", ("kv/copy", OutputReference(0, "amount")))
+    bundle = pair.executor.bundle(make_leg(DELTA, transfer(BOB, 1)), make_leg(ALPHA, copy))
+    verdict = yes_verdict(bundle, outputs=((0, "amount", 2),))
+    pair.run(bundle, verdict)
+    assert_disputed(pair, verdict, is_frozen=True)
+
+
+def test_A12_false_roots_from_before_a_restart_are_disputed_and_true_ones_are_not() -> None:
+    pair = NodePair()
+    pair.run()
+    pair.run(pair.attest_roots())
+    forged = replace(pair.attest_roots(), outbox_root=ZERO_DIGEST)
+    pair.executor.restart()
+    pair.run(forged)
+    assert_disputed(pair, forged, is_frozen=False)
+
+
+def test_A12_repeated_disputes_are_bounded_but_the_freezing_one_is_kept() -> None:
+    pair = NodePair()
+    for make_verdict in [*[no_verdict] * (2 * MAX_REPEATED_DISPUTES), yes_verdict]:
+        bundle = pair.executor.bundle(make_leg(DELTA, transfer(BOB, BALANCE + 1)))
+        pair.run(bundle, make_verdict(bundle))
+    assert len(pair.executor.engine.disputes) == MAX_REPEATED_DISPUTES + 1
