@@ -1,0 +1,97 @@
+"""System items and the `pay` operation (A27)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from sequencer.codec import U64_MAX
+from sequencer.crypto.signatures import verify_ed25519
+from sequencer.errors import VerificationError
+from sequencer.execution.proofs import build_receipt
+from sequencer.light import verify_receipt
+from sequencer.simulation.reference import ReferenceInterpreter
+from sequencer.types.bundle import Argument, HeightWindow, Leg, NonceIs, Operation, OutputReference
+from sequencer.types.item import SYSTEM_ITEM_KIND, ItemKind
+from sequencer.types.outcome import Rejection, Status
+from sequencer.types.parameters import Parameters
+from sequencer.types.primitives import SYSTEM_NAMESPACE
+from sequencer.types.proofs import Receipt
+from tests.support.execution import ALICE, ALPHA, BOB, FEE_BALANCE, GENESIS, UNFUNDED_ACCOUNT, EngineHarness, make_leg, sign_certificate
+
+PRICED_GENESIS = replace(GENESIS, parameters=Parameters())
+
+
+def pay(*arguments: Argument) -> Leg:
+    return make_leg(SYSTEM_NAMESPACE, Operation("pay", arguments))
+
+
+PAYMENT = pay(BOB, 1)
+
+
+def test_A27_recipient_can_pay_fees_from_the_next_position() -> None:
+    harness = EngineHarness()
+    spend = harness.make_bundle(make_leg(ALPHA, signer=UNFUNDED_ACCOUNT), payer=UNFUNDED_ACCOUNT)
+    early, paid, spent = harness.execute(spend, harness.make_bundle(pay(UNFUNDED_ACCOUNT, 50_000)), spend).results
+    assert (early.reason, paid.status, spent.status) == ("UNFUNDED", Status.COMMIT, Status.COMMIT)
+    assert harness.engine.get_fee_balance(ALICE) == FEE_BALANCE - 50_000 - paid.fee
+    assert harness.engine.get_fee_balance(UNFUNDED_ACCOUNT) == 50_000 - spent.fee
+
+
+@pytest.mark.parametrize(
+    ("leg", "code"),
+    [
+        (pay(ALICE, 5), ""),
+        (pay(BOB, FEE_BALANCE), "INSUFFICIENT"),
+        (pay(BOB, U64_MAX), "INSUFFICIENT"),
+        (pay(BOB, 0), "BAD_ARGUMENT"),
+        (pay(b"short", 1), "BAD_ARGUMENT"),
+        (pay(), "BAD_ARGUMENT"),
+        (make_leg(SYSTEM_NAMESPACE, Operation("mint", ("USD", ALICE, 1))), "UNKNOWN_OPERATION"),
+        (make_leg(SYSTEM_NAMESPACE, Operation("mint", ())), "UNKNOWN_OPERATION"),
+        (make_leg(SYSTEM_NAMESPACE, Operation("send", (ALPHA, "USD", ALICE, 1))), "UNKNOWN_OPERATION"),
+        (replace(PAYMENT, conditions=(HeightWindow(5, 6),)), "@legs[0].conditions[0]"),
+    ],
+)
+def test_A27_failed_or_self_payment_costs_only_the_predicted_fee(leg: Leg, code: str) -> None:
+    harness = EngineHarness(PRICED_GENESIS)
+    bundle = harness.make_bundle(leg)
+    predicted, block = harness.engine.dry_run(bundle), harness.execute(bundle)
+    (result,) = block.results
+    assert code in result.reason
+    assert result.status is (Status.ABORT if code else Status.COMMIT)
+    assert (predicted.reason, predicted.fee) == (result.reason, result.fee)
+    assert list(map(harness.engine.get_fee_balance, (ALICE, BOB))) == [FEE_BALANCE - result.fee, FEE_BALANCE]
+    assert ReferenceInterpreter(PRICED_GENESIS).apply(block.header, [harness.check(bundle)]) == block.results
+
+
+@pytest.mark.parametrize(
+    ("changes", "path"),
+    [
+        ({"legs": (make_leg(ALPHA), PAYMENT)}, "legs"),
+        ({"decide_within": 9}, "decide_within"),
+        ({"deps": (bytes(32),)}, "deps"),
+        ({"payer": BOB}, "legs[0].signer"),
+        ({"legs": (replace(PAYMENT, conditions=(NonceIs(ALICE, 0),)),)}, "legs[0].conditions"),
+        ({"legs": (replace(PAYMENT, operations=()),)}, "legs[0].operations"),
+        ({"legs": (replace(PAYMENT, access=()),)}, "legs[0].access"),
+        ({"legs": (pay(BOB, OutputReference(0, "out")),)}, "legs[0].operations[0].arguments[1]"),
+    ],
+)
+def test_A27_any_other_bundle_on_namespace_0_is_rejected(changes: dict[str, Any], path: str) -> None:
+    harness = EngineHarness()
+    _, checked = harness.check(replace(harness.make_bundle(PAYMENT), **changes))
+    assert isinstance(checked, Rejection)
+    assert checked.path == f"item.body.{path}"
+
+
+@pytest.mark.parametrize("kind", [ItemKind.BUNDLE, SYSTEM_ITEM_KIND])
+def test_A27_only_a_system_item_has_a_receipt_without_legs(kind: int) -> None:
+    harness = EngineHarness()
+    block = harness.execute(harness.make_bundle(PAYMENT), harness.make_bundle(make_leg(ALPHA)))
+    system, ordinary = (build_receipt(block, (), sign_certificate(block.commitment), r.item_id) for r in block.results)
+    assert verify_receipt(system, GENESIS, verify_ed25519).rollups == ()
+    with pytest.raises(VerificationError):
+        verify_receipt(replace(Receipt.from_bytes(ordinary), kind=kind, legs=()).to_bytes(), GENESIS, verify_ed25519)
