@@ -145,6 +145,8 @@ class BundleStatus(str, enum.Enum):
     """The validity window ended before the bundle was admitted."""
     REPLACED = "replaced"
     """Another bundle used the same payer, channel and sequence number (A18)."""
+    EVICTED = "evicted"
+    """This node dropped it from its mempool. It can be resubmitted, and another node may still order it (O8)."""
     INADMISSIBLE = "inadmissible"
     """Ordered without effect for another reason. The bundle can be resubmitted."""
 

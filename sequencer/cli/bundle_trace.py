@@ -47,6 +47,8 @@ def explain(receipt: Mapping[str, Any]) -> str:
             return "The validity window ended before the bundle was admitted, so it had no effect."
         case "replaced", _:
             return f"{receipt['replaced_by'] or 'Another bundle'} used the same payer, channel and sequence number."
+        case "evicted", _:
+            return "The node dropped the bundle. Check its sequence number and fee balance, and send it again."
         case "inadmissible", _:
             return f"The bundle was ordered but not admitted ({code}). It had no effect and can be sent again."
         case "pending", _ if receipt["ordered_at"] is None:

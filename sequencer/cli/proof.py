@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Annotated
 
 from typer import Argument, Exit, Option
 
-from sequencer.cli.common import BundleId, CommandError, ExitCode, JsonFlag, RpcUrl, call_node, read_file
+from sequencer.cli.common import BundleId, CommandError, ExitCode, JsonFlag, RpcUrl, call_node
 from sequencer.cli.output import print_json, print_line, print_result
 from sequencer.errors import DecodeError
 
@@ -24,17 +25,28 @@ PROOF_OPTIONS: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
 """The required and the optional parameters of each kind of proof."""
 
 OutputFile = Annotated[Path, Option(metavar="FILE", help="File to write.")]
+TrustedGenesis = Annotated[
+    Path | None, Option("--genesis", metavar="FILE", help="Verify against this genesis instead of the node's.")
+]
 
 
-def receipt(bundle_id: BundleId, out: OutputFile, url: RpcUrl = None, as_json: JsonFlag = False) -> None:
-    """Save a proof that a transaction committed or aborted."""
+def receipt(
+    bundle_id: BundleId,
+    out: OutputFile,
+    genesis_file: TrustedGenesis = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Verify and save a proof that a transaction committed or aborted."""
     response = call_node(url, "seq_getTransactionReceipt", {"id": bundle_id})
     if response["proof"] is None:
         raise CommandError(
             f"no receipt is available for {bundle_id} (status: {response['status']})", response["status"]
         )
-    fields = {name: response[name] for name in ("id", "status", "height", "index", "reason")}
-    print_result(fields | _save(response["proof"], out), as_json)
+    proven, saved = _verify_and_save(response["proof"], {"kind": "outcome", "id": bundle_id}, out, genesis_file, url)
+    status = "committed" if proven["outcome"] == "COMMIT" else "aborted"
+    details = {name: proven[name] for name in ("height", "index", "reason")}
+    print_result({"id": proven["id"], "status": status, **details, **saved}, as_json)
 
 
 def proof(
@@ -46,10 +58,11 @@ def proof(
     address: Annotated[str | None, Option(metavar="HEX", help="Account address (0x...).")] = None,
     channel: Annotated[int | None, Option(metavar="N", help="Sequence channel (0..15).")] = None,
     height: Annotated[int | None, Option(metavar="N", help="Height. Defaults to the latest certified block.")] = None,
+    genesis_file: TrustedGenesis = None,
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Save a proof about a block, a state value or a verdict.
+    """Verify and save a proof about a block, a state value or a verdict.
 
     \b
     outcome      A bundle committed or aborted      --id
@@ -70,15 +83,29 @@ def proof(
             raise CommandError(f"`proof {kind}` requires --{name}")
         if value is not None and name not in required + optional:
             raise CommandError(f"`proof {kind}` does not accept --{name}")
-    parameters = {name: value for name, value in options.items() if value is not None}
-    response = call_node(url, "seq_getProof", {"kind": kind, **parameters})
-    saved = _save(response.pop("proof"), out)
-    print_result({"kind": kind, **response, **saved}, as_json)
+    request = {"kind": kind} | {name: value for name, value in options.items() if value is not None}
+    response = call_node(url, "seq_getProof", request)
+    proven, saved = _verify_and_save(response["proof"], request, out, genesis_file, url)
+    print_result({"kind": kind, **{name: proven[name] for name in response if name in proven}, **saved}, as_json)
 
 
-def _save(hex_proof: str, path: Path) -> dict[str, object]:
-    size = path.write_bytes(bytes.fromhex(hex_proof[2:]))
-    return {"file": str(path), "bytes": size}
+def _verify_and_save(
+    hex_proof: str, request: Mapping[str, object], path: Path, genesis_file: Path | None, url: str | None
+) -> tuple[dict[str, object], dict[str, object]]:
+    """Return the proven facts and a description of the file. Nothing is written if verification fails."""
+    from sequencer.api.encoding import read_hex
+    from sequencer.cli.verification import MAX_FILE_BYTES, read_genesis, verify_response
+    from sequencer.types.genesis import MAX_GENESIS_BYTES, Genesis
+
+    if genesis_file is None:
+        genesis = Genesis.from_bytes(
+            read_hex(call_node(url, "seq_genesis", {})["genesis"], "genesis", MAX_GENESIS_BYTES)
+        )
+    else:
+        genesis = read_genesis(genesis_file)
+    data = read_hex(hex_proof, "proof", MAX_FILE_BYTES)
+    proven = verify_response(data, request, genesis)
+    return proven, {"file": str(path), "bytes": path.write_bytes(data)}
 
 
 def verify(
@@ -92,13 +119,9 @@ def verify(
     Evidence may be binary or the JSON from seq_getEvidence. Exits with 1 if any file is invalid.
     """
     from sequencer.api.encoding import read_hex
-    from sequencer.cli.verification import verify_path
-    from sequencer.types.genesis import MAX_GENESIS_BYTES, Genesis
+    from sequencer.cli.verification import read_genesis, verify_path
 
-    try:
-        genesis = Genesis.from_bytes(read_file(genesis_file, MAX_GENESIS_BYTES))
-    except DecodeError as error:
-        raise CommandError(f"{genesis_file}: invalid genesis: {error}", "invalid_genesis") from None
+    genesis = read_genesis(genesis_file)
     try:
         absent_id = None if absent is None else read_hex(absent, "--absent", 32, 32)
     except DecodeError as error:

@@ -6,14 +6,17 @@ names the kind of proof, followed by the proven facts.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import Any
 
-from sequencer.api.encoding import from_json, parse_json
+from sequencer.api.encoding import from_json, parse_json, read_hex
 from sequencer.api.results import EncodedObject
-from sequencer.cli.common import read_file
+from sequencer.api.transactions import read_rollup
+from sequencer.cli.common import CommandError, read_file
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import DecodeError, VerificationError
+from sequencer.execution.atomicity.system_state import make_fee_balance_key, make_sequence_key
 from sequencer.light import (
     EvidenceSummary,
     VerifiedAbsence,
@@ -28,11 +31,48 @@ from sequencer.light import (
     verify_not_listed,
 )
 from sequencer.types.attestation import RootAttestation, VerdictAttestation
-from sequencer.types.genesis import Genesis
+from sequencer.types.genesis import MAX_GENESIS_BYTES, Genesis
 from sequencer.types.primitives import Digest, RollupId, ValidatorIndex
 
 MAX_FILE_BYTES = 16 << 20
 MAX_EVIDENCE_PER_FILE = 4_096
+
+
+def read_genesis(path: Path) -> Genesis:
+    """Read a genesis file, or raise `CommandError`."""
+    try:
+        return Genesis.from_bytes(read_file(path, MAX_GENESIS_BYTES))
+    except DecodeError as error:
+        raise CommandError(f"{path}: invalid genesis: {error}", "invalid_genesis") from None
+
+
+def verify_response(data: bytes, request: Mapping[str, object], genesis: Genesis) -> dict[str, object]:
+    """Return the proven facts, or raise `VerificationError` unless the proof answers this `seq_getProof` request."""
+    proven: dict[str, Any] = _describe(verify_file(data, genesis, verify_ed25519), genesis)
+    expected = _list_expected_facts(request, genesis)
+    if proven["proves"] == "absence" and expected.get("rollup") in proven["rollups"]:
+        proven |= {"proves": "list", "rollup": expected["rollup"]}
+    for name, value in expected.items():
+        if proven.get(name) != value:
+            message = f"the node sent another proof ({name}: {proven.get(name)}, expected {value}); use another node"
+            raise VerificationError(message, check="proof.subject")
+    return proven
+
+
+def _list_expected_facts(request: Mapping[str, Any], genesis: Genesis) -> dict[str, object]:
+    kind = request["kind"]
+    facts = {"proves": "certificate" if kind == "verdict" else kind}
+    facts |= {name: request[name] for name in ("key", "height") if name in request}
+    if "id" in request:
+        facts["id"] = request["id"]
+    if "rollup" in request:
+        rollup = read_rollup(request["rollup"], genesis, allow_system=True)
+        facts["source" if kind == "message" else "rollup"] = _rollup_name(rollup, genesis)
+    if "address" in request:
+        payer = read_hex(request["address"], "--address", 32, 32)
+        key = make_sequence_key(payer, request["channel"]) if kind == "sequence" else make_fee_balance_key(payer)
+        facts |= {"proves": "state", "rollup": "system", "key": key}
+    return facts
 
 
 def verify_path(path: Path, genesis: Genesis, absent: Digest | None) -> list[dict[str, object]]:

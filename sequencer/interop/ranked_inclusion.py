@@ -18,7 +18,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from sequencer.mempool.mempool import AddToLane, compute_rank
+from sequencer.mempool.mempool import AddToLane
+from sequencer.mempool.ranking import compute_rank
 from sequencer.types.primitives import Digest, Height, Instant, ValidatorIndex
 
 HEIGHTS_PER_RANK = 2

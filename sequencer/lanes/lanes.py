@@ -210,6 +210,7 @@ class Lanes:
         if self.own is not None and self._own_index is not None:
             # A crash can persist a batch without its log record, so log it before it is pushed (L1, D1).
             for batch in stored.get(self._own_index, ()):
+                self._state.lanes[self._own_index].count_pushed(batch)
                 self._log(batch)
 
     def stop(self) -> None:
@@ -346,11 +347,8 @@ class Lanes:
 
     def get_timer(self) -> int | None:
         """Return the monotonic time in ms at which to call `on_timer`, or None."""
-        flush_ms = None
-        if self.own is not None and self._own_index is not None:
-            flush_ms = self.own.get_flush_time(self._state.lanes[self._own_index].floor.position)
         age_ms = self._tip_age_timers_ms[0] if self._tip_age_timers_ms else None
-        return get_earliest(self._fetcher.get_timer(), self._compute_have_time(), flush_ms, age_ms)
+        return get_earliest(self._fetcher.get_timer(), self._compute_have_time(), self._get_flush_time(), age_ms)
 
     # Internals
 
@@ -375,15 +373,21 @@ class Lanes:
         """Build and persist every batch of this validator's lane that is due and fits the window (L1)."""
         if self.own is None or self._own_index is None:
             return
-        floor = self._state.lanes[self._own_index].floor.position
-        flush_ms = self.own.get_flush_time(floor)
-        while flush_ms is not None and now.mono_ms >= flush_ms:
+        while (flush_ms := self._get_flush_time()) is not None and now.mono_ms >= flush_ms:
             batch, item_ids = self.own.build(now.mono_ms)
+            self._state.lanes[self._own_index].count_pushed(batch)
             self._state.store(batch)
             self._log(batch)
             self._state.extend(self._own_index, now.mono_ms)
             self.output.batched_items.extend(item_ids)
-            flush_ms = self.own.get_flush_time(floor)
+
+    def _get_flush_time(self) -> int | None:
+        """Return when the next batch is due. Half of the memory budget is left for peers that execute later (L2)."""
+        if self.own is None or self._own_index is None:
+            return None
+        lane = self._state.lanes[self._own_index]
+        has_budget = lane.pushed_bytes < self._state.max_memory_bytes // 2
+        return self.own.get_flush_time(lane.floor.position) if has_budget else None
 
     def _push(self) -> None:
         if self.own is None or self._own_index is None:

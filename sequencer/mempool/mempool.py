@@ -18,12 +18,13 @@ from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol, TypeAlias
 
-from sequencer.crypto.hashing import Tag, hash_tagged
+from sequencer.mempool.queues import ChannelQueue, TransactionQueues
+from sequencer.mempool.ranking import compute_channel_rank
 from sequencer.mempool.responses import MAX_PENDING_REQUESTS, PendingResponses
+from sequencer.mempool.screening import ScreenedItems
 from sequencer.mempool.tables import (
     MAX_DROPPED_TXS,
     ChannelKey,
-    ChannelQueue,
     DroppedTx,
     DroppedTxs,
     DropReason,
@@ -32,22 +33,14 @@ from sequencer.mempool.tables import (
     MempoolEntry,
     TimerQueue,
 )
-from sequencer.mempool.window import INITIAL_LIMIT, AdmissionWindow, BlockShare, compute_weight
-from sequencer.types.bundle import Bundle
+from sequencer.mempool.window import INITIAL_LIMIT, AdmissionWindow, BlockShare
+from sequencer.types.bundle import Bundle, BundleHeader
 from sequencer.types.effects import OutputQueue, PublishItems, RespondToSubmission, SubmissionResult, SubmissionStatus
 from sequencer.types.item import CheckedItem, SignedBundle, compute_item_id
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Address, Digest, Height, Instant, TableBounds, ValidatorIndex, get_earliest
 
-MAX_ENTRIES = 20_000
-"""Limit on the number of transactions."""
-MAX_BYTES = 64 << 20
-"""Limit on their total encoded size."""
-MAX_SUCCESSORS = 16
-"""How far a sequence number may be ahead of the first one that its channel lacks."""
-MAX_TXS_PER_SEQUENCE = 2
-"""Limit per sequence number, enough for a transaction and its cancellation. Only one of them pays a fee (A18)."""
 LANE_RETRY_MS = 50
 """How long to wait before retrying a full lane."""
 MIN_BLOCKS_LEFT_OUT = 4
@@ -71,6 +64,8 @@ class AccountState(Protocol):
 
     def get_sequence(self, payer: Address, channel: int) -> int: ...
 
+    def check_header(self, header: BundleHeader, size: int, pending_fees: int) -> Rejection | None: ...
+
     def check_admission(
         self, bundle: Bundle, height: Height, expected_sequence: int, pending_fees: int
     ) -> Rejection | None: ...
@@ -83,9 +78,9 @@ class MempoolCounters:
     admitted: int = 0
     rejected: int = 0
     expired: int = 0
-    """Transactions dropped because they expired or became inadmissible."""
+    """Transactions dropped because their validity window ended."""
     evicted: int = 0
-    """Transactions behind a sequence gap that were evicted from a full mempool."""
+    """Transactions dropped because of a limit, or because they became inadmissible."""
     requeued: int = 0
     """Transactions queued again because they were ordered before their predecessor."""
     gossip_published: int = 0
@@ -138,11 +133,9 @@ class Mempool:
         """The time until which the lane is assumed to be full."""
         self._lane_queue: OrderedDict[ChannelKey, None] = OrderedDict()
         """Channels waiting for lane capacity, in service order."""
-        self._entries: dict[Digest, MempoolEntry] = {}
-        self._bytes = 0
-        self._channels: dict[ChannelKey, ChannelQueue] = {}
-        self._gapped: OrderedDict[ChannelKey, None] = OrderedDict()
-        """Channels that may have a sequence gap, oldest first. No other channel has one."""
+        self._certified_height = 0
+        self._queues = TransactionQueues()
+        self._entries, self._channels = self._queues.entries, self._queues.channels
         self._reservations = FeeReservations(parameters)
         self._by_time = TimerQueue()
         self._by_height = TimerQueue()
@@ -173,34 +166,40 @@ class Mempool:
     def get_bounds(self) -> TableBounds:
         """Return the size and bound of every table (I11)."""
         return {
-            "mempool_entries": (len(self._entries), MAX_ENTRIES),
-            "mempool_bytes": (self._bytes, MAX_BYTES),
+            **self._queues.get_bounds(),
             "submissions_checked": (self.client_window.checking, self.client_window.max_checking),
             "gossip_checked": (self.gossip_window.checking, self.gossip_window.max_checking),
             "requests_waiting": (self._responses.size, MAX_PENDING_REQUESTS),
             "dropped_transactions": (self.dropped.size, MAX_DROPPED_TXS),
         }
 
+    def check_header(self, header: BundleHeader, size: int) -> Rejection | None:
+        """Return why an item of `size` bytes with this header is stale or unfunded whatever its legs are (O8)."""
+        is_stale = (
+            queue := self._channels.get((header.payer, header.channel))
+        ) and header.sequence < queue.next_sequence
+        return self._accounts.check_header(
+            header, size, 0 if is_stale else self._reservations.compute_pending_fees(header)
+        )
+
     # Events
 
     def on_submitted(
-        self,
-        request: int,
-        items: Sequence[bytes],
-        checked: Sequence[CheckedItem],
-        now: Instant,
-        excess: int = 0,
-        waited_ms: int = 0,
+        self, request: int, screened: ScreenedItems, checked: Sequence[CheckedItem], now: Instant, waited_ms: int = 0
     ) -> None:
-        """Admit or reject each item of a client request. `checked` holds the results of the stateless checks.
+        """Admit or reject each item of a request. `checked` has the stateless checks' results, which took `waited_ms`.
 
-        The response is deferred until the items that entered the lane are in a durable batch. It also rejects the
-        `excess` items at the end of the request that did not fit the window. The checks took `waited_ms`.
+        The response is deferred until the items that entered the lane are in a durable batch.
         """
         submissions: list[SubmissionResult] = []
         pending: dict[Digest, list[int]] = {}
         retry_ms = self.client_window.retry_after_ms
-        for position, (item, result) in enumerate(zip(items, checked, strict=True)):
+        decoded = zip(screened.items, checked, strict=True)
+        for position in range(len(checked) + len(screened.rejected)):
+            if position in screened.rejected:
+                submissions.append(screened.rejected[position])
+                continue
+            item, result = next(decoded)
             item_id = compute_item_id(item, result)
             is_known = item_id in self._entries
             rejection = self._admit_checked(result, now, waited_ms)
@@ -214,8 +213,8 @@ class Mempool:
             submissions.append(SubmissionResult(status, item_id, is_known=is_known))
             if stage is EntryStage.IN_LANE:
                 pending.setdefault(item_id, []).append(position)
-        self.counters.rejected += excess
-        submissions += [SubmissionResult(SubmissionStatus.REJECTED, bytes(32), _OVERLOADED, retry_ms)] * excess
+        self.counters.rejected += len(screened.rejected) + screened.excess
+        submissions += [SubmissionResult(SubmissionStatus.REJECTED, bytes(32), _OVERLOADED, retry_ms)] * screened.excess
         self._responses.add(request, submissions, pending, now.mono_ms)
 
     def _admit_checked(self, checked: CheckedItem, now: Instant, waited_ms: int) -> Rejection | None:
@@ -247,11 +246,10 @@ class Mempool:
         They can then be gossiped, their successors need not wait, and a resubmission is not ordered twice.
         """
         for signed in checked:
-            if not isinstance(signed, SignedBundle) or signed.id in self._entries or self._is_full_for(signed):
+            if not isinstance(signed, SignedBundle) or signed.id in self._entries:
                 continue
-            queue = self._get_queue(signed.bundle)
-            if self._check(signed, queue) is None:
-                entry = self._make_entry(signed, now, is_gossiped=False)
+            entry, queue = self._make_entry(signed, now, is_gossiped=False), self._get_queue(signed.bundle)
+            if not self._queues.is_full_for(entry) and self._check(entry, queue) is None:
                 entry.stage = EntryStage.BATCHED
                 self._insert(entry, queue, now)
 
@@ -268,7 +266,7 @@ class Mempool:
         consumers: Mapping[tuple[ChannelKey, int], Digest] = _NO_CONSUMERS,
         over_capacity: Container[Digest] = (),
     ) -> None:
-        """Drop consumed and expired transactions after a block, and requeue those that were ordered too early.
+        """Drop consumed, expired and old transactions after a block, and requeue those that were ordered too early.
 
         Args:
             touched: The channels of all bundles in the block.
@@ -280,10 +278,10 @@ class Mempool:
         """
         self._executed_ms = now.mono_ms
         keys = dict.fromkeys(key for key in touched if key in self._channels)
-        consumed = [entry for key in keys for entry in self._advance(key)]
+        consumed = [entry for key in keys for entry in self._queues.advance(key, self._accounts.get_sequence(*key))]
         self._report_to_windows(consumed, height, now)
         for done in consumed:
-            self._drop_consumed(done, consumers, height)
+            self._drop_consumed(done, consumers)
         for item_id in own_delivered:
             entry = self._entries.get(item_id)
             if entry is not None and entry.stage is not EntryStage.HELD:
@@ -292,25 +290,13 @@ class Mempool:
         for entry in self._pop_due(self._by_height, height):
             if height >= entry.signed.bundle.valid_until:
                 self.counters.expired += 1
-                self.dropped.add(entry.id, DroppedTx(DropReason.EXPIRED, height, None))
-                self._gapped[entry.channel_key] = None
-                self._drop(entry)
+                self._drop(entry, DropReason.EXPIRED)
             keys[entry.channel_key] = None
         for key in keys:
             self._promote(key, now)
-            self._drop_far_ahead(key)
+            self._evict(self._queues.find_far_ahead(key))
+        self._evict(self._queues.find_aged(now.mono_ms))
         self._gossip_if_left_out(bool(own_delivered), now)
-
-    def _advance(self, key: ChannelKey) -> list[MempoolEntry]:
-        """Move a channel's cursors up to the executed state, and return the transactions that they have passed."""
-        queue, expected = self._channels[key], self._accounts.get_sequence(*key)
-        passed: Sequence[int] = range(queue.next_sequence, expected)
-        if len(passed) > len(queue.slots):
-            passed = [sequence for sequence in queue.slots if sequence < expected]
-        queue.next_sequence = expected
-        queue.first_held = max(queue.first_held, expected)
-        queue.first_missing = max(queue.first_missing, expected)
-        return [entry for sequence in passed for entry in queue.slots.get(sequence, ())]
 
     def _report_to_windows(self, consumed: Sequence[MempoolEntry], height: Height, now: Instant) -> None:
         finalized_ms = now.mono_ms
@@ -318,15 +304,19 @@ class Mempool:
             finalized_ms = self._finalized.popleft()[1]
         self.execution_delay_ms = (self.execution_delay_ms + now.mono_ms - finalized_ms) // 2
         for window in (self.client_window, self.gossip_window):
-            entries = [entry for entry in consumed if entry.window is window]
+            entries = [entry for entry in consumed if entry.is_in_backlog and entry.window is window]
             if entries:
-                weight = sum(compute_weight(entry.signed.item_bytes) for entry in entries)
-                window.on_executed(BlockShare(height, weight, [entry.ready_ms for entry in entries], finalized_ms))
+                charges = [(entry.payer, entry.weight) for entry in entries]
+                window.on_executed(BlockShare(height, charges, [entry.ready_ms for entry in entries], finalized_ms))
 
     def on_certified(self, height: Height, now: Instant) -> None:
         """Report the highest height with a commitment certificate. Repeating a height is harmless."""
         self.client_window.on_certified(height, now.mono_ms)
         self.gossip_window.on_certified(height, now.mono_ms)
+        if height > self._certified_height:
+            self._certified_height = height
+            for key in list(self._queues.throttled):
+                self._promote(key, now)
 
     def _gossip_if_left_out(self, is_included: bool, now: Instant) -> None:
         """Gossip the backlog if the chain keeps advancing without it. Copies would not help a stalled chain (O7)."""
@@ -338,17 +328,16 @@ class Mempool:
         self._blocks_left_out += 1
         is_overdue = now.mono_ms - self._left_out_since_ms >= self._parameters.gossip_delay_ms
         if is_overdue and self._blocks_left_out >= MIN_BLOCKS_LEFT_OUT:
-            self._gossip([entry for entry in self._entries.values() if entry.window is not None], now)
+            self._gossip([entry for entry in self._entries.values() if entry.is_in_backlog], now)
 
-    def _drop_consumed(
-        self, entry: MempoolEntry, consumers: Mapping[tuple[ChannelKey, int], Digest], height: Height
-    ) -> None:
+    def _drop_consumed(self, entry: MempoolEntry, consumers: Mapping[tuple[ChannelKey, int], Digest]) -> None:
         winner = consumers.get((entry.channel_key, entry.sequence), entry.id)
         if winner != entry.id:
-            self.dropped.add(entry.id, DroppedTx(DropReason.REPLACED, height, winner))
-        elif (entry.channel_key, entry.sequence) in consumers:
+            self._drop(entry, DropReason.REPLACED, winner)
+            return
+        if (entry.channel_key, entry.sequence) in consumers:
             self._responses.on_batched(entry.id)  # Another lane ordered it before this one batched it.
-        self._drop(entry)
+        self._remove(entry)
 
     def rebind(self, accounts: AccountState, add_to_lane: AddToLane | None) -> None:
         """Switch to the state and lane built from a snapshot. Call `on_snapshot_installed` next."""
@@ -361,28 +350,11 @@ class Mempool:
 
     def _requeue(self, entry: MempoolEntry, is_over_capacity: bool) -> None:
         """Requeue a transaction that was ordered but not consumed, or drop it if it is inadmissible (A4, A6)."""
-        self._gapped[entry.channel_key] = None
-        queue = self._channels[entry.channel_key]
         if is_over_capacity or self._is_inadmissible(entry):
-            self.counters.expired += 1
-            self._drop(entry)
-            return
-        self.counters.requeued += 1
-        entry.stage = EntryStage.HELD
-        queue.first_held = min(queue.first_held, entry.sequence)
-        if entry.sequence > queue.first_missing:
-            self._leave_backlog(entry)
-
-    def _drop_far_ahead(self, key: ChannelKey) -> None:
-        """Apply `MAX_SUCCESSORS` to a gap that opened after admission, since parked transactions bypass the window."""
-        queue = self._channels.get(key)
-        if queue is None or len(queue.slots) == queue.first_missing - queue.next_sequence:
-            return
-        last = queue.first_missing + MAX_SUCCESSORS
-        for entry in [entry for sequence, slot in queue.slots.items() if sequence > last for entry in slot]:
-            if entry.stage is EntryStage.HELD:
-                self.counters.expired += 1
-                self._drop(entry)
+            self._evict([entry])
+        else:
+            self.counters.requeued += 1
+            self._queues.requeue(entry)
 
     def _is_inadmissible(self, entry: MempoolEntry) -> bool:
         """Return whether the transaction would be rejected even as its payer's next one."""
@@ -402,14 +374,14 @@ class Mempool:
             self._gossip(due, now)
             self._release_ignored(due)
             for key in keys:
-                self._drop_far_ahead(key)
+                self._evict(self._queues.find_far_ahead(key))
 
     def _release_ignored(self, entries: Iterable[MempoolEntry]) -> None:
         """Free the capacity of transactions that validators do not order, which could close a window forever (O6)."""
         cutoff_ms = self._executed_ms - MAX_BACKLOG_GOSSIP_DELAYS * self._parameters.gossip_delay_ms
         for entry in entries:
             if entry.ready_ms <= cutoff_ms:
-                self._leave_backlog(entry)
+                entry.leave_backlog()
 
     def get_timer(self) -> int | None:
         """Return the monotonic time in ms at which to call `on_timer`, or None."""
@@ -423,13 +395,10 @@ class Mempool:
             if not is_gossiped:
                 self._expedite(self._entries[signed.id], now)
             return None
-        queue = self._get_queue(signed.bundle)
-        rejection = self._check(signed, queue)
-        if rejection is None and self._is_full_for(signed):
-            rejection = self._evict_for(signed, queue)
+        entry, queue = self._make_entry(signed, now, is_gossiped), self._get_queue(signed.bundle)
+        rejection = self._check(entry, queue) or self._make_room(entry, queue)
         if rejection is None:
             self.counters.admitted += 1
-            entry = self._make_entry(signed, now, is_gossiped)
             self._insert(entry, queue, now)
             entry.ready_ms = now.mono_ms - waited_ms  # The queue for checks is part of the latency.
         return rejection
@@ -443,36 +412,14 @@ class Mempool:
         return queue
 
     def _insert(self, entry: MempoolEntry, queue: ChannelQueue, now: Instant) -> None:
-        key, signed = entry.channel_key, entry.signed
-        self._channels[key] = queue
-        self._entries[entry.id] = entry
-        self.by_bytes[signed.item_bytes] = signed
-        self._bytes += len(signed.item_bytes)
-        self._schedule(entry)
-        slot = queue.slots.setdefault(entry.sequence, [])
-        slot.append(entry)
-        for conflict in slot[:-1]:
+        self.by_bytes[entry.signed.item_bytes] = entry.signed
+        self.dropped.discard(entry.id)
+        for conflict in self._queues.add(entry, queue, now.mono_ms):
             if conflict.stage is EntryStage.HELD:  # The newer transaction replaces one not yet in the lane (A18).
-                self.dropped.add(conflict.id, DroppedTx(DropReason.REPLACED, self._accounts.height, entry.id))
-                self._drop(conflict)
-        self._reservations.update(key, entry.sequence, signed.bundle)
-        if entry.sequence > queue.first_missing:
-            self._gapped[key] = None
-        elif entry.sequence < queue.first_missing:
-            queue.first_held = min(queue.first_held, entry.sequence)
-            self._enter_backlog(entry, now)
-        self._promote(key, now)
-
-    def _enter_backlog(self, entry: MempoolEntry, now: Instant) -> None:
-        if entry.window is None:
-            entry.window = self.gossip_window if entry.is_gossiped else self.client_window
-            entry.window.backlog += compute_weight(entry.signed.item_bytes)
-            entry.ready_ms = now.mono_ms
-
-    def _leave_backlog(self, entry: MempoolEntry) -> None:
-        if entry.window is not None:
-            entry.window.backlog -= compute_weight(entry.signed.item_bytes)
-            entry.window = None
+                self._drop(conflict, DropReason.REPLACED, entry.id)
+        self._schedule(entry)
+        self._reservations.update(entry.channel_key, entry.sequence, entry.signed.bundle)
+        self._promote(entry.channel_key, now)
 
     def _expedite(self, entry: MempoolEntry, now: Instant) -> None:
         """Cancel the rank delay and gossip backoff of a known transaction that a client has submitted again."""
@@ -483,55 +430,22 @@ class Mempool:
             entry.gossip_ms = min(entry.gossip_ms, now.mono_ms + self._parameters.gossip_delay_ms)
             self._add_timer(self._by_time, entry.gossip_ms, entry)
 
-    def _check(self, signed: SignedBundle, queue: ChannelQueue) -> Rejection | None:
+    def _check(self, entry: MempoolEntry, queue: ChannelQueue) -> Rejection | None:
         """Return why the bundle cannot be queued or would be inadmissible after its predecessors, or None (A3)."""
-        bundle, height = signed.bundle, self._accounts.height + 1
+        bundle, height = entry.signed.bundle, self._accounts.height + 1
         if bundle.sequence < queue.next_sequence:
             return self._accounts.check_admission(bundle, height, queue.next_sequence, 0)
-        if bundle.sequence - queue.first_missing > MAX_SUCCESSORS:
-            detail = f"is more than {MAX_SUCCESSORS} ahead of the missing number {queue.first_missing}; send that first"
-            return Rejection(Reason.QUEUE_FULL, "item.body.sequence", detail)
-        conflicts = queue.slots.get(bundle.sequence)
-        if conflicts and sum(conflict.stage is not EntryStage.HELD for conflict in conflicts) >= MAX_TXS_PER_SEQUENCE:
-            detail = f"is already used by {MAX_TXS_PER_SEQUENCE} pending transactions; wait for one to execute"
-            return Rejection(Reason.QUEUE_FULL, "item.body.sequence", detail)
+        if rejection := self._queues.check_limits(entry, queue):
+            return rejection
         pending_fees = self._reservations.compute_pending_fees(bundle)
         return self._accounts.check_admission(bundle, height, bundle.sequence, pending_fees)
 
-    def _is_full_for(self, signed: SignedBundle) -> bool:
-        return len(self._entries) >= MAX_ENTRIES or self._bytes + len(signed.item_bytes) > MAX_BYTES
-
-    def _reject_as_full(self) -> Rejection:
-        return Rejection(Reason.QUEUE_FULL, "item", f"the mempool is full ({self.size} transactions); retry later")
-
-    def _evict_for(self, signed: SignedBundle, queue: ChannelQueue) -> Rejection | None:
-        """Evict transactions behind sequence gaps until `signed` fits, or return a rejection.
-
-        Such transactions could wait indefinitely without paying a fee. They are not recorded as dropped, because
-        another validator may still order them.
-        """
-        key = (signed.bundle.payer, signed.bundle.channel)
-        if signed.bundle.sequence > queue.first_missing:
-            return self._reject_as_full()
-        if key in self._gapped:
-            self._gapped.move_to_end(key)  # The new bundle may fill this gap, so evict here last.
-        while self._is_full_for(signed):
-            evictable = self._find_evictable()
-            if evictable is None:
-                return self._reject_as_full()
-            self.counters.evicted += 1
-            self._drop(evictable)
-        return None
-
-    def _find_evictable(self) -> MempoolEntry | None:
-        """Return the last transaction of the oldest channel with a sequence gap, or None."""
-        while self._gapped:
-            key = next(iter(self._gapped))
-            queue = self._channels[key]
-            entry = queue.slots[max(queue.slots)][-1]
-            if entry.stage is EntryStage.HELD and entry.sequence > queue.first_missing:
-                return entry
-            del self._gapped[key]
+    def _make_room(self, entry: MempoolEntry, queue: ChannelQueue) -> Rejection | None:
+        """Evict parked transactions until a ready one fits, or return a rejection (O8)."""
+        while self._queues.is_full_for(entry):
+            if entry.sequence > queue.first_unready or not (parked := self._queues.find_evictable(entry.channel_key)):
+                return Rejection(Reason.QUEUE_FULL, "item", "the mempool is full; retry later")
+            self._evict([parked])
         return None
 
     def _make_entry(self, signed: SignedBundle, now: Instant, is_gossiped: bool) -> MempoolEntry:
@@ -544,7 +458,8 @@ class Mempool:
             is_urgent = self._own_index is None and not is_gossiped
             gossip_ms = now.mono_ms + (0 if is_urgent else self._parameters.gossip_delay_ms)
         include_ms = now.mono_ms + delay_ms
-        return MempoolEntry(signed, now.mono_ms, is_gossiped, include_ms, gossip_ms)
+        window = self.gossip_window if is_gossiped else self.client_window
+        return MempoolEntry(signed, window, now.mono_ms, is_gossiped, include_ms, gossip_ms)
 
     def _schedule(self, entry: MempoolEntry) -> None:
         """Set timers for the entry's validity window, rank delay and gossip."""
@@ -568,11 +483,8 @@ class Mempool:
         queue = self._channels.get(key)
         if queue is None:
             return
-        while queue.first_missing in queue.slots:
-            for entry in queue.slots[queue.first_missing]:
-                self._enter_backlog(entry, now)
-            queue.first_missing += 1
-        while queue.first_held < queue.first_missing:
+        self._queues.unpark(key, now.mono_ms)
+        while queue.first_held < queue.first_unready:
             for entry in queue.slots[queue.first_held]:
                 if entry.stage is EntryStage.HELD and not self._try_add_to_lane(entry, now):
                     return
@@ -623,47 +535,22 @@ class Mempool:
         was_inadmissible, entry.is_inadmissible = entry.is_inadmissible, self._is_inadmissible(entry)
         if not (was_inadmissible and entry.is_inadmissible):
             return False
-        self.counters.expired += 1
-        self._gapped[entry.channel_key] = None
-        self._drop(entry)
+        self._evict([entry])
         return True
 
-    def _drop(self, entry: MempoolEntry) -> None:
-        del self._entries[entry.id], self.by_bytes[entry.signed.item_bytes]
-        self._bytes -= len(entry.signed.item_bytes)
-        self._leave_backlog(entry)
-        queue = self._channels[entry.channel_key]
-        slot = queue.slots[entry.sequence]
-        slot.remove(entry)
-        self._reservations.update(entry.channel_key, entry.sequence, slot[-1].signed.bundle if slot else None)
-        if not slot:
-            del queue.slots[entry.sequence]
-            if queue.next_sequence <= entry.sequence < queue.first_missing:
-                self._open_gap(queue, entry.sequence)
-        if not queue.slots:
-            del self._channels[entry.channel_key]
-            self._gapped.pop(entry.channel_key, None)
+    def _evict(self, entries: Iterable[MempoolEntry]) -> None:
+        for entry in entries:
+            self.counters.evicted += 1
+            self._drop(entry, DropReason.EVICTED)
+
+    def _drop(self, entry: MempoolEntry, reason: DropReason, replaced_by: Digest | None = None) -> None:
+        """Remove an unexecuted transaction, and record why for clients that wait for it."""
+        self.dropped.add(entry.id, DroppedTx(reason, self._accounts.height, replaced_by))
+        self._remove(entry)
+
+    def _remove(self, entry: MempoolEntry) -> None:
+        del self.by_bytes[entry.signed.item_bytes]
+        others = self._queues.remove(entry)
+        self._reservations.update(entry.channel_key, entry.sequence, others[-1].signed.bundle if others else None)
+        if entry.channel_key not in self._channels:
             self._lane_queue.pop(entry.channel_key, None)
-
-    def _open_gap(self, queue: ChannelQueue, missing: int) -> None:
-        """Park the successors of a dropped transaction. Those in the lane stay in the backlog until ordered."""
-        for sequence in range(missing + 1, queue.first_missing):
-            for entry in queue.slots[sequence]:
-                if entry.stage is EntryStage.HELD:
-                    self._leave_backlog(entry)
-        queue.first_missing, queue.first_held = missing, min(queue.first_held, missing)
-
-
-def compute_channel_rank(bundle: Bundle, own_index: ValidatorIndex, size: int) -> int:
-    """Return this validator's rank for a bundle. A channel has one ranking, so that one lane carries it in order."""
-    return compute_rank(hash_tagged(Tag.RANK, bundle.payer, bytes([bundle.channel])), own_index, size)
-
-
-def compute_rank(bundle_id: Digest, own_index: ValidatorIndex, size: int) -> int:
-    """Return this validator's pseudorandom rank for an item, from 0 to the committee `size` - 1."""
-    own = _compute_score(bundle_id, own_index)
-    return sum(1 for index in range(size) if _compute_score(bundle_id, index) < own)
-
-
-def _compute_score(bundle_id: Digest, index: ValidatorIndex) -> bytes:
-    return hash_tagged(Tag.RANK, bundle_id, index.to_bytes(8, "big"))

@@ -14,15 +14,15 @@ from collections.abc import Container
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 
-from sequencer.mempool.window import AdmissionWindow
-from sequencer.types.bundle import Bundle
+from sequencer.mempool.window import AdmissionWindow, compute_weight
+from sequencer.types.bundle import Bundle, BundleHeader
 from sequencer.types.item import SignedBundle
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Address, Digest, Height
 
 _MIN_SWEEP_SIZE = 1_024
 """A timer queue smaller than this is not worth sweeping."""
-MAX_DROPPED_TXS = 8_192
+MAX_DROPPED_TXS = 20_000
 """Limit on records of dropped transactions. The oldest is evicted first."""
 ChannelKey: TypeAlias = tuple[Address, int]
 """A payer's public key and one of its channels."""
@@ -44,6 +44,8 @@ class MempoolEntry:
     """A transaction in the mempool. Times are monotonic milliseconds."""
 
     signed: SignedBundle
+    window: AdmissionWindow
+    """The window of the source from which it arrived."""
     admitted_ms: int
     is_gossiped: bool
     """Whether it arrived by gossip. It is then not gossiped again unless a client also submits it."""
@@ -54,31 +56,36 @@ class MempoolEntry:
     stage: EntryStage = EntryStage.HELD
     is_inadmissible: bool = False
     """Whether it failed the last such recheck."""
-    window: AdmissionWindow | None = None
-    """The window whose backlog it counts towards, or None if it is behind a sequence gap or validators ignore it."""
+    is_in_backlog: bool = False
+    """Whether it counts towards that window, which it does unless it is parked or validators ignore it."""
     ready_ms: int = 0
     """When it entered that backlog."""
     id: Digest = field(init=False)
     channel_key: ChannelKey = field(init=False)
     sequence: int = field(init=False)
+    payer: Address = field(init=False)
+    size: int = field(init=False)
+    """The estimated memory use in bytes."""
+    weight: int = field(init=False)
 
     def __post_init__(self) -> None:
         bundle = self.signed.bundle
         self.id, self.channel_key, self.sequence = bundle.id, (bundle.payer, bundle.channel), bundle.sequence
+        self.payer, self.size, self.weight = (
+            bundle.payer,
+            self.signed.decoded_bytes,
+            compute_weight(self.signed.item_bytes),
+        )
 
+    def enter_backlog(self, now_ms: int) -> None:
+        if not self.is_in_backlog:
+            self.is_in_backlog, self.ready_ms = True, now_ms
+            self.window.add_backlog(self.payer, self.weight)
 
-@dataclass(slots=True)
-class ChannelQueue:
-    """The transactions of one channel. The cursors keep the cost of admission independent of their number."""
-
-    next_sequence: int
-    """The channel's next sequence number in the executed state."""
-    first_held: int
-    """Every transaction below this sequence number has been passed to the lane."""
-    first_missing: int
-    """The lowest sequence number that is neither executed nor present. Transactions above it are parked."""
-    slots: dict[int, list[MempoolEntry]] = field(default_factory=dict)
-    """The transactions by sequence number, oldest first."""
+    def leave_backlog(self) -> None:
+        if self.is_in_backlog:
+            self.is_in_backlog = False
+            self.window.add_backlog(self.payer, -self.weight)
 
 
 class FeeReservations:
@@ -107,7 +114,7 @@ class FeeReservations:
         if not fees:
             del self._by_sequence[channel_key], self._highest[channel_key]
 
-    def compute_pending_fees(self, bundle: Bundle) -> int:
+    def compute_pending_fees(self, bundle: Bundle | BundleHeader) -> int:
         """Return the payer's reserved fees for earlier sequence numbers of this channel and for all other channels."""
         key, total = (bundle.payer, bundle.channel), self._totals.get(bundle.payer, 0)
         if bundle.sequence > self._highest.get(key, -1):
@@ -169,6 +176,8 @@ class DropReason(enum.Enum):
     """Another transaction used the same payer, channel and sequence number."""
     EXPIRED = "expired"
     """Its validity window ended."""
+    EVICTED = "evicted"
+    """It exceeded a limit of the mempool or became inadmissible. Another node may still order it (O8)."""
 
 
 class DroppedTx(NamedTuple):
@@ -189,10 +198,14 @@ class DroppedTxs:
 
     def add(self, bundle_id: Digest, dropped: DroppedTx) -> None:
         """Record a dropped transaction, replacing any earlier record of it."""
-        self._dropped.pop(bundle_id, None)
+        self.discard(bundle_id)
         self._dropped[bundle_id] = dropped
         if len(self._dropped) > MAX_DROPPED_TXS:
             self._dropped.popitem(last=False)
+
+    def discard(self, bundle_id: Digest) -> None:
+        """Delete the record of a transaction, if there is one."""
+        self._dropped.pop(bundle_id, None)
 
     def get(self, bundle_id: Digest) -> DroppedTx | None:
         """Return the record, or None if the transaction was not dropped recently."""

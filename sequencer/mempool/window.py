@@ -4,17 +4,20 @@ The limit works like the congestion window of delay-based TCP. The round trip ru
 this node has executed it and holds a commitment certificate, which shows that a quorum has kept up too. The window
 grows while that latency is close to the network's base latency, and shrinks when transactions queue, whichever resource
 they queue for. Sizes are in units of weight, which covers count and bytes.
+
+One payer may fill an idle window. Payers below an equal share may then overdraw it by half, which holds back the
+larger ones until the shares have evened out.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Container, Sequence
+from collections.abc import Iterable, Sequence
 from math import isqrt
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 from sequencer.types.parameters import MAX_ITEM_BYTES
-from sequencer.types.primitives import Height
+from sequencer.types.primitives import Address, Height
 
 BYTES_PER_WEIGHT = 4_096
 """Carrying this many bytes costs a validator about as much as one small transaction."""
@@ -25,18 +28,34 @@ TARGET_QUEUE_MS = 1_200
 """The queueing delay that the window aims for under overload. A shorter queue makes blocks small and inefficient."""
 MIN_RETRY_MS = 20
 MAX_RETRY_MS = 500
+Charge: TypeAlias = tuple[Address, int]
+"""The payer and weight of one item."""
 
 
 def compute_weight(item: bytes) -> int:
     """Return how much of the window an encoded item occupies."""
-    return 1 + len(item) // BYTES_PER_WEIGHT
+    return 1 + min(len(item), MAX_ITEM_BYTES) // BYTES_PER_WEIGHT  # An oversize item is rejected unread.
+
+
+class PayerTotals:
+    """An amount per payer, and their sum. Payers whose amount is zero take no memory."""
+
+    def __init__(self) -> None:
+        self.total = 0
+        self.by_payer: dict[Address, int] = {}
+
+    def add(self, payer: Address, amount: int) -> None:
+        """Add a positive or negative amount."""
+        self.total += amount
+        if remaining := self.by_payer.pop(payer, 0) + amount:
+            self.by_payer[payer] = remaining
 
 
 class BlockShare(NamedTuple):
     """The transactions from one window that a block has executed. Times are local and monotonic."""
 
     height: Height
-    weight: int
+    charges: Sequence[Charge]
     entered_ms: Sequence[int]
     """When each transaction arrived or stopped being parked."""
     finalized_ms: int
@@ -52,7 +71,7 @@ class AdmissionWindow:
         self.backlog = 0
         """The weight of the unexecuted transactions, other than those parked behind a sequence gap."""
         self._uncertified: deque[BlockShare] = deque()
-        self._uncertified_weight = 0
+        self._usage = PayerTotals()
         self._initial_limit = self._highest_limit = limit
         self._base_ms: int | None = None
         """The estimated time from admission to finality without load."""
@@ -63,48 +82,56 @@ class AdmissionWindow:
     @property
     def used(self) -> int:
         """The weight that counts towards the limit."""
-        return self.checking + self.backlog + self._uncertified_weight
+        return self._usage.total
 
     @property
     def max_checking(self) -> int:
         """The bound on `checking`. The last item of a prefix may overshoot, so that large items do not starve."""
-        return self._highest_limit + MAX_ITEM_BYTES // BYTES_PER_WEIGHT
+        return self._highest_limit * 3 // 2 + MAX_ITEM_BYTES // BYTES_PER_WEIGHT
 
     @property
     def retry_after_ms(self) -> int:
         """The time in which about a quarter of the backlog executes."""
         return min(max(self._latency_ms // 4, MIN_RETRY_MS), MAX_RETRY_MS)
 
-    def reserve(self, items: Sequence[bytes], known: Container[bytes]) -> tuple[int, int]:
-        """Reserve capacity for the longest prefix that fits, and return its length and weight.
+    def admits(self, payer: Address) -> bool:
+        """Return whether another item of this payer fits."""
+        used, by_payer = self._usage.total, self._usage.by_payer
+        if used < self.limit:
+            return True
+        return used < self.limit * 3 // 2 and by_payer.get(payer, 0) < self.limit // len(by_payer)
 
-        `known` items are free, because they cause no new work. Pass the weight to `release` after the checks.
-        """
-        count, weight, capacity = 0, 0, self.limit - self.used
-        for item in items:
-            if item not in known:
-                if weight >= capacity:
-                    break
-                weight += compute_weight(item[:MAX_ITEM_BYTES])  # An oversize item is rejected unread.
-            count += 1
-        self.checking += weight
-        self._round_peak = max(self._round_peak, self.used)
-        return count, weight
+    def try_reserve(self, payer: Address, weight: int) -> bool:
+        """Reserve capacity for checking an item if it fits. Call `release` after the checks."""
+        if is_admitted := self.admits(payer):
+            self.checking += weight
+            self._usage.add(payer, weight)
+        self._round_peak = max(self._round_peak, self._usage.total)
+        return is_admitted
 
-    def release(self, weight: int) -> None:
-        """End a reservation."""
-        self.checking -= weight
+    def release(self, charges: Iterable[Charge]) -> None:
+        """End reservations."""
+        for payer, weight in charges:
+            self.checking -= weight
+            self._usage.add(payer, -weight)
+
+    def add_backlog(self, payer: Address, weight: int) -> None:
+        """Count an admitted transaction, or stop counting it if `weight` is negative."""
+        self.backlog += weight
+        self._usage.add(payer, weight)
 
     def on_executed(self, share: BlockShare) -> None:
         """Keep counting executed transactions until their block is certified."""
         self._uncertified.append(share)
-        self._uncertified_weight += share.weight
+        for payer, weight in share.charges:
+            self._usage.add(payer, weight)
 
     def on_certified(self, height: Height, now_ms: int) -> None:
         """Free the capacity of the executed blocks up to `height`, and adapt the limit to their latency."""
         while self._uncertified and self._uncertified[0].height <= height:
             share = self._uncertified.popleft()
-            self._uncertified_weight -= share.weight
+            for payer, weight in share.charges:
+                self._usage.add(payer, -weight)
             self._adapt(share.entered_ms, share.finalized_ms, now_ms)
 
     def _adapt(self, entered_ms: Sequence[int], finalized_ms: int, now_ms: int) -> None:

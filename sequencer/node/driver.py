@@ -229,6 +229,7 @@ class Driver:
             self._dispatch(self._core.handle(Continued(), _read_clocks()))
         else:
             self._check(self._batch_checks or self._admission_checks)
+            self._batch_checks.rotate(-1)  # Batches take turns, so that a slow one cannot hold up the rest (O9).
 
     def _check(self, queue: _CheckQueue) -> None:
         """Decode items and verify their signatures for one slice, and report the checks that are complete."""

@@ -29,7 +29,9 @@ from p2p.network import Network, NetworkConfig
 from p2p.protocols import ChannelName
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.errors import InvariantViolation, StoreError
+from sequencer.execution.engine.commitments import matches_commitment
 from sequencer.interop.faulty_executor import falsify_votes
+from sequencer.node.alarm_gate import gate_on_alarm
 from sequencer.node.config_file import ConfigError
 from sequencer.node.driver import Driver, run_abandonable
 from sequencer.node.follower_server import FollowerServer
@@ -134,7 +136,7 @@ def _open_store(home: Home, sync_file: SyncFile, *, is_validator: bool) -> NodeS
     options = StoreOptions(
         retain_heights=home.config.storage.retain_heights, retain_bytes=home.config.storage.retain_bytes
     )
-    return NodeStore(home.path, disk, is_validator=is_validator, options=options)
+    return NodeStore(home.path, disk, is_validator=is_validator, options=options, is_consistent=matches_commitment)
 
 
 def make_verdict_gossip(home: Home, network: Network) -> VerdictGossip:
@@ -209,14 +211,14 @@ async def _run_services(
             await nursery.start(router.run, driver.inbox)
         with _listening_on("rpc.listen"):
             rpc_port = await nursery.start(
-                partial(serve_rpc, backend, RpcAddress(listen.host, listen.port), registry=registry)
+                partial(serve_rpc, gate_on_alarm(backend, replica.get_alarm), RpcAddress(listen.host, listen.port), registry=registry)
             )
         for task in (
             gossip.run,
             verdicts.run,
             partial(followers.run, publisher),
             driver.run,
-            partial(_maintain_store, store),
+            partial(_maintain_store, store, log),
         ):
             nursery.start_soon(task)
         url = f"http://{replace(listen, port=rpc_port)}"
@@ -224,11 +226,17 @@ async def _run_services(
         log.info("started", height=publisher.height, rpc=addresses.rpc)
         if replica.observer_reason is not None:
             log.warning("observer_mode", reason=replica.observer_reason)
+        if (alarm := replica.get_alarm()) is not None:
+            publisher.on_alarm(alarm)
         task_status.started(addresses)
 
 
-async def _maintain_store(store: NodeStore) -> None:
+async def _maintain_store(store: NodeStore, log: FilteringBoundLogger) -> None:
+    reported: set[str] = set()
     while True:
+        if damage := store.get_statistics().counters.keys() - reported:
+            log.warning("store_damaged", kinds=sorted(damage))
+            reported |= damage
         await trio.sleep(MAINTENANCE_SECONDS)
         await trio.to_thread.run_sync(store.maintain)
 

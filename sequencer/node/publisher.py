@@ -109,6 +109,7 @@ class Publisher:
 
     def on_alarm(self, reason: str) -> None:
         self._log.error("alarm", reason=reason)
+        self._notify()  # Waiting requests and streams must end.
 
     def _notify(self) -> None:
         self.update_count += 1

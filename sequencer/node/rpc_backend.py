@@ -148,7 +148,7 @@ class NodeBackend:
             alarm=statistics.alarm or self._describe_dispute(),
             view=statistics.view,
             height=height,
-            commitment=self._publisher.commitment if height else None,
+            commitment=self._publisher.commitment if height and statistics.alarm is None else None,
             oldest_height=oldest or height + 1,
             certified_height=min(statistics.certified_height, height),
             halt_reason=HALT_REASON if statistics.is_halted else None,

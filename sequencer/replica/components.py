@@ -25,6 +25,7 @@ from sequencer.interop.ranked_inclusion import RankedInclusion
 from sequencer.lanes.lanes import Lanes
 from sequencer.lanes.spam import WINDOW_BLOCKS, ItemClass, SpamWindow, make_spam_window
 from sequencer.mempool.mempool import AddToLane, Mempool
+from sequencer.mempool.screening import ItemScreen
 from sequencer.ordering.delivery import DeliveryQueue
 from sequencer.replica.clock_skew import ClockSkewEstimator
 from sequencer.replica.config import ReplicaConfig
@@ -70,6 +71,7 @@ class Components:
         """
         genesis = config.genesis
         self.config = config
+        self._stored_alarm = recovery.alarm
         stored_head = recovery.finalized_header or recovery.snapshot_header or genesis.header
         self.committee = genesis.get_committee(stored_head.epoch)
         """The committee of the epoch in which these components run."""
@@ -142,6 +144,7 @@ class Components:
             self.mempool.rebind(self.engine, add_to_lane)
             self.attestations.rebind(self.engine, add_certificate)
             self.checks.release_all()
+        self.screen = ItemScreen(genesis.chain_id, self.mempool.by_bytes, self.mempool.check_header)
         self.pipeline = ExecutionPipeline(self.engine, self.delivery, self.checks)
         self.clock_skew = ClockSkewEstimator()
         self._start_rollback_detection(previous)
@@ -206,7 +209,7 @@ class Components:
             add_to_lane,
             config.is_gossip_enabled,
         )
-        self.checks: ItemChecks = ItemChecks(self.mempool.by_bytes)
+        self.checks: ItemChecks = ItemChecks(self.mempool.by_bytes, self.committee.size)
         inclusion = RankedInclusion(config.index, self.committee.size, add_to_lane, DELIVERY_HEIGHTS_PER_RANK)
         max_lag = genesis.parameters.max_delivery_lag
         self.relay = MessageRelay(self.engine.outboxes, genesis.item_rules.executor_sets, inclusion, max_lag)
@@ -271,7 +274,7 @@ class Components:
     @property
     def alarm(self) -> str | None:
         """The safety violation that made this node stop signing, if any (C2, E2)."""
-        return self.consensus.alarm or self.certifier.alarm
+        return self._stored_alarm or self.consensus.alarm or self.certifier.alarm
 
     def stop_signing_on_alarm(self) -> None:
         """Disable signing in every component if any of them has detected a safety violation (C2, E2)."""

@@ -1,8 +1,10 @@
 """Track the stateless item checks that the replica delegates to its driver.
 
 Decoding items and verifying their signatures is slow, so the replica emits a numbered `CheckItems` effect and later
-receives an `ItemsChecked` event. Batches are checked on arrival, and the results are cached until execution. An item
-is not checked again while the mempool or a cached batch holds the same bytes.
+receives an `ItemsChecked` event. An item is not checked again while the mempool or a cached batch holds the same bytes.
+
+Batches are checked ahead of execution, but only one per lane at a time and only until the lane's results fill its share
+of the cache. The batches of the next block skip that queue, so a Byzantine lane cannot hold them up (O9).
 
 An item is a log entry, such as a bundle (an atomic cross-rollup transaction). A lane is one validator's hash chain of
 batches.
@@ -10,19 +12,21 @@ batches.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import TypeAlias
 
+from sequencer.mempool.screening import ScreenedItems
+from sequencer.mempool.window import Charge
 from sequencer.types.batch import Batch, decode_payload
 from sequencer.types.effects import CheckItems, OutputQueue
-from sequencer.types.item import CheckedItem
+from sequencer.types.item import CheckedItem, estimate_decoded_bytes
+from sequencer.types.parameters import BATCH_OVERHEAD_BYTES
 from sequencer.types.primitives import Digest, TableBounds, ValidatorIndex
 
-MAX_CHECKED_BATCHES = 16_384
-"""The size of the result cache. The oldest batch is evicted and checked again if it is needed."""
 MAX_CHECKED_BYTES = 64 << 20
-"""The limit on the payloads of those batches."""
+"""The limit on the decoded size of the results that wait for a later block."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,11 +43,8 @@ class SubmissionCheck:
     """A check of the prefix of a client request that fits the admission window."""
 
     request: int
-    items: tuple[bytes, ...]
-    weight: int
-    """The capacity reserved in that window."""
-    excess: int
-    """The number of items after the prefix."""
+    items: Sequence[bytes]
+    screened: ScreenedItems
     received_ms: int
 
 
@@ -51,8 +52,8 @@ class SubmissionCheck:
 class GossipCheck:
     """A check of the prefix of a gossip message that fits the admission window."""
 
-    items: tuple[bytes, ...]
-    weight: int
+    items: Sequence[bytes]
+    charges: Sequence[Charge]
     received_ms: int
 
 
@@ -64,44 +65,44 @@ CheckedBatch: TypeAlias = tuple[tuple[bytes, CheckedItem], ...]
 class ItemChecks:
     """The checks in progress and the cached results for batches."""
 
-    def __init__(self, admitted: Mapping[bytes, CheckedItem], max_bytes: int = MAX_CHECKED_BYTES) -> None:
+    def __init__(
+        self, admitted: Mapping[bytes, CheckedItem], lanes: int = 1, max_bytes: int = MAX_CHECKED_BYTES
+    ) -> None:
         """`admitted` is a live view of the mempool's transactions by their encoding."""
         self._admitted = admitted
         self._max_bytes = max_bytes
+        self._lane_share = max_bytes // lanes
         self._next_request = 1
         self._open: dict[int, tuple[Check, dict[bytes, CheckedItem], tuple[bytes, ...]]] = {}
         """Each check in progress, with the results that were known and the items passed to the driver."""
         self._batches: dict[Digest, CheckedBatch | None] = {}
         self._batched: dict[bytes, CheckedItem] = {}
         """The same results by item. The key is not the id, because an id does not cover the signatures."""
-        self._evictable: dict[Digest, int] = {}
-        """The payload size of each batch outside the block that executes next, oldest first."""
-        self._evictable_bytes = 0
+        self._ahead: dict[Digest, tuple[ValidatorIndex, int]] = {}
+        """The lane of each batch outside the block that executes next, and the size of its results so far."""
+        self._lane_bytes: Counter[ValidatorIndex] = Counter()
+        self._waiting: defaultdict[ValidatorIndex, dict[Digest, Batch]] = defaultdict(dict)
+        """The batches whose check has not started. The lanes hold the same objects and bound their number."""
+        self._running: dict[ValidatorIndex, Digest] = {}
         self.output: OutputQueue[CheckItems] = OutputQueue()
 
     def get_bounds(self) -> TableBounds:
         """Return the size and limit of each table (I11)."""
-        return {
-            "batches_checked": (len(self._evictable), MAX_CHECKED_BATCHES),
-            "batches_checked_bytes": (self._evictable_bytes, self._max_bytes),
-        }
+        return {"batches_checked_bytes": (self._lane_bytes.total(), self._max_bytes)}
 
     def check_batch(self, batch: Batch) -> None:
         """Check a batch ahead of its execution, unless a check was already requested."""
-        if batch.digest in self._batches:
-            return
-        self._start_batch(batch)
-        self._evictable[batch.digest] = len(batch.payload)
-        self._evictable_bytes += len(batch.payload)
-        while len(self._evictable) > MAX_CHECKED_BATCHES or self._evictable_bytes > self._max_bytes:
-            self.release(next(iter(self._evictable)))
+        if batch.digest not in self._batches:
+            self._ahead[batch.digest] = batch.header.lane, 0
+            self._waiting[batch.header.lane][batch.digest] = batch
+            self._start_waiting(batch.header.lane)
 
     def require_batch(self, batch: Batch) -> CheckedBatch | None:
         """Return the (bytes, result) pairs of a batch of the next block, or None while they are being checked.
 
         The results stay until `release`, so that a block larger than the cache can execute.
         """
-        self._evictable_bytes -= self._evictable.pop(batch.digest, 0)
+        self._uncharge(batch.digest)
         if batch.digest not in self._batches:
             self._start_batch(batch)
         return self._batches[batch.digest]
@@ -132,18 +133,44 @@ class ItemChecks:
         if len(results) != len(missing):
             return None
         known.update(zip(missing, results, strict=True))
-        return self._complete(check, known)
+        completed = self._complete(check, known)
+        if isinstance(check, BatchCheck):
+            self._start_waiting(check.lane)
+        return completed
 
     def release(self, digest: Digest) -> None:
         """Evict the results of a batch that was executed or discarded."""
-        self._evictable_bytes -= self._evictable.pop(digest, 0)
+        self._uncharge(digest)
         for item, _ in self._batches.pop(digest, None) or ():
             self._batched.pop(item, None)
 
     def release_all(self) -> None:
         """Evict all batches, because a snapshot has replaced the lanes that would release them."""
-        for digest in list(self._batches):
+        self._waiting.clear()
+        for digest in [*self._ahead, *self._batches]:
             self.release(digest)
+
+    def _uncharge(self, digest: Digest) -> None:
+        if digest in self._ahead:
+            lane, size = self._ahead.pop(digest)
+            self._lane_bytes[lane] -= size
+            self._waiting[lane].pop(digest, None)
+            self._start_waiting(lane)
+
+    def _start_waiting(self, lane: ValidatorIndex) -> None:
+        waiting = self._waiting[lane]
+        while waiting and lane not in self._running and self._lane_bytes[lane] < self._lane_share:
+            digest = self._running[lane] = next(iter(waiting))
+            self._start_batch(waiting.pop(digest))
+
+    def _charge(self, check: BatchCheck, results: list[CheckedItem]) -> None:
+        """Count results that wait for a later block, or discard them if they do not fit. They are then recomputed."""
+        size = BATCH_OVERHEAD_BYTES + sum(map(estimate_decoded_bytes, check.items, results))
+        if self._lane_bytes.total() + size > self._max_bytes:
+            del self._batches[check.digest]
+        else:
+            self._ahead[check.digest] = check.lane, size
+            self._lane_bytes[check.lane] += size
 
     def _start_batch(self, batch: Batch) -> None:
         self._batches[batch.digest] = None
@@ -152,6 +179,10 @@ class ItemChecks:
     def _complete(self, check: Check, known: dict[bytes, CheckedItem]) -> CompletedCheck | None:
         results = [known[item] for item in check.items]
         if isinstance(check, BatchCheck):
+            if self._running.get(check.lane) == check.digest:
+                del self._running[check.lane]
+            if check.digest in self._ahead and self._batches.get(check.digest, ()) is None:
+                self._charge(check, results)
             if check.digest not in self._batches:
                 return None
             self._batches[check.digest] = tuple(zip(check.items, results, strict=True))

@@ -96,8 +96,8 @@ class Replica:
         """Start the components from their recovered state (R1)."""
         effects.extend(out.StoreExecution(executed) for executed in self._components.recovered.replayed)
         self._lanes.restore(self._components.restored_batches, self._components.restored_votes)
-        self._certifier.start()
         self._components.stop_signing_on_alarm()
+        self._certifier.start()
         self._consensus.start(now)
 
     def handle(self, event: events.Event, now: Instant) -> tuple[out.Effect, ...]:
@@ -176,6 +176,14 @@ class Replica:
         """The reason why this validator follows the chain without signing, if it does (D1, D3)."""
         return self._components.observer_reason
 
+    def get_alarm(self) -> str | None:
+        """Return the safety violation that makes this node's results untrustworthy, if any (C2, E2)."""
+        return self._components.alarm
+
+    def screen_item(self, item: bytes) -> out.SubmissionResult | None:
+        """Return the rejection of a duplicate, stale or unfunded bundle without decoding it, or else None (O8)."""
+        return self._components.screen.check(item)
+
     def get_held(self, bundle_id: Digest) -> SignedBundle | None:
         """Return the bundle if it is in the mempool."""
         return self._mempool.get(bundle_id)
@@ -216,7 +224,7 @@ class Replica:
             case events.Continued():
                 self._step_loop.on_continued()
             case events.ItemsChecked(request, results):
-                return self._on_checked(self._checks.on_checked(request, results), now)
+                return self._on_checked(self._checks.on_checked(request, results), now) or bool(self._checks.output)
             case events.ItemsSubmitted(request, items):
                 self._on_items_submitted(request, items, now)
             case events.ItemsGossiped(items):
@@ -355,16 +363,16 @@ class Replica:
         self._consensus.on_finalized_chain(FinalizedHeader(blocks[-1].header, blocks[-1].finalization), now)
 
     def _on_items_submitted(self, request: int, items: tuple[bytes, ...], now: Instant) -> None:
-        """Check the prefix of a request that fits the admission window. The rest is never decoded (O6)."""
-        count, weight = self._mempool.client_window.reserve(items, self._mempool.by_bytes)
-        self._submissions_rejected += count < len(items)
-        check = SubmissionCheck(request, items[:count], weight, len(items) - count, now.mono_ms)
+        """Check the items that pass screening and fit the admission window. The rest are never decoded (O6, O8)."""
+        screened = self._components.screen.reserve(items, self._mempool.client_window)
+        self._submissions_rejected += screened.excess > 0
+        check = SubmissionCheck(request, screened.items, screened, now.mono_ms)
         self._on_checked(self._checks.start(check), now)
 
     def _on_items_gossiped(self, items: tuple[bytes, ...], now: Instant) -> None:
         if self._config.is_gossip_enabled:
-            count, weight = self._mempool.gossip_window.reserve(items, self._mempool.by_bytes)
-            self._on_checked(self._checks.start(GossipCheck(items[:count], weight, now.mono_ms)), now)
+            screened = self._components.screen.reserve(items, self._mempool.gossip_window)
+            self._on_checked(self._checks.start(GossipCheck(screened.items, screened.charges, now.mono_ms)), now)
 
     def _on_checked(self, completed: CompletedCheck | None, now: Instant) -> bool:
         """Pass check results to the waiting component. Return whether the step loop needs to run."""
@@ -372,11 +380,11 @@ class Replica:
             return False
         check, results = completed
         match check:
-            case SubmissionCheck(request, items, weight, excess, received_ms):
-                self._mempool.client_window.release(weight)
-                self._mempool.on_submitted(request, items, results, now, excess, now.mono_ms - received_ms)
-            case GossipCheck(_, weight, received_ms):
-                self._mempool.gossip_window.release(weight)
+            case SubmissionCheck(request, _, screened, received_ms):
+                self._mempool.client_window.release(screened.charges)
+                self._mempool.on_submitted(request, screened, results, now, now.mono_ms - received_ms)
+            case GossipCheck(_, charges, received_ms):
+                self._mempool.gossip_window.release(charges)
                 self._mempool.on_gossiped(results, now, now.mono_ms - received_ms)
                 self._components.relay.on_gossiped(results)
             case BatchCheck(_, lane):

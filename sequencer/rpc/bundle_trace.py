@@ -71,12 +71,12 @@ class BundleTrace:
                 return BundleStatus.PENDING
             case Status.INADMISSIBLE:
                 if self.dropped is not None and self.dropped.reason in (DropReason.REPLACED, DropReason.EXPIRED):
-                    return _STATUS_BY_DROP_REASON[self.dropped.reason]
+                    return BundleStatus(self.dropped.reason.value)
                 return _STATUS_BY_REJECTION.get(self.result.reason, BundleStatus.INADMISSIBLE)
 
     def _get_unordered_status(self) -> BundleStatus:
         if self.dropped is not None:
-            return _STATUS_BY_DROP_REASON[self.dropped.reason]
+            return BundleStatus(self.dropped.reason.value)
         return BundleStatus.UNKNOWN if self.bundle is None else BundleStatus.PENDING
 
 
@@ -84,4 +84,3 @@ _STATUS_BY_REJECTION = {
     Reason.EXPIRED.value: BundleStatus.EXPIRED,
     Reason.SEQUENCE_USED.value: BundleStatus.REPLACED,
 }
-_STATUS_BY_DROP_REASON = {DropReason.REPLACED: BundleStatus.REPLACED, DropReason.EXPIRED: BundleStatus.EXPIRED}

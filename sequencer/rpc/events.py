@@ -7,6 +7,7 @@ reading is disconnected by the connection's write timeout.
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
 
 import trio
 from starlette.requests import Request
@@ -55,8 +56,17 @@ def read_start_height(request: Request) -> Height:
 
 async def generate_events(backend: RpcBackend, throttle: Throttle, start: Height) -> AsyncGenerator[str, None]:
     """Yield `block` events from `start`, each `certificate` after the blocks it covers, and `pruned` for a gap."""
-    height, certified, seen = max(start, 1), 0, 0
     yield ": connected\n\n"
+    try:
+        async with aclosing(_follow_chain(backend, throttle, start)) as events:
+            async for event in events:
+                yield event
+    except UnavailableError as error:
+        yield _format("error", {"code": ErrorCode.UNAVAILABLE, "message": str(error)})
+
+
+async def _follow_chain(backend: RpcBackend, throttle: Throttle, start: Height) -> AsyncGenerator[str, None]:
+    height, certified, seen = max(start, 1), 0, 0
     while True:
         await throttle.wait()
         records = await backend.get_blocks(height, height + BLOCKS_PER_READ)
@@ -78,10 +88,7 @@ async def generate_events(backend: RpcBackend, throttle: Throttle, start: Height
                 yield _format("certificate", make_certificate_info(certificate))
         if not records:
             with trio.move_on_after(KEEP_ALIVE_SECONDS) as timeout:
-                try:
-                    seen = await backend.wait_for_update(seen)
-                except UnavailableError:
-                    await trio.sleep_forever()
+                seen = await backend.wait_for_update(seen)
             if timeout.cancelled_caught:
                 yield ": keep-alive\n\n"
 

@@ -1,7 +1,9 @@
 """Read-only queries of the block store, used for recovery, RPC and serving peers.
 
-A query finds a record in the SQLite index, reads it from a segment file and verifies its checksum. Getters return None
-for a record that is pruned, corrupt or not yet written. A block's *finalization* is its certificate of FINALIZE votes.
+A query finds a record in the SQLite index, reads it from a segment file and verifies its checksum and that it is the
+requested record. Getters return None for a record that is pruned, corrupt or not yet written.
+
+A block's *finalization* is its certificate of FINALIZE votes.
 A block without one is final because a descendant has one.
 
 A lane is one validator's hash chain of batches. A commitment holds the Merkle roots that result from executing a block.
@@ -11,10 +13,13 @@ from __future__ import annotations
 
 import sqlite3
 import threading
+from collections import Counter
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
+from sequencer.errors import DecodeError
 from sequencer.store.encoding import (
     ExecutionView,
     Frame,
@@ -36,6 +41,8 @@ from sequencer.types.outcome import ItemResult, Status
 from sequencer.types.primitives import Digest, Height
 
 MAX_SQLITE_INTEGER = 2**63 - 1
+MAX_VERIFIED_EXECUTIONS = 1_024
+_T = TypeVar("_T")
 
 
 class TransactionRow(NamedTuple):
@@ -50,9 +57,19 @@ class TransactionRow(NamedTuple):
 class BlockReader:
     """A thread-safe reader that can run concurrently with the `BlockStore` that writes the files."""
 
-    def __init__(self, directory: Path, index_path: Path, update_index: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        directory: Path,
+        index_path: Path,
+        update_index: Callable[[], None],
+        is_consistent: Callable[[ExecutedBlock], bool],
+    ) -> None:
         """Open the files. Queries first call `update_index`, so that they see every completed write."""
+        self.counters: Counter[str] = Counter(records_invalid=0)
         self._update_index = update_index
+        self._is_consistent = is_consistent
+        self._verified: dict[int, tuple[Height, int]] = {}
+        """A direct-mapped cache with the height and hash of execution results that passed `is_consistent`."""
         self._directory = directory
         self._segments = SegmentReader(directory)
         self._lock = threading.Lock()
@@ -62,12 +79,12 @@ class BlockReader:
     def get_batch(self, digest: Digest) -> Batch | None:
         """Return the batch with this digest."""
         frame = self._find("SELECT segment, offset, length FROM batches WHERE digest = ?", digest)
-        return None if frame is None else decode_batch(frame.body)
+        return self._decode(frame, decode_batch, lambda batch: batch.digest == digest and batch.is_payload_intact)
 
     def get_stored_block(self, height: Height) -> StoredBlock | None:
         """Return the block at `height` without its batches."""
         frame = self._find("SELECT segment, offset, length FROM blocks WHERE height = ?", height)
-        return None if frame is None else decode_stored_block(frame.body)
+        return self._decode(frame, decode_stored_block, lambda block: block.header.height == height)
 
     def get_block(self, height: Height) -> FinalizedBlock | None:
         """Return the block at `height` with its batches, or None if any part is unreadable."""
@@ -120,7 +137,7 @@ class BlockReader:
 
     def get_executed(self, height: Height) -> ExecutedBlock | None:
         """Return the result of executing the block at `height`."""
-        frame = self._find("SELECT segment, offset, length FROM executed WHERE height = ?", height)
+        frame = self._find_verified_execution(height)
         return None if frame is None else decode_executed_block(frame.body)
 
     def get_certificate(self, height: Height) -> CommitmentCertificate | None:
@@ -136,8 +153,9 @@ class BlockReader:
         return self._find_certificate("<= ? ORDER BY height DESC LIMIT 1", max_height)
 
     def _find_certificate(self, condition: str, height: Height) -> CommitmentCertificate | None:
-        frame = self._find(f"SELECT segment, offset, length FROM certificates WHERE height {condition}", height)
-        return None if frame is None else decode_commitment_certificate(frame.body)
+        rows = self._query(f"SELECT * FROM certificates WHERE height {condition}", height)
+        frame = self._read(FrameLocation(*rows[0][1:])) if rows else None
+        return self._decode(frame, decode_commitment_certificate, lambda found: found.height == rows[0][0])
 
     def get_transaction(self, item_id: Digest) -> TransactionRow | None:
         """Return an item's result. If the item was ordered repeatedly, an admitted copy takes precedence."""
@@ -165,8 +183,30 @@ class BlockReader:
         return frozenset(each.index for each in execution.decode_results() if each.status is not Status.INADMISSIBLE)
 
     def _view_execution(self, height: Height) -> ExecutionView | None:
-        frame = self._find("SELECT segment, offset, length FROM executed WHERE height = ?", height)
+        frame = self._find_verified_execution(height)
         return None if frame is None else ExecutionView(frame.body)
+
+    def _find_verified_execution(self, height: Height) -> Frame | None:
+        def is_valid(block: ExecutedBlock) -> bool:
+            return block.header.height == height and self._is_consistent(block)
+
+        frame = self._find("SELECT segment, offset, length FROM executed WHERE height = ?", height)
+        slot, fingerprint = height % MAX_VERIFIED_EXECUTIONS, (height, hash(frame))
+        if self._verified.get(slot) != fingerprint and self._decode(frame, decode_executed_block, is_valid) is None:
+            return None
+        self._verified[slot] = fingerprint
+        return frame
+
+    def _decode(self, frame: Frame | None, decode: Callable[[bytes], _T], is_valid: Callable[[_T], bool]) -> _T | None:
+        """Return a frame's record. One that is wrong in spite of its checksum is counted and treated as missing."""
+        if frame is None:
+            return None
+        with suppress(DecodeError):
+            if is_valid(record := decode(frame.body)):
+                return record
+        with self._lock:
+            self.counters["records_invalid"] += 1
+        return None
 
     def get_oldest_executed_height(self) -> Height | None:
         """Return the lowest height with an execution result. Once one is indexed, this never waits for indexing."""
@@ -195,7 +235,8 @@ class BlockReader:
             0,
         )
         frames = (self._read(FrameLocation(*row)) for row in rows)
-        return tuple(decode_batch(frame.body) for frame in frames if frame is not None)
+        batches = (self._decode(frame, decode_batch, lambda batch: batch.is_payload_intact) for frame in frames)
+        return tuple(batch for batch in batches if batch is not None)
 
     def close(self) -> None:
         """Close the files."""

@@ -97,11 +97,13 @@ class BlockStore:
             self._opened = opened.pop_all()
 
     def _open_index(self) -> BlockIndex:
+        if not self.index_path.exists() and self._writer.end > FrameLocation(1, 0, 0):
+            return self._replace_index("index_missing")
         try:
             index = BlockIndex(self.index_path)
             reason = self._find_mismatch(index)
-        except CorruptIndexError:
-            return self._replace_index("index_unreadable")
+        except CorruptIndexError as error:
+            return self._replace_index("index_altered" if error.check == "index.checksum" else "index_unreadable")
         if reason is not None:
             index.close()
             return self._replace_index(reason)
@@ -170,8 +172,9 @@ class BlockStore:
 
     @contextmanager
     def lock_index(self) -> Iterator[BlockIndex]:
-        """Bring the index up to date and yield it for exclusive use."""
+        """Verify the index, bring it up to date and yield it for exclusive use."""
         with self._index_lock:
+            self._index.verify()
             self.update_index()
             yield self._index
 
@@ -200,7 +203,7 @@ class BlockStore:
         self._unordered = {}
         with self.lock_index() as index, closing(SegmentReader(self.directory)) as reader:
             for digest, lane, position, location in index.get_unordered_batches():
-                if reader.read(location) is None:
+                if not _is_intact_batch(reader.read(location)):
                     self.counters["frames_unreadable"] += 1
                     index.clear_batch_location(digest)
                 else:
@@ -296,3 +299,10 @@ class BlockStore:
 
 def _count_held_bytes(entries: Iterable[_Entry]) -> int:
     return sum(location.length for value, location in entries if not isinstance(value, BatchHeader))
+
+
+def _is_intact_batch(frame: Frame | None) -> bool:
+    try:
+        return frame is not None and decode_batch(frame.body).is_payload_intact
+    except DecodeError:
+        return False

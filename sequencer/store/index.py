@@ -19,14 +19,14 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from sequencer.errors import StoreError
-from sequencer.store import transaction_index
+from sequencer.store import index_checksum, transaction_index
 from sequencer.store.encoding import StoredBlock, VoteLogPosition
 from sequencer.store.segments import FrameLocation
 from sequencer.types.batch import BatchHeader
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.primitives import Cut, Digest, Height
 
-SCHEMA_VERSION = 4
+SCHEMA_VERSION = 5
 
 _SCHEMA = f"""
 CREATE TABLE meta (name TEXT PRIMARY KEY, first INTEGER NOT NULL, second INTEGER NOT NULL) WITHOUT ROWID;
@@ -43,6 +43,7 @@ CREATE TABLE executed (
 CREATE TABLE certificates (
     height INTEGER PRIMARY KEY, segment INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL);
 {transaction_index.SCHEMA}
+{index_checksum.SCHEMA}
 """
 
 _PUT_BATCH = """
@@ -114,14 +115,27 @@ class BlockIndex:
             (result,) = self._db.execute("PRAGMA quick_check(1)").fetchone()
             if result != "ok":
                 raise CorruptIndexError(f"block index is corrupt: {result}")
+            self._verified_version: int | None = None
+            self.verify()
+            index_checksum.track_changes(self._db)
             opened.pop_all()
+
+    def verify(self) -> None:
+        """Raise `CorruptIndexError` if rows were altered. Later calls are cheap unless another program has written."""
+        with wrap_sqlite_errors("read"):
+            (version,) = self._db.execute("PRAGMA data_version").fetchone()
+            if version != self._verified_version and not index_checksum.is_checksum_valid(self._db):
+                message = "the block index was altered; restart the node to rebuild it"
+                raise CorruptIndexError(message, check="index.checksum")
+        self._verified_version = version
 
     @contextmanager
     def transaction(self) -> Iterator[None]:
-        """Apply the enclosed changes atomically."""
+        """Apply the enclosed changes atomically. Every change needs a transaction, which updates the checksum."""
         with wrap_sqlite_errors("write"), self._db:
             self._db.execute("BEGIN IMMEDIATE")
             yield
+            index_checksum.update_checksum(self._db)
 
     def set_indexed_end(self, end: FrameLocation, top_height: Height) -> None:
         """Record that all frames before `end` are indexed and that their segment reaches `top_height`."""
@@ -192,7 +206,7 @@ class BlockIndex:
 
     def clear_batch_location(self, digest: Digest) -> None:
         """Turn the batch's row into a placeholder, which the next `put_batch` fills."""
-        with wrap_sqlite_errors("write"):
+        with self.transaction():
             self._db.execute("UPDATE batches SET segment = -1, offset = -1, length = 0 WHERE digest = ?", (digest,))
 
     def get_contiguous_height(self, base: Height) -> Height:
@@ -260,12 +274,12 @@ class BlockIndex:
 
     def delete_segment(self, number: int) -> None:
         """Delete a segment's row. The caller deletes the file after committing."""
-        with wrap_sqlite_errors("write"):
+        with self.transaction():
             self._db.execute("DELETE FROM segments WHERE number = ?", (number,))
 
     def delete_above(self, height: Height) -> None:
         """Delete the blocks above `height` and mark their batches as unordered."""
-        with wrap_sqlite_errors("write"):
+        with self.transaction():
             self._db.execute("DELETE FROM blocks WHERE height > ?", (height,))
             self._db.execute("UPDATE batches SET height = NULL WHERE height > ?", (height,))
 

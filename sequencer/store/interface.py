@@ -19,6 +19,7 @@ from sequencer.types.effects import (
     PersistBatch,
     PersistBlock,
     PersistVote,
+    RaiseAlarm,
     SaveSnapshot,
     StoreCommitmentCertificate,
     StoreEvidence,
@@ -29,7 +30,7 @@ from sequencer.types.peer_messages import MAX_SYNC_HEADERS
 from sequencer.types.primitives import Height
 from sequencer.types.recovery import RecoveredState
 
-PersistEffect: TypeAlias = PersistVote | PersistBatch | PersistBlock | InstallSnapshot
+PersistEffect: TypeAlias = PersistVote | PersistBatch | PersistBlock | InstallSnapshot | RaiseAlarm
 """A write that must be durable before any later effect, such as sending a vote, is performed."""
 
 StoreEffect: TypeAlias = PersistEffect | StoreExecution | StoreCommitmentCertificate | StoreEvidence

@@ -16,7 +16,7 @@ import fcntl
 import os
 import threading
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from pathlib import Path
@@ -50,12 +50,14 @@ from sequencer.types.effects import (
     PersistBatch,
     PersistBlock,
     PersistVote,
+    RaiseAlarm,
     SaveSnapshot,
     StoreCommitmentCertificate,
     StoreEvidence,
     StoreExecution,
 )
 from sequencer.types.events import BatchesLoaded, BlocksLoaded, SnapshotChunkLoaded, SnapshotLoaded
+from sequencer.types.executed import ExecutedBlock
 from sequencer.types.primitives import Digest, Height, View
 from sequencer.types.recovery import FinalizedMark, RecoveredState, VoteRecord
 from sequencer.types.vote import Certificate
@@ -72,6 +74,7 @@ MIN_RETAIN_BYTES = 1 << 20
 VOTE_LOG_DIRECTORY = "votes"
 EVIDENCE_FILE = "evidence.log"
 LOCK_FILE = "lock"
+ALARM_FILE = "alarm.txt"
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,8 +105,15 @@ class NodeStore:
     """Implements `Store`. The home directory stays locked until `close`."""
 
     def __init__(
-        self, home: Path, disk: Disk, *, is_validator: bool = True, options: StoreOptions | None = None
+        self,
+        home: Path,
+        disk: Disk,
+        *,
+        is_validator: bool = True,
+        options: StoreOptions | None = None,
+        is_consistent: Callable[[ExecutedBlock], bool] = lambda _: True,
     ) -> None:
+        """Open the store. Queries withhold the execution results that `is_consistent` rejects."""
         self.home = home
         self._disk = disk
         self._options = options or StoreOptions()
@@ -120,7 +130,9 @@ class NodeStore:
             self._blocks = opened.enter_context(closing(BlockStore(home, disk, segment_bytes, segment_heights)))
             self._snapshots = SnapshotStore(home / "snapshots", disk)
             self._evidence = opened.enter_context(closing(EvidenceLog(home / EVIDENCE_FILE, disk)))
-            self.reader = BlockReader(self._blocks.directory, self._blocks.index_path, self._blocks.update_index)
+            self.reader = BlockReader(
+                self._blocks.directory, self._blocks.index_path, self._blocks.update_index, is_consistent
+            )
             opened.callback(self.reader.close)
             if is_validator:
                 self._open_vote_log(opened)
@@ -176,7 +188,13 @@ class NodeStore:
             certificates=self._get_certificates(finalized_view),
             evidence=self._evidence.stored,
             get_admitted_items=self.reader.get_admitted_items,
+            alarm=self._read_alarm(),
         )
+
+    def _read_alarm(self) -> str | None:
+        path = self.home / ALARM_FILE
+        with wrap_os_errors("read", path):
+            return f"{path.read_text(errors='replace').strip()} (recorded in {ALARM_FILE})" if path.exists() else None
 
     def _drop_blocks_after_gap(self, index: BlockIndex, base: Height) -> Height:
         """Unindex all blocks from the first missing or corrupt one above `base`, and return the height before it.
@@ -260,6 +278,8 @@ class NodeStore:
                     values.append(certificate)
                 case StoreEvidence(evidence):
                     self._evidence.append(evidence)
+                case RaiseAlarm(reason) if not (self.home / ALARM_FILE).exists():
+                    self._disk.replace(self.home / ALARM_FILE, f"{reason}\n".encode())
                 case InstallSnapshot(manifest):
                     values.append(manifest.chain.certificate)
         position = VoteLogPosition(0, 0) if self._vote_log is None else self._vote_log.position
@@ -339,6 +359,7 @@ class NodeStore:
     def get_statistics(self) -> StoreStatistics:
         """Return the current metrics. Any thread may call this."""
         counters: Counter[str] = self._blocks.counters + self._snapshots.counters + self._evidence.counters
+        counters += self.reader.counters
         return StoreStatistics(
             self._disk.sync_count,
             None if self._vote_log is None else self._vote_log.position,

@@ -16,7 +16,7 @@ from hashlib import sha256
 from itertools import pairwise
 from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
 
-from msgspec import Meta, structs
+from msgspec import Meta, Struct, structs
 
 from sequencer.codec import U64, U64_MAX, WireStruct, cached_property, convert, encode
 from sequencer.crypto.hashing import Tag
@@ -30,6 +30,7 @@ MAX_CONDITIONS_PER_LEG = 64
 MAX_OPERATIONS_PER_LEG = 64
 MAX_ACCESS_KEYS_PER_LEG = 256
 MAX_ENTRIES_PER_LEG = 1_024
+MAX_REFERENCES_PER_LEG = 32
 MAX_DEPS = 16
 MAX_ARGUMENTS_PER_OPERATION = 8
 MAX_CHANNEL = 15
@@ -182,6 +183,12 @@ class Leg(WireStruct, frozen=True, dict=True):
     def validate(self) -> None:
         if self.access and any(left[0] >= right[0] for left, right in pairwise(self.access)):
             raise DecodeError("access", "must be strictly ascending by key")
+        if len(self.operations) * MAX_ARGUMENTS_PER_OPERATION > MAX_REFERENCES_PER_LEG:
+            count = sum(type(value) is OutputReference for each in self.operations for value in each.arguments)
+            if count > MAX_REFERENCES_PER_LEG:
+                raise DecodeError(
+                    "operations", f"have {count} references, at most {MAX_REFERENCES_PER_LEG} are allowed"
+                )
 
     @cached_property
     def digest(self) -> Digest:
@@ -192,6 +199,17 @@ class Leg(WireStruct, frozen=True, dict=True):
     def access_modes(self) -> Mapping[str, AccessMode] | None:
         """`access` as a mapping."""
         return None if self.access is None else dict(self.access)
+
+
+class BundleHeader(Struct, frozen=True, array_like=True, gc=False):
+    """The leading fields of a `Bundle`. They are unauthenticated until `check_item` has accepted the item."""
+
+    chain_id: Digest
+    payer: Address
+    channel: Annotated[int, Meta(ge=0, le=MAX_CHANNEL)]
+    sequence: U64
+    valid_from: Height
+    valid_until: Height
 
 
 class Bundle(WireStruct, frozen=True, dict=True):
@@ -224,6 +242,10 @@ class Bundle(WireStruct, frozen=True, dict=True):
         """The hash of all fields, with each leg replaced by its digest."""
         # mutant: legs_unsigned
         legs = [leg.digest for leg in self.legs]
+        return self.compute_id(legs)
+
+    def compute_id(self, legs: list[Digest]) -> Digest:
+        """Return the id, given the digests of the legs."""
         terms = (self.payer, self.channel, self.sequence, self.valid_from, self.valid_until, self.decide_within)
         return sha256(_BUNDLE_TAG + self.chain_id + encode((*terms, self.deps, legs, self.no_wait))).digest()
 
@@ -265,13 +287,13 @@ class Bundle(WireStruct, frozen=True, dict=True):
                         yield leg.rollup, argument
 
     @cached_property
-    def _reference_count(self) -> int:
+    def reference_count(self) -> int:
         return sum(1 for _ in self._references)
 
     @property
     def has_references(self) -> bool:
         """Whether any leg uses the output of another leg (A15)."""
-        return self._reference_count > 0
+        return self.reference_count > 0
 
     @cached_property
     def inputs(self) -> dict[RollupId, tuple[tuple[int, str], ...]]:
@@ -304,7 +326,7 @@ class Bundle(WireStruct, frozen=True, dict=True):
     @cached_property
     def work(self) -> int:
         """An estimate of the execution cost, where a simple transfer costs 1. It is used for resource limits (A3)."""
-        steps, lookups = 0, self._reference_count
+        steps, lookups = 0, self.reference_count
         for leg in self.legs:
             steps += len(leg.operations) + len(leg.conditions)
             lookups += len(leg.access or ())

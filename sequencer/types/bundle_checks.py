@@ -13,10 +13,10 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import TypeAlias
 
-from sequencer.types.bundle import Argument, Bundle, HeightWindow, Operation, OutputReference, TimeWindow
+from sequencer.types.bundle import Argument, Bundle, BundleHeader, HeightWindow, Operation, OutputReference, TimeWindow
 from sequencer.types.genesis import ExecutorSet, ItemRules
 from sequencer.types.outcome import Reason, Rejection
-from sequencer.types.primitives import SYSTEM_NAMESPACE, RollupId
+from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, RollupId
 
 BURN = "burn"
 """The operation burn(asset, amount), which debits the leg's signer."""
@@ -27,12 +27,19 @@ _Balance: TypeAlias = defaultdict[tuple[str, OutputReference | None], int]
 """Burns minus mints, by asset and output reference. The key None accumulates the literal amounts."""
 
 
-def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
-    """Return a rejection if the bundle is invalid regardless of its position in the log (A3)."""
-    if bundle.chain_id != rules.chain_id:
+def check_chain_and_window(bundle: Bundle | BundleHeader, chain_id: Digest) -> Rejection | None:
+    """Run the stateless checks that need only the header."""
+    if bundle.chain_id != chain_id:
         return Rejection(Reason.WRONG_CHAIN, "item.body.chain_id", "belongs to another network")
     if bundle.valid_from > bundle.valid_until:
         return Rejection(Reason.BAD_WINDOW, "item.body.valid_from", "is above valid_until")
+    return None
+
+
+def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
+    """Return a rejection if the bundle is invalid regardless of its position in the log (A3)."""
+    if rejection := check_chain_and_window(bundle, rules.chain_id):
+        return rejection
     for index, leg in enumerate(bundle.legs):
         if leg.entries and leg.rollup not in rules.data_rollups:
             detail = f"rollup {leg.rollup} is not a data rollup; publish to a rollup whose VM is 'data'"

@@ -224,7 +224,7 @@ class BanPeer:
 
 @dataclass(frozen=True, slots=True)
 class RaiseAlarm:
-    """Report a safety violation that the fault assumption should rule out. The replica has stopped signing."""
+    """Durably record and report a safety violation. The replica has stopped signing (C2, E2)."""
 
     reason: str
 

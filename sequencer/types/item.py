@@ -28,13 +28,13 @@ from sequencer.types.attestation import (
     attestation_from_fields,
     compute_attestation_signing_bytes,
 )
-from sequencer.types.bundle import MAX_CHANNEL, Bundle
+from sequencer.types.bundle import Bundle, BundleHeader
 from sequencer.types.bundle_checks import check_bundle
 from sequencer.types.cross_rollup import DELIVER_KIND, MessageDelivery
 from sequencer.types.genesis import ItemRules
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.parameters import MAX_ITEM_BYTES, MAX_LEGS
-from sequencer.types.primitives import Address, Digest, Height, Signature
+from sequencer.types.primitives import Digest, Signature
 from sequencer.types.signing import decode_signers
 
 
@@ -53,6 +53,8 @@ INVALID_ITEM_KIND = 0
 SYSTEM_ITEM_KIND = 6
 """The kind under which a block lists a system item. It tells a verifier that the bundle has no leg leaves (A27)."""
 
+_ITEM_OVERHEAD_BYTES = 1_024
+_OBJECT_BYTES = 112
 _KINDS_BY_PREFIX = {bytes((0x93, kind)): kind for kind in ItemKind}  # 0x93 starts an array of three elements.
 
 
@@ -72,16 +74,17 @@ class SignedBundle(WireStruct, frozen=True, dict=True, tag=ItemKind.BUNDLE.value
         """The bundle id, which does not cover the signatures."""
         return self.bundle.id
 
-
-class BundleHeader(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The leading fields of a `Bundle`. They are unauthenticated until `check_item` has accepted the item."""
-
-    chain_id: Digest
-    payer: Address
-    channel: Annotated[int, Meta(ge=0, le=MAX_CHANNEL)]
-    sequence: U64
-    valid_from: Height
-    valid_until: Height
+    @cached_property
+    def decoded_bytes(self) -> int:
+        """An upper estimate of the memory that the encoding, the objects and their cached properties occupy (O8)."""
+        objects = len(self.bundle.deps) + 2 * self.bundle.reference_count
+        for leg in self.bundle.legs:
+            objects += 5 + 2 * (len(leg.conditions) + len(leg.access or ())) + len(leg.entries)
+            for operation in leg.operations:
+                objects += 2
+                for value in operation.arguments:  # One wide character quadruples the size of a string.
+                    objects += 5 if type(value) is str and not value.isascii() else 1
+        return _ITEM_OVERHEAD_BYTES + 2 * len(self.item_bytes) + _OBJECT_BYTES * objects
 
 
 class _BundlePrefix(msgspec.Struct, array_like=True, gc=False, tag=ItemKind.BUNDLE.value):
@@ -100,6 +103,19 @@ def peek_bundle_header(item: bytes) -> BundleHeader | None:
         return _PREFIX_DECODER.decode(item).header
     except (msgspec.DecodeError, RecursionError):
         return None
+
+
+class _UndecodedBundle(Bundle, frozen=True):
+    legs: Annotated[tuple[msgspec.Raw, ...], Meta(max_length=MAX_LEGS)]  # type: ignore[assignment]
+
+
+def peek_bundle_id(item: bytes) -> Digest:
+    """Return the id of an encoded bundle without decoding its legs, or the item's hash if that is impossible."""
+    try:
+        _, bundle, _ = msgspec.msgpack.decode(item, type=tuple[int, _UndecodedBundle, msgspec.Raw])
+    except (msgspec.DecodeError, RecursionError):
+        return hash_tagged(Tag.ITEM, item)
+    return bundle.compute_id([hash_tagged(Tag.LEG, bytes(leg)) for leg in bundle.legs])
 
 
 class _CertificateBody(WireStruct, frozen=True):
@@ -150,6 +166,13 @@ def compute_item_id(item: bytes, checked: CheckedItem) -> Digest:
 def get_work(checked: CheckedItem) -> int:
     """Return the estimated cost of executing the item, where a simple transfer costs 1."""
     return checked.bundle.work if isinstance(checked, SignedBundle) else 1
+
+
+def estimate_decoded_bytes(item: bytes, checked: CheckedItem) -> int:
+    """Return an upper estimate of the memory that an item occupies together with the result of its checks."""
+    if isinstance(checked, SignedBundle):
+        return checked.decoded_bytes
+    return _ITEM_OVERHEAD_BYTES + len(item) * (1 if isinstance(checked, Rejection) else 32)
 
 
 def check_items(items: Iterable[bytes], rules: ItemRules, verifier: Verifier) -> tuple[CheckedItem, ...]:

@@ -90,6 +90,8 @@ class RecoveredState:
     """Stored evidence, oldest first. The replica verifies it again."""
     get_admitted_items: Callable[[BlockHeader], Container[int]] = lambda header: ()
     """Returns the indices of the items that this node admitted when it executed a block, as far as they are known."""
+    alarm: str | None = None
+    """A safety violation that an earlier run detected and the operator has not cleared (C2, E2)."""
 
 
 EMPTY_RECOVERY = RecoveredState(None, None, (), None, None, (), (), None, None)

@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from sequencer.mempool.mempool import Mempool
-from sequencer.types.bundle import Bundle, Leg, Operation
+from sequencer.mempool.screening import ScreenedItems
+from sequencer.types.bundle import Bundle, BundleHeader, Leg, Operation
 from sequencer.types.effects import RespondToSubmission, SubmissionResult
 from sequencer.types.item import CheckedItem, SignedBundle
 from sequencer.types.outcome import Reason, Rejection
@@ -48,6 +49,9 @@ class FakeAccounts:
     def get_sequence(self, payer: Address, channel: int) -> int:
         return self.sequences.get((payer, channel), 0)
 
+    def check_header(self, header: BundleHeader, size: int, pending_fees: int) -> Rejection | None:
+        return None
+
     def check_admission(
         self, bundle: Bundle, height: Height, expected_sequence: int, pending_fees: int
     ) -> Rejection | None:
@@ -89,7 +93,7 @@ class MempoolHarness:
         """Submit one request and return its results, or an empty list if the response is deferred."""
         self._requests += 1
         raw = [item.item_bytes if isinstance(item, SignedBundle) else b"raw" for item in items]
-        self.mempool.on_submitted(self._requests, raw, items, at(self.now_ms))
+        self.mempool.on_submitted(self._requests, ScreenedItems(raw), items, at(self.now_ms))
         return [s for response in self.responses() if response.request == self._requests for s in response.submissions]
 
     def gossip(self, *items: CheckedItem) -> None:

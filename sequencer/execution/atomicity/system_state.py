@@ -19,7 +19,7 @@ from __future__ import annotations
 from sequencer.codec import U64_MAX
 from sequencer.errors import LocalError
 from sequencer.state.journal import Journal
-from sequencer.types.bundle import Bundle
+from sequencer.types.bundle import Bundle, BundleHeader
 from sequencer.types.genesis import Genesis
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.parameters import Parameters
@@ -65,7 +65,9 @@ def compute_max_fee(bundle: Bundle, parameters: Parameters) -> int:
     return compute_fee(bundle, parameters, bundle.decide_within)
 
 
-def check_admission(bundle: Bundle, height: Height, expected_sequence: int, balance: int, fee: int) -> Rejection | None:
+def check_admission(
+    bundle: Bundle | BundleHeader, height: Height, expected_sequence: int, balance: int, fee: int
+) -> Rejection | None:
     """Check the sequence number, the validity window and the fee balance, and return the first failure."""
     # mutant: replay_accepted, sequence_reused
     if bundle.sequence < expected_sequence:
@@ -81,7 +83,7 @@ def check_admission(bundle: Bundle, height: Height, expected_sequence: int, bala
     if balance < fee:
         remedy = "fund it with `sequencer tx pay` or, on a devnet, `sequencer faucet`"
         return Rejection(
-            Reason.UNFUNDED, "item.body.payer", f"has a fee balance of {balance} but needs {fee}; {remedy}"
+            Reason.UNFUNDED, "item.body.payer", f"has a fee balance of {balance} but needs at least {fee}; {remedy}"
         )
     return None
 

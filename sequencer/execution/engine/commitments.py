@@ -27,17 +27,18 @@ from sequencer.state.state_tree import StateTree
 from sequencer.types.block import BlockHeader
 from sequencer.types.commitment import Commitment
 from sequencer.types.cross_rollup import MessageDelivery
-from sequencer.types.executed import NamespaceList
+from sequencer.types.executed import ExecutedBlock, NamespaceList
 from sequencer.types.genesis import Genesis
-from sequencer.types.item import CheckedItem, SignedBundle, get_item_kind
+from sequencer.types.item import CheckedItem, ItemKind, SignedBundle, get_item_kind
 from sequencer.types.leaves import (
     ExecutionEntry,
     encode_envelope_leaf,
     encode_leg_leaf,
     encode_namespace_entry,
     encode_pending_leaf,
+    get_envelope_kind,
 )
-from sequencer.types.outcome import OutcomeLeaf
+from sequencer.types.outcome import OutcomeLeaf, Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, RollupId
 
 EMPTY_ROOT = compute_root(())
@@ -133,6 +134,37 @@ def compute_outcome_root(outcomes: Sequence[OutcomeLeaf]) -> Digest:
 def compute_exec_root(entries: Sequence[ExecutionEntry]) -> Digest:
     """Return the root over entries that are already sorted by namespace."""
     return compute_root([entry.to_bytes() for entry in entries])
+
+
+def matches_commitment(block: ExecutedBlock) -> bool:
+    """Return whether a stored result hashes to its commitment, and its unhashed fields agree with the hashed ones."""
+    commitment = block.commitment
+    decided = sorted((each.item_id, each.status, each.reason) for each in block.decisions)
+    return (
+        commitment.block_digest == block.header.digest
+        and commitment.batch_root == compute_root(compute_namespace_entries(block.namespaces))
+        and commitment.outcome_root == compute_outcome_root(block.outcomes)
+        and commitment.exec_root == compute_exec_root(block.exec_entries)
+        and decided == [(leaf.bundle_id, leaf.status, leaf.reason) for leaf in block.outcomes]
+        and _results_match_decisions(block)
+    )
+
+
+def _results_match_decisions(block: ExecutedBlock) -> bool:
+    envelopes = block.namespaces[0].leaves if block.namespaces else ()
+    if len(envelopes) != len(block.results):
+        return False
+    decisions = {each.ordered_index: each for each in block.decisions if each.ordered_height == block.header.height}
+    for index, (result, envelope) in enumerate(zip(block.results, envelopes, strict=True)):
+        if (decision := decisions.get(index)) is None:
+            has_outcome = get_envelope_kind(envelope) in (ItemKind.BUNDLE, ItemKind.DELIVER)
+            is_valid = not has_outcome or result.status in (Status.PENDING, Status.INADMISSIBLE)
+        else:
+            expected = (decision.status, decision.reason, decision.fee)
+            is_valid = result.status is Status.PENDING or (result.status, result.reason, result.fee) == expected
+        if not is_valid or result.index != index or not envelope.endswith(result.item_id):
+            return False
+    return True
 
 
 def make_commitment(

@@ -23,7 +23,7 @@ from sequencer.execution.engine.history import StateListing, StateReading, State
 from sequencer.execution.vm.interface import LegFailure
 from sequencer.state.state_tree import StateTree
 from sequencer.types.block import BlockHeader
-from sequencer.types.bundle import Bundle
+from sequencer.types.bundle import Bundle, BundleHeader
 from sequencer.types.commitment import Commitment
 from sequencer.types.leaves import ExecutionEntry
 from sequencer.types.outcome import Rejection, Status
@@ -165,6 +165,12 @@ class ExecutedState:
         """
         fee = pending_fees + bundle.value + system_state.compute_max_fee(bundle, self._config.parameters)
         return system_state.check_admission(bundle, height, expected_sequence, self.get_fee_balance(bundle.payer), fee)
+
+    def check_header(self, header: BundleHeader, size: int, pending_fees: int) -> Rejection | None:
+        """Like `check_admission` for the next block, but with the lowest fee of an item of `size` bytes (O8)."""
+        expected = max(header.sequence, self.get_sequence(header.payer, header.channel))
+        fee = pending_fees + self._config.parameters.fee_base
+        return system_state.check_admission(header, self.height + 1, expected, self.get_fee_balance(header.payer), fee)
 
     def get_failures(self, bundle_id: Digest) -> tuple[LegFailure, ...]:
         """Return the leg failures of a recently aborted bundle."""

@@ -6,7 +6,7 @@ import pytest
 
 from sequencer.interop import ranked_inclusion
 from sequencer.interop.ranked_inclusion import HEIGHTS_PER_RANK, SEEN_HEIGHTS, InclusionCandidate, RankedInclusion
-from sequencer.mempool.mempool import compute_rank
+from sequencer.mempool.ranking import compute_rank
 from sequencer.types.primitives import Digest, Instant
 from tests.support.committee import at, name_digest
 

@@ -15,8 +15,8 @@ from sequencer.types.parameters import MAX_BATCH_ITEMS
 from sequencer.types.peer_messages import HaveEntry
 from sequencer.types.primitives import Tip
 from sequencer.types.recovery import RecordKind
-from tests.support.committee import PARAMETERS, VERIFY, at, make_signer, name_digest, tip
-from tests.support.lanes import BATCH_MS, SIGNERS, LanesHarness, have_entry
+from tests.support.committee import PARAMETERS, VERIFY, at, make_signer, name_digest, set_tip, tip
+from tests.support.lanes import BATCH_MS, ROOT_CUT, SIGNERS, LanesHarness, have_entry
 
 WINDOW, ADVANCE = PARAMETERS.lane_window, PARAMETERS.max_lane_advance
 
@@ -261,3 +261,17 @@ def test_L1_lengthened_interval_postpones_the_next_batch() -> None:
     node.lanes.own.interval_ms = 3 * BATCH_MS
     node.advance_to(BATCH_MS).add(b"b")
     assert (get_batches(node), node.lanes.get_timer()) == ([], 3 * BATCH_MS)
+
+
+def test_L2_owner_pauses_before_its_batches_exceed_the_memory_budget_of_peers() -> None:
+    owner, peer = LanesHarness(0), LanesHarness(1)
+    for _ in range(400):
+        owner.lanes.add_item(bytes(32), bytes(62_000), at(0))
+        for effect in owner.step().effects:
+            if isinstance(effect, PersistBatch):
+                peer.push(last := effect.batch)
+    assert peer.lanes.counters.batches_over_budget == 0
+    cut = set_tip(ROOT_CUT, 0, Tip(last.header.position, last.digest))
+    owner.lanes.on_finalized(cut, at(0))
+    owner.lanes.on_delivered(cut)
+    assert any(isinstance(effect, PersistBatch) for effect in owner.step().effects)

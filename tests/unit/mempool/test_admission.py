@@ -7,8 +7,9 @@ import random
 import pytest
 
 from sequencer.mempool import mempool as module
+from sequencer.mempool import queues
 from sequencer.mempool.responses import MAX_PENDING_REQUESTS, MAX_WAIT_MS
-from sequencer.mempool.tables import FeeReservations
+from sequencer.mempool.tables import DroppedTx, DropReason, FeeReservations
 from sequencer.types.bundle import Bundle
 from sequencer.types.effects import SubmissionStatus
 from sequencer.types.outcome import Reason, Rejection
@@ -173,7 +174,7 @@ def test_A18_third_transaction_for_one_sequence_is_rejected() -> None:
 
 
 def test_mempool_at_the_count_limit_rejects_until_a_transaction_executes(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "MAX_ENTRIES", 2)
+    monkeypatch.setattr(queues, "MAX_ENTRIES", 2)
     pool = MempoolHarness()
     first = make_bundle(0)
     pool.submit(first, make_bundle(1))
@@ -183,24 +184,27 @@ def test_mempool_at_the_count_limit_rejects_until_a_transaction_executes(monkeyp
 
 
 def test_mempool_at_the_byte_limit_rejects(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "MAX_BYTES", len(make_bundle().item_bytes))
+    monkeypatch.setattr(queues, "MAX_BYTES", make_bundle().decoded_bytes)
     pool = MempoolHarness()
     assert (get_reason(pool, sequence=0), get_reason(pool, sequence=1)) == (None, Reason.QUEUE_FULL)
 
 
 def test_full_mempool_evicts_transactions_behind_a_gap_for_executable_ones(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "MAX_ENTRIES", 3)
+    monkeypatch.setattr(queues, "MAX_ENTRIES", 3)
     pool, gapped = MempoolHarness(), [make_bundle(sequence) for sequence in (1, 2, 4)]
     pool.submit(*gapped)
     reasons = [get_reason(pool, payer=BOB, sequence=sequence) for sequence in (1, 0, 1)]
     assert reasons == [Reason.QUEUE_FULL, None, None]
     assert [pool.mempool.contains(bundle.id) for bundle in gapped] == [True, False, False]
-    assert (pool.mempool.counters.evicted, pool.mempool.dropped.get(gapped[2].id)) == (2, None)
+    assert (pool.mempool.counters.evicted, pool.mempool.dropped.get(gapped[2].id)) == (
+        2,
+        DroppedTx(DropReason.EVICTED, 0, None),
+    )
 
 
 def test_large_transaction_evicts_several_small_ones(monkeypatch: pytest.MonkeyPatch) -> None:
     small, large = [make_bundle(1), make_bundle(2)], make_bundle(0, BOB, label=2**40)
-    monkeypatch.setattr(module, "MAX_BYTES", sum(len(bundle.item_bytes) for bundle in small))
+    monkeypatch.setattr(queues, "MAX_BYTES", sum(bundle.decoded_bytes for bundle in small))
     pool = MempoolHarness()
     pool.submit(*small)
     pool.submit(large)
@@ -208,7 +212,7 @@ def test_large_transaction_evicts_several_small_ones(monkeypatch: pytest.MonkeyP
 
 
 def test_transaction_that_fills_a_gap_evicts_from_other_channels_first(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "MAX_ENTRIES", 2)
+    monkeypatch.setattr(queues, "MAX_ENTRIES", 2)
     pool, successor, other = MempoolHarness(), make_bundle(1), make_bundle(1, BOB)
     pool.submit(successor, other)
     first = make_bundle(0)
@@ -217,7 +221,7 @@ def test_transaction_that_fills_a_gap_evicts_from_other_channels_first(monkeypat
 
 
 def test_successors_of_expired_or_unfunded_transactions_become_evictable(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "MAX_ENTRIES", 2)
+    monkeypatch.setattr(queues, "MAX_ENTRIES", 2)
     pool, unfunded = MempoolHarness(), make_bundle(0, BOB)
     pool.submit(unfunded)
     pool.has_capacity = False
@@ -229,7 +233,7 @@ def test_successors_of_expired_or_unfunded_transactions_become_evictable(monkeyp
     pool.execute()
     pool.submit(make_bundle(1))
     reasons = [get_reason(pool, payer=make_payer(2), sequence=sequence) for sequence in range(3)]
-    assert (reasons, pool.mempool.counters.evicted) == ([None, None, Reason.QUEUE_FULL], 2)
+    assert (reasons, pool.mempool.counters.evicted) == ([None, None, Reason.QUEUE_FULL], 3)
 
 
 def test_waiting_requests_are_bounded() -> None:

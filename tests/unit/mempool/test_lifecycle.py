@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.mempool.mempool import compute_channel_rank, compute_rank
+from sequencer.mempool.ranking import compute_channel_rank, compute_rank
 from sequencer.mempool.tables import MAX_DROPPED_TXS, DroppedTx, DroppedTxs, DropReason
 from sequencer.types.item import SignedBundle
 from sequencer.types.outcome import Reason, Rejection
@@ -198,11 +198,11 @@ def test_full_node_drops_a_transaction_that_fails_admission_twice() -> None:
     pool.advance_to(GOSSIP_MS)
     assert pool.mempool.size == 2, "one failure is tolerated, because a refund may restore the balance"
     pool.advance_to(2 * GOSSIP_MS)
-    assert (pool.mempool.size, pool.mempool.counters.expired) == (0, 2)
+    assert (pool.mempool.size, pool.mempool.counters.evicted) == (0, 2)
 
 
 def test_full_node_evicts_the_successors_of_a_dropped_transaction(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("sequencer.mempool.mempool.MAX_ENTRIES", 3)
+    monkeypatch.setattr("sequencer.mempool.queues.MAX_ENTRIES", 3)
     pool = MempoolHarness(index=None, has_lane=False)
     pool.submit(make_bundle(0), make_bundle(1), make_bundle(2))
     pool.accounts.unfunded = {make_bundle(0).id}

@@ -8,12 +8,21 @@ from statistics import median
 
 import pytest
 
-from sequencer.mempool.mempool import MAX_SUCCESSORS
+from sequencer.mempool.queues import MAX_SUCCESSORS
+from sequencer.mempool.screening import ItemScreen, ScreenedItems
 from sequencer.mempool.window import INITIAL_LIMIT, TARGET_QUEUE_MS, AdmissionWindow, BlockShare
 from tests.support.committee import PARAMETERS, at
-from tests.support.mempool import ALICE, BOB, MempoolHarness, make_bundle
+from tests.support.mempool import ALICE, BOB, CHAIN_ID, MempoolHarness, make_bundle
 
 BLOCK_MS = 100
+
+
+def fill(window: AdmissionWindow, payer: bytes, offered: int) -> int:
+    """Add as many small transactions as fit to the backlog, and return their number."""
+    count = next((count for count in range(offered) if not window.try_reserve(payer, 1)), offered)
+    window.release([(payer, count)])
+    window.add_backlog(payer, count)
+    return count
 
 
 class OverloadModel:
@@ -28,9 +37,7 @@ class OverloadModel:
         """Return the utilization and the median queueing delay in ms during the last ten seconds."""
         delays, end_ms = [], self._now_ms + seconds * 1000
         while self._now_ms < end_ms:
-            self._window.backlog = len(self._queue)
-            count, weight = self._window.reserve([b"x"] * (3 * per_second * BLOCK_MS // 1000), ())
-            self._window.release(weight)
+            count = fill(self._window, ALICE, 3 * per_second * BLOCK_MS // 1000)
             self._queue.extend([self._now_ms] * count)
             self._now_ms += BLOCK_MS
             block = [
@@ -39,7 +46,8 @@ class OverloadModel:
                 if self._queue and self._queue[0] + delay_ms <= self._now_ms
             ]
             if block:
-                self._window.on_executed(BlockShare(1, len(block), block, self._now_ms))
+                self._window.add_backlog(ALICE, -len(block))
+                self._window.on_executed(BlockShare(1, [(ALICE, len(block))], block, self._now_ms))
                 self._window.on_certified(1, self._now_ms)
             if self._now_ms > end_ms - 10_000:
                 delays += [self._now_ms - entered_ms - delay_ms for entered_ms in block]
@@ -69,15 +77,17 @@ def test_O6_window_recovers_when_the_network_delay_rises() -> None:
 def test_O6_unused_window_does_not_grow() -> None:
     window = AdmissionWindow()
     for now_ms in range(0, 10_000, 100):
-        window.release(window.reserve([b"x"], ())[1])
-        window.on_executed(BlockShare(1, 1, [now_ms], now_ms + 10))
+        window.add_backlog(ALICE, -fill(window, ALICE, 1))
+        window.on_executed(BlockShare(1, [(ALICE, 1)], [now_ms], now_ms + 10))
         window.on_certified(1, now_ms + 10)
     assert window.limit == INITIAL_LIMIT
 
 
 def test_O6_prefix_counts_bytes_and_ends_at_the_first_unknown_item_that_does_not_fit() -> None:
     large = bytes(60_000)
-    assert AdmissionWindow(20).reserve([large, large, b"known", b"small", b"known"], {b"known"}) == (3, 30)
+    screen, window = ItemScreen(CHAIN_ID, {b"known"}, lambda *_: None), AdmissionWindow(20)
+    screened = screen.reserve([large, large, b"known", b"small", b"known"], window)
+    assert (len(screened.items), screened.excess, window.used) == (3, 2, 30)
 
 
 def test_O6_contiguous_sequences_are_not_limited_per_channel() -> None:
@@ -127,7 +137,7 @@ def test_O6_slow_checks_or_late_certificates_shrink_the_window(check_ms: int, ce
     pool.submit(first)
     pool.execute(first)
     pool.advance_to(check_ms)
-    pool.mempool.on_submitted(2, [second.item_bytes], [second], at(check_ms), waited_ms=check_ms)
+    pool.mempool.on_submitted(2, ScreenedItems([second.item_bytes]), [second], at(check_ms), waited_ms=check_ms)
     pool.execute(second)
     pool.mempool.on_certified(1, at(0))
     assert window.used == 1
@@ -172,3 +182,25 @@ def test_O5_accepted_successors_are_requeued_if_the_same_block_fills_their_gap()
     harness.in_lane.clear()
     harness.execute(make_bundle(0), own=successors)
     assert harness.in_lane == [bundle.id for bundle in successors]
+
+
+def test_O6_one_payer_gets_a_whole_idle_window_but_cannot_shut_out_another() -> None:
+    window = AdmissionWindow(100)
+    assert (fill(window, ALICE, 999), fill(window, BOB, 999)) == (100, 50)
+    window.add_backlog(ALICE, -50)
+    assert fill(window, ALICE, 999) == 0
+
+
+def test_O6_many_payers_overdraw_the_window_by_at_most_half() -> None:
+    window = AdmissionWindow(100)
+    assert sum(fill(window, bytes([number]), 999) for number in range(200)) == 150
+
+
+def test_O6_filling_a_gap_releases_successors_only_as_the_window_allows() -> None:
+    pool, bundles = MempoolHarness(), [make_bundle(sequence) for sequence in range(17)]
+    pool.mempool.client_window.limit = 4
+    pool.submit(*reversed(bundles))
+    assert len(pool.in_lane) == pool.mempool.client_window.used == 4
+    pool.execute(*bundles[:4])
+    pool.mempool.on_certified(1, at(0))
+    assert pool.in_lane == [bundle.id for bundle in bundles]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from sequencer.replica.item_checks import MAX_CHECKED_BATCHES, GossipCheck, ItemChecks
+from sequencer.replica.item_checks import GossipCheck, ItemChecks
 from sequencer.types.batch import Batch, BatchHeader, encode_payload
 from sequencer.types.outcome import Reason, Rejection
 from tests.support.mempool import make_bundle
@@ -12,9 +12,9 @@ from tests.support.mempool import make_bundle
 MALFORMED = Rejection(Reason.MALFORMED, "item")
 
 
-def make_batch(position: int, *items: bytes) -> Batch:
+def make_batch(position: int, *items: bytes, lane: int = 1) -> Batch:
     payload = encode_payload(items) if items else b"noise"
-    return Batch(BatchHeader(0, 1, position, bytes(32), bytes(32), len(payload), len(items)), bytes(64), payload)
+    return Batch(BatchHeader(0, lane, position, bytes(32), bytes(32), len(payload), len(items)), bytes(64), payload)
 
 
 def complete(checks: ItemChecks) -> list[bytes]:
@@ -51,7 +51,7 @@ def test_items_known_from_the_mempool_or_another_batch_are_not_checked_again() -
 def test_known_bundle_with_another_signature_is_checked() -> None:
     signed = make_bundle()
     checks, forged = ItemChecks({signed.item_bytes: signed}), replace(signed, signatures=(b"f" * 64,)).item_bytes
-    assert (checks.start(GossipCheck((forged,), 1, 0)), complete(checks)) == (None, [forged])
+    assert (checks.start(GossipCheck((forged,), (), 0)), complete(checks)) == (None, [forged])
 
 
 def test_results_of_the_wrong_length_are_ignored() -> None:
@@ -60,21 +60,28 @@ def test_results_of_the_wrong_length_are_ignored() -> None:
     assert (checks.on_checked(checks.output.drain()[0].request, ()), checks.require_batch(batch)) == (None, None)
 
 
-def test_I11_cache_at_the_count_limit_evicts_the_oldest_batch() -> None:
-    checks, oldest = ItemChecks({}), make_batch(1, b"x")
-    checks.check_batch(oldest)
-    complete(checks)
-    for number in range(MAX_CHECKED_BATCHES):
-        checks.check_batch(make_batch(number + 2))
-    assert checks.require_batch(oldest) is None
+def test_O9_lane_with_many_batches_holds_up_neither_other_lanes_nor_the_next_block() -> None:
+    checks, flood = ItemChecks({}, 4), [make_batch(number, b"%d" % number) for number in range(1, 50)]
+    for batch in (*flood, make_batch(1, b"other", lane=2)):
+        checks.check_batch(batch)
+    checks.require_batch(flood[-1])
+    assert (complete(checks), complete(checks)) == ([b"1", b"other", b"49"], [b"2"])
 
 
-def test_I11_cache_at_the_byte_limit_evicts_but_a_larger_block_still_completes() -> None:
-    checks, block = ItemChecks({}, max_bytes=150), [make_batch(n, bytes([n]) * 100) for n in (1, 2, 3)]
+def test_O9_lane_whose_decoded_results_fill_its_share_waits_until_they_are_released() -> None:
+    checks, first = ItemChecks({}, 4, max_bytes=40_000), make_batch(1, *[b"x"] * 10)
+    checks.check_batch(first)
+    checks.check_batch(make_batch(2, b"y"))
+    assert (complete(checks), complete(checks)) == ([b"x"], [])
+    checks.release(first.digest)
+    assert complete(checks) == [b"y"]
+
+
+def test_I11_cache_discards_results_that_do_not_fit_but_a_larger_block_still_completes() -> None:
+    checks, block = ItemChecks({}, max_bytes=3_000), [make_batch(1, bytes([n]), lane=n) for n in (1, 2, 3)]
     for batch in block:
         checks.check_batch(batch)
     complete(checks)
-    assert [checks.require_batch(batch) is None for batch in block] == [True, True, False]
-    checks.check_batch(make_batch(4, bytes(100)))
+    assert [checks.require_batch(batch) is None for batch in block] == [False, True, True]
     complete(checks)
     assert all(map(checks.require_batch, block))

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from sequencer.mempool.mempool import INITIAL_GOSSIP_LIMIT
@@ -78,3 +80,19 @@ def test_O7_stalled_chain_causes_no_gossip_and_no_duplicates() -> None:
     cluster.heal()
     cluster.run(16_000)
     assert (cluster.find(0, PublishItems), list_ordered(cluster)) == ([], [bundle.id])
+
+
+def test_O8_stale_unfunded_and_duplicate_bundles_are_not_decoded_and_keep_their_ids() -> None:
+    cluster = ReplicaCluster()
+    stale, parked, fresh = (make_bundle(cluster.genesis, sequence) for sequence in (0, 5, 6))
+    unfunded = replace(stale, bundle=replace(stale.bundle, payer=bytes(32)))
+    cluster.submit(0, stale, parked)
+    cluster.run(1_000)
+    request = (stale, fresh, unfunded, parked)
+    cluster.handle(0, ItemsGossiped((stale.item_bytes, unfunded.item_bytes, parked.item_bytes)))
+    cluster.submit(0, *request, request=2)
+    cluster.run(1_100)
+    results = cluster.find(0, RespondToSubmission)[-1].submissions
+    assert [each.item_id for each in results] == [bundle.id for bundle in request]
+    reasons = [each.rejection and each.rejection.reason for each in results]
+    assert (reasons, count_checked(cluster, 0)) == ([Reason.SEQUENCE_USED, None, Reason.UNFUNDED, None], 3)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from sequencer.store.index import BlockIndex
 import errno
 import sqlite3
 from contextlib import closing
@@ -387,8 +388,8 @@ def test_segment_orphaned_by_a_crash_is_deleted_at_startup(tmp_path: Path) -> No
     chain.grow(20)
     perform_chain(store, chain)
     store.close()
-    with closing(sqlite3.connect(home / "index.sqlite")) as index, index:
-        index.execute("DELETE FROM segments WHERE number = 1")
+    with closing(BlockIndex(home / "index.sqlite")) as index:
+        index.delete_segment(1)
 
     store = open_store(home, max_segment_bytes=2_000)
 

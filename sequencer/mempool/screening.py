@@ -1,0 +1,74 @@
+"""The checks that precede decoding, so that an item that cannot be admitted costs almost nothing (O6, O8).
+
+They read only a bundle's header. The header is not authenticated yet, so they can reject an item but never admit it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container, Sequence
+from dataclasses import dataclass, field
+
+from sequencer.mempool.window import AdmissionWindow, Charge, compute_weight
+from sequencer.types.bundle import BundleHeader
+from sequencer.types.bundle_checks import check_chain_and_window
+from sequencer.types.effects import SubmissionResult, SubmissionStatus
+from sequencer.types.item import peek_bundle_header, peek_bundle_id
+from sequencer.types.outcome import Reason, Rejection
+from sequencer.types.parameters import MAX_ITEM_BYTES
+from sequencer.types.primitives import Digest
+
+_DUPLICATE = Rejection(Reason.DUPLICATE, "item", "is already in the mempool")
+
+
+@dataclass(slots=True)
+class ScreenedItems:
+    """A client request or gossip message, divided into the items to decode and those already rejected."""
+
+    items: list[bytes] = field(default_factory=list)
+    charges: list[Charge] = field(default_factory=list)
+    """The capacity that `items` have reserved in the admission window."""
+    rejected: dict[int, SubmissionResult] = field(default_factory=dict)
+    """The items that failed screening, by their position in the request."""
+    excess: int = 0
+    """The number of items at the end of the request that did not fit the window."""
+
+
+@dataclass(frozen=True, slots=True)
+class ItemScreen:
+    """Screens items against a mempool."""
+
+    chain_id: Digest
+    known: Container[bytes]
+    """A live view of the mempool's encoded transactions."""
+    check_header: Callable[[BundleHeader, int], Rejection | None]
+
+    def check(self, item: bytes) -> SubmissionResult | None:
+        """Return the rejection of a duplicate, stale or unfunded bundle, or None if the item is worth decoding."""
+        return _reject(item, _DUPLICATE) if item in self.known else self._check(item, peek_bundle_header(item))
+
+    def reserve(self, items: Sequence[bytes], window: AdmissionWindow) -> ScreenedItems:
+        """Screen the longest prefix that fits the window. Known and rejected items are free, as neither is decoded."""
+        screened = ScreenedItems()
+        for position, item in enumerate(items):
+            if item not in self.known:
+                header = peek_bundle_header(item)
+                if (rejected := self._check(item, header)) is not None:
+                    screened.rejected[position] = rejected
+                    continue
+                charge = (b"" if header is None else header.payer, compute_weight(item))
+                if not window.try_reserve(*charge):
+                    screened.excess = len(items) - position
+                    break
+                screened.charges.append(charge)
+            screened.items.append(item)
+        return screened
+
+    def _check(self, item: bytes, header: BundleHeader | None) -> SubmissionResult | None:
+        if header is None or len(item) > MAX_ITEM_BYTES:
+            return None
+        rejection = check_chain_and_window(header, self.chain_id) or self.check_header(header, len(item))
+        return None if rejection is None else _reject(item, rejection)
+
+
+def _reject(item: bytes, rejection: Rejection) -> SubmissionResult:
+    return SubmissionResult(SubmissionStatus.REJECTED, peek_bundle_id(item), rejection)

@@ -1,0 +1,66 @@
+"""A node that has raised the alarm serves no results, also after a restart (C2, E2)."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from pathlib import Path
+
+import httpx
+import pytest
+import trio
+
+from sequencer.api.errors import ErrorCode
+from sequencer.node import node
+from sequencer.node.driver import Driver
+from sequencer.store.node_store import ALARM_FILE
+from sequencer.types.effects import RaiseAlarm
+from tests.support.node_cluster import NodeCluster, RunningNode
+from tests.support.store import open_store
+
+ZERO = "0x" + "00" * 32
+QUERIES = {
+    "seq_getState": {"rollup": "alpha", "key": "a"},
+    "seq_getAccount": {"address": ZERO},
+    "seq_getBlock": {"height": 1},
+    "seq_getTransactionReceipt": {"id": ZERO},
+    "seq_getBundleReceipt": {"id": ZERO},
+    "seq_getProof": {"kind": "outcome", "id": ZERO},
+}
+
+
+async def assert_serves_only_its_status(running: RunningNode) -> None:
+    assert running.addresses is not None
+    async with httpx.AsyncClient(base_url=running.addresses.rpc, timeout=60) as http, running.client as client:
+        with trio.fail_after(60):
+            assert "event: error" in (await http.get("/events")).text  # The stream ends at the alarm.
+        for method, params in QUERIES.items():
+            response = await http.post("/", json={"jsonrpc": "2.0", "id": 1, "method": method, "params": params})
+            assert response.json()["error"]["code"] == ErrorCode.UNAVAILABLE
+        status = await client.get_status()
+        assert (bool(status.alarm), status.commitment, status.role == "validator") == (True, None, False)
+
+
+async def test_E2_diverged_node_serves_no_results(
+    nursery: trio.Nursery, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = NodeCluster(tmp_path, nursery, ("val0",))
+    await cluster.start()
+    monkeypatch.setattr(node, "Driver", lambda *args: Driver(*args[:4], lambda *_: False, *args[5:]))  # type: ignore[call-arg]
+    await cluster.start_full_node("rejecting")
+    await cluster.transfer("val0", 1)
+    await assert_serves_only_its_status(cluster.nodes["rejecting"])
+    nursery.cancel_scope.cancel()
+
+
+async def test_C2_alarm_survives_a_restart_until_the_operator_clears_it(nursery: trio.Nursery, tmp_path: Path) -> None:
+    cluster = NodeCluster(tmp_path, nursery, ("val0",))
+    with closing(open_store(cluster.get_home("val0"))) as store:
+        store.perform([RaiseAlarm("two blocks of one view are final")])
+    await cluster.start()
+    await assert_serves_only_its_status(cluster.nodes["val0"])
+    await cluster.kill()
+    assert not cluster.read_votes("val0")
+    (cluster.get_home("val0") / ALARM_FILE).unlink()
+    await cluster.start()
+    await cluster.transfer("val0", 1)
+    nursery.cancel_scope.cancel()

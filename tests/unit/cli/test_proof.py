@@ -1,0 +1,43 @@
+"""`receipt` and `proof` do not trust the node from which they download."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from sequencer.cli import proof as commands
+from sequencer.errors import VerificationError
+from sequencer.types.proofs import Receipt
+from tests.support.execution import GENESIS
+from tests.support.proof_files import make_late_receipt
+
+RECEIPT = make_late_receipt()
+ID = "0x" + Receipt.from_bytes(RECEIPT).outcome.bundle_id.hex()
+
+
+def serve(monkeypatch: pytest.MonkeyPatch, proof: bytes) -> None:
+    response = {"proof": "0x" + proof.hex(), "status": "committed", "genesis": "0x" + GENESIS.to_bytes().hex()}
+    monkeypatch.setattr(commands, "call_node", lambda *_: response)
+
+
+def test_receipt_prints_the_proven_status_instead_of_the_reported_one(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    serve(monkeypatch, RECEIPT)
+    commands.receipt(ID, tmp_path / "out", as_json=True)
+    assert (json.loads(capsys.readouterr().out)["status"], (tmp_path / "out").read_bytes()) == ("aborted", RECEIPT)
+
+
+@pytest.mark.parametrize("is_forged", [True, False])
+def test_forged_or_unrelated_proof_is_not_saved(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_forged: bool
+) -> None:
+    serve(monkeypatch, RECEIPT.replace(b"TIMEOUT", b"timeout") if is_forged else RECEIPT)
+    item_id = ID if is_forged else "0x" + "00" * 32
+    with pytest.raises(VerificationError):
+        commands.receipt(item_id, tmp_path / "out")
+    with pytest.raises(VerificationError):
+        commands.proof("outcome", tmp_path / "out", item_id)
+    assert not (tmp_path / "out").exists()
