@@ -83,7 +83,7 @@ class SignedBundle(WireStruct, frozen=True, dict=True, tag=ItemKind.BUNDLE.value
             for operation in leg.operations:
                 objects += 2
                 for value in operation.arguments:  # One wide character quadruples the size of a string.
-                    objects += 5 if type(value) is str and not value.isascii() else 1
+                    objects += 6 if type(value) is str and not value.isascii() else 1
         return _ITEM_OVERHEAD_BYTES + 2 * len(self.item_bytes) + _OBJECT_BYTES * objects
 
 
