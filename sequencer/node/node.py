@@ -211,7 +211,12 @@ async def _run_services(
             await nursery.start(router.run, driver.inbox)
         with _listening_on("rpc.listen"):
             rpc_port = await nursery.start(
-                partial(serve_rpc, gate_on_alarm(backend, replica.get_alarm), RpcAddress(listen.host, listen.port), registry=registry)
+                partial(
+                    serve_rpc,
+                    gate_on_alarm(backend, replica.get_alarm),
+                    RpcAddress(listen.host, listen.port),
+                    registry=registry,
+                )
             )
         for task in (
             gossip.run,

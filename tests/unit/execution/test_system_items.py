@@ -19,7 +19,17 @@ from sequencer.types.outcome import Rejection, Status
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import SYSTEM_NAMESPACE
 from sequencer.types.proofs import Receipt
-from tests.support.execution import ALICE, ALPHA, BOB, FEE_BALANCE, GENESIS, UNFUNDED_ACCOUNT, EngineHarness, make_leg, sign_certificate
+from tests.support.execution import (
+    ALICE,
+    ALPHA,
+    BOB,
+    FEE_BALANCE,
+    GENESIS,
+    UNFUNDED_ACCOUNT,
+    EngineHarness,
+    make_leg,
+    sign_certificate,
+)
 
 PRICED_GENESIS = replace(GENESIS, parameters=Parameters())
 

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from sequencer.store.index import BlockIndex
 import errno
-import sqlite3
 from contextlib import closing
 from pathlib import Path
 
@@ -12,6 +10,7 @@ import pytest
 
 from sequencer.errors import InvariantViolation, LocalError, StoreError
 from sequencer.store.disk import Disk, Durability
+from sequencer.store.index import BlockIndex
 from sequencer.store.node_store import NodeStore
 from sequencer.store.segments import get_segment_path
 from sequencer.store.vote_log import VoteLog
