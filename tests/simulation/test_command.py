@@ -22,6 +22,7 @@ FIELDS = {
     "simulated_seconds",
     "heights",
     "median_heights",
+    "external",
     "transactions_final",
     "bundles_committed",
     "bundles_aborted",

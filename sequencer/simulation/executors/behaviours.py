@@ -111,7 +111,9 @@ class OutboxForger(LyingExecutor):
         if not isinstance(attestation, RootAttestation):
             return attestation
         delivery = self._invent_delivery(attestation.height)
-        return replace(attestation, outbox_root=delivery.path.compute_root(delivery.message.to_bytes()))
+        root = delivery.path.compute_root(delivery.message.to_bytes())
+        assert root is not None
+        return replace(attestation, outbox_root=root)
 
     def _invent_delivery(self, height: Height) -> MessageDelivery:
         genesis, rng = self.config.genesis, random.Random(f"{self._environment.seed}/outbox/{height}")

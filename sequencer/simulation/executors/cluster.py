@@ -9,11 +9,11 @@ from dataclasses import replace
 from sequencer.interop.attester import ExecutorIdentity
 from sequencer.replica.config import ReplicaConfig
 from sequencer.simulation.allocation import EXTERNAL_ROLLUP
-from sequencer.simulation.checkers.executors import ExecutorChecker, RecoveryChecker
 from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.checkers.progress import NodeHealthChecker
 from sequencer.simulation.clients import Clients
 from sequencer.simulation.executors.behaviours import EXECUTOR_BEHAVIOURS, Executor
+from sequencer.simulation.executors.checkers import ExecutorChecker, RecoveryChecker
 from sequencer.simulation.reference import ReferenceInterpreter
 from sequencer.simulation.runtime.node import Environment
 from sequencer.simulation.runtime.observers import Observers

@@ -343,8 +343,13 @@ _ATOMICITY = (
     Mutant("partner_share_ignored", "A3", Edit("$_ >= $_ * $_", "False")),
     Mutant("message_delivered_twice", "A19", Edit("$A is not None", "$A == 0")),
     Mutant("unreferenced_outputs_accepted", "A9", NEVER, seed=6),
-    Mutant("bundle_reserve_unchecked", "A24", NEVER),
     Mutant("diverged_rollup_not_frozen", "A12", DROP, seed=22, killed_by=("A11", "A12")),
+)
+
+_WITH_EXECUTORS = SimulationOptions(external="always")
+_RESERVES = (
+    Mutant("bundle_reserve_unchecked", "A24", NEVER, killed_by=("I17",), seed=4, options=_WITH_EXECUTORS),
+    Mutant("delivery_reserve_unchecked", "A24", NEVER, killed_by=("I17",), seed=3, options=_WITH_EXECUTORS),
 )
 
 GROUPS: dict[str, tuple[Mutant, ...]] = {
@@ -353,6 +358,7 @@ GROUPS: dict[str, tuple[Mutant, ...]] = {
     "liveness": _LIVENESS,
     "execution": _EXECUTION,
     "evidence": _EVIDENCE,
+    "reserves": _RESERVES,
     "atomicity": tuple(replace(mutant, external=True) for mutant in _ATOMICITY),
 }
 MUTANTS = {mutant.name: mutant for group in GROUPS.values() for mutant in group}

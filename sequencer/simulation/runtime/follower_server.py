@@ -6,25 +6,29 @@ does not exist yet is long-polled.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from sequencer.simulation.runtime.network import SimulatedNetwork
 from sequencer.simulation.runtime.scheduler import MILLISECOND, Scheduler
+from sequencer.simulation.runtime.store import SimulatedStore
 from sequencer.sync.servers import make_batches_response, make_blocks_response
 from sequencer.types.effects import LoadBatches, LoadBlocks
 from sequencer.types.events import BatchesLoaded
 from sequencer.types.peer_messages import GetBatches, PeerMessage, SyncRequest
 
-if TYPE_CHECKING:
-    from sequencer.simulation.runtime.node import SimulatedNode
-
 LONG_POLL_US = 1_500 * MILLISECOND
+
+
+class _Validator(Protocol):
+    index: int
+    store: SimulatedStore
+    is_paused: bool
 
 
 class SimulatedFollowerServer:
     """Holds at most one block request per follower."""
 
-    def __init__(self, node: SimulatedNode, scheduler: Scheduler, network: SimulatedNetwork) -> None:
+    def __init__(self, node: _Validator, scheduler: Scheduler, network: SimulatedNetwork) -> None:
         self._node = node
         self._scheduler = scheduler
         self._network = network

@@ -21,7 +21,7 @@ from sequencer.simulation.workload import FOREVER, Workload
 from sequencer.types.bundle import Bundle
 from sequencer.types.executed import Decision, ExecutedBlock
 from sequencer.types.outcome import Status
-from sequencer.types.primitives import Digest, Height, RollupId
+from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
 
 RECOVERED_US = HEAL_US + 5 * SECOND
 """The time by which restarted executors have reconnected."""
@@ -107,6 +107,7 @@ class ExecutorChecker(Observer):
                 "joint": bundle.decide_within and len(bundle.rollups) > 1,
                 "references": bundle.decide_within and bundle.has_references,
                 "no_wait": bundle.no_wait,
+                "pay": bundle.legs[0].rollup == SYSTEM_NAMESPACE,
                 "data": any(leg.entries for leg in bundle.legs),
                 "after_waiting": not bundle.decide_within and decision.ordered_height < height,
             }
