@@ -14,6 +14,7 @@ from typer import Exit, Option
 
 from p2p.lazy_imports import defer_imports
 from sequencer.cli.common import (
+    Allocations,
     JsonFlag,
     NodeHome,
     PassphraseFile,
@@ -24,6 +25,7 @@ from sequencer.cli.common import (
     get_reason,
     run_guarded,
 )
+from sequencer.cli.keyring import resolve_allocation
 from sequencer.cli.output import print_diagnostic, print_json
 from sequencer.devnet.temporary import temporary_directory
 from sequencer.errors import LocalError
@@ -37,6 +39,7 @@ MAX_START_ATTEMPTS = 3
 def devnet(
     validators: Annotated[int | None, Option(metavar="N", help="Number of validators (default 4).")] = None,
     rollups: Rollups = None,
+    alloc: Allocations = None,
     full_nodes: Annotated[int, Option(metavar="N", help="Number of non-voting full nodes.")] = 0,
     home: Annotated[Path | None, Option(metavar="DIR", help="Store the network here, or resume it.")] = None,
     port: Annotated[int | None, Option(metavar="N", help="First RPC port (default 8600); 0 picks free ports.")] = None,
@@ -61,8 +64,9 @@ def devnet(
     """Start a local network with funded accounts.
 
     Each node runs in its own process until you press Ctrl-C. Without --home, all data is deleted on exit. A resumed
-    network cannot change its --validators, --rollups or --seed.
+    network cannot change its --validators, --rollups, --alloc or --seed.
     """
+    allocations = tuple(map(resolve_allocation, alloc or ()))
     started_at = time.monotonic()
     with defer_signals() as stop, nullcontext(home.absolute()) if home else temporary_directory() as directory:
         import trio
@@ -79,6 +83,7 @@ def devnet(
             DEFAULT_VALIDATORS if validators is None else validators,
             DEFAULT_ROLLUPS if rollups is None else rollups,
             seed,
+            allocations=allocations,
         )
         options = RunOptions(
             port=port,
@@ -93,7 +98,7 @@ def devnet(
         )
         is_resumed = is_devnet(directory)
         if is_resumed:
-            check_genesis_options(directory, validators, rollups, seed)
+            check_genesis_options(directory, validators, rollups, seed, allocations)
         key_source = "resumed" if is_resumed else "random keys" if seed is None else f"seed {seed}"
         reporter = JsonReporter() if as_json else TextReporter(key_source)
 

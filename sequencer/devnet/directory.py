@@ -108,7 +108,9 @@ def write_network(
         write_key(directory / ACCOUNTS_DIRECTORY / f"{account.name}.pem", account.seed, passphrase)
 
 
-def check_genesis_options(directory: Path, validators: int | None, rollups: str | None, seed: int | None) -> None:
+def check_genesis_options(
+    directory: Path, validators: int | None, rollups: str | None, seed: int | None, allocations: tuple[str, ...] = ()
+) -> None:
     """Raise `DevnetError` if an option is set and differs from the value that the devnet was created with."""
     _read_homes(directory, "val")  # An incompatible home is the more useful error.
     path = directory / CONFIG_FILE
@@ -119,6 +121,7 @@ def check_genesis_options(directory: Path, validators: int | None, rollups: str 
     for option, original, matches in (
         ("--validators", config.validators, validators in (None, config.validators)),
         ("--rollups", config.rollups, rollups is None or parse_rollups(rollups) == parse_rollups(config.rollups)),
+        ("--alloc", " --alloc ".join(config.allocations) or None, allocations in ((), config.allocations)),
         ("--seed", config.seed, seed in (None, config.seed)),
     ):
         if not matches:

@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from sequencer.api.results import DevAccount
 from sequencer.crypto.signatures import SCHEME, Ed25519Signer
 from sequencer.devnet.accounts import make_accounts, make_fee_balances, make_rollup_state
+from sequencer.devnet.allocations import allocate
 from sequencer.devnet.executors import ExecutorConfig, ExecutorSpec, generate_executors, make_default_executors
 from sequencer.devnet.rollups import parse_rollups
 from sequencer.errors import LocalError
@@ -38,6 +39,8 @@ class DevnetConfig:
     """Comma-separated `NAME[:VM][:executors=N]` entries."""
     seed: int | None
     name: str = "devnet"
+    allocations: tuple[str, ...] = ()
+    """The `--alloc` entries, each starting with a hex address."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +86,8 @@ def generate_network(
         fee_balances=make_fee_balances(accounts, funded),
         parameters=_scale_timing(config.validators),
     )
+    if config.allocations:
+        genesis = allocate(genesis, config.allocations)
     genesis.verify()
     return NetworkSpec(genesis, keys, accounts, executors)
 

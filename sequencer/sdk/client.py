@@ -394,6 +394,7 @@ class _Submission:
     async def finish(self) -> VerifiedReceipt:
         """Wait for the receipt, and resend the transaction whenever it is lost."""
         with trio.move_on_at(self._deadline):
+            await trio.lowlevel.checkpoint()
             while (receipt := await self.wait_unless_lost()) is None:
                 await self.submit()
             return receipt

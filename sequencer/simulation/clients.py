@@ -72,7 +72,7 @@ class Clients:
     def get_marker(self, bundle_id: Digest) -> str | None:
         """Return the key that each of the bundle's legs sets, unless another bundle writes it too."""
         bundle = self.bundles.get(bundle_id)
-        marker = None if bundle is None else _find_marker(bundle)
+        marker = None if bundle is None or bundle.is_system else _find_marker(bundle)
         return marker if marker is not None and len(self._markers[marker]) == 1 else None
 
     def check_end(self) -> None:

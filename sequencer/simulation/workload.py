@@ -12,6 +12,7 @@ from random import Random
 from typing import TypeAlias
 
 from sequencer.types.bundle import (
+    PAY,
     AccessMode,
     AccessSet,
     Argument,
@@ -29,7 +30,7 @@ from sequencer.types.bundle import (
 )
 from sequencer.types.genesis import Genesis, Rollup
 from sequencer.types.item import SignedBundle
-from sequencer.types.primitives import Address, Digest, Height, Signature
+from sequencer.types.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, Signature
 
 Sign: TypeAlias = Callable[[Address, bytes], Signature]
 """Returns the signature of an address over a message."""
@@ -53,6 +54,8 @@ class Mix:
     """The share of legs that are built to abort."""
     hot: int = 10
     """The share of transfers that go to the first account, which creates contention."""
+    payments: int = 0
+    """The share of valid items that transfer fee balance."""
 
 
 DEFAULT_MIX = Mix()
@@ -96,6 +99,10 @@ class Workload:
         if self._chance(self.mix.invalid):
             return self._make_invalid_item(height)
         bundle = self.make_bundle(height)
+        if self.mix.payments and self._chance(self.mix.payments):
+            payment = Operation(PAY, (self.random.choice(self._funded), self.random.choice((0, 1, 5_000))))
+            leg = Leg(SYSTEM_NAMESPACE, bundle.payer, (), (payment,), None)
+            bundle = replace(bundle, legs=(leg,), deps=(), decide_within=0)
         self.sequences[bundle.payer, bundle.channel] = bundle.sequence + 1
         return self._remember(self.sign_bundle(bundle))
 

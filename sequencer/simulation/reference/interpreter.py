@@ -199,6 +199,8 @@ class ReferenceInterpreter:
         item_id = compute_item_id(item, checked)
         if isinstance(checked, Rejection):
             return ItemResult(index, item_id, Status.INADMISSIBLE, checked.reason.value, 0)
+        if isinstance(checked, SignedBundle) and checked.bundle.rollups == (0,):
+            return self._apply_system_item(block, index, checked.bundle)
         if isinstance(checked, SignedBundle):
             return self._apply_bundle(block, index, checked.bundle)
         if isinstance(checked, MessageDelivery):
@@ -206,6 +208,21 @@ class ReferenceInterpreter:
         rejection = self._apply_certificate(checked)
         self._advance()
         return ItemResult(index, item_id, Status.INADMISSIBLE if rejection else Status.COMMIT, rejection, 0)
+
+    def _apply_system_item(self, block: BlockPosition, index: int, bundle: Bundle) -> ItemResult:
+        """Withhold the fee, run the operation on the fee balances and decide at once (A27)."""
+        entry = LogEntry(bundle.id, index, block, {}, bundle)
+        entry.held_fee = self.accounts.compute_max_fee(bundle)
+        if rejection := self.accounts.check_admission(bundle, block.height, entry.held_fee):
+            return self._get_result(entry, rejection)
+        self.accounts.admit(bundle, entry.held_fee)
+        self.messages.reserve(bundle)
+        state: State = {address.hex(): amount for address, amount in self.fee_balances.items() if amount}
+        run = run_legs(bundle, 0, state, {}, RollupTable({}, {0: "system"}, frozenset()), block)
+        self.fee_balances.update({bytes.fromhex(key): int(amount) for key, amount in run.writes.items()})
+        reason = run.rejection and f"NO:system:{run.rejection}"
+        self._decide(entry, Status.ABORT if reason else Status.COMMIT, reason)
+        return self._get_result(entry, "")
 
     def _apply_bundle(self, block: BlockPosition, index: int, bundle: Bundle) -> ItemResult:
         entry = LogEntry(bundle.id, index, block, read_access(bundle, self.rollups), bundle)

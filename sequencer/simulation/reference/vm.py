@@ -212,6 +212,14 @@ def _run_transfer(view: LegView, asset: str, to: Address, amount: int) -> None:
     view.exports["amount"] = amount
 
 
+def _run_pay(view: LegView, to: Address, amount: int) -> None:
+    """Transfer fee balance in a state that is keyed by hex address (A27)."""
+    require(len(to) == 32, "BAD_ARGUMENT")
+    require(view.amount(view.signer.hex()) >= amount, "INSUFFICIENT")
+    for address, change in ((view.signer, -amount), (to, amount)):
+        view.write(address.hex(), view.amount(address.hex()) + change)
+
+
 def _run_send(view: LegView, destination: RollupId, asset: str, to: Address, amount: int) -> None:
     require(len(to) == 32, "BAD_ARGUMENT")
     debit(view, asset, amount)
@@ -276,6 +284,7 @@ _TRANSFER: _Operations = {
 }
 _AMM: _Operations = {**_TRANSFER, "swap": (_run_swap, "aapi"), "add_liquidity": (_run_add_liquidity, "aapp")}
 OPERATIONS: Mapping[str, _Operations] = {
+    "system": {"pay": (_run_pay, "bp")},
     "data": {},
     "key_value": _KEY_VALUE,
     "transfer": _TRANSFER,

@@ -1,4 +1,4 @@
-"""The `keys` commands."""
+"""The `keys` commands, and genesis allocations for keys and addresses."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ import pytest
 from sequencer.cli.main import main
 from sequencer.keys import read_key
 from sequencer.sdk import Account
+from sequencer.types.genesis import Genesis
 
 
 @pytest.fixture(autouse=True)
@@ -41,3 +42,24 @@ def test_imported_keys_are_listed_without_their_passphrase(
     keys = json.loads(capsys.readouterr().out.splitlines()[-1])["keys"]
     address = "0x" + Account(seed).address.hex()
     assert {key["name"]: key["address"] for key in keys} == {"locked": address, "plain": address}
+
+
+def init(home: Path, *allocations: str) -> int:
+    return main(["init", f"--home={home}", "--validators=a=127.0.0.1:21000", *(f"--alloc={a}" for a in allocations)])
+
+
+def test_genesis_funds_named_keys_and_addresses(tmp_path: Path) -> None:
+    assert main(["keys", "new", "erin"]) == 0
+    erin, other = Account(read_key(tmp_path / "erin.pem")).address, bytes(32)
+    assert init(tmp_path / "net", "erin,fees=5,beta/usd=7", "erin,fees=1", f"0x{other.hex()}") == 0
+    genesis = Genesis.from_bytes((tmp_path / "net" / "genesis.bin").read_bytes())
+    assert {(erin, 6), (other, 10**9)} <= set(genesis.fee_balances)
+    expected = {(f"balance/usd/{erin.hex()}", 7), (f"balance/gold/{other.hex()}", 10**6)}
+    assert expected <= set(genesis.get_rollup_by_name("beta").state)
+
+
+@pytest.mark.parametrize("suffix", ["0", ",", ",fees=-1", ",gamma/gold=1", f",fees={2**64 - 1}", f",alpha/x={2**64}"])
+def test_invalid_allocation_creates_nothing(tmp_path: Path, suffix: str, capsys: pytest.CaptureFixture[str]) -> None:
+    assert init(tmp_path / "net", "0x" + "ab" * 32 + suffix) == 2
+    assert "--alloc" in capsys.readouterr().err
+    assert not (tmp_path / "net").exists()
