@@ -18,6 +18,8 @@ from sequencer.errors import LocalError
 PASSPHRASE_VARIABLE = "SEQUENCER_PASSPHRASE"
 MAX_PASSPHRASE_BYTES = 1_023
 """The longest passphrase that OpenSSL accepts."""
+SCRYPT_COST = 1 << 14
+"""N in scrypt. With r = 8 and p = 5, it is OWASP's setting with the most memory that OpenSSL accepts in a key file."""
 _MAX_FILE_BYTES = 64 << 10
 
 
@@ -70,8 +72,7 @@ def _encode_encrypted(seed: bytes, passphrase: bytes) -> bytes:
         format="PEM",
         passphrase=passphrase,
         protection="scryptAndAES256-CBC",
-        # Of OWASP's scrypt settings, this uses the most memory that OpenSSL accepts in a key file.
-        prot_params={"iteration_count": 1 << 14, "block_size": 8, "parallelization": 5, "salt_size": 16},
+        prot_params={"iteration_count": SCRYPT_COST, "block_size": 8, "parallelization": 5, "salt_size": 16},
     )
     return f"{pem}\n".encode()
 

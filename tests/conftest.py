@@ -7,6 +7,8 @@ from collections.abc import Generator
 
 import pytest
 
+from sequencer import keys
+
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
@@ -20,3 +22,8 @@ def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.Tes
 @pytest.fixture(scope="session", autouse=True)
 def _empty_keyring(tmp_path_factory: pytest.TempPathFactory) -> None:
     os.environ["SEQUENCER_KEYRING"] = str(tmp_path_factory.mktemp("keyring"))
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _cheap_key_encryption() -> None:
+    keys.SCRYPT_COST = 16  # `init` encrypts dozens of keys.
