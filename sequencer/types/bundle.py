@@ -323,6 +323,15 @@ class Bundle(WireStruct, frozen=True, dict=True):
                 total += sum(map(len, leg.entries))
         return total
 
+    @property
+    def excess_bytes(self) -> int:
+        """The size above 4 KiB, where each element that decodes to an object adds 32 bytes to the encoding (A3)."""
+        elements = 0
+        for leg in self.legs:
+            elements += len(leg.conditions) + len(leg.access or ()) + len(leg.entries)
+            elements += sum(1 + len(operation.arguments) for operation in leg.operations)
+        return max(0, len(encode(self)) + 32 * elements - 4_096)
+
     @cached_property
     def work(self) -> int:
         """An estimate of the execution cost, where a simple transfer costs 1. It is used for resource limits (A3)."""

@@ -148,9 +148,9 @@ class PendingItem:
         "bundle",
         "can_time_out",
         "context",
-        "data_bytes",
         "deadline",
         "deps",
+        "excess_bytes",
         "has_references",
         "held_fee",
         "id",
@@ -185,7 +185,7 @@ class PendingItem:
         """Sorted by rollup."""
         self.deps: dict[Digest, Status | None] = {}
         """The status of each item that the bundle requires to commit. None means unknown (A16)."""
-        self.data_bytes = 0 if bundle is None else bundle.data_bytes
+        self.excess_bytes = 0 if bundle is None else bundle.excess_bytes
         self.held_fee = 0
         """The amount withheld from the payer's fee balance until the decision (A17)."""
         self.outputs: dict[int, Outputs] = {}

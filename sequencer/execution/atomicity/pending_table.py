@@ -38,7 +38,7 @@ EDGES_PER_SLOT = 16
 """A rollup's budget of dependency edges, as a multiple of `max_pending_items_per_rollup`."""
 WORK_PER_SLOT = 16
 """A rollup's budget of work, as a multiple of `max_pending_items_per_rollup`. Items up to this weight are exempt."""
-DATA_BYTES_PER_SLOT = 2_048
+EXCESS_BYTES_PER_SLOT = 2_048
 """A rollup's budget of bytes in data entries, as a multiple of `max_pending_items_per_rollup`."""
 PARTNER_SHARE = 3
 """The number of joint bundles that one partner may have per free slot, which gives it three quarters of the slots."""
@@ -58,8 +58,8 @@ class PendingLimit(StrEnum):
     """Bounds the execution that a single certificate can release."""
     DEPENDENCY_EDGES = "dependency_edges"
     """Bounds the size of the pending records, which list each item's direct ancestors."""
-    DATA_BYTES = "data_bytes"
-    """Bounds the memory that the data entries of waiting bundles occupy."""
+    EXCESS_BYTES = "excess_bytes"
+    """Bounds the memory that large waiting bundles occupy."""
 
 
 class RollupBacklog:
@@ -76,7 +76,7 @@ class RollupBacklog:
         self.joint_count_by_partner: Counter[RollupId | None] = Counter()
         self.edge_count = 0
         self.work = 0
-        self.data_bytes = 0
+        self.excess_bytes = 0
 
     def add(self, participant: Participant) -> None:
         self.index.add(participant)
@@ -85,7 +85,7 @@ class RollupBacklog:
         self.joint_count_by_partner[participant.find_partner()] += participant.item.is_joint
         self.edge_count += len(participant.ancestors)
         self.work += participant.item.work
-        self.data_bytes += participant.item.data_bytes
+        self.excess_bytes += participant.item.excess_bytes
         if participant.item.status is Status.PENDING:
             self.undecided[participant.item.id] = participant.item
 
@@ -96,15 +96,15 @@ class RollupBacklog:
         self.joint_count_by_partner[participant.find_partner()] -= participant.item.is_joint
         self.edge_count -= len(participant.ancestors)
         self.work -= participant.item.work
-        self.data_bytes -= participant.item.data_bytes
+        self.excess_bytes -= participant.item.excess_bytes
 
     def is_congested(self, parameters: Parameters) -> bool:
-        """Return whether half of the items, work, dependency edges or data bytes that it may hold are taken (A25)."""
+        """Return whether half of the items, work, dependency edges or bytes that it may hold are taken (A25)."""
         slots = max(
             self.item_count,
             self.work // WORK_PER_SLOT,
             self.edge_count // EDGES_PER_SLOT,
-            self.data_bytes // DATA_BYTES_PER_SLOT,
+            self.excess_bytes // EXCESS_BYTES_PER_SLOT,
         )
         # mutant: congestion_ignored
         return 2 * slots >= parameters.max_pending_items_per_rollup
@@ -126,8 +126,8 @@ class RollupBacklog:
             return PendingLimit.WORK
         if participant.unresolved_ancestors and self.edge_count >= EDGES_PER_SLOT * max_items:
             return PendingLimit.DEPENDENCY_EDGES
-        if participant.item.data_bytes and self.data_bytes >= DATA_BYTES_PER_SLOT * max_items:
-            return PendingLimit.DATA_BYTES
+        if participant.item.excess_bytes and self.excess_bytes >= EXCESS_BYTES_PER_SLOT * max_items:
+            return PendingLimit.EXCESS_BYTES
         return None
 
 

@@ -16,9 +16,10 @@ items that it directly conflicts with.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Sequence, Sized
 from typing import NamedTuple
 
+from sequencer.codec import encode
 from sequencer.simulation.reference.access import read_access
 from sequencer.simulation.reference.entry import LogEntry, find_parents
 from sequencer.simulation.reference.legs import LegsResult, RollupTable, get_inputs, get_outputs, run_legs
@@ -96,7 +97,7 @@ LOOK_BACK_OUTCOMES = 65_536
 MAX_ASSUMPTIONS = 8
 EDGES_PER_ITEM = 16
 WORK_PER_ITEM = 16
-DATA_BYTES_PER_ITEM = 2_048
+EXCESS_BYTES_PER_ITEM = 2_048
 FREE_HEIGHTS = 3
 FREE_KEYS = 8
 KEYS_PER_ROLLUP = 256
@@ -273,7 +274,7 @@ class ReferenceInterpreter:
             len(others) >= half
             or sum(map(_get_work, others)) >= WORK_PER_ITEM * half
             or sum(len(other.parents[rollup]) for other in others) >= EDGES_PER_ITEM * half
-            or sum(_count_data_bytes(other.bundle) for other in others) >= DATA_BYTES_PER_ITEM * half
+            or sum(_count_excess_bytes(other.bundle) for other in others) >= EXCESS_BYTES_PER_ITEM * half
         )
 
     def _waits_elsewhere(self, entry: LogEntry, rollup: RollupId) -> bool:
@@ -326,8 +327,8 @@ class ReferenceInterpreter:
                 return "PENDING_FULL"
             if _get_work(entry) > WORK_PER_ITEM and sum(map(_get_work, others)) >= WORK_PER_ITEM * max_waiting:
                 return "PENDING_FULL"
-            waiting_bytes = sum(_count_data_bytes(other.bundle) for other in others)
-            if _count_data_bytes(entry.bundle) and waiting_bytes >= DATA_BYTES_PER_ITEM * max_waiting:
+            waiting_bytes = sum(_count_excess_bytes(other.bundle) for other in others)
+            if _count_excess_bytes(entry.bundle) and waiting_bytes >= EXCESS_BYTES_PER_ITEM * max_waiting:
                 return "PENDING_FULL"
             links = sum(len(other.parents[rollup]) for other in others)
             if entry.parents[rollup] and links >= EDGES_PER_ITEM * max_waiting:
@@ -579,6 +580,14 @@ def _is_contended(entry: LogEntry) -> bool:
 
 def _count_data_bytes(bundle: Bundle | None) -> int:
     return 0 if bundle is None else sum(len(data) for leg in bundle.legs for data in leg.entries)
+
+
+def _count_excess_bytes(bundle: Bundle | None) -> int:
+    if bundle is None:
+        return 0
+    lists: list[Sized] = [part for leg in bundle.legs for part in (leg.conditions, leg.operations, leg.access or (), leg.entries)]
+    lists += [operation.arguments for leg in bundle.legs for operation in leg.operations]
+    return max(4_096, len(encode(bundle)) + 32 * sum(map(len, lists))) - 4_096
 
 
 def _get_work(entry: LogEntry) -> int:

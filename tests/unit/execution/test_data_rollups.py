@@ -85,7 +85,7 @@ def test_A17_timeout_and_suspension_still_charge_for_the_bytes(chain: DataHarnes
 
 
 def test_A3_waiting_entries_are_limited_in_bytes_until_they_are_decided(chain: DataHarness) -> None:
-    first, second = (chain.bundle(data_leg(bytes(32_768)), write_leg(DELTA, key)) for key in "ab")
+    first, second = (chain.bundle(data_leg(bytes(32_768 + 4_096)), write_leg(DELTA, key)) for key in "ab")
     chain.run(first)
     chain.restart()
     assert chain.publish(second, chain.bundle(data_leg(b"a"), channel=1)) == [b"a"]

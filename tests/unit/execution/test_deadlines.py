@@ -252,12 +252,13 @@ def test_A3_item_limit_rejects_embedded_bundles_only_if_they_would_wait() -> Non
 HEAVY = {
     "operations": [make_leg(DELTA, *[Operation("set", ("kv/a", 1))] * 64, access=())] * 3,
     "declared keys": [write_leg(DELTA, read=[f"{number:03}" for number in range(256)])] * 3,
-    "references": [make_leg(DELTA, access=()), make_leg(DELTA, *[Operation("a", (OutputReference(0, "a"),) * 8)] * 64)],
+    "references": [make_leg(DELTA, access=()), *[make_leg(DELTA, *[Operation("a", (OutputReference(0, "a"),) * 4)] * 8)] * 12],
 }
 
 
 @pytest.mark.parametrize("legs", HEAVY.values(), ids=HEAVY)
-def test_A3_work_limit_rejects_heavy_bundles_only(legs: list[Leg]) -> None:
+def test_A3_work_limit_rejects_heavy_bundles_only(legs: list[Leg], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sequencer.execution.atomicity.pending_table.EXCESS_BYTES_PER_SLOT", 1 << 20)
     chain = ExternalHarness(
         replace(EXTERNAL_GENESIS, parameters=replace(EXTERNAL_GENESIS.parameters, max_pending_items_per_rollup=10))
     )
@@ -266,6 +267,19 @@ def test_A3_work_limit_rejects_heavy_bundles_only(legs: list[Leg]) -> None:
     light = replace(chain.bundle(write_leg(DELTA, "light")), sequence=heavy[4].sequence)
     block = chain.run(*heavy, light)
     assert [result.reason for result in block.results] == [""] * 4 + ["PENDING_FULL", ""]
+
+
+@pytest.mark.parametrize(
+    "leg",
+    [make_leg(DELTA, *[Operation("set", ("kv/a", bytes(1_024)))] * 20), make_leg(DELTA, *[Operation("a", ("ab",) * 8)] * 60)],
+    ids=["large values", "many objects"],
+)
+def test_A3_size_limit_rejects_large_bundles_with_little_work(leg: Leg) -> None:
+    chain = ExternalHarness(
+        replace(EXTERNAL_GENESIS, parameters=replace(EXTERNAL_GENESIS.parameters, max_pending_items_per_rollup=10))
+    )
+    block = chain.run(*[chain.bundle(leg) for _ in range(3)], chain.bundle(write_leg(DELTA, "small"), channel=1))
+    assert [result.reason for result in block.results] == ["", "", "PENDING_FULL", ""]
 
 
 def test_A3_edge_limit_rejects_only_items_with_ancestors() -> None:
