@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from itertools import takewhile
+from itertools import count, takewhile
 
 from sequencer.mempool.tables import ChannelKey, EntryStage, MempoolEntry
 from sequencer.mempool.window import PayerTotals
@@ -43,6 +43,11 @@ class ChannelQueue:
     """The lowest sequence number that is missing or waits for the window. Transactions from there on are parked."""
     slots: dict[int, list[MempoolEntry]] = field(default_factory=dict)
     """The transactions by sequence number, oldest first."""
+
+    @property
+    def first_missing(self) -> int:
+        """The lowest sequence number that is neither executed nor present."""
+        return next(sequence for sequence in count(self.first_unready) if sequence not in self.slots)
 
 
 class TransactionQueues:

@@ -323,7 +323,7 @@ class Bundle(WireStruct, frozen=True, dict=True):
                 total += sum(map(len, leg.entries))
         return total
 
-    @property
+    @cached_property
     def excess_bytes(self) -> int:
         """The size above 4 KiB, where each element that decodes to an object adds 32 bytes to the encoding (A3)."""
         elements = 0

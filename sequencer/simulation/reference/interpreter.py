@@ -585,7 +585,9 @@ def _count_data_bytes(bundle: Bundle | None) -> int:
 def _count_excess_bytes(bundle: Bundle | None) -> int:
     if bundle is None:
         return 0
-    lists: list[Sized] = [part for leg in bundle.legs for part in (leg.conditions, leg.operations, leg.access or (), leg.entries)]
+    lists: list[Sized] = [
+        part for leg in bundle.legs for part in (leg.conditions, leg.operations, leg.access or (), leg.entries)
+    ]
     lists += [operation.arguments for leg in bundle.legs for operation in leg.operations]
     return max(4_096, len(encode(bundle)) + 32 * sum(map(len, lists))) - 4_096
 

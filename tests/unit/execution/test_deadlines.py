@@ -171,7 +171,8 @@ def test_A13_rollup_that_responds_at_the_deadline_delays_others_without_suspensi
         (PendingLimit.ITEMS, 1, 2, [write_leg(DELTA)]),
         (PendingLimit.JOINT_BUNDLES, 2, 100, [write_leg(ALPHA), write_leg(DELTA)]),
         (PendingLimit.PARTNER_SHARE, 8, 100, [write_leg(ALPHA), write_leg(DELTA)]),
-        (PendingLimit.WORK, 1, 10, [write_leg(DELTA, read=map(str, range(256)))] * 3),
+        (PendingLimit.WORK, 1, 10, [make_leg(DELTA, *[Operation("a", ())] * 64, access=())] * 2),
+        (PendingLimit.EXCESS_BYTES, 1, 10, [write_leg(DELTA, read=map(str, range(256)))] * 3),
         (PendingLimit.DEPENDENCY_EDGES, 1, 100, [write_leg(EPSILON, read=map(str, range(40)))]),
     ],
 )
@@ -252,7 +253,10 @@ def test_A3_item_limit_rejects_embedded_bundles_only_if_they_would_wait() -> Non
 HEAVY = {
     "operations": [make_leg(DELTA, *[Operation("set", ("kv/a", 1))] * 64, access=())] * 3,
     "declared keys": [write_leg(DELTA, read=[f"{number:03}" for number in range(256)])] * 3,
-    "references": [make_leg(DELTA, access=()), *[make_leg(DELTA, *[Operation("a", (OutputReference(0, "a"),) * 4)] * 8)] * 12],
+    "references": [
+        make_leg(DELTA, access=()),
+        *[make_leg(DELTA, *[Operation("a", (OutputReference(0, "a"),) * 4)] * 8)] * 12,
+    ],
 }
 
 
@@ -271,7 +275,10 @@ def test_A3_work_limit_rejects_heavy_bundles_only(legs: list[Leg], monkeypatch: 
 
 @pytest.mark.parametrize(
     "leg",
-    [make_leg(DELTA, *[Operation("set", ("kv/a", bytes(1_024)))] * 20), make_leg(DELTA, *[Operation("a", ("ab",) * 8)] * 60)],
+    [
+        make_leg(DELTA, *[Operation("set", ("kv/a", bytes(1_024)))] * 20),
+        make_leg(DELTA, *[Operation("a", ("ab",) * 8)] * 60),
+    ],
     ids=["large values", "many objects"],
 )
 def test_A3_size_limit_rejects_large_bundles_with_little_work(leg: Leg) -> None:
