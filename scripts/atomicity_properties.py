@@ -25,6 +25,7 @@ REQUIRED_EVENTS = (
     "aborts DEP",
     "aborts TIMEOUT",
     "aborts SUSPENDED",
+    "aborts CONTENDED",
     "freezes",
     "messages",
     "restarts",
@@ -32,6 +33,7 @@ REQUIRED_EVENTS = (
     "heartbeats",
 )
 REQUIRED_REJECTIONS = (
+    "ACCESS_REQUIRED",
     "BAD_DECIDE_WITHIN",
     "BAD_REFERENCE",
     "BAD_SIGNATURE",

@@ -77,6 +77,7 @@ def scenario(report: Report) -> None:
             for step in (corrupt_one, pause_all, pause_one, kill_all, restart_all):
                 step(harness, report)
             run_workload(harness, report, "after recovery")
+            hold_balance(harness, report)
 
 
 def run_workload(harness: Harness, report: Report, situation: str) -> list[str]:
@@ -170,6 +171,21 @@ def restart_all(harness: Harness, report: Report) -> None:
     message = f"a bundle commits within {MAX_RECOVERY_SECONDS} s of the executors' restart ({seconds:.1f} s)"
     report.check(seconds <= MAX_RECOVERY_SECONDS, message)
     report.check(bool(harness.log.heartbeats) and not harness.is_suspended(), "a heartbeat ends the suspension")
+
+
+def hold_balance(harness: Harness, report: Report) -> None:
+    """Hold a balance on alpha with a bundle that gamma never answers, and send transfers past it (A25)."""
+    log, wallet = harness.log, harness.wallet
+    (holder,) = harness.sign(MIXED, 1, bridge_amount=1, decide_within=MAX_DECIDE_WITHIN)
+    owner = next(name for name, account in wallet.accounts.items() if account.address == holder.bundle.payer)
+    with harness.cluster.paused(harness.cluster.executors):
+        (holder_id,) = harness.send([holder])
+        harness.follow_until(lambda: holder_id in log.ordered, "the bundle to be ordered")
+        (unrelated,) = log.get_latencies(harness.execute([wallet.sign_transfer("alice")]))
+        (blocked,) = log.get_latencies(harness.execute([wallet.sign_transfer(owner)]))
+    limit = wallet.genesis.blocking_heights
+    report.check(unrelated == 0, f"a transfer on other keys does not wait for a pending bundle ({unrelated} blocks)")
+    report.check(0 < blocked <= limit, f"a transfer on a held key waits for at most {limit} blocks ({blocked})")
 
 
 if __name__ == "__main__":

@@ -8,7 +8,15 @@ Example:
         receipt = await client.transact(builder, alice)
 """
 
-from sequencer.sdk.builder import Account, BundleBuilder, conditional, operation, pack_entries, sign_bundle
+from sequencer.sdk.builder import (
+    Account,
+    BundleBuilder,
+    conditional,
+    declare_access,
+    operation,
+    pack_entries,
+    sign_bundle,
+)
 from sequencer.sdk.client import Client
 from sequencer.sdk.faucet import request_funds
 from sequencer.sdk.send_queue import Completion, Fate
@@ -22,6 +30,7 @@ __all__ = [
     "Fate",
     "Sender",
     "conditional",
+    "declare_access",
     "open_sender",
     "operation",
     "pack_entries",

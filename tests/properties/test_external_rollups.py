@@ -89,8 +89,8 @@ def test_generated_cases_reach_every_kind_of_outcome() -> None:
     counts: Counter[str] = Counter()
     for seed in range(32):
         counts.update(run_case(seed))
-    kinds = {"commits", "messages", "heartbeats", "restarts", "freezes", "re-votes"}
-    kinds |= {f"aborts {kind}" for kind in ("NO", "DEP", "TIMEOUT", "SUSPENDED")}
+    kinds = {"commits", "messages", "heartbeats", "restarts", "freezes", "re-votes", "inadmissible ACCESS_REQUIRED"}
+    kinds |= {f"aborts {kind}" for kind in ("NO", "DEP", "TIMEOUT", "SUSPENDED", "CONTENDED")}
     kinds |= {f"inadmissible {kind}" for kind in ("STALE", "DUPLICATE", "PENDING_FULL", "DELIVERED", "NO_PROOF")}
     kinds |= {f"inadmissible {kind}" for kind in ("UNBALANCED", "BAD_REFERENCE", "BAD_DECIDE_WITHIN", "BAD_SIGNATURE")}
     assert [kind for kind in sorted(kinds) if not counts[kind]] == []

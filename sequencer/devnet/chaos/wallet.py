@@ -21,7 +21,7 @@ from sequencer.devnet.chaos.cluster import Cluster, wait_until
 from sequencer.devnet.chaos.state_audit import MARKER_PREFIX, Marker
 from sequencer.keys import read_key
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
-from sequencer.types.bundle import AccessMode, Equals
+from sequencer.types.bundle import Equals
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import SignedBundle
 
@@ -88,12 +88,9 @@ class ChaosWallet:
         if message_amount:
             destination = self.genesis.get_rollup_by_name(first).id
             legs[last].append(operation("send", destination, ASSET, payer.address, message_amount))
-        # With declared keys, the bundles of different payers do not wait for each other.
-        keys = [f"balance/{ASSET}/{payer.address.hex()}", key] if bridge_amount or message_amount else [key]
-        access = tuple((written, AccessMode.WRITE) for written in keys)
         builder = BundleBuilder(self.genesis)
         for rollup, operations in legs.items():
-            builder.add_leg(rollup, payer, operations, [Equals(key, 7)] if rollup == fail_on else [], access)
+            builder.add_leg(rollup, payer, operations, [Equals(key, 7)] if rollup == fail_on else [])
         bundle = builder.build(
             payer, sequence, 0, channel=channel, valid_until=VALID_UNTIL, decide_within=decide_within
         )

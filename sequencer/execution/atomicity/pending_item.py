@@ -65,7 +65,7 @@ class Participant:
         self.access = access
         self.position = item.position
         self.horizon: Height = 0
-        """The latest deadline among this item and its ancestors."""
+        """An upper bound on the deadlines of this item and its ancestors."""
         self.ancestors: dict[Digest, AncestorOutcome | None] = {}
         """The outcomes of the direct ancestors by id, in log order. None means unresolved."""
         self.unresolved_ancestors = 0
@@ -176,7 +176,7 @@ class PendingItem:
         self.position = (context.height, index)
         decide_within = 0 if bundle is None else bundle.decide_within
         self.can_time_out = decide_within > 0
-        """Only bundles that touch an external rollup can time out (A21)."""
+        """Whether the item touches an external rollup and so has a deadline of its own (A21)."""
         self.is_joint = self.can_time_out and bundle is not None and len(bundle.rollups) > 1
         """Whether the bundle touches an external rollup and at least one other rollup (A3)."""
         self.deadline: Height = context.height + decide_within

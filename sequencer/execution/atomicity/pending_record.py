@@ -64,7 +64,7 @@ class ParticipantRecord(WireStruct, frozen=True, dict=True):
 
     rollup: RollupId
     horizon: Height
-    """The latest deadline among the item and its ancestors."""
+    """An upper bound on the deadlines of the item and its ancestors."""
     ancestors: Annotated[tuple[Ancestor, ...], Meta(max_length=MAX_ARRAY_LENGTH)]
     """In log order."""
     known_height: Height | None

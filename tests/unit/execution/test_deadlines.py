@@ -35,6 +35,8 @@ from tests.support.external_rollups import (
 
 BASE, RENT = 1_000, 10
 """The base fee, and the fee per rollup and height spent pending."""
+KEY_DEPOSIT = 10_000
+"""The amount withheld per embedded key (A25)."""
 
 
 def get_fee_totals(chain: ExternalHarness) -> tuple[int, int, int]:
@@ -48,6 +50,7 @@ def test_A17_maximum_fee_is_held_and_the_excess_refunded() -> None:
     bundle = chain.bundle(write_leg(ALPHA, "m"), write_leg(DELTA, "m"))
     block = chain.run(bundle)
     hold, fee = BASE + 2 + RENT * 2 * DECIDE_WITHIN, BASE + 2 + RENT * 2
+    hold += KEY_DEPOSIT
     assert (block.results[0].fee, get_fee_totals(chain)) == (hold, (FEE_BALANCE - hold, hold, 0))
     block = chain.run(yes_verdict(bundle))
     assert (block.decisions[0].fee, get_fee_totals(chain)) == (fee, (FEE_BALANCE - fee, 0, fee))
@@ -150,19 +153,6 @@ def test_A13_only_a_heartbeat_between_suspension_and_current_height_lifts_it() -
         HeartbeatAttestation(DELTA, 12), HeartbeatAttestation(DELTA, 13), chain.bundle(write_leg(DELTA, "n"))
     )
     assert [result.status for result in block.results] == [Status.COMMIT, Status.INADMISSIBLE, Status.PENDING]
-
-
-def test_A13_rollup_that_responds_at_the_deadline_delays_others_without_suspension() -> None:
-    """This is a known limitation: epsilon blocks a key of delta for 256 heights for one bundle's fee."""
-    chain = ExternalHarness()
-    blocker = chain.bundle(write_leg(DELTA, "hot"), write_leg(EPSILON, "x"), within=256)
-    chain.run(blocker, chain.bundle(write_leg(DELTA, "hot"), channel=1, within=64))
-    chain.run(yes_verdict(blocker))
-    assert chain.run_until(65).decisions[0].reason == "TIMEOUT:delta"
-    chain.run_until(256)
-    (decision,) = chain.run(yes_verdict(blocker, EPSILON)).decisions
-    assert (decision.status, decision.fee) == (Status.COMMIT, BASE + 2 + RENT * 2 * 256)
-    assert not any(chain.engine.is_suspended(rollup) for rollup in (DELTA, EPSILON))
 
 
 @pytest.mark.parametrize(

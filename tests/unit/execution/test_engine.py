@@ -267,6 +267,9 @@ class CustomVM(BuiltinVM):
         self.apply_writes({"last_bundle": bundle.id})
         return {}
 
+    def trace_access(self, leg: object) -> None:
+        return None
+
     def end_block(self, block: BlockContext) -> None:
         self.apply_writes({"sealed": block.height})
 

@@ -11,7 +11,7 @@ from tests.support.repository import ROOT
 from tests.unit.specs.markdown import get_section, read_document, read_tables, strip_code
 
 DOCUMENT = read_document("specs/atomicity.md")
-_CODE = re.compile(r'(?:Revert|_check_within)\(\s*"([A-Z_]+)"')
+_CODE = re.compile(r'(?:Revert|fail|_check_within)\(\s*"([A-Z_]+)"')
 
 
 def read_rows(title: str, table: int = 0) -> list[list[str]]:

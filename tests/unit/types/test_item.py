@@ -170,7 +170,7 @@ def test_certificates_with_different_signers_have_different_item_ids() -> None:
 @pytest.mark.parametrize(("decide_within", "is_accepted"), [(0, False), (5, False), (6, True), (256, True)])
 def test_A21_external_bundle_must_allow_the_minimum_timeout(decide_within: int, is_accepted: bool) -> None:
     """With four validators the minimum is 6 blocks, one for a faulty leader plus five."""
-    checked = check_legs(make_leg(DELTA), make_leg(ALPHA), decide_within=decide_within)
+    checked = check_legs(make_leg(DELTA), make_leg(ALPHA, access=()), decide_within=decide_within)
     assert isinstance(checked, SignedBundle) == is_accepted
     assert is_accepted or get_rejection(checked) == (Reason.BAD_DECIDE_WITHIN, "item.body.decide_within")
 
@@ -232,7 +232,7 @@ def test_A20_bundle_with_unbalanced_or_malformed_burns_and_mints_is_rejected(leg
     ],
 )
 def test_A15_references_without_a_cycle_through_an_external_rollup_are_accepted(legs: tuple[Leg, ...]) -> None:
-    assert isinstance(check_legs(*legs, decide_within=9), SignedBundle)
+    assert isinstance(check_legs(*(replace(leg, access=()) for leg in legs), decide_within=9), SignedBundle)
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,37 @@
+"""The traced keys of a leg are sufficient for running it and agree with the reference interpreter (A7)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from itertools import product
+
+import pytest
+
+from sequencer.execution.vm.builtin.interpreter import OPERATION_TABLES, make_builtin_factories
+from sequencer.execution.vm.interface import BlockContext, LegFailure
+from sequencer.simulation.reference.access import read_access
+from sequencer.simulation.reference.legs import RollupTable
+from sequencer.state.state_tree import build_tree
+from sequencer.types.bundle import Argument, Operation, OutputReference
+from tests.support.execution import BETA, BOB, GENESIS, EngineHarness, make_leg
+
+VALUES: tuple[Argument, ...] = (0, 1, OutputReference(0, "out"), "USD", "ETH", "kv/x", BOB)
+
+
+@pytest.mark.parametrize("name", OPERATION_TABLES["amm"])
+def test_A7_declaring_the_traced_keys_never_changes_a_result(name: str) -> None:
+    vm = make_builtin_factories(GENESIS)[BETA](build_tree(GENESIS.get_rollup(BETA).state))
+    chain, rollups, successes = EngineHarness(), RollupTable.from_genesis(GENESIS), 0
+    for arguments in (each for count in range(5) for each in product(VALUES, repeat=count)):
+        leg = make_leg(BETA, Operation(name, arguments))
+        traced = vm.trace_access(leg)
+        assert traced is not None
+        assert traced == read_access(chain.make_bundle(leg), rollups)[BETA]
+        results = []
+        for variant in (leg, replace(leg, access=tuple(sorted(traced.items())))):
+            checkpoint = vm.checkpoint()
+            results.append(vm.execute_leg(chain.make_bundle(variant), 0, [{"out": 500}], BlockContext(1, 1)))
+            vm.revert(checkpoint)
+        assert results[0] == results[1]
+        successes += not isinstance(results[0], LegFailure)
+    assert successes

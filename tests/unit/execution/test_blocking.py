@@ -1,0 +1,192 @@
+"""A pending bundle delays only the users of its keys, for a bounded time and at a price (A7, A25, A26)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from sequencer.execution.vm.builtin.interpreter import BuiltinVM
+from sequencer.execution.vm.builtin.transfer import make_balance_key
+from sequencer.sdk import BundleBuilder, operation
+from sequencer.types.bundle import Bundle, NonceIs, OutputReference
+from sequencer.types.outcome import Reason, Rejection, Status
+from tests.support.execution import ACCOUNTS, ALICE, ALPHA, BETA, BOB, CAROL, FEE_BALANCE, make_leg, transfer
+from tests.support.external_rollups import (
+    DELTA,
+    EPSILON,
+    EXTERNAL_GENESIS,
+    ExternalHarness,
+    check_legs,
+    declare,
+    link,
+    no_verdict,
+    write_leg,
+    yes_verdict,
+)
+
+LIMIT = 10
+"""The default blocking limit, in heights."""
+KEY_FEE = 1_000
+DAVE = ACCOUNTS[3]
+POOL = ("pool/ETH-USD/ETH", "pool/ETH-USD/USD")
+TWENTY_KEYS = ("hot", *(f"key{number}" for number in range(19)))
+
+
+def make_chain(**parameters: int) -> ExternalHarness:
+    """Return a chain that charges nothing but the key fee."""
+    free = {name: 0 for name in EXTERNAL_GENESIS.parameters.__struct_fields__ if name.startswith("fee_")}
+    changes = {**free, "fee_per_key_height": KEY_FEE, **parameters}
+    return ExternalHarness(replace(EXTERNAL_GENESIS, parameters=replace(EXTERNAL_GENESIS.parameters, **changes)))
+
+
+def hold(chain: ExternalHarness, *keys: str, rollup: int = ALPHA) -> Bundle:
+    """Return a bundle that declares `keys` and waits for delta for as long as possible."""
+    return chain.bundle(make_leg(rollup, access=declare(write=keys)), write_leg(DELTA), within=256)
+
+
+def decide(chain: ExternalHarness, bundle: Bundle) -> tuple[int, str, int]:
+    """Run empty blocks until the bundle is decided, and return the height, reason and fee."""
+    while chain.engine.get_deadline(bundle.id) is not None and chain.engine.height < 300:
+        chain.run()
+    return next(
+        (height, decision.reason or "COMMIT", decision.fee)
+        for height, block in enumerate(chain.blocks, 1)
+        for decision in block.decisions
+        if decision.item_id == bundle.id
+    )
+
+
+def test_A7_external_bundle_with_an_undeclared_embedded_leg_is_rejected() -> None:
+    checked = check_legs(write_leg(ALPHA), make_leg(BETA), make_leg(DELTA), decide_within=256)
+    assert isinstance(checked, Rejection)
+    assert (checked.reason, checked.path) == (Reason.ACCESS_REQUIRED, "item.body.legs[1].access")
+
+
+@pytest.mark.parametrize("uses_dep", [False, True])
+def test_A7_waiting_bundle_without_access_set_does_not_delay_unrelated_transfers(uses_dep: bool) -> None:
+    chain = make_chain()
+    holder = hold(chain, "kv/hot" if uses_dep else make_balance_key("USD", BOB))
+    chain.run(holder, chain.bundle(make_leg(ALPHA, transfer(BOB, 1)), deps=(holder.id,) * uses_dep))
+    chain.restart()
+    declared = declare(write=[make_balance_key("USD", CAROL), make_balance_key("USD", DAVE)])
+    unrelated = [make_leg(ALPHA, transfer(DAVE, 1), signer=CAROL, access=access) for access in (None, declared)]
+    block = chain.run(*map(chain.bundle, unrelated), chain.bundle(make_leg(ALPHA, transfer(DAVE, 1))))
+    assert [result.status for result in block.results] == [Status.COMMIT, Status.COMMIT, Status.PENDING]
+
+
+def test_A7_builder_derives_the_keys_of_a_leg_that_uses_an_external_output() -> None:
+    chain, amount = make_chain(), OutputReference(0, "amount")
+    operations = [
+        operation("require_at_least", 500, amount),
+        operation("swap", "USD", "ETH", amount, 400),
+        operation("send", ALPHA, "ETH", BOB, 300),
+        operation("read_balance", "USD", BOB),
+    ]
+    builder = BundleBuilder(chain.genesis).add_leg("delta", ALICE, [transfer(BOB, 500)])
+    bundle = builder.add_leg("beta", ALICE, operations, [NonceIs(ALICE, 0)]).build(ALICE, 0, 0)
+    written = [*POOL, make_balance_key("ETH", ALICE), make_balance_key("USD", ALICE), f"nonce/{ALICE.hex()}"]
+    assert bundle.legs[1].access == declare(read=[make_balance_key("USD", BOB)], write=written)
+    chain.execute(bundle)
+    chain.run(yes_verdict(bundle, outputs=((0, "amount", 500),)))
+    assert chain.get_reasons() == ["COMMIT"]
+
+
+def test_A25_bundle_keeps_its_deadline_until_it_blocks_another() -> None:
+    chain = make_chain()
+    holder = hold(chain, "kv/hot")
+    chain.run(holder)
+    chain.run_until(49)
+    assert chain.get_pending(holder).deadline == 257
+    chain.run(victim := chain.bundle(write_leg(ALPHA, "hot")))
+    chain.restart()
+    assert chain.get_pending(victim).deadline == 50 + LIMIT
+    assert decide(chain, victim) == (50 + LIMIT, "COMMIT", 0)
+    assert decide(chain, holder) == (50 + LIMIT, "TIMEOUT:delta", LIMIT * KEY_FEE)
+    assert chain.engine.get_fee_balance(ALICE) == FEE_BALANCE - LIMIT * KEY_FEE
+
+
+def test_A25_chain_of_pending_bundles_does_not_extend_the_wait() -> None:
+    chain = make_chain()
+    for number in range(5):
+        chain.run(hold(chain, f"kv/{number}", f"kv/{number + 1}"))
+    chain.run(victim := chain.bundle(write_leg(ALPHA, "5")))
+    chain.run(hold(chain, "kv/4", "kv/5"))
+    assert decide(chain, victim) == (6 + LIMIT, "COMMIT", 0)
+
+
+def test_A25_bundle_that_blocks_while_it_waits_for_a_dep_aborts_and_pays() -> None:
+    chain = make_chain()
+    dep = chain.bundle(write_leg(DELTA), within=256)
+    holder, victim = chain.bundle(write_leg(ALPHA, "hot"), deps=(dep.id,)), chain.bundle(write_leg(ALPHA, "hot"))
+    chain.run(dep, holder, victim)
+    assert decide(chain, victim) == (1 + LIMIT, "COMMIT", 0)
+    assert decide(chain, holder) == (1 + LIMIT, f"DEP:{dep.id.hex()}", 7 * KEY_FEE)
+
+
+def test_A25_dead_rollup_blocks_another_external_rollup_only_for_the_limit() -> None:
+    chain = make_chain()
+    holder = chain.bundle(make_leg(DELTA), write_leg(EPSILON), within=256)
+    victim = chain.bundle(write_leg(DELTA, "x"), within=64)
+    chain.run(holder, victim)
+    chain.run(yes_verdict(holder), yes_verdict(victim, links=[link(holder, Status.ABORT)]))
+    assert decide(chain, victim) == (1 + LIMIT, "COMMIT", 0)
+    assert decide(chain, holder) == (1 + LIMIT, "TIMEOUT:epsilon", 256 * 7 * KEY_FEE)
+
+
+@pytest.mark.parametrize(("delay", "fee"), [(3, 0), (4, 2 * KEY_FEE), (LIMIT, 14 * KEY_FEE)])
+def test_A25_executors_that_answer_late_make_the_holder_of_a_pool_pay_every_time(delay: int, fee: int) -> None:
+    chain = make_chain()
+    for _ in range(3):
+        holder = hold(chain, *POOL, rollup=BETA)
+        chain.run(holder, swap := chain.bundle(make_leg(BETA, operation("swap", "USD", "ETH", 100, 1))))
+        height = chain.engine.height + delay
+        chain.run_until(height - 1)
+        chain.run(yes_verdict(holder))
+        assert [decide(chain, holder), decide(chain, swap)] == [(height, "COMMIT", fee), (height, "COMMIT", 0)]
+
+
+def test_A25_queuing_behind_another_bundle_does_not_make_many_keys_free() -> None:
+    chain = make_chain()
+    holder, embedded = hold(chain, "kv/hot"), chain.bundle(write_leg(ALPHA, *TWENTY_KEYS))
+    aborted = chain.bundle(write_leg(ALPHA, *TWENTY_KEYS), write_leg(DELTA))
+    chain.run(holder, embedded, aborted, no_verdict(aborted))
+    assert [decide(chain, bundle)[2] for bundle in (embedded, aborted)] == [12 * 7 * KEY_FEE, 12 * LIMIT * KEY_FEE]
+
+
+def test_A25_full_backlog_admits_unrelated_transfers_and_frees_half_its_slots_within_the_limit() -> None:
+    chain = make_chain(max_pending_items_per_rollup=8, max_joint_bundles_per_rollup=8)
+    dep = chain.bundle(write_leg(DELTA), within=256)
+    fillers = [chain.bundle(write_leg(ALPHA), deps=(dep.id,)) for _ in range(8)]
+    chain.run(dep, *fillers, chain.bundle(make_leg(ALPHA, transfer(BOB, 1))))
+    assert chain.get_reasons() == ["COMMIT"]
+    assert len(chain.run_until(1 + LIMIT).decisions) == 4
+
+
+def test_A26_no_wait_aborts_only_if_the_bundle_has_an_ancestor_or_an_undecided_dep() -> None:
+    chain = make_chain(fee_base=5, fee_per_operation=1)
+    chain.run(holder := hold(chain, "kv/hot"))
+    bundles = [
+        chain.bundle(write_leg(ALPHA, "hot")),
+        chain.bundle(write_leg(BETA), deps=(holder.id,)),
+        chain.bundle(write_leg(ALPHA, "cold")),
+        chain.bundle(write_leg(DELTA)),
+    ]
+    block = chain.execute(*(replace(bundle, no_wait=True) for bundle in bundles))
+    results = [(result.reason or result.status.name, result.fee) for result in block.results]
+    assert results == [("CONTENDED", 5), ("CONTENDED", 5), ("COMMIT", 6), ("PENDING", 5)]
+    assert block.results[0].item_id != bundles[0].id
+    assert chain.get_pending(holder).deadline == 257
+
+
+def test_A26_bundle_whose_payer_cannot_cover_the_key_deposit_aborts() -> None:
+    chain = make_chain(fee_per_key_height=FEE_BALANCE)
+    holder = hold(chain, "kv/hot")
+    assert chain.engine.dry_run(holder).reason == chain.run(holder).results[0].reason == "CONTENDED"
+
+
+def test_A26_leg_whose_keys_cannot_be_traced_aborts_instead_of_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(BuiltinVM, "trace_access", lambda self, leg: None)
+    chain = make_chain()
+    chain.run(hold(chain, "kv/hot"), chain.bundle(make_leg(ALPHA)), chain.bundle(make_leg(BETA)))
+    assert chain.get_reasons() == ["CONTENDED", "COMMIT"]
