@@ -26,7 +26,7 @@ def test_A7_declaring_the_traced_keys_never_changes_a_result(name: str) -> None:
         leg = make_leg(BETA, Operation(name, arguments))
         traced = vm.trace_access(leg)
         assert traced is not None
-        assert traced == read_access(chain.make_bundle(leg), rollups)[BETA]
+        assert {key: bool(mode) for key, mode in traced.items()} == read_access(chain.make_bundle(leg), rollups)[BETA]
         results = []
         for variant in (leg, replace(leg, access=tuple(sorted(traced.items())))):
             checkpoint = vm.checkpoint()

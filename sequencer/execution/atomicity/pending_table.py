@@ -145,7 +145,7 @@ class PendingTable:
         """In log order. An aborted item stays while it has unresolved ancestors, to keep the graph connected."""
         self.rollups = {rollup: RollupBacklog(external) for rollup, external in config.is_external.items()}
         self._due: defaultdict[Height, list[PendingItem]] = defaultdict(list)
-        """Undecided items by deadline, in log order. An item that inherited its deadline is decided before it is due."""
+        """Undecided items by deadline, in log order. One that inherited its deadline is decided before it is due."""
         self._dependents: defaultdict[Digest, dict[Digest, PendingItem]] = defaultdict(dict)
         """Undecided bundles by the id of each dep that they wait for, in log order."""
 

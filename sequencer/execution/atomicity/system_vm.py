@@ -7,8 +7,16 @@ first and then decides it at its position, like any other bundle that has nothin
 from __future__ import annotations
 
 from sequencer.execution.atomicity.system_state import make_fee_balance_key
-from sequencer.execution.vm.builtin.context import LegContext, Revert, Value, expect_count, parse_address, parse_amount
-from sequencer.execution.vm.builtin.interpreter import BuiltinVM, OperationTable
+from sequencer.execution.vm.builtin.context import (
+    LegContext,
+    OperationTable,
+    Revert,
+    Value,
+    expect_count,
+    parse_address,
+    parse_amount,
+)
+from sequencer.execution.vm.builtin.interpreter import BuiltinVM
 from sequencer.state.journal import Journal
 from sequencer.types.bundle import PAY
 

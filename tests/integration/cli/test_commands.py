@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
 
 from sequencer.cli.bundle import EXAMPLE_DRAFT
+from sequencer.codec import decode
 from sequencer.devnet.network import DevnetConfig, generate_network
 from sequencer.devnet.rollups import DEFAULT_ROLLUPS
 from sequencer.keys import write_key
 from sequencer.rpc.server import RpcAddress, serve_rpc
+from sequencer.types.item import SignedBundle
 from tests.integration.cli.conftest import CommandResult, InstantNode, Shell
 
 TRANSFER = ("tx", "send", "--from", "alice", "--to", "bob", "--amount", "5")
@@ -148,6 +151,20 @@ async def test_unreachable_node_exits_2(shell: Shell) -> None:
 async def test_bundle_from_a_file_commits(shell: Shell) -> None:
     command = await send_bundle(shell, [])
     assert (command.status, command.result["status"]) == (0, "committed")
+
+
+async def test_A26_abort_if_contended_sets_no_wait_in_the_signed_bundle(
+    shell: Shell, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    submit = AsyncMock(wraps=shell.node.submit_items)
+    monkeypatch.setattr(shell.node, "submit_items", submit)
+    path = shell.directory / "bundle.json"
+    path.write_text(EXAMPLE_DRAFT)
+    for command in (TRANSFER, ("bundle", "send", str(path))):
+        await shell.run_json(*command)
+        await shell.run_json(*command, "--abort-if-contended")
+    sent = [decode(call.args[0][0], SignedBundle, "item") for call in submit.call_args_list]
+    assert [signed.bundle.no_wait for signed in sent] == [False, True, False, True]
 
 
 async def test_bundle_simulate_predicts_the_outcome_without_sending(shell: Shell) -> None:
