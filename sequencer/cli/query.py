@@ -8,10 +8,10 @@ from typing import Annotated, Any
 
 from typer import Argument, Option
 
-from sequencer.api.transactions import SYSTEM_NAME
 from sequencer.cli.common import CommandError, JsonFlag, RpcUrl, call_node
 from sequencer.cli.output import print_json, print_line, print_result
 from sequencer.execution.messaging.reserves import make_in_transit_key, make_reserve_key
+from sequencer.types.primitives import SYSTEM_NAME
 
 
 def status(

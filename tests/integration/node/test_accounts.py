@@ -127,7 +127,9 @@ async def test_rpc_wait_ends_when_the_transaction_is_replaced(cluster: NodeClust
     async with trio.open_nursery() as nursery:
         nursery.start_soon(replace)
         with pytest.raises(ResponseError) as caught:
-            await client.call("seq_sendTransaction", [{"item": "0x" + parked.item_bytes.hex()}, 9_000])
+            await client.call(
+                "seq_sendTransaction", {"transaction": {"item": "0x" + parked.item_bytes.hex()}, "wait_ms": 9_000}
+            )
     assert (caught.value.code, caught.value.data["status"]) == (ErrorCode.DROPPED, "replaced")
 
 
