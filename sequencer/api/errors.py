@@ -42,3 +42,13 @@ class RpcError(SequencerError):
         super().__init__(message)
         self.code = code
         self.data = data
+
+
+def explain_unknown_id(oldest_height: int) -> str:
+    """Explain a failed lookup. A node cannot distinguish an id that it has pruned from one that it has never seen."""
+    if oldest_height <= 1:
+        return "this node has not seen this id"
+    return (
+        f"this node has not seen this id or has pruned it (the oldest height kept is {oldest_height}); "
+        "ask a node with a longer retention"
+    )

@@ -22,6 +22,7 @@ from sequencer.cli.common import (
     RpcUrl,
     call_node,
     read_file,
+    require_known,
 )
 from sequencer.cli.output import print_json, print_line, print_result
 
@@ -152,8 +153,7 @@ def simulate(
 def trace(bundle_id: BundleId, url: RpcUrl = None, as_json: JsonFlag = False) -> None:
     """Show how a bundle was ordered and decided."""
     receipt = call_node(url, "seq_getBundleReceipt", {"id": bundle_id})
-    if receipt["status"] == "unknown":
-        raise CommandError(f"bundle {bundle_id} is unknown to this node", "unknown")
+    require_known(url, bundle_id, receipt["status"])
     steps = format_steps(receipt)
     if as_json:
         print_json({**receipt, "explanation": explain(receipt), "steps": steps})

@@ -153,3 +153,12 @@ def call_node(url: str | None, method: str, parameters: Mapping[str, object]) ->
             return await node.call(method, parameters)
 
     return trio.run(call)
+
+
+def require_known(url: str | None, item_id: str, status: str) -> None:
+    """Raise `CommandError` if a receipt has the status `unknown`, and say whether pruning can be the cause."""
+    from sequencer.api.errors import explain_unknown_id
+
+    if status == "unknown":
+        oldest_height = call_node(url, "seq_status", {})["oldest_height"]
+        raise CommandError(f"{item_id} is unknown: {explain_unknown_id(oldest_height)}", "unknown")

@@ -8,7 +8,7 @@ from typing import Annotated
 
 from typer import Argument, Exit, Option
 
-from sequencer.cli.common import BundleId, CommandError, ExitCode, JsonFlag, RpcUrl, call_node
+from sequencer.cli.common import BundleId, CommandError, ExitCode, JsonFlag, RpcUrl, call_node, require_known
 from sequencer.cli.output import print_json, print_line, print_result
 from sequencer.errors import DecodeError
 
@@ -39,6 +39,7 @@ def receipt(
 ) -> None:
     """Verify and save a proof that a transaction committed or aborted."""
     response = call_node(url, "seq_getTransactionReceipt", {"id": bundle_id})
+    require_known(url, bundle_id, response["status"])
     if response["proof"] is None:
         raise CommandError(
             f"no receipt is available for {bundle_id} (status: {response['status']})", response["status"]

@@ -82,7 +82,8 @@ def _estimate_json_bytes(block: ExecutedBlock) -> int:
 async def raise_not_found(call: CallContext, height: Height) -> NoReturn:
     """Raise `NOT_FOUND` for a height that the node does not have, with the reason `pruned` or `future`."""
     status = await call.backend.get_status()
-    reason, problem = ("future", "does not exist yet") if height > status.height else ("pruned", "has been pruned")
+    pruned = f"has been pruned; the oldest height kept is {status.oldest_height}"
+    reason, problem = ("future", "does not exist yet") if height > status.height else ("pruned", pruned)
     data = {"reason": reason, "oldest_height": status.oldest_height, "height": status.height}
     raise RpcError(ErrorCode.NOT_FOUND, f"height {height} {problem}", data)
 

@@ -13,7 +13,7 @@ import trio
 
 from sequencer.api import methods
 from sequencer.api.encoding import state_value_to_json
-from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.errors import ErrorCode, RpcError, explain_unknown_id
 from sequencer.api.results import ProofResponse
 from sequencer.api.transactions import read_rollup
 from sequencer.execution.proofs import (
@@ -87,6 +87,7 @@ async def _prove_value(call: CallContext, height: Height, key_proof: bytes) -> P
 async def _prove_outcome(call: CallContext, bundle_id: Digest) -> ProofResponse:
     receipt = await call.backend.get_receipt(bundle_id)
     if receipt is None:
+        await _find_item(call, bundle_id)  # An unknown id has its own error, which mentions pruning.
         raise _not_found("this node has no certified outcome for this id")
     return ProofResponse(receipt)
 
@@ -152,8 +153,11 @@ async def _find_verdict(
 async def _find_item(call: CallContext, item_id: Digest) -> tuple[Height, int]:
     """Return the height and index of an ordered item."""
     record = await call.backend.get_transaction(item_id)
-    if record is None or record.height is None or record.result is None:
-        raise _not_found("this node has no ordered item with this id", "unknown" if record is None else "future")
+    if record is None:
+        oldest = (await call.backend.get_status()).oldest_height
+        raise RpcError(ErrorCode.NOT_FOUND, explain_unknown_id(oldest), {"reason": "unknown", "oldest_height": oldest})
+    if record.height is None or record.result is None:
+        raise _not_found("this node has no ordered item with this id", "future")
     return record.height, record.result.index
 
 
@@ -165,6 +169,8 @@ async def _choose_height(call: CallContext, height: Height | None) -> Height:
         with trio.move_on_after(CERTIFICATE_WAIT_SECONDS):
             while height and await call.backend.get_certificate(height) is None:
                 update_count = await call.backend.wait_for_update(update_count)
+    elif 0 < height < (await call.backend.get_status()).oldest_height:
+        await raise_not_found(call, height)
     await _get_certificate(call, height)
     return height
 
