@@ -39,7 +39,7 @@ async def test_restarted_peer_is_reconnected_after_failed_dials() -> None:
         await second.stop()
         await first.wait_for_event(PeerDown("node1"))
         assert not first.network.send("node1", "votes", b"lost")
-        await first.wait_for_count("dial_failed", 6)
+        await first.wait_for_count("dial_failed", 5)  # The connected host is not dialed again.
         async with run_node(make_config(1, 2, {}, addresses)) as restarted:
             await first.wait_for_event(PeerUp("node1"))
             await restarted.wait_for_event(PeerUp("node0"))
@@ -60,7 +60,7 @@ async def test_inbound_connection_skips_the_backoff_on_other_hosts() -> None:
         with trio.fail_after(TIMEOUT_SECONDS):
             await node.wait_for_count("dial_failed", 3)
             await host.dial(get_peer(0, "open", own), leave)
-            await node.wait_for_count("dial_failed", 6)
+            await node.wait_for_count("dial_failed", 5)  # The connected host is not dialed again.
 
 
 @pytest.mark.parametrize("channel", ["votes", "data"])
