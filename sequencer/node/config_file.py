@@ -25,7 +25,7 @@ from sequencer.errors import LocalError
 from sequencer.node.config import NodeConfig, Role
 
 CONFIG_FILE = "config.toml"
-_HEADER = "The node reads this file when it starts. Check your changes with `sequencer config check --home DIR`."
+_HEADER = "The node reads this file when it starts. Check it with `sequencer config check --home DIR`."
 _Section = TypeVar("_Section")
 
 
