@@ -59,14 +59,20 @@ def explain(receipt: Mapping[str, Any]) -> str:
         case _, "NO":
             rollup, _, failure = detail.partition(":")
             return f"{rollup} failed with {failure.replace('@', ' at ')}. No leg took effect, but the fee was charged."
+        case _, "RESERVE":
+            return f"The executors of {detail} certified a burn of more than their rollup holds. No leg took effect."
+        case _, "STATE_FULL":
+            return "The network's state has reached max_state_bytes. Delete entries before adding new ones."
+        case _, "STATE_UNFUNDED":
+            return "The payer's fee balance does not cover the state that the bundle would add. No leg took effect."
         case _, "DEP":
             return f"The dependency {detail} did not commit. No leg took effect."
         case _, "TIMEOUT":
             return f"{detail} gave no valid verdict by the deadline. No leg took effect."
         case _, "CONTENDED":
-            return "The bundle would have had to wait, but it sets no_wait or its payer cannot cover the key fee."
+            return "The bundle would have had to wait, but it sets no_wait or its payer cannot cover the deposit."
         case _, "SUSPENDED":
-            return f"{detail} is suspended after missing a deadline. No leg took effect; only the base fee was charged."
+            return f"{detail} is suspended after missing a deadline. No leg took effect; the inclusion fee is due."
     return f"{code} {detail}"
 
 

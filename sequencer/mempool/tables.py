@@ -14,6 +14,7 @@ from collections.abc import Container
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 
+from sequencer.types.fees import compute_max_fee
 from sequencer.mempool.window import AdmissionWindow, compute_weight
 from sequencer.types.bundle import Bundle, BundleHeader
 from sequencer.types.item import SignedBundle
@@ -106,7 +107,7 @@ class FeeReservations:
         fees = self._by_sequence.setdefault(channel_key, {})
         total = self._totals.pop(channel_key[0], 0) - fees.pop(sequence, 0)
         if newest is not None:
-            fees[sequence] = self._compute_max_fee(newest) + newest.value
+            fees[sequence] = compute_max_fee(newest, self._parameters) + newest.value
             total += fees[sequence]
             self._highest[channel_key] = max(sequence, self._highest.get(channel_key, 0))
         if total:
@@ -122,11 +123,6 @@ class FeeReservations:
         fees, later = self._by_sequence[key], range(bundle.sequence, self._highest[key] + 1)
         return total - sum(fees.get(sequence, 0) for sequence in later)
 
-    def _compute_max_fee(self, bundle: Bundle) -> int:
-        """Return the fee that the bundle pays if it stays undecided until its deadline."""
-        rent = self._parameters.fee_per_rollup_height * len(bundle.rollups) * bundle.decide_within
-        inclusion = self._parameters.fee_base + self._parameters.fee_per_byte * bundle.data_bytes
-        return inclusion + self._parameters.fee_per_operation * bundle.operation_count + rent
 
 
 class TimerQueue:

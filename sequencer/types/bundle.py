@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
 
 from msgspec import Meta, Struct, structs
 
+from sequencer.crypto.signatures import SIGNATURE_BYTES
 from sequencer.codec import U64, U64_MAX, WireStruct, cached_property, convert, encode
 from sequencer.crypto.hashing import Tag
 from sequencer.errors import DecodeError
@@ -39,6 +40,9 @@ MAX_KEY_BYTES = 128
 MAX_VALUE_BYTES = 1_024
 PAY = "pay"
 """The system operation pay(to, amount), which transfers fee balance (A27)."""
+
+SEND = "send"
+"""The operation that creates a cross-rollup message (A19)."""
 
 _LEG_TAG, _BUNDLE_TAG = bytes(Tag.LEG), bytes(Tag.BUNDLE)
 _KEY = re.compile(r"\A[A-Za-z0-9._:/-]{1,128}\Z")
@@ -314,9 +318,19 @@ class Bundle(WireStruct, frozen=True, dict=True):
             count += len(leg.operations)
         return count
 
+    @cached_property
+    def send_count(self) -> int:
+        """The number of messages that the bundle sends if it commits (A19)."""
+        return [operation.name for leg in self.legs for operation in leg.operations].count(SEND)
+
+    @cached_property
+    def size(self) -> int:
+        """The bytes of the encoded bundle and its signatures, on which the fee depends (A17)."""
+        return len(encode(self)) + SIGNATURE_BYTES * len(self.signers)
+
     @property
     def data_bytes(self) -> int:
-        """The total length of the entries in all legs, on which the fee depends (A17)."""
+        """The total length of the entries in all legs."""
         total = 0
         for leg in self.legs:
             if leg.entries:

@@ -56,6 +56,8 @@ class Reason(str, enum.Enum):
     """A rollup has reached a limit on undecided items."""
     OUTBOX_FULL = "OUTBOX_FULL"
     """A rollup has reached its limit on undelivered cross-rollup messages (A19)."""
+    STATE_FULL = "STATE_FULL"
+    """The state has no room for a new channel or for the delivery of a message (A28)."""
     STALE = "STALE"
     """An executor certificate concerns an unknown or decided bundle, or is not newer than the last one."""
     NO_PROOF = "NO_PROOF"
@@ -104,8 +106,7 @@ class ItemResult(WireStruct, frozen=True, gc=False):
     reason: Annotated[str, Meta(max_length=MAX_STRING_BYTES)]
     """Empty for COMMIT and PENDING, and a `Reason` for INADMISSIBLE.
 
-    For ABORT it is `NO:<rollup>:<code>@<path>`, `DEP:<id>`, `TIMEOUT:<rollup>[,<rollup>…]`, `SUSPENDED:<rollup>`
-    or `CONTENDED` (A8).
+    For ABORT it is one of the reasons in specs/atomicity.md, such as `NO:<rollup>:<code>@<path>` (A8).
     """
     fee: U64
     """The amount burned from the payer's fee balance, or the amount reserved if the item is PENDING (A17)."""

@@ -31,6 +31,8 @@ MAX_LANE_ADVANCE = 16
 MAX_INCLUSION_VIEWS = 1_000
 MAX_LANE_WINDOW = 256
 MAX_UNDECIDED_PER_ROLLUP = 65_535
+MAX_STATE_BYTES = 512 << 20
+"""Half of the largest snapshot, which also holds pending items and recent outcomes."""
 
 _MINUTE_MS = 60_000
 _HOUR_MS = 60 * _MINUTE_MS
@@ -94,7 +96,13 @@ class Parameters(WireStruct, frozen=True):
     """The fee per rollup that a bundle touches and per height that it remains undecided."""
     fee_per_operation: U64 = 1
     fee_per_byte: U64 = 1
-    """The fee per byte of the entries that a bundle carries for data rollups."""
+    """The fee per byte of a signed bundle."""
+    fee_per_work: U64 = 250
+    """The fee per unit of a bundle's work (A3) beyond the first."""
+    fee_per_state_byte: U64 = 100
+    """The fee per byte by which a bundle grows the state (A28)."""
+    max_state_bytes: Annotated[int, Meta(ge=1, le=MAX_STATE_BYTES)] = 256 << 20
+    """The size at which the state that every node holds stops growing (A28)."""
     max_joint_bundles_per_rollup: Annotated[int, Meta(ge=1, le=MAX_UNDECIDED_PER_ROLLUP)] = 256
     """Limit on a rollup's undecided bundles that touch several rollups, at least one of them external (A3)."""
     max_pending_items_per_rollup: Annotated[int, Meta(ge=1, le=MAX_UNDECIDED_PER_ROLLUP)] = 4_096

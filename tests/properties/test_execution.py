@@ -10,6 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from sequencer.types import fees
 from sequencer.execution.atomicity import decisions, system_state
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.vm.builtin import amm, conditions, context
@@ -91,7 +92,7 @@ MUTANTS: dict[str, tuple[object, str, Callable[..., object]]] = {
         "get_status",
         lambda self, dep: Status.COMMIT,
     ),
-    "fees are free (A17)": (system_state, "compute_fee", lambda *arguments: 0),
+    "fees are free (A17)": (fees, "compute_fee", lambda *arguments: 0),
     "sequences are not checked (A6)": (system_state, "check_admission", lambda *arguments: None),
     "access is not checked (A7)": (context.LegContext, "get", lambda self, key: self.journal.get(key)),
     "nonces are not consumed (A6)": (conditions, "_consume_nonce", lambda state, account, nonce: None),

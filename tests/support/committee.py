@@ -24,6 +24,9 @@ VERIFY = TOKEN_SCHEME.make_verifier()
 START_MS = 1_000_000
 """Wall clock at monotonic time 0, and the genesis time."""
 PARAMETERS = Parameters(
+    fee_per_byte=0,
+    fee_per_work=0,
+    fee_per_state_byte=0,
     view_timeout_base_ms=100,
     pace_ms=40,
     batch_interval_ms=20,

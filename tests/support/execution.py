@@ -25,6 +25,8 @@ ALPHA, BETA, GAMMA = 1, 2, 3
 BALANCE = 100_000
 RESERVE = 1_000_000
 FEE_BALANCE = 10**9
+FLAT_FEES = Parameters(fee_per_byte=0, fee_per_work=0, fee_per_state_byte=0)
+"""Keeps expected fees simple. `test_fees.py` and the simulator use the default prices."""
 
 SIGNERS = tuple(Ed25519Signer(bytes([number]) * 32) for number in range(1, 13))
 VALIDATORS = SIGNERS[8:12]
@@ -55,7 +57,7 @@ def make_genesis(accounts: Sequence[Address] = ACCOUNTS, name: str = "test", fee
             Rollup(GAMMA, "gamma", "key_value", RollupKind.EMBEDDED, ()),
         ),
         fee_balances=tuple(sorted((account, fee_balance) for account in accounts)),
-        parameters=Parameters(),
+        parameters=FLAT_FEES,
     )
 
 

@@ -19,6 +19,6 @@ class ComparedHarness(ExternalHarness):
         assert reference.apply(block.header, [self.make_item(item) for item in items]) == block.results
         expected = [(each.item_id, each.reason, each.fee) for each in reference.decisions]
         assert [(each.item_id, each.reason, each.fee) for each in block.decisions] == expected
-        counts = reference.reserves.entries
+        counts = reference.reserves.entries | {"state_bytes": reference.state_bytes}
         assert {key: self.get(0, key) or 0 for key in counts} == counts
         return block

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from sequencer.execution.atomicity import system_state
 from sequencer.execution.atomicity.decisions import BlockDecisions, OutcomeWindow
-from sequencer.execution.atomicity.key_fee import compute_key_deposit
+from sequencer.execution.atomicity.key_fee import compute_deposit
 from sequencer.execution.atomicity.outcome import CONTENDED, BundleOutcome, ExecutionConfig
 from sequencer.execution.atomicity.pending_item import PendingItem
 from sequencer.execution.atomicity.pending_table import PendingTable
@@ -46,6 +46,7 @@ class AdmissionChecks:
     def check_bundle(self, index: int, bundle: Bundle, max_fee: int) -> PendingItem | Rejection:
         """Return a new `PendingItem` for the bundle at `index`, or the first failed check."""
         rejection = system_state.check_payer(self._system, bundle, self._block.height, max_fee)
+        rejection = rejection or system_state.check_state_room(bundle, self._system.get_amount, self._config.parameters)
         if rejection is not None:
             return rejection
         item = self._table.make_bundle_item(bundle, self._block, index)
@@ -81,8 +82,8 @@ class AdmissionChecks:
             return False
         if any(each.access is None and not each.is_external for each in item.participants.values()):
             return False
-        balance = system_state.get_amount(self._system, system_state.make_fee_balance_key(bundle.payer))
-        return balance >= max_fee + compute_key_deposit(item, self._config)
+        balance = self._system.get_amount(system_state.make_fee_balance_key(bundle.payer))
+        return balance >= max_fee + compute_deposit(item, self._config)
 
     def find_failed_dep(self, bundle: Bundle) -> Digest | None:
         """Return the first dep that is aborted or unknown, if any (A16)."""

@@ -21,12 +21,15 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from heapq import heappop, heappush
 
+from sequencer.execution.atomicity.state_growth import check_growth, compute_state_fee
+from sequencer.state.journal import measure_entry
+from sequencer.types import fees
 from sequencer.execution.atomicity import certificates, system_state
 from sequencer.execution.atomicity.admission import AdmissionChecks
 from sequencer.execution.atomicity.audit import Auditor
 from sequencer.execution.atomicity.decisions import BlockDecisions, DecidedItem, OutcomeWindow
 from sequencer.execution.atomicity.dry_run import DryRunResult, dry_run_bundle
-from sequencer.execution.atomicity.key_fee import compute_key_deposit, compute_key_fee
+from sequencer.execution.atomicity.key_fee import compute_deposit, compute_key_fee
 from sequencer.execution.atomicity.outcome import (
     COMMIT,
     BundleOutcome,
@@ -165,9 +168,9 @@ class Coordinator:
     # Bundles and deliveries
 
     def _apply_bundle(self, index: int, bundle: Bundle) -> ItemResult:
-        if bundle.is_system or (self._table.is_independent(bundle) and not deliveries.count_sends(bundle)):
+        if bundle.is_system or (self._table.is_independent(bundle) and not bundle.send_count):
             return self._apply_independent(index, bundle)
-        max_fee = system_state.compute_max_fee(bundle, self._config.parameters)
+        max_fee = fees.compute_max_fee(bundle, self._config.parameters)
         item = self._admission.check_bundle(index, bundle, max_fee)
         if isinstance(item, Rejection):
             return ItemResult(index, bundle.id, Status.INADMISSIBLE, item.reason.value, 0)
@@ -186,18 +189,31 @@ class Coordinator:
 
     def _apply_independent(self, index: int, bundle: Bundle) -> ItemResult:
         """Decide a bundle that cannot wait for anything. This fast path avoids building a `PendingItem`."""
-        fee = system_state.compute_fee(bundle, self._config.parameters)
-        rejection = system_state.admit_and_charge(self._system, bundle, self._block.height, fee)
+        result = self._run_independent(bundle)
+        if isinstance(result, Rejection):
+            return ItemResult(index, bundle.id, Status.INADMISSIBLE, result.reason.value, 0)
+        outcome, fee, evaluation = result
+        self._decisions.add_independent(bundle, (self._block.height, index), outcome, fee, evaluation)
+        return ItemResult(index, bundle.id, outcome.status, outcome.reason, fee)
+
+    def _run_independent(self, bundle: Bundle) -> tuple[BundleOutcome, int, Evaluation] | Rejection:
+        """Admit, charge and run a bundle, and return its outcome, fee and evaluation."""
+        parameters = self._config.parameters
+        fee = fees.compute_fee(bundle, parameters)
+        rejection = system_state.admit_and_charge(self._system, bundle, self._block.height, fee, parameters)
         if rejection is not None:
-            return ItemResult(index, bundle.id, Status.INADMISSIBLE, rejection.reason.value, 0)
+            return rejection
         run = self.runner.run_independent(bundle, self._block)
-        outcome = self._find_independent_outcome(bundle, run.evaluation)
-        if outcome is COMMIT and len(bundle.rollups) > 1:
-            outcome = self._move_reserves(bundle, dict(enumerate(run.evaluation.outputs)))
+        outcome, growth = self._find_independent_outcome(bundle, run.evaluation), sum(run.list_growth())
+        if outcome is COMMIT and (growth or len(bundle.rollups) > 1):
+            outcome = self._account_for_commit(bundle, dict(enumerate(run.evaluation.outputs)), growth, owed=0)
         if outcome is not COMMIT:
             run.revert()
-        self._decisions.add_independent(bundle, (self._block.height, index), outcome, fee, run.evaluation)
-        return ItemResult(index, bundle.id, outcome.status, outcome.reason, fee)
+        elif growth > 0:
+            state_fee = compute_state_fee(growth, parameters)
+            system_state.burn_fee(self._system, bundle.payer, state_fee, held=0)
+            fee += state_fee
+        return outcome, fee, run.evaluation
 
     def _find_independent_outcome(self, bundle: Bundle, evaluation: Evaluation) -> BundleOutcome:
         if not evaluation.failures and not bundle.deps:
@@ -224,7 +240,7 @@ class Coordinator:
         """Revert an undecided bundle's writes, hold its maximum fee and add it to the pending table."""
         if run is not None:
             run.revert()
-        item.held_fee = max_fee + compute_key_deposit(item, self._config)
+        item.held_fee = max_fee + compute_deposit(item, self._config)
         system_state.hold_fee(self._system, bundle.payer, item.held_fee)
         self._table.defer(item)
 
@@ -232,17 +248,16 @@ class Coordinator:
         """Predict the bundle's result as the next item without changing any state."""
         if bundle.is_system:
             return self._dry_run_system_item(bundle)
-        return dry_run_bundle(bundle, self._config, self._admission, self.runner)
+        return dry_run_bundle(bundle, self._config, self._admission, self.runner, self._system)
 
     def _dry_run_system_item(self, bundle: Bundle) -> DryRunResult:
         """Charge the fee tentatively, because it comes out of the balance that the operation spends."""
-        checkpoint, fee = self._system.checkpoint(), system_state.compute_fee(bundle, self._config.parameters)
-        rejection = system_state.admit_and_charge(self._system, bundle, self._block.height, fee)
-        if rejection is not None:
-            return DryRunResult(rejection, Status.INADMISSIBLE, rejection.reason.value, 0, ())
-        evaluation = self.runner.run_independent(bundle, self._block).evaluation
+        checkpoint = self._system.checkpoint()
+        result = self._run_independent(bundle)
         self._system.revert(checkpoint)
-        outcome = self._find_independent_outcome(bundle, evaluation)
+        if isinstance(result, Rejection):
+            return DryRunResult(result, Status.INADMISSIBLE, result.reason.value, 0, ())
+        outcome, fee, evaluation = result
         return DryRunResult(None, outcome.status, outcome.reason, fee, evaluation.get_failures())
 
     # Certificates
@@ -271,17 +286,27 @@ class Coordinator:
 
     def _find_outcome(self, item: PendingItem, bundle: Bundle) -> BundleOutcome | None:
         outcome = find_outcome(item, self._config.names)
-        return self._move_reserves(bundle, item.outputs) if outcome is COMMIT else outcome
+        if outcome is not COMMIT:
+            return outcome
+        owed = self._compute_fee(item, bundle, COMMIT) - item.held_fee
+        return self._account_for_commit(bundle, item.outputs, item.growth, owed)
 
-    def _move_reserves(self, bundle: Bundle, outputs: Mapping[int, Outputs | None]) -> BundleOutcome:
-        """Update the reserves for a bundle that all its rollups accept, or abort it if one is overdrawn (A24)."""
+    def _account_for_commit(self, bundle: Bundle, outputs: Mapping[int, Outputs | None], growth: int, owed: int) -> BundleOutcome:
+        """Update the state size and the reserves for a bundle that all its rollups accept, or abort it (A24, A28)."""
+        if abort := check_growth(self._system, bundle, growth, owed, self._config.parameters):
+            return abort
         overdrawn = reserves.apply_burns_and_mints(self._system, bundle, outputs)
-        if overdrawn is None:
-            return COMMIT
-        return BundleOutcome(Status.ABORT, f"RESERVE:{self._config.names[overdrawn]}", pays_full_fee=True)
+        if overdrawn is not None:
+            return BundleOutcome(Status.ABORT, f"RESERVE:{self._config.names[overdrawn]}", pays_full_fee=True)
+        if growth:
+            self._system.add(system_state.STATE_BYTES_KEY, growth)
+        return COMMIT
 
     def _decide_delivery(self, item: PendingItem, message: CrossRollupMessage) -> None:
-        self.runner.deliver(message)
+        growth = self.runner.deliver(message)
+        embedded = sum(size for rollup, size in growth.items() if not self._config.is_external[rollup])
+        delivered_id = measure_entry(deliveries.make_inbox_key(message.id), item.context.height)
+        self._system.add(system_state.STATE_BYTES_KEY, embedded + delivered_id)
         reserves.record_arrival(self._system, message)
         self._record_decision(item, COMMIT, 0, ())
 
@@ -297,8 +322,8 @@ class Coordinator:
         for auditor in self._auditors.values():
             auditor.on_decided(item.id)
         fee = self._compute_fee(item, bundle, outcome)
-        if item.id in self._table.items:
-            fee += compute_key_fee(item, self._block.height - item.context.height, self._config)
+        if outcome.status is Status.COMMIT:
+            fee += compute_state_fee(item.growth, self._config.parameters)
         system_state.burn_fee(self._system, bundle.payer, fee, item.held_fee)
         if outcome.status is Status.ABORT and item.id in self._table.items:
             deliveries.release_sends(self._system, item.sends)
@@ -313,11 +338,13 @@ class Coordinator:
         self._notify_dependents(item)
 
     def _compute_fee(self, item: PendingItem, bundle: Bundle, outcome: BundleOutcome) -> int:
-        """Return the final fee. A bundle that aborts for lack of a verdict pays only the inclusion fee (A17)."""
+        """Return the fee apart from state growth. A bundle that lacks a verdict does not pay for execution (A17)."""
+        heights = self._block.height - item.context.height
+        key_fee = compute_key_fee(item, heights, self._config) if item.id in self._table.items else 0
         # mutant: timeout_charges_full_fee
         if not outcome.pays_full_fee:
-            return system_state.compute_inclusion_fee(bundle, self._config.parameters)
-        return system_state.compute_fee(bundle, self._config.parameters, self._block.height - item.context.height)
+            return key_fee + fees.compute_inclusion_fee(bundle, self._config.parameters)
+        return key_fee + fees.compute_fee(bundle, self._config.parameters, heights)
 
     # Propagation of decisions
 

@@ -12,10 +12,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Protocol
 
+from sequencer.execution.atomicity.state_growth import check_growth, compute_state_fee
+from sequencer.state.journal import Journal
+from sequencer.types import fees
 from sequencer.crypto.signatures import Verifier
 from sequencer.execution.atomicity import system_state
 from sequencer.execution.atomicity.admission import AdmissionChecks
-from sequencer.execution.atomicity.key_fee import compute_key_deposit
+from sequencer.execution.atomicity.key_fee import compute_deposit
 from sequencer.execution.atomicity.outcome import ExecutionConfig, find_outcome
 from sequencer.execution.atomicity.runner import BundleRunner
 from sequencer.execution.vm.interface import LegFailure
@@ -66,12 +69,12 @@ def _accept_any_signature(public_key: bytes, message: bytes, signature: bytes) -
 
 
 def dry_run_bundle(
-    bundle: Bundle, config: ExecutionConfig, admission: AdmissionChecks, runner: BundleRunner
+    bundle: Bundle, config: ExecutionConfig, admission: AdmissionChecks, runner: BundleRunner, system: Journal
 ) -> DryRunResult:
     """Apply the stateful checks, run the legs of all locally executed rollups and revert them."""
     parameters = config.parameters
     unevaluated = tuple(rollup for rollup in bundle.rollups if not runner.is_local(rollup))
-    max_fee = system_state.compute_max_fee(bundle, parameters)
+    max_fee = fees.compute_max_fee(bundle, parameters)
     item = admission.check_bundle(0, bundle, max_fee)
     if isinstance(item, Rejection):
         return DryRunResult(item, Status.INADMISSIBLE, item.reason.value, 0, (), unevaluated)
@@ -80,9 +83,15 @@ def dry_run_bundle(
         runner.run_local(item, bundle).revert()
         outcome = find_outcome(item, config.names)
     if outcome is None:
-        return DryRunResult(None, Status.PENDING, "", max_fee + compute_key_deposit(item, config), (), unevaluated)
+        return DryRunResult(None, Status.PENDING, "", max_fee + compute_deposit(item, config), (), unevaluated)
     if outcome.pays_full_fee:
-        fee = system_state.compute_fee(bundle, parameters)
+        fee = fees.compute_fee(bundle, parameters)
     else:
-        fee = system_state.compute_inclusion_fee(bundle, parameters)
+        fee = fees.compute_inclusion_fee(bundle, parameters)
+    if outcome.status is Status.COMMIT:
+        checkpoint = system.checkpoint()
+        system_state.consume_sequence(system, bundle)  # A new channel takes up room as well.
+        abort = check_growth(system, bundle, item.growth, fee, parameters)
+        system.revert(checkpoint)
+        outcome, fee = (abort, fee) if abort else (outcome, fee + compute_state_fee(item.growth, parameters))
     return DryRunResult(None, outcome.status, outcome.reason, fee, item.get_failures(), unevaluated)

@@ -7,6 +7,7 @@ waits behind others.
 
 from __future__ import annotations
 
+from sequencer.execution.atomicity.state_growth import compute_state_deposit
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_item import PendingItem
 from sequencer.types.bundle import MAX_ACCESS_KEYS_PER_LEG
@@ -17,9 +18,10 @@ FREE_KEYS = 8
 """The number of keys that a bundle holds for free while other bundles delay it. It covers two swaps."""
 
 
-def compute_key_deposit(item: PendingItem, config: ExecutionConfig) -> int:
-    """Return an upper bound on the key fee, which is withheld while the bundle is pending."""
-    return _compute_fee(item, config, config.blocking_heights, config.blocking_heights)
+def compute_deposit(item: PendingItem, config: ExecutionConfig) -> int:
+    """Return an upper bound on the key fee and the state fee (A28), which is withheld while the bundle is pending."""
+    state_deposit = 0 if item.bundle is None else compute_state_deposit(item.bundle, config.parameters)
+    return state_deposit + _compute_fee(item, config, config.blocking_heights, config.blocking_heights)
 
 
 def compute_key_fee(item: PendingItem, heights_pending: int, config: ExecutionConfig) -> int:

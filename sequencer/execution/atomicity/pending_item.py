@@ -45,6 +45,7 @@ class Participant:
         "dependents",
         "failure",
         "final_assumption",
+        "growth",
         "horizon",
         "is_external",
         "is_resolved",
@@ -83,6 +84,8 @@ class Participant:
         """The height at which the final assumption became known, which starts the grace period (A13)."""
         self.verdict: Verdict | None = None
         self.reason = ""
+        self.growth = 0
+        """The bytes that the latest local run added to the rollup's state (A28)."""
         self.failure: LegFailure | None = None
         """The details of a NO verdict, if this node executes the rollup."""
 
@@ -220,6 +223,11 @@ class PendingItem:
     def would_wait(self) -> bool:
         """Whether a new item touches an external rollup or is contended (A3)."""
         return self.can_time_out or self.is_contended
+
+    @property
+    def growth(self) -> int:
+        """The bytes that a commit adds to the embedded rollups, once all their verdicts are YES (A28)."""
+        return sum(each.growth for each in self.participants.values() if not each.is_external)
 
     def get_failed_dep(self) -> Digest | None:
         """Return the first dep that is aborted or unknown, if any."""

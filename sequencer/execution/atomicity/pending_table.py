@@ -21,11 +21,11 @@ from enum import StrEnum
 from operator import attrgetter
 
 from sequencer.execution.atomicity.access_index import AccessIndex
-from sequencer.execution.atomicity.key_fee import compute_key_deposit
+from sequencer.execution.atomicity.key_fee import compute_deposit
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_item import Participant, PendingItem, compute_access
 from sequencer.execution.atomicity.pending_record import ParticipantRecord, PendingRecord
-from sequencer.execution.atomicity.system_state import compute_max_fee
+from sequencer.types.fees import compute_max_fee
 from sequencer.execution.vm.interface import BlockContext
 from sequencer.state.state_tree import StateTree
 from sequencer.types.bundle import Bundle
@@ -315,7 +315,7 @@ def restore_table(config: ExecutionConfig, records: Iterable[PendingRecord]) -> 
         for stored in record.participants:
             _restore_participant(table, item, stored)
         if record.bundle is not None and record.status is Status.PENDING:
-            item.held_fee = compute_max_fee(record.bundle, config.parameters) + compute_key_deposit(item, config)
+            item.held_fee = compute_max_fee(record.bundle, config.parameters) + compute_deposit(item, config)
             pending_deps = [dep for dep in record.bundle.deps if table.get_undecided(dep) is not None]
             # The remaining deps have committed, because a failed dep would have aborted the bundle.
             item.deps = dict.fromkeys(pending_deps, Status.PENDING)

@@ -34,6 +34,10 @@ class TentativeRun(Struct, frozen=True):
     vms: Mapping[RollupId, VM]
     checkpoints: list[int]
 
+    def list_growth(self) -> list[int]:
+        """Return the bytes that the run added to the state of each rollup in `vms` (A28)."""
+        return [vm.get_growth_since(start) for vm, start in zip(self.vms.values(), self.checkpoints, strict=True)]
+
     def revert(self) -> None:
         """Undo the run on every rollup."""
         # mutant: abort_skips_a_rollup
@@ -97,9 +101,10 @@ class BundleRunner:
         return self._run_rollups(bundle, bundle.rollups, block, NO_OUTPUTS)
 
     def _run(self, item: PendingItem, bundle: Bundle, participants: Iterable[Participant]) -> TentativeRun:
-        return self._run_rollups(
-            bundle, [participant.rollup for participant in participants], item.context, item.outputs
-        )
+        run = self._run_rollups(bundle, [each.rollup for each in participants], item.context, item.outputs)
+        for rollup, growth in zip(run.vms, run.list_growth(), strict=True):
+            item.participants[rollup].growth = growth
+        return run
 
     def _run_rollups(
         self, bundle: Bundle, rollups: Iterable[RollupId], block: BlockContext, known_outputs: Mapping[int, Outputs]
@@ -128,10 +133,12 @@ class BundleRunner:
                 self._commit_external(item, bundle, participant, exported)
         return exported
 
-    def deliver(self, message: CrossRollupMessage) -> None:
-        """Apply a message delivery to whichever of its two rollups this node executes (A19)."""
-        ends = (message.source, message.destination)
-        apply_delivery({rollup: self._vms[rollup] for rollup in ends if self.is_local(rollup)}, message)
+    def deliver(self, message: CrossRollupMessage) -> dict[RollupId, int]:
+        """Apply a delivery to whichever of its two rollups this node executes, and return their growth (A19)."""
+        vms = {rollup: self._vms[rollup] for rollup in (message.source, message.destination) if self.is_local(rollup)}
+        checkpoints = {rollup: vm.checkpoint() for rollup, vm in vms.items()}
+        apply_delivery(vms, message)
+        return {rollup: vm.get_growth_since(checkpoints[rollup]) for rollup, vm in vms.items()}
 
     def _commit_external(
         self, item: PendingItem, bundle: Bundle, participant: Participant, exported: list[Outputs | None]

@@ -6,6 +6,7 @@ These values are in the system state, namespace 0, which is committed and provab
     deposit/<hex payer>              the payer's fee balance
     held                             the total withheld for pending bundles
     burned                           the total of all fees paid
+    state_bytes                      the size of the state that clients can grow (A28)
     suspended/<rollup>               the height at which a timeout suspended an external rollup
     certified/<rollup>               the height of an external rollup's latest certified roots
 
@@ -16,6 +17,9 @@ on it abort, after its executors miss a deadline.
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from sequencer.types.fees import CHANNEL_BYTES, compute_prepaid_bytes
+from sequencer.state.journal import measure_entry
 from sequencer.codec import U64_MAX
 from sequencer.errors import LocalError
 from sequencer.state.journal import Journal
@@ -27,6 +31,7 @@ from sequencer.types.primitives import Address, Height, RollupId, StateValue
 
 BURNED_KEY = "burned"
 HELD_KEY = "held"
+STATE_BYTES_KEY = "state_bytes"
 
 
 def make_sequence_key(payer: Address, channel: int) -> str:
@@ -44,25 +49,19 @@ def make_genesis_entries(genesis: Genesis) -> list[tuple[str, StateValue]]:
     total = sum(amount for _, amount in genesis.fee_balances)
     if total > U64_MAX:
         raise LocalError(f"genesis.fee_balances: the total is {total}, above the limit of {U64_MAX}")
-    return [(make_fee_balance_key(address), amount) for address, amount in genesis.fee_balances if amount > 0]
+    balances = [(make_fee_balance_key(address), amount) for address, amount in genesis.fee_balances if amount > 0]
+    embedded = [entry for rollup in genesis.rollups if not rollup.executors for entry in rollup.state]
+    size = sum(measure_entry(key, value) for key, value in (*balances, *embedded))
+    return [*balances, (STATE_BYTES_KEY, size)] if size else []
 
 
-def compute_inclusion_fee(bundle: Bundle, parameters: Parameters) -> int:
-    """Return the part of the fee that pays for ordering and storage, which is due even after a timeout."""
-    return parameters.fee_base + parameters.fee_per_byte * bundle.data_bytes
-
-
-def compute_fee(bundle: Bundle, parameters: Parameters, heights_pending: int = 0) -> int:
-    """Return the full fee. Only bundles that touch an external rollup pay for the heights spent pending."""
-    fee = compute_inclusion_fee(bundle, parameters) + parameters.fee_per_operation * bundle.operation_count
-    if heights_pending and bundle.decide_within:
-        fee += parameters.fee_per_rollup_height * len(bundle.rollups) * min(heights_pending, bundle.decide_within)
-    return fee
-
-
-def compute_max_fee(bundle: Bundle, parameters: Parameters) -> int:
-    """Return the bundle's maximum fee, which is withheld while it is pending."""
-    return compute_fee(bundle, parameters, bundle.decide_within)
+def check_state_room(bundle: Bundle, read_amount: Callable[[str], int], parameters: Parameters) -> Rejection | None:
+    """Return a rejection if the bundle opens a channel or sends a message although the state is full (A28)."""
+    prepaid = compute_prepaid_bytes(bundle)
+    if prepaid and read_amount(STATE_BYTES_KEY) + prepaid > parameters.max_state_bytes:
+        detail = "the state has reached max_state_bytes; use an existing channel and burn and mint instead of send"
+        return Rejection(Reason.STATE_FULL, "item.body", detail)
+    return None
 
 
 def check_admission(
@@ -88,52 +87,51 @@ def check_admission(
     return None
 
 
-def admit_and_charge(system: Journal, bundle: Bundle, height: Height, fee: int) -> Rejection | None:
-    """Run `check_payer`, `consume_sequence` and `burn_fee` in one step. A rejected bundle changes nothing."""
+def admit_and_charge(system: Journal, bundle: Bundle, height: Height, fee: int, parameters: Parameters) -> Rejection | None:
+    """Check the payer and the state's size, consume the sequence number and burn the fee, or change nothing."""
     sequence_key, balance_key = make_sequence_key(bundle.payer, bundle.channel), make_fee_balance_key(bundle.payer)
-    balance = get_amount(system, balance_key)
-    rejection = check_admission(bundle, height, get_amount(system, sequence_key), balance, fee)
+    balance = system.get_amount(balance_key)
+    rejection = check_admission(bundle, height, system.get_amount(sequence_key), balance, fee)
+    rejection = rejection or check_state_room(bundle, system.get_amount, parameters)
     if rejection is None:
-        system.set(sequence_key, bundle.sequence + 1)
+        consume_sequence(system, bundle)
         # mutant: fee_not_burned
         system.set(balance_key, balance - fee)
-        system.set(BURNED_KEY, get_amount(system, BURNED_KEY) + fee)
+        system.set(BURNED_KEY, system.get_amount(BURNED_KEY) + fee)
     return rejection
 
 
 def check_payer(system: Journal, bundle: Bundle, height: Height, max_fee: int) -> Rejection | None:
     """Run `check_admission` with the payer's current sequence number and fee balance."""
-    sequence = get_amount(system, make_sequence_key(bundle.payer, bundle.channel))
-    return check_admission(bundle, height, sequence, get_amount(system, make_fee_balance_key(bundle.payer)), max_fee)
+    sequence = system.get_amount(make_sequence_key(bundle.payer, bundle.channel))
+    return check_admission(bundle, height, sequence, system.get_amount(make_fee_balance_key(bundle.payer)), max_fee)
 
 
 def consume_sequence(system: Journal, bundle: Bundle) -> None:
     """Advance the payer's sequence number. This happens at admission, so an aborted bundle cannot be replayed."""
     system.set(make_sequence_key(bundle.payer, bundle.channel), bundle.sequence + 1)
+    if bundle.sequence == 0:
+        system.add(STATE_BYTES_KEY, CHANNEL_BYTES)
 
 
 def hold_fee(system: Journal, payer: Address, amount: int) -> None:
     """Withhold an amount from the payer's fee balance until the bundle is decided."""
-    _add(system, make_fee_balance_key(payer), -amount)
-    _add(system, HELD_KEY, amount)
+    system.add(make_fee_balance_key(payer), -amount)
+    system.add(HELD_KEY, amount)
 
 
 def burn_fee(system: Journal, payer: Address, fee: int, held: int) -> None:
     """Burn a decided bundle's fee and release the amount that was `held` for it."""
     if held:
-        _add(system, HELD_KEY, -held)
+        system.add(HELD_KEY, -held)
     # mutant: no_refund
-    _add(system, make_fee_balance_key(payer), held - fee)
-    _add(system, BURNED_KEY, fee)
-
-
-def _add(system: Journal, key: str, amount: int) -> None:
-    system.set(key, get_amount(system, key) + amount)
+    system.add(make_fee_balance_key(payer), held - fee)
+    system.add(BURNED_KEY, fee)
 
 
 def get_suspension(system: Journal, rollup: RollupId) -> Height:
     """Return the height at which the rollup was suspended, or 0 if it is not suspended (A13)."""
-    return get_amount(system, make_suspended_key(rollup))
+    return system.get_amount(make_suspended_key(rollup))
 
 
 def set_suspension(system: Journal, rollup: RollupId, height: Height) -> None:
@@ -148,7 +146,7 @@ def make_suspended_key(rollup: RollupId) -> str:
 
 def get_certified_height(system: Journal, rollup: RollupId) -> Height:
     """Return the height of the rollup's latest certified roots, or 0 if there are none (A11)."""
-    return get_amount(system, make_certified_key(rollup))
+    return system.get_amount(make_certified_key(rollup))
 
 
 def set_certified_height(system: Journal, rollup: RollupId, height: Height) -> None:
@@ -161,7 +159,3 @@ def make_certified_key(rollup: RollupId) -> str:
     return f"certified/{rollup}"
 
 
-def get_amount(system: Journal, key: str) -> int:
-    """Return the integer under a key, or 0 if it is absent."""
-    value = system.get(key)
-    return value if isinstance(value, int) else 0

@@ -41,3 +41,7 @@ class SystemVM(BuiltinVM):
     def __init__(self, system: Journal) -> None:
         super().__init__(SYSTEM_OPERATIONS, (), system.base)
         self._journal = system
+
+    def get_growth_since(self, checkpoint: int) -> int:
+        """Ignore an emptied fee balance, because a refund can restore it without being charged (A28)."""
+        return sum(growth for growth in self._journal.list_growth_since(checkpoint) if growth > 0)

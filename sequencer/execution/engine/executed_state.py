@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from itertools import islice
 
+from sequencer.types import fees
 from sequencer.execution.atomicity import system_state
 from sequencer.execution.atomicity.decisions import MAX_REPORTED_WAITS, DecidedHeight, DecidedItem, OutcomeWindow
 from sequencer.execution.atomicity.outcome import ExecutionConfig
@@ -163,8 +164,8 @@ class ExecutedState:
 
         `expected_sequence` and `pending_fees` account for the payer's bundles that are already queued.
         """
-        fee = pending_fees + bundle.value + system_state.compute_max_fee(bundle, self._config.parameters)
-        return system_state.check_admission(bundle, height, expected_sequence, self.get_fee_balance(bundle.payer), fee)
+        fee = pending_fees + bundle.value + fees.compute_max_fee(bundle, self._config.parameters)
+        return system_state.check_admission(bundle, height, expected_sequence, self.get_fee_balance(bundle.payer), fee) or system_state.check_state_room(bundle, self._get_system_amount, self._config.parameters)
 
     def check_header(self, header: BundleHeader, size: int, pending_fees: int) -> Rejection | None:
         """Like `check_admission` for the next block, but with the lowest fee of an item of `size` bytes (O8)."""

@@ -16,9 +16,10 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import TypeAlias
 
+from sequencer.types.bundle import SEND
 from sequencer.crypto.merkle import compute_root
 from sequencer.execution.messaging import reserves
-from sequencer.execution.vm.builtin.transfer import SEND, make_balance_key
+from sequencer.execution.vm.builtin.transfer import make_balance_key
 from sequencer.execution.vm.interface import VM
 from sequencer.state.journal import Journal
 from sequencer.types.bundle import Bundle

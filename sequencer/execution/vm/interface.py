@@ -81,6 +81,9 @@ class VM(Protocol):
     def get_writes_since(self, checkpoint: int) -> Writes:
         """Return the writes made since the checkpoint."""
 
+    def get_growth_since(self, checkpoint: int) -> int:
+        """Return the bytes by which the state has grown since the checkpoint, which may be negative (A28)."""
+
     def apply_writes(self, writes: Writes) -> None:
         """Replay writes from `get_writes_since`, so that speculation can reuse the result of an earlier run."""
 

@@ -46,6 +46,8 @@ class LogEntry:
     """Whether the item was still undecided after its own position."""
     held_fee: int = 0
     """The maximum fee, which is withheld from the payer until the item is decided (A17)."""
+    state_fee: int = 0
+    """The fee for state growth, which is set when the bundle commits (A28)."""
     parents: dict[RollupId, list[LogEntry]] = field(default_factory=dict)
     """Per rollup: the conflicting items that were unresolved when this one was admitted."""
     pending_deps: list[tuple[Digest, LogEntry]] = field(default_factory=list)

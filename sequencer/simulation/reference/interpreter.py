@@ -23,7 +23,7 @@ from sequencer.codec import encode
 from sequencer.simulation.reference.access import read_access
 from sequencer.simulation.reference.entry import LogEntry, find_parents
 from sequencer.simulation.reference.legs import LegsResult, RollupTable, get_inputs, get_outputs, run_legs
-from sequencer.simulation.reference.messages import MessageTracker
+from sequencer.simulation.reference.messages import MessageTracker, count_sends
 from sequencer.simulation.reference.reserves import Reserves
 from sequencer.simulation.reference.vm import BlockPosition, State
 from sequencer.types.attestation import (
@@ -50,10 +50,7 @@ class FeeAccounts:
         self.sequences: dict[tuple[Address, int], int] = {}
         self.held = 0
         self.burned = 0
-        self._base = genesis.parameters.fee_base
-        self._per_byte = genesis.parameters.fee_per_byte
-        self._per_operation = genesis.parameters.fee_per_operation
-        self._per_rollup_height = genesis.parameters.fee_per_rollup_height
+        self._prices = genesis.parameters
 
     def compute_max_fee(self, bundle: Bundle) -> int:
         """Return the bundle's maximum fee, which applies if it stays pending until its deadline."""
@@ -61,8 +58,18 @@ class FeeAccounts:
 
     def _compute_fee(self, bundle: Bundle, heights: int) -> int:
         operations = sum(len(leg.operations) for leg in bundle.legs)
-        rent = self._per_rollup_height * len(bundle.rollups) * heights
-        return self._base + self._per_byte * _count_data_bytes(bundle) + self._per_operation * operations + rent
+        rent = self._prices.fee_per_rollup_height * len(bundle.rollups) * heights
+        return self._compute_inclusion_fee(bundle) + self._prices.fee_per_operation * operations + rent
+
+    def _compute_inclusion_fee(self, bundle: Bundle) -> int:
+        prices = self._prices
+        fee = prices.fee_base + prices.fee_per_byte * _count_bytes(bundle) + prices.fee_per_work * (_count_work(bundle) - 1)
+        return fee + prices.fee_per_state_byte * _count_prepaid_bytes(bundle)
+
+    def compute_state_deposit(self, bundle: Bundle) -> int:
+        """Return the amount that is withheld from a waiting bundle for its state growth (A28)."""
+        steps = [step for leg in bundle.legs for step in (*leg.conditions, *leg.operations)]
+        return self._prices.fee_per_state_byte * (_count_bytes(bundle) - _count_data_bytes(bundle) + 320 * len(steps))
 
     def check_admission(self, bundle: Bundle, height: Height, held_fee: int) -> str:
         """Return the reason why the bundle is inadmissible, or an empty string (A3)."""
@@ -79,13 +86,13 @@ class FeeAccounts:
         self.fee_balances[bundle.payer] -= held_fee
         self.held += held_fee
 
-    def charge(self, bundle: Bundle, held_fee: int, reason: str, heights: int, key_fee: int) -> int:
+    def charge(self, bundle: Bundle, held_fee: int, reason: str, heights: int, surcharge: int) -> int:
         """Burn the fee of a bundle that was pending for `heights` blocks, refund the rest and return the fee."""
         fee = self._compute_fee(bundle, heights if bundle.decide_within else 0)
         if reason.startswith(("TIMEOUT:", "SUSPENDED:", "CONTENDED")):
             # The payer is not charged for an executor outage.
-            fee = self._base + self._per_byte * _count_data_bytes(bundle)
-        fee += key_fee
+            fee = self._compute_inclusion_fee(bundle)
+        fee += surcharge
         self.held -= held_fee
         self.burned += fee
         self.fee_balances[bundle.payer] += held_fee - fee
@@ -95,6 +102,10 @@ class FeeAccounts:
 LOOK_BACK_HEIGHTS = 1_024
 LOOK_BACK_OUTCOMES = 65_536
 MAX_ASSUMPTIONS = 8
+CHANNEL_BYTES = 108
+FEE_BALANCE_BYTES = 104
+DELIVERED_ID_BYTES = 102
+DELIVERY_BYTES = 223
 EDGES_PER_ITEM = 16
 WORK_PER_ITEM = 16
 EXCESS_BYTES_PER_ITEM = 2_048
@@ -126,6 +137,8 @@ class ReferenceInterpreter:
         self.accounts = FeeAccounts(genesis)
         self.messages = MessageTracker(self.rollups)
         self.reserves = Reserves(genesis)
+        self.state_bytes = FEE_BALANCE_BYTES * sum(amount > 0 for _, amount in genesis.fee_balances)
+        self.state_bytes += sum(_measure(dict(rollup.state)) for rollup in genesis.rollups if not rollup.executors)
         self.height: Height = 0
         self.decisions: list[ReferenceDecision] = []
         """The decisions of the latest block, in the order in which they were made."""
@@ -229,8 +242,10 @@ class ReferenceInterpreter:
         entry = LogEntry(bundle.id, index, block, read_access(bundle, self.rollups), bundle)
         entry.held_fee = self.accounts.compute_max_fee(bundle)
         rejection = self.accounts.check_admission(bundle, block.height, entry.held_fee)
+        rejection = rejection or self._check_room(_count_prepaid_bytes(bundle))
         self._link(entry)
         deposit = self._compute_key_fee(entry, self.blocking_heights) if _must_wait(entry) else 0
+        deposit += self.accounts.compute_state_deposit(bundle) if _must_wait(entry) else 0
         early_abort = self._find_early_abort(entry, bundle, deposit)
         if not rejection and not early_abort:
             entry.held_fee += deposit
@@ -238,6 +253,7 @@ class ReferenceInterpreter:
         if rejection:
             return self._get_result(entry, rejection)
         self.accounts.admit(bundle, entry.held_fee)
+        self.state_bytes += CHANNEL_BYTES * (bundle.sequence == 0)
         self.messages.reserve(bundle)
         if early_abort:
             self._decide(entry, Status.ABORT, early_abort)
@@ -477,15 +493,37 @@ class ReferenceInterpreter:
             self._decide(entry, Status.ABORT if reason else Status.COMMIT, reason)
 
     def _account_for_commit(self, entry: LogEntry) -> str:
-        """Update the reserves for an item that all its rollups accept, or return why it aborts (A24)."""
+        """Update the reserves and the state size for an accepted item, or return why it aborts (A24, A28)."""
+        growth = self._compute_growth(entry)
         if entry.message is not None:
             self.reserves.arrive(entry.message)
         elif entry.bundle is not None:
+            state_fee = self.parameters.fee_per_state_byte * max(growth, 0)
+            if reason := self._check_room(growth):
+                return reason
+            # The deposit of a waiting bundle always covers the fee.
+            if not _must_wait(entry) and self.fee_balances[entry.bundle.payer] < state_fee:
+                return "STATE_UNFUNDED"
             held = self.reserves.compute_held_after(entry.bundle, entry.exports)
             if overdrawn := [rollup for (rollup, _), amount in held.items() if amount < 0]:
                 return f"RESERVE:{self.rollups.names[min(overdrawn)]}"
-            self.reserves.held = held
+            self.reserves.held, entry.state_fee = held, state_fee
+        self.state_bytes += growth
         return ""
+
+    def _check_room(self, growth: int) -> str:
+        return "STATE_FULL" if growth > max(self.parameters.max_state_bytes - self.state_bytes, 0) else ""
+
+    def _compute_growth(self, entry: LogEntry) -> int:
+        """Return the bytes that committing the item adds to the state that every node holds (A28)."""
+        growth, writes = 0, entry.embedded_writes
+        if entry.message is not None:
+            growth = DELIVERED_ID_BYTES
+            writes = self.messages.compute_writes(entry.message, self.get_state(entry.message.destination, entry))
+        for rollup in writes.keys() - self.rollups.external:
+            state = self.get_state(rollup, entry)
+            growth += _measure(writes[rollup]) - _measure({key: state.get(key, 0) for key in writes[rollup]})
+        return growth
 
     def _decide(self, entry: LogEntry, status: Status, reason: str) -> None:
         entry.status = status
@@ -493,7 +531,7 @@ class ReferenceInterpreter:
         if entry.bundle is not None:
             heights = self.height - entry.block.height
             key_fee = self._compute_key_fee(entry, heights - FREE_HEIGHTS) if entry.is_deferred else 0
-            fee = self.accounts.charge(entry.bundle, entry.held_fee, reason, heights, key_fee)
+            fee = self.accounts.charge(entry.bundle, entry.held_fee, reason, heights, key_fee + entry.state_fee)
             if status is Status.ABORT:
                 self.messages.release(entry.bundle)
             else:
@@ -592,9 +630,25 @@ def _count_excess_bytes(bundle: Bundle | None) -> int:
     return max(4_096, len(encode(bundle)) + 32 * sum(map(len, lists))) - 4_096
 
 
+def _count_bytes(bundle: Bundle) -> int:
+    return len(encode(bundle)) + 64 * len({bundle.payer, *(leg.signer for leg in bundle.legs)})
+
+
+def _count_prepaid_bytes(bundle: Bundle) -> int:
+    return (0 if bundle.sequence else CHANNEL_BYTES) + DELIVERY_BYTES * count_sends(bundle).total()
+
+
+def _measure(state: State) -> int:
+    return sum(32 + len(key) + (0 if isinstance(value, int) else len(value)) for key, value in state.items() if value)
+
+
 def _get_work(entry: LogEntry) -> int:
+    return _count_work(entry.bundle)
+
+
+def _count_work(bundle: Bundle | None) -> int:
     """Return the item's work: 1, plus 1/4 per operation or condition, plus 1/16 per reference or declared key (A3)."""
-    legs = () if entry.bundle is None else entry.bundle.legs
+    legs = () if bundle is None else bundle.legs
     arguments = [argument for leg in legs for operation in leg.operations for argument in operation.arguments]
     sixteenths = sum(isinstance(argument, OutputReference) for argument in arguments)
     for leg in legs:

@@ -72,7 +72,8 @@ def test_A17_mempool_reserves_the_byte_fee_that_execution_charges(chain: DataHar
     bundle = chain.bundle(data_leg(bytes(60), bytes(30)), data_leg(bytes(10), rollup=NEWS))
     reservations = FeeReservations(DATA_GENESIS.parameters)
     reservations.update((ALICE, 0), 0, bundle)
-    assert reservations.compute_pending_fees(chain.bundle(data_leg())) == chain.run(bundle).results[0].fee == 1_300
+    fee = chain.run(bundle).results[0].fee
+    assert reservations.compute_pending_fees(chain.bundle(data_leg())) == fee == 1_000 + 3 * bundle.size
 
 
 def test_A17_timeout_and_suspension_still_charge_for_the_bytes(chain: DataHarness) -> None:
@@ -81,7 +82,7 @@ def test_A17_timeout_and_suspension_still_charge_for_the_bytes(chain: DataHarnes
     assert (chain.publish(), chain.get_reasons()) == ([], ["TIMEOUT:delta"])
     second = chain.bundle(data_leg(bytes(100)), write_leg(DELTA, "a"))
     assert (chain.publish(second), chain.get_reasons()) == ([], ["SUSPENDED:delta"])
-    assert chain.engine.get_fee_balance(ALICE) == FEE_BALANCE - 2 * 1_300
+    assert chain.engine.get_fee_balance(ALICE) == FEE_BALANCE - 2 * (1_000 + 3 * second.size)
 
 
 def test_A3_waiting_entries_are_limited_in_bytes_until_they_are_decided(chain: DataHarness) -> None:

@@ -10,6 +10,7 @@ from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 from typing import Any
 
+from sequencer.types.bundle import SEND
 from sequencer.codec import U64_MAX
 from sequencer.errors import LocalError
 from sequencer.execution.vm.builtin import amm, key_value, transfer
@@ -42,7 +43,7 @@ def get_operations(name: str) -> OperationTable:
 def make_builtin_factories(genesis: Genesis) -> dict[RollupId, VMFactory]:
     """Return a VM factory for every rollup, or raise `LocalError` if the genesis names an unknown VM."""
     tables = {rollup.id: get_operations(rollup.vm) for rollup in genesis.rollups}
-    destinations = frozenset(rollup for rollup, table in tables.items() if transfer.SEND in table)
+    destinations = frozenset(rollup for rollup, table in tables.items() if SEND in table)
     return {rollup: partial(BuiltinVM, table, destinations) for rollup, table in tables.items()}
 
 
@@ -99,6 +100,9 @@ class BuiltinVM:
 
     def get_writes_since(self, checkpoint: int) -> Writes:
         return self._journal.get_writes_since(checkpoint)
+
+    def get_growth_since(self, checkpoint: int) -> int:
+        return sum(self._journal.list_growth_since(checkpoint))
 
     def apply_writes(self, writes: Writes) -> None:
         for key, value in writes.items():

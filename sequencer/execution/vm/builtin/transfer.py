@@ -6,6 +6,7 @@ Alternatively, `send` debits the sender now and creates a message that credits t
 
 from __future__ import annotations
 
+from sequencer.types.bundle import SEND
 from sequencer.execution.vm.builtin.context import (
     LegContext,
     Value,
@@ -18,7 +19,6 @@ from sequencer.execution.vm.builtin.context import (
 from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.primitives import Address
 
-SEND = "send"
 
 
 def make_balance_key(asset: str, address: Address) -> str:

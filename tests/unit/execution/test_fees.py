@@ -1,0 +1,127 @@
+"""The default prices of bytes, work and state growth, and the limit on the state's size (A17, A28)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from sequencer.state.journal import measure_entry
+from sequencer.types.bundle import AtLeast, Leg, Operation, OutputReference
+from sequencer.types.fees import CHANNEL_BYTES, DELIVERY_BYTES, compute_fee
+from sequencer.types.parameters import Parameters
+from tests.support.execution import (
+    ALICE, ALPHA, BETA, BOB, FEE_BALANCE, GAMMA, UNFUNDED_ACCOUNT, get_message_id, make_leg, set_key, transfer,
+)
+from tests.support.external_rollups import DELTA, EXTERNAL_GENESIS, ExternalHarness, write_leg, yes_verdict
+from tests.support.reference import ComparedHarness
+
+PRICES = Parameters()
+GENESIS = replace(EXTERNAL_GENESIS, parameters=PRICES)
+SEND = make_leg(ALPHA, Operation("send", (BETA, "USD", UNFUNDED_ACCOUNT, 1)))
+
+
+def get_size(chain: ExternalHarness) -> int:
+    return int(chain.get(0, "state_bytes") or 0)
+
+
+def make_chain(room: int = 1 << 20, fee_balance: int = FEE_BALANCE) -> ComparedHarness:
+    """Return a chain on which Alice has opened a channel and `room` bytes of state are left."""
+    genesis = replace(GENESIS, fee_balances=((ALICE, fee_balance),))
+    limit = get_size(ExternalHarness(genesis)) + CHANNEL_BYTES + room
+    chain = ComparedHarness(replace(genesis, parameters=replace(PRICES, max_state_bytes=limit)))
+    chain.run(chain.bundle(make_leg(ALPHA)))
+    return chain
+
+
+def run(chain: ExternalHarness, *legs: Leg, channel: int = 0) -> tuple[str, int]:
+    """Execute a bundle, check that a dry run predicted it, and return its reason and fee."""
+    bundle = chain.bundle(*legs, channel=channel)
+    predicted = chain.engine.dry_run(bundle)
+    (result,) = chain.run(bundle).results
+    assert (predicted.reason, predicted.fee) == (result.reason, result.fee)
+    return result.reason, result.fee
+
+
+def test_A28_new_entries_pay_for_state_and_overwrites_only_for_their_bytes() -> None:
+    chain, leg = make_chain(), make_leg(GAMMA, *(set_key(f"kv/{i:02}", bytes(1_024)) for i in range(62)))
+    first, second = run(chain, leg)[1], run(chain, leg)[1]
+    assert first - second == 100 * 62 * (32 + 5 + 1_024)
+    assert second > 62 * 1_024
+
+
+@pytest.mark.parametrize(("to", "channel", "size"), [(UNFUNDED_ACCOUNT, 0, 108), (BOB, 1, CHANNEL_BYTES)])
+def test_A28_new_balance_or_channel_is_paid_for_once(to: bytes, channel: int, size: int) -> None:
+    chain, leg = make_chain(), make_leg(ALPHA, transfer(to, 1))
+    assert run(chain, leg, channel=channel)[1] - run(chain, leg, channel=channel)[1] == 100 * size
+
+
+def test_A28_new_fee_balance_is_paid_for_once() -> None:
+    chain, leg = ExternalHarness(GENESIS), make_leg(0, Operation("pay", (UNFUNDED_ACCOUNT, 1)))
+    assert run(chain, leg)[1] - run(chain, leg)[1] == 100 * (CHANNEL_BYTES + 104)
+
+
+def test_A17_references_and_conditions_cost_more_than_their_bytes() -> None:
+    chain, check = make_chain(), Operation("require_at_least", (OutputReference(0, "amount"),) * 8)
+    checks = make_leg(ALPHA, *[check] * 4, conditions=(AtLeast("kv/a", 0),) * 4)
+    bundle = chain.bundle(make_leg(ALPHA, transfer(BOB, 1)), checks)
+    assert chain.run(bundle).results[0].fee == 1_000 + bundle.size + 5 + 4 * 250
+
+
+def test_A28_payer_that_cannot_afford_the_growth_aborts() -> None:
+    chain = make_chain(fee_balance=50_000)
+    assert run(chain, make_leg(GAMMA, set_key("kv/a", bytes(1_024))))[0] == "STATE_UNFUNDED"
+    assert chain.get(GAMMA, "kv/a") is None
+
+
+def test_A28_payer_cannot_abort_a_pending_bundle_by_emptying_its_fee_balance() -> None:
+    chain = ExternalHarness(GENESIS)
+    pending = chain.bundle(write_leg(DELTA, "a"), write_leg(GAMMA, "a"), SEND)
+    chain.run(pending)
+    draft = chain.make_bundle(make_leg(0, Operation("pay", (BOB, FEE_BALANCE))), sequence=1)
+    rest = chain.engine.get_fee_balance(ALICE) - compute_fee(draft, PRICES)
+    run(chain, make_leg(0, Operation("pay", (BOB, rest))))
+    assert chain.engine.get_fee_balance(ALICE) == 0
+    chain.restart()
+    chain.run(yes_verdict(pending))
+    assert chain.get_reasons() == ["COMMIT"]
+
+
+def test_A28_full_state_refuses_growth_but_allows_transfers_and_deletions() -> None:
+    chain, second = make_chain(room=36), make_leg(GAMMA, set_key("kv/b"))
+    legs = make_leg(GAMMA, set_key("kv/a")), second, make_leg(ALPHA, transfer(BOB, 1))
+    assert [run(chain, leg)[0] for leg in legs] == ["", "STATE_FULL", ""]
+    assert [run(chain, leg)[0] for leg in (make_leg(GAMMA, set_key("kv/a", 0)), second)] == ["", ""]
+    assert run(chain, make_leg(ALPHA), channel=1) == run(chain, SEND) == ("STATE_FULL", 0)
+    rejection = chain.engine.check_admission(chain.bundle(make_leg(ALPHA), channel=2), 9, 0, 0)
+    assert rejection is not None
+    assert rejection.reason == "STATE_FULL"
+
+
+def test_A28_pending_bundles_cannot_share_the_last_free_bytes() -> None:
+    chain = make_chain(room=36)
+    bundles = [chain.bundle(write_leg(DELTA, key), write_leg(GAMMA, key)) for key in "ab"]
+    chain.run(*bundles)
+    chain.restart()
+    chain.run(*map(yes_verdict, bundles))
+    assert chain.get_reasons() == ["COMMIT", "STATE_FULL"]
+
+
+def test_A28_delivery_commits_in_a_full_state_and_was_paid_for_by_its_sender() -> None:
+    chain = make_chain(room=500)
+    bundle, before = chain.bundle(SEND), get_size(chain)
+    fee = chain.run(bundle).results[0].fee
+    outbox = get_size(chain) - before
+    assert fee == 1_001 + bundle.size + 100 * (outbox + DELIVERY_BYTES)
+    run(chain, make_leg(GAMMA, set_key("kv/a", bytes(500 - outbox - 36))))
+    assert get_size(chain) == chain.genesis.parameters.max_state_bytes
+    delivery = chain.engine.outboxes.prove_message(ALPHA, get_message_id(bundle))
+    assert delivery is not None
+    chain.run(delivery)
+    assert chain.get_balance(BETA, UNFUNDED_ACCOUNT) == 1
+
+
+def test_A28_prepaid_sizes_cover_the_longest_keys() -> None:
+    assert measure_entry(f"sequence/{ALICE.hex()}/15", 1) == CHANNEL_BYTES
+    keys = f"inbox/{ALICE.hex()}", f"balance/{'a' * 16}/{ALICE.hex()}"
+    assert sum(measure_entry(key, 1) for key in keys) == DELIVERY_BYTES
