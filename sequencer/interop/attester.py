@@ -75,6 +75,8 @@ class ExecutorStatus:
     is_suspended: bool
     is_frozen: bool
     """Whether the executor has stopped attesting because the log contradicts its own result (A12)."""
+    dispute: str | None = None
+    """Names the false certificate that caused the freeze, or else the first one found, and its signers."""
 
 
 @dataclass(slots=True)
@@ -131,6 +133,7 @@ class Attester:
             engine.get_resolved_height(rollup),
             engine.is_suspended(rollup),
             not self._can_attest(),
+            engine.disputes[-1 if engine.is_frozen(rollup) else 0].describe(self._genesis) if engine.disputes else None,
         )
 
     def _can_attest(self) -> bool:

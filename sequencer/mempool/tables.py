@@ -14,9 +14,9 @@ from collections.abc import Container
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 
-from sequencer.types.fees import compute_max_fee
 from sequencer.mempool.window import AdmissionWindow, compute_weight
 from sequencer.types.bundle import Bundle, BundleHeader
+from sequencer.types.fees import compute_max_fee
 from sequencer.types.item import SignedBundle
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Address, Digest, Height
@@ -122,7 +122,6 @@ class FeeReservations:
             return total
         fees, later = self._by_sequence[key], range(bundle.sequence, self._highest[key] + 1)
         return total - sum(fees.get(sequence, 0) for sequence in later)
-
 
 
 class TimerQueue:

@@ -55,6 +55,7 @@ from sequencer.replica.snapshot_schedule import SnapshotLimits
 from sequencer.rpc.server import RpcAddress, serve_rpc
 from sequencer.store.disk import Disk, Durability, SyncFile, sync_data
 from sequencer.store.node_store import NodeStore, StoreOptions
+from sequencer.types.genesis import Genesis
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
@@ -223,6 +224,7 @@ async def _run_services(
             verdicts.run,
             partial(followers.run, publisher),
             driver.run,
+            partial(_log_disputes, genesis, replica, publisher),
             partial(_maintain_store, store, log),
         ):
             nursery.start_soon(task)
@@ -234,6 +236,16 @@ async def _run_services(
         if (alarm := replica.get_alarm()) is not None:
             publisher.on_alarm(alarm)
         task_status.started(addresses)
+
+
+async def _log_disputes(genesis: Genesis, replica: Replica, publisher: Publisher) -> None:
+    """Log each false executor certificate once per run, including those found before a restart (A12)."""
+    logged = 0
+    while True:
+        for dispute in replica.engine.disputes[logged:]:
+            publisher.on_alarm(dispute.describe(genesis))
+            logged += 1
+        await publisher.wait_for_update(publisher.update_count)
 
 
 async def _maintain_store(store: NodeStore, log: FilteringBoundLogger) -> None:

@@ -145,7 +145,7 @@ class NodeBackend:
             network=self._genesis.name,
             role=statistics.role,
             observer_reason=statistics.observer_reason,
-            alarm=statistics.alarm or self._describe_dispute(),
+            alarm=statistics.alarm or (statistics.executor.dispute if statistics.executor else None),
             view=statistics.view,
             height=height,
             commitment=self._publisher.commitment if height and statistics.alarm is None else None,
@@ -288,14 +288,7 @@ class NodeBackend:
             return NotExecutedError(definition)
         signers = [name for dispute in self._replica.engine.disputes for name in dispute.list_signers(self._genesis)]
         own_name = definition.executors[executor.index].name
-        return NotExecutedError(definition, self._describe_dispute(), {own_name, *signers})
-
-    def _describe_dispute(self) -> str | None:
-        """Describe the false certificate that froze this executor, or else the first one that it found (A12)."""
-        engine = self._replica.engine
-        if self._executes is None or not engine.disputes:
-            return None
-        return engine.disputes[-1 if engine.is_frozen(self._executes) else 0].describe(self._genesis)
+        return NotExecutedError(definition, executor.dispute, {own_name, *signers})
 
     def _read_history(self, read: Callable[..., _T], *arguments: object) -> _T:
         try:

@@ -10,7 +10,6 @@ from sequencer.errors import LocalError
 from sequencer.state.state_tree import StateTree, Writes
 from sequencer.types.primitives import StateValue
 
-
 ENTRY_OVERHEAD_BYTES = 32
 """Added to the size of every entry. It exceeds the framing and the largest amount in a snapshot."""
 MAX_CACHED_READS = 64

@@ -18,9 +18,9 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
 
 from msgspec import Meta, Struct, structs
 
-from sequencer.crypto.signatures import SIGNATURE_BYTES
 from sequencer.codec import U64, U64_MAX, WireStruct, cached_property, convert, encode
 from sequencer.crypto.hashing import Tag
+from sequencer.crypto.signatures import SIGNATURE_BYTES
 from sequencer.errors import DecodeError
 from sequencer.types.leaves import LegIndex
 from sequencer.types.parameters import MAX_LEGS

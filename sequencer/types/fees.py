@@ -12,6 +12,13 @@ CHANNEL_BYTES = 108
 """The state size of the sequence number that a channel's first bundle creates."""
 DELIVERY_BYTES = 223
 """The most state that a delivery creates: the delivered id and the recipient's balance."""
+MAX_FRAMING_BYTES = 39
+"""The most by which an item is longer than `Bundle.size`: its kind and the headers of two arrays and 17 signatures."""
+
+
+def compute_min_fee(item_bytes: int, parameters: Parameters) -> int:
+    """Return a lower bound on the fee of a bundle that has not been decoded, given the length of its item."""
+    return parameters.fee_base + parameters.fee_per_byte * max(item_bytes - MAX_FRAMING_BYTES, 0)
 
 
 def compute_prepaid_bytes(bundle: Bundle) -> int:
@@ -40,5 +47,3 @@ def compute_fee(bundle: Bundle, parameters: Parameters, heights_pending: int = 0
 def compute_max_fee(bundle: Bundle, parameters: Parameters) -> int:
     """Return the bundle's maximum fee, which is withheld while it is pending."""
     return compute_fee(bundle, parameters, bundle.decide_within)
-
-

@@ -21,9 +21,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from heapq import heappop, heappush
 
-from sequencer.execution.atomicity.state_growth import check_growth, compute_state_fee
-from sequencer.state.journal import measure_entry
-from sequencer.types import fees
 from sequencer.execution.atomicity import certificates, system_state
 from sequencer.execution.atomicity.admission import AdmissionChecks
 from sequencer.execution.atomicity.audit import Auditor
@@ -43,12 +40,14 @@ from sequencer.execution.atomicity.pending_item import PendingItem
 from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.atomicity.pending_table import PendingTable
 from sequencer.execution.atomicity.runner import BundleRunner, TentativeRun
+from sequencer.execution.atomicity.state_growth import check_growth, compute_state_fee
 from sequencer.execution.atomicity.system_vm import SystemVM
 from sequencer.execution.atomicity.verdicts import collect_verdicts
 from sequencer.execution.messaging import deliveries, reserves
 from sequencer.execution.vm.evaluation import Evaluation
 from sequencer.execution.vm.interface import VM, BlockContext, Outputs
-from sequencer.state.journal import Journal
+from sequencer.state.journal import Journal, measure_entry
+from sequencer.types import fees
 from sequencer.types.attestation import (
     Attestation,
     ExecutorCertificate,
@@ -291,7 +290,9 @@ class Coordinator:
         owed = self._compute_fee(item, bundle, COMMIT) - item.held_fee
         return self._account_for_commit(bundle, item.outputs, item.growth, owed)
 
-    def _account_for_commit(self, bundle: Bundle, outputs: Mapping[int, Outputs | None], growth: int, owed: int) -> BundleOutcome:
+    def _account_for_commit(
+        self, bundle: Bundle, outputs: Mapping[int, Outputs | None], growth: int, owed: int
+    ) -> BundleOutcome:
         """Update the state size and the reserves for a bundle that all its rollups accept, or abort it (A24, A28)."""
         if abort := check_growth(self._system, bundle, growth, owed, self._config.parameters):
             return abort

@@ -7,9 +7,9 @@ waits behind others.
 
 from __future__ import annotations
 
-from sequencer.execution.atomicity.state_growth import compute_state_deposit
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_item import PendingItem
+from sequencer.execution.atomicity.state_growth import compute_state_deposit
 from sequencer.types.bundle import MAX_ACCESS_KEYS_PER_LEG
 
 FREE_HEIGHTS = 3

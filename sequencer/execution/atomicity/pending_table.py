@@ -25,11 +25,11 @@ from sequencer.execution.atomicity.key_fee import compute_deposit
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_item import Participant, PendingItem, compute_access
 from sequencer.execution.atomicity.pending_record import ParticipantRecord, PendingRecord
-from sequencer.types.fees import compute_max_fee
 from sequencer.execution.vm.interface import BlockContext
 from sequencer.state.state_tree import StateTree
 from sequencer.types.bundle import Bundle
 from sequencer.types.cross_rollup import CrossRollupMessage
+from sequencer.types.fees import compute_max_fee
 from sequencer.types.outcome import Reason, Rejection, Status
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Digest, Height, RollupId

@@ -31,7 +31,9 @@ def compute_state_deposit(bundle: Bundle, parameters: Parameters) -> int:
     return compute_state_fee(bundle.size - bundle.data_bytes + MAX_GROWTH_PER_STEP * steps, parameters)
 
 
-def check_growth(system: Journal, bundle: Bundle, growth: int, owed: int, parameters: Parameters) -> BundleOutcome | None:
+def check_growth(
+    system: Journal, bundle: Bundle, growth: int, owed: int, parameters: Parameters
+) -> BundleOutcome | None:
     """Return an abort if the state has no room for `growth` bytes or the payer cannot afford them.
 
     `owed` is what the bundle's other fees will still take from the fee balance. It is negative if a refund is due.

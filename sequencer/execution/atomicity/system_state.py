@@ -18,12 +18,12 @@ on it abort, after its executors miss a deadline.
 from __future__ import annotations
 
 from collections.abc import Callable
-from sequencer.types.fees import CHANNEL_BYTES, compute_prepaid_bytes
-from sequencer.state.journal import measure_entry
+
 from sequencer.codec import U64_MAX
 from sequencer.errors import LocalError
-from sequencer.state.journal import Journal
+from sequencer.state.journal import Journal, measure_entry
 from sequencer.types.bundle import Bundle, BundleHeader
+from sequencer.types.fees import CHANNEL_BYTES, compute_prepaid_bytes
 from sequencer.types.genesis import Genesis
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.parameters import Parameters
@@ -87,7 +87,9 @@ def check_admission(
     return None
 
 
-def admit_and_charge(system: Journal, bundle: Bundle, height: Height, fee: int, parameters: Parameters) -> Rejection | None:
+def admit_and_charge(
+    system: Journal, bundle: Bundle, height: Height, fee: int, parameters: Parameters
+) -> Rejection | None:
     """Check the payer and the state's size, consume the sequence number and burn the fee, or change nothing."""
     sequence_key, balance_key = make_sequence_key(bundle.payer, bundle.channel), make_fee_balance_key(bundle.payer)
     balance = system.get_amount(balance_key)
@@ -157,5 +159,3 @@ def set_certified_height(system: Journal, rollup: RollupId, height: Height) -> N
 def make_certified_key(rollup: RollupId) -> str:
     """Return the key of a rollup's latest certified height."""
     return f"certified/{rollup}"
-
-

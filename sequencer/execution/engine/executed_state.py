@@ -14,7 +14,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from itertools import islice
 
-from sequencer.types import fees
 from sequencer.execution.atomicity import system_state
 from sequencer.execution.atomicity.decisions import MAX_REPORTED_WAITS, DecidedHeight, DecidedItem, OutcomeWindow
 from sequencer.execution.atomicity.outcome import ExecutionConfig
@@ -23,6 +22,7 @@ from sequencer.execution.engine.explanations import AncestorWait, ExplanationTab
 from sequencer.execution.engine.history import StateListing, StateReading, StateVersion, VersionHistory
 from sequencer.execution.vm.interface import LegFailure
 from sequencer.state.state_tree import StateTree
+from sequencer.types import fees
 from sequencer.types.block import BlockHeader
 from sequencer.types.bundle import Bundle, BundleHeader
 from sequencer.types.commitment import Commitment
@@ -165,12 +165,15 @@ class ExecutedState:
         `expected_sequence` and `pending_fees` account for the payer's bundles that are already queued.
         """
         fee = pending_fees + bundle.value + fees.compute_max_fee(bundle, self._config.parameters)
-        return system_state.check_admission(bundle, height, expected_sequence, self.get_fee_balance(bundle.payer), fee) or system_state.check_state_room(bundle, self._get_system_amount, self._config.parameters)
+        rejection = system_state.check_admission(
+            bundle, height, expected_sequence, self.get_fee_balance(bundle.payer), fee
+        )
+        return rejection or system_state.check_state_room(bundle, self._get_system_amount, self._config.parameters)
 
     def check_header(self, header: BundleHeader, size: int, pending_fees: int) -> Rejection | None:
         """Like `check_admission` for the next block, but with the lowest fee of an item of `size` bytes (O8)."""
         expected = max(header.sequence, self.get_sequence(header.payer, header.channel))
-        fee = pending_fees + self._config.parameters.fee_base
+        fee = pending_fees + fees.compute_min_fee(size, self._config.parameters)
         return system_state.check_admission(header, self.height + 1, expected, self.get_fee_balance(header.payer), fee)
 
     def get_failures(self, bundle_id: Digest) -> tuple[LegFailure, ...]:

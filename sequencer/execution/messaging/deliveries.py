@@ -16,13 +16,12 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import TypeAlias
 
-from sequencer.types.bundle import SEND
 from sequencer.crypto.merkle import compute_root
 from sequencer.execution.messaging import reserves
 from sequencer.execution.vm.builtin.transfer import make_balance_key
 from sequencer.execution.vm.interface import VM
 from sequencer.state.journal import Journal
-from sequencer.types.bundle import Bundle
+from sequencer.types.bundle import SEND, Bundle
 from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.primitives import Digest, Height, RollupId, StateValue

@@ -63,7 +63,11 @@ class FeeAccounts:
 
     def _compute_inclusion_fee(self, bundle: Bundle) -> int:
         prices = self._prices
-        fee = prices.fee_base + prices.fee_per_byte * _count_bytes(bundle) + prices.fee_per_work * (_count_work(bundle) - 1)
+        fee = (
+            prices.fee_base
+            + prices.fee_per_byte * _count_bytes(bundle)
+            + prices.fee_per_work * (_count_work(bundle) - 1)
+        )
         return fee + prices.fee_per_state_byte * _count_prepaid_bytes(bundle)
 
     def compute_state_deposit(self, bundle: Bundle) -> int:

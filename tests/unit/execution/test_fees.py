@@ -11,7 +11,17 @@ from sequencer.types.bundle import AtLeast, Leg, Operation, OutputReference
 from sequencer.types.fees import CHANNEL_BYTES, DELIVERY_BYTES, compute_fee
 from sequencer.types.parameters import Parameters
 from tests.support.execution import (
-    ALICE, ALPHA, BETA, BOB, FEE_BALANCE, GAMMA, UNFUNDED_ACCOUNT, get_message_id, make_leg, set_key, transfer,
+    ALICE,
+    ALPHA,
+    BETA,
+    BOB,
+    FEE_BALANCE,
+    GAMMA,
+    UNFUNDED_ACCOUNT,
+    get_message_id,
+    make_leg,
+    set_key,
+    transfer,
 )
 from tests.support.external_rollups import DELTA, EXTERNAL_GENESIS, ExternalHarness, write_leg, yes_verdict
 from tests.support.reference import ComparedHarness

@@ -10,7 +10,6 @@ from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 from typing import Any
 
-from sequencer.types.bundle import SEND
 from sequencer.codec import U64_MAX
 from sequencer.errors import LocalError
 from sequencer.execution.vm.builtin import amm, key_value, transfer
@@ -20,7 +19,7 @@ from sequencer.execution.vm.builtin.tracing import trace_access
 from sequencer.execution.vm.interface import BlockContext, LegFailure, Outputs, VMFactory
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import StateTree, Writes
-from sequencer.types.bundle import AccessMode, Argument, Bundle, Leg, OutputReference
+from sequencer.types.bundle import SEND, AccessMode, Argument, Bundle, Leg, OutputReference
 from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.genesis import DATA_VM, Genesis
 from sequencer.types.primitives import Digest, RollupId

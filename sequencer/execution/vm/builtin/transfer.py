@@ -6,7 +6,6 @@ Alternatively, `send` debits the sender now and creates a message that credits t
 
 from __future__ import annotations
 
-from sequencer.types.bundle import SEND
 from sequencer.execution.vm.builtin.context import (
     LegContext,
     Value,
@@ -16,9 +15,9 @@ from sequencer.execution.vm.builtin.context import (
     parse_argument,
     parse_asset,
 )
+from sequencer.types.bundle import SEND
 from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.primitives import Address
-
 
 
 def make_balance_key(asset: str, address: Address) -> str:
