@@ -74,7 +74,7 @@ def make_delivery(message: CrossRollupMessage, outbox: Outbox, height: int = 5) 
 
 def make_system(outbox: Outbox, height: int = 5) -> Journal:
     """Return a system state with the outbox's root recorded and one message in flight."""
-    system = Journal(build_tree([(make_in_flight_key(ALPHA), 1)]))
+    system = Journal(build_tree([(make_in_flight_key(ALPHA), 1), (f"reserve/{ALPHA}/USD", U64)]))
     record_outbox_root(system, ALPHA, height, outbox.root)
     return system
 
@@ -150,7 +150,7 @@ def test_A19_outbox_root_covers_the_undelivered_messages_sorted_by_id() -> None:
 
 
 def test_A19_undelivered_message_is_provable_against_every_later_root() -> None:
-    old, system = make_message(0), Journal(build_tree([(make_in_flight_key(ALPHA), 1)]))
+    old, system = make_message(0), Journal(build_tree([(make_in_flight_key(ALPHA), 1), (f"reserve/{ALPHA}/USD", U64)]))
     outbox = make_outbox(old)
     for number in range(1, 6):
         message = make_message(number)
