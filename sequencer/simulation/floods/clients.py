@@ -11,10 +11,14 @@ LARGE_BUNDLE_OPERATIONS = 60
 """The number of operations that brings a bundle close to the item size limit."""
 
 
+def _make_burst(harness: FloodHarness) -> list[bytes]:
+    """Return items of one payer that fill an admission window, followed by those of another that overdraw it."""
+    return [harness.make_item(0, 0, 5)] * 1_200 + [harness.make_item(1, 0, 5)] * 800
+
+
 def submit_burst(harness: FloodHarness) -> None:
     """Submit 2,000 requests before any of them can be validated."""
-    item = harness.make_item(0, 0, 5)
-    for request in range(1, 2_001):
+    for request, item in enumerate(_make_burst(harness), 1):
         harness.victim.submit(request, (item,))
     harness.check_bounds()
 
@@ -59,7 +63,6 @@ def submit_large_transactions(harness: FloodHarness) -> None:
 
 def gossip_burst(harness: FloodHarness) -> None:
     """Deliver 2,000 gossip messages before any of them can be validated."""
-    item = harness.make_item(0, 0, 5)
-    for _ in range(2_000):
+    for item in _make_burst(harness):
         harness.victim.handle(ItemsGossiped((item,)))
     harness.check_bounds()
