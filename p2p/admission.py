@@ -8,10 +8,25 @@ earns a strike, and three strikes earn a temporary ban. Times are in seconds on 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Collection
+from typing import Final, Protocol, TypeVar
 
 from p2p.network import NetworkConfig
 from p2p.protocols import BAN_SECONDS, MAX_BANS, MAX_STRIKES, ChannelName
+from p2p.rate_limit import TokenBucket
+
+ACTIVE_EVICTION_SECONDS: Final = 2.0
+"""The minimum interval between evictions of active peers for a new peer whose address is no less crowded."""
+
+
+class ConnectedPeer(Protocol):
+    """The attributes of a `Connection` that determine its eviction."""
+
+    address: str
+    last_active: float
+
+
+_Peer = TypeVar("_Peer", bound=ConnectedPeer)
 
 
 class AdmissionControl:
@@ -23,8 +38,8 @@ class AdmissionControl:
             "data": {peer.data.peer_id: peer.name for peer in config.peers},
             "open": {peer.open.peer_id: peer.name for peer in config.peers},
         }
-        self._allowed = config.allowed_peer_ids
-        self._max_untrusted_peers = config.max_untrusted_peers
+        self._limits = config.limits
+        self._active_evictions = TokenBucket(1 / ACTIVE_EVICTION_SECONDS, 1)
         self._banned_until: dict[str, float] = {}
         self._strikes: Counter[str] = Counter()
 
@@ -40,11 +55,27 @@ class AdmissionControl:
     def is_banned(self, peer_id: str, now: float) -> bool:
         return self._banned_until.get(peer_id, now) > now
 
-    def has_capacity_for(self, peer_id: str, connected: Iterable[str]) -> bool:
-        """Return whether the public host can accept `peer_id`, given the non-validators that are already connected."""
-        if peer_id in self._allowed:
-            return True
-        return sum(other not in self._allowed for other in connected) < self._max_untrusted_peers
+    def select_eviction(self, new: _Peer, connected: Collection[_Peer], now: float) -> _Peer | None:
+        """Return the untrusted peer to disconnect when `new` arrives, which may be `new`, or None if there is room.
+
+        `connected` lists the other untrusted peers, oldest first.
+        """
+        counts = Counter(peer.address for peer in (new, *connected))
+        if counts[new.address] > self._limits.max_peers_per_address:
+            connected = [peer for peer in connected if peer.address == new.address]
+        elif len(connected) < self._limits.max_peers:
+            return None
+        idle = [peer for peer in connected if now - peer.last_active >= self._limits.idle_seconds]
+        # A crowded address must not displace other addresses' peers before they have sent their first request.
+        idle = [peer for peer in idle if counts[peer.address] >= counts[new.address]]
+        victim = min(idle or connected, key=lambda peer: (-counts[peer.address], peer.last_active), default=new)
+        if idle or counts[victim.address] > counts[new.address]:
+            return victim
+        # Sending requests is cheap, so it cannot secure a slot forever.
+        if self._active_evictions.get_delay(now, 1):
+            return new
+        self._active_evictions.charge(1, now)
+        return victim
 
     def ban(self, peer_id: str, until: float) -> None:
         """Ban a peer until the given time. If the table is full, evict the ban that expires first."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from typing import Final
 
@@ -18,8 +19,12 @@ MAX_PENDING_STREAMS: Final = 2
 class Connection:
     """One authenticated connection with a peer."""
 
-    def __init__(self, peer_id: str, muxer: Muxer) -> None:
+    def __init__(self, peer_id: str, muxer: Muxer, address: str = "") -> None:
         self.peer_id = peer_id
+        self.address = address
+        """The address group of an inbound connection."""
+        self.last_active = -math.inf
+        """The time of the peer's latest channel message or useful gossip. Pings do not count."""
         self.muxer = muxer
         self.is_outbound = muxer.is_initiator
         self.on_heartbeat: Callable[[float], None] = lambda seconds: None

@@ -1,34 +1,43 @@
 """Run gossipsub 1.1 on the node's public host, for `Libp2pNetwork`.
 
 A message's origin is the peer that signed it, and its forwarder is the peer that delivered it. An incoming message
-passes the forwarder's rate limit, the signature check, the origin's rate limit and the topic's content check, in that
-order. It is delivered from the topic validator, because libp2p's subscription queue drops bursts above 32 messages.
+passes the forwarder's byte rate, the signature check, the origin's byte rate and the handler's validation, in that
+order, before it is forwarded. The CPU time of all this is charged to an untrusted forwarder, whose next packet stays
+unread while it is in debt.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Sequence
-from functools import partial
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Final
 
 import trio
 
+from p2p.connection import Connection
+from p2p.errors import ConnectionLost
 from p2p.gossip_topic import GossipLimiter, Topic
 from p2p.host import Host
-from p2p.libp2p_adapter import Gossipsub, SignedMessage
-from p2p.network import EventHandler
+from p2p.libp2p_adapter import Gossipsub, HardenedRouter, Packet, SignedMessage
+from p2p.network import EventHandler, GossipArrived, NetworkConfig, ValidationResult
 from p2p.protocols import (
     GOSSIP_FORWARDER_BURST_BYTES,
     GOSSIP_FORWARDER_BYTES_PER_SECOND,
     MAX_GOSSIP_BYTES,
 )
+from p2p.work_budget import Quota, WorkBudget, measure_cpu
+from p2p.yamux import WAKEUP_SECONDS, Muxer
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
 REPLAY_WINDOW_SIZE: Final = 1_024
 """The reordering that is tolerated, in sequence numbers below an origin's highest."""
+USEFUL_WORK_WEIGHT: Final = 0.2
+"""The fraction of its CPU time that is charged for an accepted message."""
+RELAYED: Final = "relayed"
+"""The address under which untrusted origins are charged for items that a trusted peer forwards."""
 
 
 class ReplayWindow:
@@ -60,47 +69,57 @@ class ReplayWindow:
 
 
 class GossipService:
-    """Connects the node's `Topic` queues to gossipsub."""
+    """Connects the node's topics and event handler to gossipsub."""
+
+    _handler: EventHandler
 
     def __init__(
         self,
+        config: NetworkConfig,
         host: Host,
         topics: Sequence[Topic],
+        connections: Mapping[str, Connection],
         is_banned: Callable[[str], bool],
         report_misbehaviour: Callable[[str], None],
         counters: Counter[str],
-        known: frozenset[str],
     ) -> None:
-        """Set up gossipsub on `host`.
-
-        Args:
-            report_misbehaviour: Called with the origin of each message that fails its topic's content check.
-            known: Peer ids of validators and allowed peers. They get replay protection, and receive this node's
-                messages directly.
-        """
+        """Set up gossipsub on `host`. `connections` is a live view of the connected non-validators, by peer id."""
         self._own_peer_id = host.peer_id
-        self._topics = topics
+        self._topics = {topic.id: topic for topic in topics}
+        self._connections = connections
         self._is_banned = is_banned
         self._report_misbehaviour = report_misbehaviour
-        self._replay_window = ReplayWindow(known)
-        validators = {topic.id: partial(self._on_message, topic) for topic in topics}
-        forwarders = {
-            topic.id: GossipLimiter(GOSSIP_FORWARDER_BYTES_PER_SECOND, GOSSIP_FORWARDER_BURST_BYTES) for topic in topics
-        }
-        self._gossipsub = Gossipsub(host.libp2p, validators, forwarders, known, host.close_peer, counters)
+        self._counters = counters
+        validators = frozenset(peer.open.peer_id for peer in config.peers)
+        self._trusted = validators | config.allowed_peer_ids
+        self._replay_window = ReplayWindow(self._trusted)
+        limits = config.limits
+        self._budget = WorkBudget(limits.cpu_share, limits.cpu_share_per_address, limits.cpu_share_per_peer)
+        self._turn = trio.Lock()
+        self._forwarders = GossipLimiter(GOSSIP_FORWARDER_BYTES_PER_SECOND, GOSSIP_FORWARDER_BURST_BYTES)
+        self._validating: set[bytes] = set()
+        """The ids of the messages that the handler is validating, so that it does not also get their copies."""
+        router = HardenedRouter(self._trusted, upstream=frozenset() if config.is_validator else validators)
+        self._gossipsub = Gossipsub(
+            host.libp2p, tuple(self._topics), self._on_packet, router, host.close_peer, counters
+        )
 
     @property
     def peer_count(self) -> int:
         """The number of peers that subscribe to the first topic."""
-        return self._gossipsub.count_subscribers(self._topics[0].id)
+        return self._gossipsub.count_subscribers(next(iter(self._topics)))
+
+    def get_queued_bytes(self, muxer: Muxer) -> int:
+        """Return the size of the packets that wait to be sent on a connection."""
+        return self._gossipsub.get_queued_bytes(muxer)
 
     async def run(self, handler: EventHandler, *, task_status: TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Subscribe to the topics and run until cancelled. The host must already be running."""
+        self._handler = handler
         async with self._gossipsub.run(), trio.open_nursery() as nursery:
             task_status.started()
-            for topic in self._topics:
+            for topic in self._topics.values():
                 nursery.start_soon(self._publish_loop, topic)
-                nursery.start_soon(_deliver, topic, handler)
 
     async def _publish_loop(self, topic: Topic) -> None:
         while True:
@@ -108,29 +127,84 @@ class GossipService:
             topic.count("published")
             await trio.sleep(topic.publish_seconds)
 
-    def _on_message(self, topic: Topic, message: SignedMessage) -> bool:
-        """Validate and deliver a correctly signed message. Return whether gossipsub should forward it."""
-        origin, forwarder, seqno = message.origin, message.forwarder, message.seqno
-        if origin == self._own_peer_id:
-            return forwarder == self._own_peer_id
-        if len(message.data) > MAX_GOSSIP_BYTES or self._is_banned(origin):
+    async def _on_packet(self, forwarder: str, packet: Packet) -> None:
+        if forwarder in self._trusted:
+            await trio.lowlevel.checkpoint()
+            for index, message in enumerate(await self._gossipsub.unpack(packet)):
+                if index:
+                    await trio.lowlevel.checkpoint()
+                await self._on_message(forwarder, message, Quota())
+        elif forwarder in self._connections:
+            await self._on_untrusted_packet(self._connections[forwarder], packet)
+        else:
+            raise ConnectionLost("gossip: the peer was not admitted")
+
+    async def _on_untrusted_packet(self, connection: Connection, packet: Packet) -> None:
+        quota = Quota(self._budget, connection.address, connection.peer_id)
+        async with self._take_turn(connection, quota):
+            messages, seconds = await measure_cpu(self._gossipsub.unpack(packet))
+            quota.charge(seconds + WAKEUP_SECONDS)
+        for message in messages:
+            async with self._take_turn(connection, quota):
+                if await self._on_message(connection.peer_id, message, quota):
+                    connection.last_active = trio.current_time()
+
+    @asynccontextmanager
+    async def _take_turn(self, connection: Connection, quota: Quota) -> AsyncIterator[None]:
+        """Wait until the peer is out of debt. Work is charged afterwards, so only one peer at a time may cause it."""
+        while not connection.is_closed:
+            async with self._turn:
+                delay = quota.get_delay()
+                if not delay:
+                    yield
+                    return
+            self._counters["gossip_throttled"] += 1
+            with trio.move_on_after(delay):
+                await connection.wait_closed()
+        raise ConnectionLost("gossip: the connection is closed")
+
+    async def _on_message(self, forwarder: str, message: SignedMessage, quota: Quota) -> bool:
+        """Process a message, charge for it, and return whether it was accepted."""
+        topic = self._topics[message.topic_id]
+        if forwarder in self._trusted and topic.name == "items" and message.origin not in self._trusted:
+            # Otherwise a flood would get one budget for each node that relays it. A trusted peer is never paused.
+            quota = Quota(self._budget, RELAYED, message.origin)
+            if quota.get_delay():
+                topic.count("relayed_over_budget")
+                return False
+        is_accepted, seconds = await measure_cpu(self._deliver(topic, forwarder, message))
+        quota.charge((seconds + WAKEUP_SECONDS) * (USEFUL_WORK_WEIGHT if is_accepted else 1))
+        return is_accepted
+
+    async def _deliver(self, topic: Topic, forwarder: str, message: SignedMessage) -> bool:
+        if not self._is_admissible(topic, forwarder, message):
+            return False
+        is_replay = not self._replay_window.observe(message.origin, message.seqno)
+        # Replays are charged to a separate budget of the forwarder, so they cannot exhaust the origin's budget.
+        if not topic.is_within_budget(f"replay {forwarder}" if is_replay else message.origin, message.data):
+            return False
+        self._replay_window.accept(message.origin, message.seqno)
+        topic.count("received")
+        self._validating.add(message.id)
+        try:
+            result = await self._handler.on_gossip(GossipArrived(message.origin, message.data, topic.name))
+        finally:
+            self._validating.remove(message.id)
+        topic.count(result.value)
+        if result is ValidationResult.REJECT:
+            self._report_misbehaviour(message.origin)
+        elif result is ValidationResult.ACCEPT or (message.origin in self._trusted and not is_replay):
+            await self._gossipsub.forward(message)
+        return result is ValidationResult.ACCEPT
+
+    def _is_admissible(self, topic: Topic, forwarder: str, message: SignedMessage) -> bool:
+        """Apply the checks that do not depend on the content, cheapest first."""
+        if not self._forwarders.admit(f"{topic.name} {forwarder}", len(message.data), trio.current_time()):
+            self._counters["gossip_forwarder_over_budget"] += 1
+            return False
+        if message.id in self._validating or self._gossipsub.has_seen(message) or message.origin == self._own_peer_id:
+            return False
+        if len(message.data) > MAX_GOSSIP_BYTES or self._is_banned(message.origin):
             topic.count("rejected")
             return False
-        # Replays are charged to a separate budget of the forwarder, so they cannot exhaust the origin's budget.
-        payer = origin if self._replay_window.observe(origin, seqno) else f"replay {forwarder}"
-        if not topic.is_within_budget(payer, message.data):
-            return False
-        self._replay_window.accept(origin, seqno)
-        if not topic.is_valid(message.data):
-            self._report_misbehaviour(origin)
-            return False
-        topic.deliver(origin, message.data)
-        return True
-
-
-async def _deliver(topic: Topic, handler: EventHandler) -> None:
-    while True:
-        event = await topic.next_incoming()
-        await handler.wait_for_capacity(event.topic)
-        handler.on_event(event)
-        await trio.lowlevel.checkpoint()  # The handler checks a signature, so a backlog must not run in one step.
+        return self._gossipsub.verify(message)

@@ -1,24 +1,22 @@
-"""The queues and rate limit of one gossip topic, between the node and `GossipService`.
+"""The publish queue and the byte rates of one gossip topic, between the node and `GossipService`.
 
-The `items` topic carries transactions, and `verdicts` carries executor votes. Each has its own queues and budgets, so a
+The `items` topic carries transactions, and `verdicts` carries executor votes. Each has its own queue and rates, so a
 flood on one cannot exhaust those of the other. A full queue drops the newest message and counts it.
 """
 
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Callable
 
 import trio
 
 from p2p.errors import ConfigurationError
-from p2p.network import GossipArrived, NetworkConfig
+from p2p.network import NetworkConfig
 from p2p.protocols import (
     GOSSIP_MESSAGE_COST_BYTES,
     GOSSIP_ORIGIN_BURST_BYTES,
     GOSSIP_ORIGIN_BYTES_PER_SECOND,
     MAX_GOSSIP_BYTES,
-    MAX_GOSSIP_INBOX,
     MAX_GOSSIP_ORIGINS,
     MAX_GOSSIP_PUBLISH_QUEUE,
     TopicName,
@@ -29,18 +27,15 @@ from p2p.rate_limit import RateLimiter
 
 def is_subscribed(config: NetworkConfig, topic: TopicName) -> bool:
     """Return whether a node with this configuration subscribes to the topic and publishes on it."""
-    return config.is_gossip_enabled if topic == "items" else config.validate_verdicts is not None
+    return config.is_gossip_enabled if topic == "items" else config.is_verdict_gossip_enabled
 
 
 def make_topics(config: NetworkConfig, counters: Counter[str]) -> dict[TopicName, Topic]:
     """Create the topics that the configuration enables."""
     names: tuple[TopicName, ...] = ("items", "verdicts")
     intervals = {"items": config.gossip_publish_seconds, "verdicts": config.verdict_publish_seconds}
-    validators = {"items": None, "verdicts": config.validate_verdicts}
     return {
-        name: Topic(name, config.network_id, intervals[name], validators[name], counters)
-        for name in names
-        if is_subscribed(config, name)
+        name: Topic(name, config.network_id, intervals[name], counters) for name in names if is_subscribed(config, name)
     }
 
 
@@ -56,33 +51,22 @@ class GossipLimiter(RateLimiter):
 
 
 class Topic:
-    """A topic's outgoing and incoming queues, and its budget per origin (the peer that signed a message)."""
+    """A topic's outgoing queue, and its byte rate per origin (the peer that signed a message)."""
 
-    def __init__(
-        self,
-        name: TopicName,
-        network_id: bytes,
-        publish_seconds: float,
-        is_valid: Callable[[bytes], bool] | None,
-        counters: Counter[str],
-    ) -> None:
-        """`is_valid` checks content before it is delivered or forwarded. None accepts everything."""
+    def __init__(self, name: TopicName, network_id: bytes, publish_seconds: float, counters: Counter[str]) -> None:
         self.id = get_gossip_topic(name, network_id)
         """The gossipsub topic id."""
         self.publish_seconds = publish_seconds
         """The minimum interval between publications."""
-        self._name = name
-        self._is_valid = is_valid
+        self.name = name
         self._counters = counters
         self._budget = GossipLimiter()
         self._outbox: deque[bytes] = deque()
-        self._inbox: deque[GossipArrived] = deque()
         self._outbox_filled = trio.Event()
-        self._inbox_filled = trio.Event()
 
     def count(self, event: str) -> None:
         """Increment a counter, prefixed with the topic's name."""
-        self._counters[f"{self._name}_{event}"] += 1
+        self._counters[f"{self.name}_{event}"] += 1
 
     def publish(self, data: bytes) -> bool:
         """Queue `data` for publication, or return False if the queue is full."""
@@ -101,31 +85,9 @@ class Topic:
             await self._outbox_filled.wait()
         return self._outbox.popleft()
 
-    async def next_incoming(self) -> GossipArrived:
-        while not self._inbox:
-            self._inbox_filled = trio.Event()
-            await self._inbox_filled.wait()
-        return self._inbox.popleft()
-
     def is_within_budget(self, origin: str, data: bytes) -> bool:
         """Charge the origin for a message, or return False if the message exceeds its budget."""
         if self._budget.admit(origin, len(data), trio.current_time()):
             return True
         self.count("over_budget")
         return False
-
-    def is_valid(self, data: bytes) -> bool:
-        """Return whether the content may be delivered and forwarded."""
-        if self._is_valid is None or self._is_valid(data):
-            return True
-        self.count("invalid")
-        return False
-
-    def deliver(self, origin: str, data: bytes) -> None:
-        """Queue a received message for the node, or drop it if the queue is full."""
-        if len(self._inbox) >= MAX_GOSSIP_INBOX:
-            self.count("inbox_full")
-            return
-        self.count("received")
-        self._inbox.append(GossipArrived(origin, data, self._name))
-        self._inbox_filled.set()

@@ -9,9 +9,10 @@ to each dial and blocks a peer for 60 s after a failure. Its connection and reso
 from __future__ import annotations
 
 import math
+import socket
 from collections import Counter
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final, TypeAlias
 
@@ -19,18 +20,21 @@ import trio
 
 from p2p.addresses import HostPort, parse_address
 from p2p.connection import Connection
+from p2p.error_log import ErrorLog
 from p2p.errors import ConnectionLost
 from p2p.libp2p_adapter import Libp2pHost
 from p2p.network import NetworkConfig, RemoteHost
 from p2p.protocols import ChannelName, get_protocol_id
+from p2p.rate_limit import get_address_group
 from p2p.sockets import describe_socket_error, open_listeners
+from p2p.work_budget import Quota, WorkBudget
 from p2p.yamux import Muxer, Stream
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
 MAX_HANDSHAKES: Final = 64
-"""The limit on concurrent inbound handshakes. A further connection evicts the oldest one."""
+"""The limit on concurrent inbound handshakes. A further one evicts the oldest of the address that has the most."""
 HANDSHAKE_SECONDS: Final = 5.0
 DIAL_SECONDS: Final = 5.0
 """The timeout of a dial, including its handshake."""
@@ -45,7 +49,7 @@ class Host:
 
     def __init__(self, config: NetworkConfig, channel: ChannelName, counters: Counter[str]) -> None:
         local, protocol = config.hosts[channel], get_protocol_id(channel, config.network_id)
-        self.libp2p = Libp2pHost(local.seed, protocol, self._on_stream, counters)
+        self.libp2p = Libp2pHost(local.seed, protocol, self._on_stream, ErrorLog(counters, config.log_warning))
         self.peer_id = self.libp2p.peer_id
         self._config = config
         self._channel = channel
@@ -53,7 +57,10 @@ class Host:
         self._listeners: list[trio.SocketListener] = []
         self._address = ""
         self._counters = counters
-        self._handshakes: dict[trio.CancelScope, None] = {}
+        self._handshakes: dict[trio.CancelScope, str] = {}
+        """The address group of each inbound handshake, oldest first."""
+        rate = config.limits.handshakes_per_second
+        self._handshake_budget = WorkBudget(rate, rate / 2, rate / 2)
         self._connections: dict[Muxer, Connection] = {}
 
     @property
@@ -133,25 +140,34 @@ class Host:
 
     async def _accept(self, stream: trio.SocketStream, serve: ConnectionHandler) -> None:
         connection = None
-        with self._acquire_handshake_slot() as scope, suppress(ConnectionLost):
-            try:
-                connection = Connection(*await self.libp2p.upgrade(stream, None))
-            finally:
-                self._handshakes.pop(scope, None)
+        with suppress(OSError, ConnectionLost):
+            address = get_address_group(stream.socket.getpeername()[0])
+            with self._hold_handshake_slot(address):
+                # A socket that stays silent or closes at once, as in a health check, uses none of the budget.
+                if await stream.socket.recv(1, socket.MSG_PEEK):
+                    quota = Quota(self._handshake_budget, address)
+                    await quota.wait()
+                    quota.charge(1)
+                    connection = Connection(*await self.libp2p.upgrade(stream, None), address)
         if connection is None:
             self._counters["handshake_failed"] += 1
         else:
             await self._serve(connection, serve)
 
-    def _acquire_handshake_slot(self) -> trio.CancelScope:
+    @contextmanager
+    def _hold_handshake_slot(self, address: str) -> Iterator[None]:
         if len(self._handshakes) >= MAX_HANDSHAKES:
-            oldest = next(iter(self._handshakes))
-            del self._handshakes[oldest]
-            oldest.cancel()
+            counts = Counter(self._handshakes.values())
+            evicted = max(self._handshakes, key=lambda scope: counts[self._handshakes[scope]])
+            del self._handshakes[evicted]
+            evicted.cancel()
             self._counters["handshake_evicted"] += 1
-        scope = trio.move_on_after(HANDSHAKE_SECONDS)
-        self._handshakes[scope] = None
-        return scope
+        with trio.move_on_after(HANDSHAKE_SECONDS) as scope:
+            self._handshakes[scope] = address
+            try:
+                yield
+            finally:
+                self._handshakes.pop(scope, None)
 
     async def _serve(self, connection: Connection, serve: ConnectionHandler) -> bool:
         self._connections[connection.muxer] = connection

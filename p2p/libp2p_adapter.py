@@ -10,16 +10,17 @@ version of libp2p changes.
 
 from __future__ import annotations
 
+import copy
 import hashlib
 import logging
 import os
 import socket
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from functools import partial
+from functools import cached_property
 from typing import Any, Final, cast
 
 import trio
@@ -27,12 +28,13 @@ from google.protobuf.message import DecodeError
 from multiaddr import Multiaddr
 from noise.exceptions import NoiseInvalidMessage
 
+from p2p.error_log import ErrorLog
 from p2p.errors import ConnectionLost, ProtocolViolation
 from p2p.gossip_topic import GossipLimiter
 from p2p.lazy_imports import defer_imports
 from p2p.noise_socket import READ_BYTES, NoiseSocket
 from p2p.protocols import MAX_GOSSIP_PEER_QUEUE, MAX_GOSSIP_PEER_QUEUE_BYTES, PARTIAL_MESSAGE_SECONDS
-from p2p.yamux import Muxer, Stream
+from p2p.yamux import WAKEUP_SECONDS, Muxer, Stream
 
 UNUSED_MODULES: Final = (
     "libp2p.crypto.ecc",
@@ -54,7 +56,7 @@ UNUSED_MODULES: Final = (
 
 with defer_imports(*UNUSED_MODULES):
     from libp2p import new_host
-    from libp2p.abc import IMuxedConn, IMuxedStream, INetStream, ISubscriptionAPI
+    from libp2p.abc import IMuxedConn, IMuxedStream, INetStream
     from libp2p.connection_types import ConnectionType
     from libp2p.crypto.ed25519 import create_new_key_pair
     from libp2p.crypto.x25519 import create_new_key_pair as create_noise_key_pair
@@ -62,8 +64,7 @@ with defer_imports(*UNUSED_MODULES):
     from libp2p.exceptions import BaseLibp2pError
     from libp2p.host.basic_host import BasicHost
     from libp2p.identity.identify_push import ID_PUSH
-    from libp2p.io.abc import Reader, ReadWriteCloser
-    from libp2p.io.exceptions import IncompleteReadError, MessageTooLarge
+    from libp2p.io.abc import ReadWriteCloser
     from libp2p.network import swarm
     from libp2p.network.config import ConnectionConfig
     from libp2p.network.connection.raw_connection import RawConnection
@@ -81,6 +82,7 @@ with defer_imports(*UNUSED_MODULES):
     from libp2p.pubsub.pb import rpc_pb2
     from libp2p.pubsub.pubsub import Pubsub
     from libp2p.pubsub.rpc_queue import RpcQueue
+    from libp2p.pubsub.validators import signature_validator
     from libp2p.security.noise.io import NoiseTransportReadWriter
     from libp2p.security.noise.transport import PROTOCOL_ID as NOISE_ID
     from libp2p.security.noise.transport import Transport as NoiseTransport
@@ -88,10 +90,12 @@ with defer_imports(*UNUSED_MODULES):
     from libp2p.stream_muxer.exceptions import MuxedConnUnavailable, MuxedStreamEOF, MuxedStreamReset
     from libp2p.stream_muxer.yamux.yamux import PROTOCOL_ID as YAMUX_ID
     from libp2p.tools.anyio_service import background_trio_service
-    from libp2p.utils.varint import read_varint_prefixed_bytes_limited
 
 MAX_HANDSHAKE_BYTES: Final = 128 << 10
 """The input that a handshake may read. libp2p does not limit the length of a protocol name."""
+MAX_HANDSHAKE_OPERATIONS: Final = 256
+"""The reads and writes of a handshake, which normally needs about 25. libp2p would negotiate without end."""
+MAX_PROTOCOL_NAME_BYTES: Final = 4 << 10
 NEGOTIATION_SECONDS: Final = 10
 CLOSE_SECONDS: Final = 2.0
 _MAX_CONNECTIONS: Final = 1_000_000
@@ -109,7 +113,9 @@ MAX_PACKET_BYTES: Final = 1 << 20
 """This exceeds the message limit because other implementations answer a whole IWANT in one packet."""
 MAX_PACKET_PARTS: Final = 512
 """Messages, subscriptions and control entries per packet. libp2p processes them all without yielding."""
-MAX_SENDER_RECORD_BYTES: Final = 4 << 10
+MAX_PACKET_IDS: Final = 10_000
+"""Message ids per packet. Other implementations advertise up to 5,000 per topic."""
+_MAX_LENGTH_PREFIX_BYTES: Final = 3
 _PROTOCOL: Final = TProtocol("/meshsub/1.1.0")
 
 
@@ -119,7 +125,7 @@ _PROTOCOL: Final = TProtocol("/meshsub/1.1.0")
 class Libp2pHost:
     """An identity that authenticates connections and negotiates the protocols of their inbound streams."""
 
-    def __init__(self, seed: bytes, protocol: str, on_stream: Callable[[Stream], None], counters: Counter[str]) -> None:
+    def __init__(self, seed: bytes, protocol: str, on_stream: Callable[[Stream], None], errors: ErrorLog) -> None:
         """`on_stream` takes ownership of each inbound stream that selects `protocol`."""
         _silence_libp2p()
         self._host = _build_libp2p_host(seed)
@@ -127,7 +133,7 @@ class Libp2pHost:
         self._swarm = cast(Swarm, self._host.get_network())
         self._protocol = protocol
         self._on_stream = on_stream
-        self._counters = counters
+        self._errors = errors
         self._connections: dict[Muxer, SwarmConn] = {}
         self._negotiate = self._swarm.common_stream_handler
         self._swarm.set_stream_handler(self._handle_stream)
@@ -186,8 +192,8 @@ class Libp2pHost:
         """Run libp2p's handler for an inbound stream. An uncaught exception would stop the whole host."""
         try:
             await self._negotiate(stream)
-        except Exception:  # noqa: BLE001  # Malformed input can raise any exception.
-            self._counters["stream_failed"] += 1
+        except Exception as error:  # noqa: BLE001  # Malformed input can raise any exception.
+            self._errors.record("stream_failed", str(stream.muxed_conn.peer_id), error)
             _unwrap(stream).muxer.abort()
         if stream.get_protocol() != self._protocol:
             _unwrap(stream).close()  # Some handlers leave a finished stream open.
@@ -213,8 +219,15 @@ class _HandshakeStream(ReadWriteCloser):
         self.unread = bytearray()
         self._stream = stream
         self._total_bytes = 0
+        self._operations = 0
+
+    def _count_operation(self) -> None:
+        self._operations += 1
+        if self._operations > MAX_HANDSHAKE_OPERATIONS:
+            raise ProtocolViolation(f"handshake: more than {MAX_HANDSHAKE_OPERATIONS} reads and writes")
 
     async def read(self, n: int | None = None) -> bytes:
+        self._count_operation()
         if n != 0 and not self.unread:
             if self._total_bytes >= MAX_HANDSHAKE_BYTES:
                 raise ProtocolViolation(f"handshake: longer than {MAX_HANDSHAKE_BYTES} bytes")
@@ -227,6 +240,7 @@ class _HandshakeStream(ReadWriteCloser):
         return data
 
     async def write(self, data: bytes) -> None:
+        self._count_operation()
         await self._stream.send_all(data)
 
     async def close(self) -> None:
@@ -259,8 +273,10 @@ class _StreamIO(ReadWriteCloser):
         self.stream = stream
 
     async def read(self, n: int | None = None) -> bytes:
-        if n is not None and n > MAX_PACKET_BYTES:
+        if n is not None and n > MAX_PROTOCOL_NAME_BYTES:
             self.stream.close(reset=True)  # Negotiation would buffer a protocol name of any announced length.
+        await self.stream.muxer.quota.wait()
+        self.stream.muxer.quota.charge(WAKEUP_SECONDS)
         try:
             return await self.stream.read(READ_BYTES if n is None else n)
         except ConnectionLost as error:
@@ -397,57 +413,66 @@ def _build_libp2p_host(seed: bytes) -> BasicHost:
 
 
 @dataclass(frozen=True, slots=True)
-class SignedMessage:
-    """A gossip message with a verified signature of `origin`, received from `forwarder`. Both are peer ids."""
+class Packet:
+    """An unparsed packet of `size` bytes. It stays in its stream's buffer, where it counts towards the peer's limit."""
 
-    origin: str
-    forwarder: str
-    seqno: int
-    data: bytes
+    sender: ID
+    stream: Stream
+    size: int
+
+
+class SignedMessage:
+    """A gossip message. Its `origin`, a peer id, is unauthenticated until `Gossipsub.verify` has accepted it."""
+
+    def __init__(self, forwarder: ID, message: rpc_pb2.Message) -> None:
+        self.topic_id = message.topicIDs[0]
+        self.seqno = int.from_bytes(message.seqno, "big")
+        self._forwarder = forwarder
+        self._message = message
+
+    @property
+    def data(self) -> bytes:
+        return self._message.data
+
+    @cached_property
+    def origin(self) -> str:
+        return str(ID(self._message.from_id))
+
+    @cached_property
+    def id(self) -> bytes:
+        return _compute_message_id(self._message)
 
 
 class Gossipsub:
-    """Gossipsub 1.1 on one host, with a fixed set of topics."""
+    """Gossipsub 1.1 on one host, with a fixed set of topics. The caller validates and forwards incoming messages."""
 
     def __init__(
         self,
         host: Libp2pHost,
-        validators: Mapping[str, Callable[[SignedMessage], bool]],
-        forwarders: Mapping[str, GossipLimiter],
-        known: frozenset[str],
+        topic_ids: Sequence[str],
+        on_packet: Callable[[str, Packet], Awaitable[None]],
+        router: HardenedRouter,
         close_peer: Callable[[str], None],
         counters: Counter[str],
     ) -> None:
-        """Set up gossipsub on `host`.
-
-        Args:
-            validators: For each topic id, a function that receives each message and returns whether to forward it.
-            forwarders: For each topic id, the rate limit that applies before a signature is verified.
-            known: The peer ids that receive this node's messages even if they are outside the mesh.
-        """
-        # libp2p offers no options to replace these two.
-        vars(pubsub)["RpcQueue"] = PeerQueue
-        vars(pubsub)["read_varint_prefixed_bytes_limited"] = read_packet
-        self._topic_ids = tuple(validators)
-        self._router = HardenedRouter(known)
+        """`on_packet` receives each packet with its sender's peer id. The stream is paused until it returns."""
+        vars(pubsub)["RpcQueue"] = PeerQueue  # libp2p offers no option to replace it.
+        self._host = host
+        self._topic_ids = topic_ids
+        self._router = router
         self._pubsub = _HardenedPubsub(
             host._host,
             self._router,
             strict_signing=True,
             msg_id_constructor=_compute_message_id,
-            validation_cache_ttl=-1,  # No caching: content rejected from one origin may be valid from another.
-            validation_cache_size=2,
-            max_inbound_rpc_size=MAX_PACKET_BYTES,
-            allowed_topics=set(validators),
+            allowed_topics=set(topic_ids),
         )
         self._pubsub.counters = counters
         self._pubsub.streams = Counter()
         self._pubsub.close_peer = close_peer
-        self._pubsub.forwarders = forwarders
+        self._pubsub.on_packet = on_packet
         # Starting from the clock keeps sequence numbers increasing across restarts.
         self._pubsub.counter = time.time_ns() // 1_000_000
-        for topic_id, validate in validators.items():
-            self._pubsub.set_topic_validator(topic_id, partial(_validate, validate), False)
 
     @asynccontextmanager
     async def run(self) -> AsyncIterator[None]:
@@ -455,30 +480,52 @@ class Gossipsub:
         try:
             async with background_trio_service(self._pubsub), background_trio_service(self._router):
                 await self._pubsub.wait_until_ready()
-                async with trio.open_nursery() as nursery:
-                    for topic_id in self._topic_ids:
-                        nursery.start_soon(_drain, await self._pubsub.subscribe(topic_id))
-                    yield
-                    nursery.cancel_scope.cancel()
+                for topic_id in self._topic_ids:
+                    await self._pubsub.subscribe(topic_id)
+                yield
         finally:
             self._pubsub.seen_messages.stop()  # Stops the cache's background thread.
 
     async def publish(self, topic_id: str, data: bytes) -> None:
         await self._pubsub.publish(topic_id, data)
 
+    async def unpack(self, packet: Packet) -> list[SignedMessage]:
+        """Apply a packet's subscriptions and control entries, and return its messages. Raises `ProtocolViolation`."""
+        rpc = _parse_packet(bytes(packet.stream.unread[: packet.size]))
+        for subscription in rpc.subscriptions:
+            if subscription.subscribe:  # Each resubscription would make libp2p resend all recent messages.
+                self._pubsub.handle_subscription(packet.sender, subscription)
+        if rpc.HasField("control"):
+            await self._router.handle_rpc(rpc, packet.sender)
+        # A reference to a part would keep the whole parsed packet in memory.
+        return [SignedMessage(packet.sender, copy.deepcopy(part)) for part in rpc.publish if self._is_well_formed(part)]
+
+    def _is_well_formed(self, message: rpc_pb2.Message) -> bool:
+        """Require one subscribed topic and small metadata, because the byte rates count only the payload."""
+        is_subscribed = len(message.topicIDs) == 1 and message.topicIDs[0] in self._topic_ids
+        return is_subscribed and message.ByteSize() <= len(message.data) + _MAX_METADATA_BYTES
+
+    def has_seen(self, message: SignedMessage) -> bool:
+        """Return whether this node has recently published or forwarded the same content."""
+        return self._pubsub.seen_messages.has(message.id)
+
+    def verify(self, message: SignedMessage) -> bool:
+        """Return whether the message carries its origin's signature."""
+        try:
+            return signature_validator(message._message)
+        except Exception as error:  # noqa: BLE001  # A malformed key or signature can raise any exception.
+            self._host._errors.record("gossip_malformed", str(message._forwarder), error)
+            return False
+
+    async def forward(self, message: SignedMessage) -> None:
+        await self._pubsub.push_msg(message._forwarder, message._message)
+
     def count_subscribers(self, topic_id: str) -> int:
         return len(self._pubsub.peer_topics.get(topic_id, ()))
 
-
-def _validate(validate: Callable[[SignedMessage], bool], forwarder: ID, message: rpc_pb2.Message) -> bool:
-    seqno = int.from_bytes(message.seqno, "big")
-    return validate(SignedMessage(str(ID(message.from_id)), str(forwarder), seqno, message.data))
-
-
-async def _drain(subscription: ISubscriptionAPI) -> None:
-    # The topic validator has delivered these messages. An unread subscription would log each one that it drops.
-    async for _ in subscription:
-        pass
+    def get_queued_bytes(self, muxer: Muxer) -> int:
+        queue = self._pubsub.peer_queues.get(self._host._connections[muxer].muxed_conn.peer_id)
+        return queue._waiting_bytes if isinstance(queue, PeerQueue) else 0
 
 
 def _compute_message_id(message: rpc_pb2.Message) -> bytes:
@@ -488,11 +535,10 @@ def _compute_message_id(message: rpc_pb2.Message) -> bytes:
 
 
 class _HardenedPubsub(Pubsub):
-    """Adds per-peer limits to libp2p's pubsub, and keeps a malformed message from stopping the service."""
+    """Replaces libp2p's receive path, which starts a task for every message and so cannot apply backpressure."""
 
     counters: Counter[str]
-    forwarders: Mapping[str, GossipLimiter]
-    """The rate limit on forwarders, by topic id."""
+    on_packet: Callable[[str, Packet], Awaitable[None]]
     streams: Counter[ID]
     """The number of open inbound streams of each peer."""
     close_peer: Callable[[str], None]
@@ -506,7 +552,12 @@ class _HardenedPubsub(Pubsub):
             return
         self.streams[peer_id] += 1
         try:
-            await super().stream_handler(stream)
+            await self._read_packets(peer_id, _unwrap(stream))
+        except ConnectionLost:
+            pass  # The host counts closed connections.
+        except ProtocolViolation:
+            self.counters["gossip_connections_reset"] += 1
+            _unwrap(stream).muxer.abort("violation")
         finally:
             self.streams[peer_id] -= 1
             if not self.streams[peer_id]:
@@ -533,26 +584,18 @@ class _HardenedPubsub(Pubsub):
         else:
             self.router.remove_peer(peer_id)
 
-    def handle_subscription(self, origin_id: ID, sub_message: rpc_pb2.RPC.SubOpts) -> None:
-        """Ignore unsubscriptions. Each resubscription would make libp2p resend all recent messages."""
-        if sub_message.subscribe:
-            super().handle_subscription(origin_id, sub_message)
-
-    def _is_subscribed_to_msg(self, msg: rpc_pb2.Message) -> bool:
-        """Ignore messages with several topics or oversized metadata, because the rate limits count only the payload."""
-        is_well_formed = len(msg.topicIDs) == 1 and msg.ByteSize() <= len(msg.data) + _MAX_METADATA_BYTES
-        return is_well_formed and super()._is_subscribed_to_msg(msg)
+    async def _read_packets(self, peer_id: ID, stream: Stream) -> None:
+        stream.extend_window(MAX_PACKET_BYTES)  # A packet is consumed whole.
+        while True:
+            size = await _wait_for_packet(stream)
+            await self.on_packet(str(peer_id), Packet(peer_id, stream, size))
+            stream.consume(size)
 
     async def push_msg(self, msg_forwarder: ID, msg: rpc_pb2.Message) -> None:
-        is_own = msg_forwarder == self.my_id
-        budget = self.forwarders[msg.topicIDs[0]]
-        if not is_own and not budget.admit(str(msg_forwarder), len(msg.data), trio.current_time()):
-            self.counters["gossip_forwarder_over_budget"] += 1
-            return
-        try:
-            await super().push_msg(msg_forwarder, msg)
-        except Exception:  # noqa: BLE001  # A malformed key or signature can raise any exception.
-            self.counters["gossip_malformed"] += 1
+        """Send this node's own message, or one that it has validated, to the mesh."""
+        if not self._is_msg_seen(msg):
+            self._mark_msg_seen(msg)
+            await self.router.publish(msg_forwarder, msg)
 
 
 class PeerQueue(RpcQueue):
@@ -576,9 +619,13 @@ class PeerQueue(RpcQueue):
 
 
 class HardenedRouter(GossipSub):
-    """A gossipsub router that bounds the cost of control messages. `known` lists validators and allowed peers."""
+    """A gossipsub router that bounds the cost of control messages.
 
-    def __init__(self, known: frozenset[str]) -> None:
+    `known` lists validators and allowed peers. `upstream` lists the validators that a full node follows. It does not
+    relay between them, because they are connected to each other and would charge it for the duplicates.
+    """
+
+    def __init__(self, known: frozenset[str], upstream: frozenset[str] = frozenset()) -> None:
         super().__init__(
             [_PROTOCOL],
             degree=8,
@@ -589,6 +636,7 @@ class HardenedRouter(GossipSub):
             max_pending_messages_per_peer=MAX_PENDING_MESSAGES,
         )
         self._known = known
+        self._upstream = upstream
         self._iwant_limiter = GossipLimiter()
 
     def _get_peers_to_send(
@@ -599,6 +647,8 @@ class HardenedRouter(GossipSub):
         if self.pubsub is not None and origin == self.pubsub.my_id:
             subscribed = [self.pubsub.peer_topics.get(topic, set()) for topic in topic_ids]
             recipients.update(peer for peer in set().union(*subscribed) if str(peer) in self._known)
+        if str(msg_forwarder) in self._upstream:
+            return {peer for peer in recipients if str(peer) not in self._upstream}
         return recipients
 
     def _adapt_gossip_parameters(self) -> None:
@@ -637,41 +687,40 @@ class HardenedRouter(GossipSub):
             self.send_rpc(sender_peer_id, rpc_pb2.RPC(publish=[message]))
 
 
-class _PrefixedReader(Reader):
-    """Returns bytes that were already read, followed by the rest of the stream."""
-
-    def __init__(self, first: bytes, reader: Reader) -> None:
-        self._first = first
-        self._reader = reader
-
-    async def read(self, n: int | None = None) -> bytes:
-        first, self._first = self._first, b""
-        return first or await self._reader.read(n)
-
-
-async def read_packet(reader: Reader, max_bytes: int) -> bytes:
-    """Read the next packet, with a timeout that starts at its first byte.
+async def _wait_for_packet(stream: Stream) -> int:
+    """Consume a length prefix, wait until the packet is buffered, and return its size.
 
     Raises:
-        IncompleteReadError: The stream has ended.
-        MessageTooLarge: The packet exceeds a limit or timed out. libp2p handles this type by closing the stream.
+        ConnectionLost: The stream has ended.
+        ProtocolViolation: The packet is too large, or stays incomplete for too long after its first byte.
     """
-    first = await reader.read(1)
-    if not first:
-        raise IncompleteReadError("end of stream", expected_bytes=1, received_bytes=0)
+    await stream.wait_for_bytes(1)
     with trio.move_on_after(PARTIAL_MESSAGE_SECONDS):
-        packet = await read_varint_prefixed_bytes_limited(_PrefixedReader(first, reader), max_bytes)
-        _verify_parts(packet)
-        return packet
-    raise MessageTooLarge(f"packet: incomplete after {PARTIAL_MESSAGE_SECONDS} s")
+        size = 0
+        for index in range(_MAX_LENGTH_PREFIX_BYTES):
+            [byte] = await stream.read(1)
+            size |= (byte & 0x7F) << (7 * index)
+            if byte < 0x80 and size <= MAX_PACKET_BYTES:
+                await stream.wait_for_bytes(size)
+                return size
+        raise ProtocolViolation(f"packet: longer than {MAX_PACKET_BYTES} bytes")
+    raise ProtocolViolation(f"packet: incomplete after {PARTIAL_MESSAGE_SECONDS} s")
 
 
-def _verify_parts(packet: bytes) -> None:
+def _parse_packet(packet: bytes) -> rpc_pb2.RPC:
     try:
-        rpc: Any = rpc_pb2.RPC.FromString(packet)
-    except DecodeError:
-        return  # libp2p rejects the packet when it parses it.
+        rpc = rpc_pb2.RPC.FromString(packet)
+    except DecodeError as error:
+        raise ProtocolViolation(f"packet: {error}") from error
     repeated = [value for _, value in rpc.control.ListFields() if hasattr(value, "__len__")]
     parts = len(rpc.publish) + len(rpc.subscriptions) + sum(map(len, repeated))
-    if parts > MAX_PACKET_PARTS or len(rpc.senderRecord) > MAX_SENDER_RECORD_BYTES:
-        raise MessageTooLarge(f"packet: {parts} parts and a sender record of {len(rpc.senderRecord)} bytes")
+    ids = sum(
+        len(entry.messageIDs)
+        for entries in repeated
+        for entry in entries[:MAX_PACKET_PARTS]
+        if hasattr(entry, "messageIDs")
+    )
+    if parts > MAX_PACKET_PARTS or ids > MAX_PACKET_IDS:
+        raise ProtocolViolation(f"packet: {parts} parts and {ids} message ids")
+    rpc.ClearField("senderRecord")  # Advertised addresses are never dialed, so verifying them would be wasted.
+    return rpc

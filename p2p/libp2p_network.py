@@ -27,9 +27,12 @@ from p2p.peer import Peer
 from p2p.protocols import LIMITS, ChannelName, TopicName, get_protocol_id
 from p2p.session import Session
 from p2p.sockets import IsolatedResolver
+from p2p.work_budget import Quota, WorkBudget
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
+
+BUFFER_CHECK_SECONDS = 0.25
 
 
 class Libp2pNetwork:
@@ -48,15 +51,22 @@ class Libp2pNetwork:
         self._peers = {peer.name: Peer(peer.name, channels) for peer in config.peers}
         self._gossip_connections: dict[str, Connection] = {}
         self._untrusted: dict[str, Connection] = {}
+        """The connections of all non-validators, including allowed peers, oldest first."""
+        limits = config.limits
+        self._budget = WorkBudget(limits.cpu_share, limits.cpu_share_per_address, limits.cpu_share_per_peer)
         self._followers: dict[str, Peer] = {}
         self._dialers: dict[str, list[Dialer]] = {}
         self._gossip: GossipService | None = None
         self._topics: dict[TopicName, Topic] = make_topics(config, self._counters)
         if self._topics:
-            topics = tuple(self._topics.values())
-            known = config.allowed_peer_ids.union(peer.open.peer_id for peer in config.peers)
             self._gossip = GossipService(
-                self._hosts["open"], topics, self._is_banned, self.report_misbehaviour, self._counters, known
+                config,
+                self._hosts["open"],
+                tuple(self._topics.values()),
+                self._untrusted,
+                self._is_banned,
+                self.report_misbehaviour,
+                self._counters,
             )
 
     def send(self, name: str, channel: ChannelName, payload: bytes) -> bool:
@@ -120,6 +130,7 @@ class Libp2pNetwork:
         await self._bind_all()
         async with trio.open_nursery() as nursery:
             await self._start_hosts(nursery)
+            nursery.start_soon(self._limit_buffers)
             for peer in self._config.peers:
                 nursery.start_soon(self._peers[peer.name].run, handler)
                 for channel in self._hosts:
@@ -210,7 +221,7 @@ class Libp2pNetwork:
         if existing is not None:
             self._counters["duplicate_connection"] += 1
             existing.abort()
-        elif not self._admission.has_capacity_for(peer_id, self._untrusted):
+        elif not self._admit(connection):
             self._counters["untrusted_rejected"] += 1
         else:
             self._untrusted[peer_id] = connection
@@ -218,6 +229,37 @@ class Libp2pNetwork:
                 await self._serve_follower(Peer(peer_id, ("open",), is_follower=True), connection)
             finally:
                 del self._untrusted[peer_id]
+
+    def _get_limited_connections(self) -> list[Connection]:
+        allowed = self._config.allowed_peer_ids
+        return [other for other in self._untrusted.values() if other.peer_id not in allowed and not other.is_closed]
+
+    def _admit(self, connection: Connection) -> bool:
+        """Give a non-validator a slot and a work quota, evicting another peer if necessary, or return False."""
+        if connection.peer_id in self._config.allowed_peer_ids:
+            return True
+        victim = self._admission.select_eviction(connection, self._get_limited_connections(), trio.current_time())
+        if victim is connection:
+            return False
+        if victim is not None:
+            victim.abort("evicted")
+        connection.muxer.quota = Quota(self._budget, connection.address, connection.peer_id)
+        return True
+
+    async def _limit_buffers(self) -> None:
+        """Disconnect the untrusted peers with the largest buffers whenever the total exceeds its limit."""
+        while True:
+            await trio.sleep(BUFFER_CHECK_SECONDS)
+            total = 0
+            for connection in sorted(self._get_limited_connections(), key=self._get_buffered_bytes):
+                total += self._get_buffered_bytes(connection)
+                if total > self._config.limits.max_buffer_bytes:
+                    self._counters["untrusted_buffers_full"] += 1
+                    connection.abort("evicted")
+
+    def _get_buffered_bytes(self, connection: Connection) -> int:
+        queued = 0 if self._gossip is None else self._gossip.get_queued_bytes(connection.muxer)
+        return connection.muxer.buffered_bytes + queued
 
     async def _serve_follower(self, peer: Peer, connection: Connection) -> None:
         session = self._create_session("open", connection)

@@ -29,12 +29,14 @@ from p2p.network import (
     PeerDown,
     PeerUp,
     Source,
+    ValidationResult,
 )
-from p2p.protocols import LIMITS, MAX_GOSSIP_BYTES, MAX_GOSSIP_INBOX, ChannelName, TopicName
+from p2p.protocols import LIMITS, MAX_GOSSIP_BYTES, ChannelName, TopicName
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
+MAX_GOSSIP_INBOX = 256
 _VALIDATOR_CHANNELS: tuple[ChannelName, ...] = ("votes", "data")
 _FOLLOWER_CHANNELS: tuple[ChannelName, ...] = ("open",)
 _SOURCES: tuple[Source, ...] = ("votes", "data", "open", "items", "verdicts")
@@ -149,12 +151,7 @@ class MemoryNetwork:
         self.notify(PeerDown(name) if name in self.known else FollowerDown(name))
 
     def on_gossip(self, event: GossipArrived) -> None:
-        """Validate and queue a gossip message. A full queue drops its oldest message."""
-        validate = self.config.validate_verdicts
-        if event.topic == "verdicts" and not (validate is not None and validate(event.data)):
-            self.counters["verdicts_invalid"] += 1
-            self.report_misbehaviour(event.peer_id)
-            return
+        """Queue a gossip message. A full queue drops its oldest message."""
         if len(self._gossip) >= MAX_GOSSIP_INBOX:
             self._gossip.popleft()
             self.counters["gossip_dropped"] += 1
@@ -180,7 +177,10 @@ class MemoryNetwork:
 
         while True:
             while (event := self._pop_event(handler)) is not None:
-                handler.on_event(event)
+                if not isinstance(event, GossipArrived):
+                    handler.on_event(event)
+                elif await handler.on_gossip(event) is ValidationResult.REJECT:
+                    self.report_misbehaviour(event.peer_id)
                 await trio.lowlevel.checkpoint()
             self._wake = trio.Event()
             async with trio.open_nursery() as nursery:

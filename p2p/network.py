@@ -14,6 +14,7 @@ Every implementation guarantees the following:
 
 from __future__ import annotations
 
+import enum
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
@@ -22,9 +23,9 @@ from typing import TYPE_CHECKING, Protocol, TypeAlias
 import trio
 
 from p2p.errors import ConfigurationError
+from p2p.limits import PeerLimits
 from p2p.protocols import (
     GOSSIP_PUBLISH_SECONDS,
-    MAX_UNTRUSTED_PEERS,
     MIN_NETWORK_ID_BYTES,
     VERDICT_PUBLISH_SECONDS,
     ChannelName,
@@ -82,15 +83,14 @@ class NetworkConfig:
     peers: tuple[RemotePeer, ...]
     """The validators to connect to."""
     allowed_peer_ids: frozenset[str] = frozenset()
-    """Followers that do not count towards `max_untrusted_peers`."""
-    max_untrusted_peers: int = MAX_UNTRUSTED_PEERS
+    """Followers to which `limits` do not apply."""
+    limits: PeerLimits = field(default_factory=PeerLimits)
     is_gossip_enabled: bool = True
     """Whether to join the `items` topic, which carries transactions."""
-    validate_verdicts: Callable[[bytes], bool] | None = None
-    """Checks messages on the `verdicts` topic before they are forwarded.
-
-    It must be fast and must not raise. None disables the topic.
-    """
+    is_verdict_gossip_enabled: bool = False
+    """Whether to join the `verdicts` topic, which carries executor votes."""
+    log_warning: Callable[..., object] = lambda event, **fields: None
+    """Receives the name of an event, and its fields as keyword arguments."""
     gossip_publish_seconds: float = GOSSIP_PUBLISH_SECONDS
     """The minimum interval between publications on the `items` topic."""
     verdict_publish_seconds: float = VERDICT_PUBLISH_SECONDS
@@ -182,11 +182,27 @@ NetworkEvent: TypeAlias = PeerUp | PeerDown | FollowerUp | FollowerDown | Messag
 Source: TypeAlias = ChannelName | TopicName
 
 
+class ValidationResult(enum.Enum):
+    """A handler's assessment of a gossip message, as in gossipsub 1.1."""
+
+    ACCEPT = "accepted"
+    """It has new, valid content and is forwarded."""
+    IGNORE = "ignored"
+    """It has nothing new. It is forwarded only if its origin is a validator or an allowed peer."""
+    REJECT = "invalid"
+    """No correct node would have published it. Its origin gets a strike."""
+
+
 class EventHandler(Protocol):
     """Consumes a network's events. A subclass that queues them overrides the two capacity methods."""
 
     def on_event(self, event: NetworkEvent) -> None:
         """Handle an event in the network's own task. An exception stops the network."""
+
+    async def on_gossip(self, event: GossipArrived) -> ValidationResult:
+        """Validate and consume a gossip message. The CPU time of this call is charged to an untrusted sender."""
+        self.on_event(event)
+        return ValidationResult.ACCEPT
 
     def has_capacity(self, source: Source) -> bool:
         """Return whether the network may deliver another message from this channel or topic."""
@@ -209,6 +225,8 @@ class NetworkStatistics:
     """The number of peers that subscribe to the first enabled topic."""
     counters: dict[str, int]
     """Cumulative event counts, such as `data_queue_full`. Events that have not occurred are omitted."""
+    dial_errors: dict[str, str] = field(default_factory=dict)
+    """For validators that are down, the reason why the latest dial failed."""
 
 
 class Network(Protocol):

@@ -53,6 +53,10 @@ class NoiseSocket:
         """Whether the kernel has yet to accept the rest of an earlier write."""
         return bool(self._unsent)
 
+    @property
+    def buffered_bytes(self) -> int:
+        return len(self._unsent) + len(self._received)
+
     def send(self, plaintext: bytes) -> None:
         """Encrypt and write now. `run_writer` completes a partial write."""
         was_blocked = self.is_blocked

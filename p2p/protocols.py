@@ -35,14 +35,12 @@ GOSSIP_MESSAGE_COST_BYTES: Final = 8 << 10
 """Charged per message in addition to its size. This limits an origin to 64 small messages per second."""
 MAX_GOSSIP_ORIGINS: Final = 1024
 """The number of peers that each gossip rate limiter tracks."""
-MAX_GOSSIP_INBOX: Final = 256
-"""Undelivered messages per topic. Further messages are still forwarded, but are not delivered locally."""
 MAX_GOSSIP_PEER_QUEUE: Final = 512
 """Outgoing packets per peer. libp2p's default of 32 drops bursts."""
 MAX_GOSSIP_PEER_QUEUE_BYTES: Final = 4 << 20
 
-MAX_UNTRUSTED_PEERS: Final = 64
-"""Concurrent connections from peers that are neither validators nor listed in `allowed_peer_ids`."""
+MAX_FOLLOWER_MESSAGE_BYTES: Final = 1 << 10
+"""Followers send only requests, which are far smaller than this."""
 MAX_STRIKES: Final = 3
 """The number of invalid messages that causes a ban."""
 BAN_SECONDS: Final = 60.0

@@ -7,8 +7,17 @@ from __future__ import annotations
 
 import math
 from collections import OrderedDict
+from ipaddress import IPv6Address, IPv6Network, ip_address
 
 from p2p.errors import ConfigurationError
+
+
+def get_address_group(ip: str) -> str:
+    """Return the key for limits per address: an IPv4 address, or the /64 prefix that one IPv6 host usually controls."""
+    address = ip_address(ip)
+    if isinstance(address, IPv6Address):
+        return str(address.ipv4_mapped or IPv6Network((int(address), 64), strict=False))
+    return ip
 
 
 class TokenBucket:
@@ -38,8 +47,8 @@ class RateLimiter:
     """One token bucket per key, such as a peer id. Beyond `max_keys`, the least recently used bucket is evicted."""
 
     def __init__(self, rate: float, burst: float, max_keys: int) -> None:
-        if rate <= 0 or burst < 1:
-            raise ConfigurationError("rate limit: the rate must be positive and the burst at least 1")
+        if rate <= 0 or burst <= 0:
+            raise ConfigurationError("rate limit: the rate and the burst must be positive")
         self._rate = rate
         self._burst = burst
         self._max_keys = max_keys

@@ -10,6 +10,7 @@ from __future__ import annotations
 import struct
 from collections import Counter
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Final
 
 import trio
@@ -17,7 +18,13 @@ import trio
 from p2p.connection import Connection
 from p2p.errors import ConnectionLost
 from p2p.network import EventHandler, MessageArrived
-from p2p.protocols import LIMITS, PARTIAL_MESSAGE_SECONDS, SESSION_BURST_SECONDS, ChannelName
+from p2p.protocols import (
+    LIMITS,
+    MAX_FOLLOWER_MESSAGE_BYTES,
+    PARTIAL_MESSAGE_SECONDS,
+    SESSION_BURST_SECONDS,
+    ChannelName,
+)
 from p2p.rate_limit import TokenBucket
 from p2p.yamux import Stream
 
@@ -74,8 +81,10 @@ class Session:
     async def run(self, on_usable: Callable[[], None], *, is_passive: bool) -> None:
         """Run until the connection ends, calling `on_usable` once both streams are open.
 
-        With `is_passive`, wait indefinitely for the peer to open its stream first. A peer that only gossips never does.
+        With `is_passive`, the peer is a follower. It opens its stream first, or never if it only gossips.
         """
+        if is_passive:
+            self._limits = replace(self._limits, max_message_bytes=MAX_FOLLOWER_MESSAGE_BYTES)
         try:
             self._outgoing, self._incoming = await self._open_streams(is_passive)
             # A message is consumed whole, so the window must hold the largest one.
@@ -108,6 +117,7 @@ class Session:
                     return
                 self._bucket.charge(self._limits.get_cost_seconds(size), now)
                 self._partial_seconds = 0.0
+                self.connection.last_active = now
                 payload = self._incoming.consume(LENGTH.size + size, skip=LENGTH.size)
                 handler.on_event(MessageArrived(name, self.channel, payload))
 

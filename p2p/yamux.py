@@ -8,6 +8,7 @@ bytes that its sender may still send. The receiver extends it as the application
 from __future__ import annotations
 
 import struct
+import time
 from collections import deque
 from collections.abc import Callable
 from typing import Final, Literal, TypeAlias
@@ -17,6 +18,7 @@ import trio
 from p2p.errors import ConnectionLost, ProtocolViolation
 from p2p.noise_socket import MAX_PLAINTEXT_BYTES, READ_BYTES, NoiseSocket
 from p2p.rate_limit import TokenBucket
+from p2p.work_budget import Quota
 
 HEADER: Final = struct.Struct("!BBHII")
 """Version, type, flags, stream id, and a value: the body length, the window increment or the id of a ping."""
@@ -39,8 +41,12 @@ A frame, a Noise message and `_BYTES_PER_WORK` bytes each cost one unit, or a fe
 """
 _BYTES_PER_WORK: Final = 16 << 10
 _WORK_PER_STREAM: Final = 200
+WAKEUP_SECONDS: Final = 0.000_1
+"""The estimated CPU time for scheduling a task, which the task cannot measure itself."""
+_STREAM_SECONDS: Final = 0.000_5
+"""The same for libp2p's setup and teardown of a stream."""
 
-CloseReason: TypeAlias = Literal["connection_lost", "violation", "silent"]
+CloseReason: TypeAlias = Literal["connection_lost", "violation", "silent", "evicted"]
 
 
 class Stream:
@@ -89,11 +95,15 @@ class Stream:
 
     async def read(self, max_bytes: int) -> bytes:
         """Wait for data and return up to `max_bytes` of it. Raises `ConnectionLost` at the end of the stream."""
-        while max_bytes and not self.unread:
+        await self.wait_for_bytes(min(max_bytes, 1))
+        return self.consume(max_bytes)
+
+    async def wait_for_bytes(self, count: int) -> None:
+        """Wait until `count` bytes are unread. Raises `ConnectionLost` if the stream ends first."""
+        while len(self.unread) < count:
             if self.ended.is_set():
                 raise ConnectionLost("read: end of stream")
             await self._waiters.park()
-        return self.consume(max_bytes)
 
     async def write(self, data: bytes) -> None:
         """Send `data` contiguously and wait until the queue is empty. Raises `ConnectionLost` if the stream closes."""
@@ -158,6 +168,8 @@ class Muxer:
         self.is_initiator = is_initiator
         self.close_reason: CloseReason | None = None
         self.closed = trio.Event()
+        self.quota = Quota()
+        """Limits the CPU seconds that are spent on reading from an untrusted peer."""
         self._socket = socket
         self._scope = trio.CancelScope()
         self._streams: dict[int, Stream] = {}
@@ -172,6 +184,12 @@ class Muxer:
         self._work = 0
         self._has_sent = self._has_received = True
         self._silent_intervals = 0
+
+    @property
+    def buffered_bytes(self) -> int:
+        """The data that is held in memory for this connection, in both directions."""
+        streams = self._streams.values()
+        return self._socket.buffered_bytes + sum(len(stream.unread) + stream.queued_bytes for stream in streams)
 
     def open_stream(self) -> Stream:
         """Open a stream, which the next flush announces. Raises `ConnectionLost` if the connection is closed."""
@@ -249,18 +267,29 @@ class Muxer:
     async def _read(self) -> None:
         self._on_plaintext(b"")
         while True:
-            now = trio.current_time()
-            for _ in range(MAX_READS_PER_STEP):
-                count = self._socket.receive(self._on_plaintext)
-                self._budget.charge(self._work + count / _BYTES_PER_WORK, now)
-                self._work = 0
-                delay = self._budget.get_delay(now)
-                if delay or count < READ_BYTES:
-                    break
-            self.flush()
+            if self.quota.budget is None:
+                delay = self._receive(MAX_READS_PER_STEP)
+            else:
+                await self.quota.wait()
+                started = time.thread_time()
+                delay = self._receive(1)
+                self.quota.charge(time.thread_time() - started + WAKEUP_SECONDS)
             if delay:
                 await trio.sleep(delay)
             await self._socket.wait_readable()
+
+    def _receive(self, max_reads: int) -> float:
+        """Process the available input, and return the seconds for which the connection's own budget pauses reading."""
+        now = trio.current_time()
+        for _ in range(max_reads):
+            count = self._socket.receive(self._on_plaintext)
+            self._budget.charge(self._work + count / _BYTES_PER_WORK, now)
+            self._work = 0
+            delay = self._budget.get_delay(now)
+            if delay or count < READ_BYTES:
+                break
+        self.flush()
+        return delay
 
     def _on_plaintext(self, plaintext: bytes) -> None:
         self._has_received = True
@@ -313,6 +342,7 @@ class Muxer:
         if max(len(self._streams), self._inbound.statistics().current_buffer_used) >= MAX_STREAMS:
             raise ProtocolViolation(f"stream: more than {MAX_STREAMS} are open")
         self._work += _WORK_PER_STREAM
+        self.quota.charge(_STREAM_SECONDS)
         stream = self._streams[stream_id] = Stream(self, stream_id)
         self._queue_control(WINDOW_UPDATE, ACK, stream_id, 0)
         self._inbound_send.send_nowait(stream)

@@ -18,7 +18,6 @@ from typing import Protocol, TypeAlias
 import trio
 
 from p2p.network import Network
-from p2p.protocols import MAX_UNTRUSTED_PEERS
 from sequencer.consensus.evidence_pool import MAX_RELAYED_EVIDENCE_BYTES
 from sequencer.store.interface import Store
 from sequencer.sync.servers import make_batches_response, make_blocks_response, make_chunk, make_offer
@@ -40,8 +39,8 @@ from sequencer.types.peer_messages import (
 from sequencer.types.primitives import Height
 
 MAX_REQUESTS_PER_FOLLOWER = 8
-MAX_REQUESTS = MAX_REQUESTS_PER_FOLLOWER * MAX_UNTRUSTED_PEERS
-"""The queue has capacity for every untrusted peer. Allowed peers are exempt from this limit."""
+MAX_REQUESTS = 1_024
+"""The limit for all untrusted peers together. Allowed peers are exempt from it."""
 LONG_POLL_SECONDS = 1.5
 """The longest wait for a requested block. It is below the follower's timeout of 2 s."""
 RESPONSE_BYTES_PER_SECOND = 16 << 20

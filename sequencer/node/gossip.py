@@ -1,4 +1,4 @@
-"""Batch transactions or executor votes into gossip messages, and unpack the messages of other nodes.
+"""Batch transactions or executor votes into gossip messages, and validate the transactions of other nodes.
 
 Each gossip message costs every node milliseconds of CPU time, so entries travel together in an envelope: a canonical
 array of byte strings, the first of which is a timestamp. Publishing is best effort. Entries that do not fit into the
@@ -13,7 +13,6 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
-from secrets import choice
 from typing import Annotated, TypeAlias
 
 import trio
@@ -25,7 +24,7 @@ from sequencer.codec import decode, encode
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import DecodeError
 from sequencer.types.genesis import ItemRules
-from sequencer.types.item import check_item
+from sequencer.types.item import CheckedItem, check_item
 from sequencer.types.outcome import Rejection
 from sequencer.types.parameters import MAX_ITEM_BYTES
 
@@ -42,10 +41,12 @@ MAX_HEADER_BYTES = 16
 MAX_ENTRIES_BYTES = MAX_GOSSIP_BYTES - ITEM_OVERHEAD_BYTES - MAX_HEADER_BYTES
 MAX_WAITING_BYTES = 1 << 20
 """The capacity of the queue of unpublished entries."""
+CHECK_SLICE_SECONDS = 0.001
+"""After checking items for this long, a task yields so that votes do not wait for a whole envelope."""
 
 
 class GossipBatcher:
-    """Packs and unpacks the envelopes of one gossip topic."""
+    """Packs and publishes the envelopes of one gossip topic."""
 
     def __init__(
         self,
@@ -53,21 +54,18 @@ class GossipBatcher:
         topic: TopicName = "items",
         linger_seconds: float = ITEM_LINGER_SECONDS,
         get_time: Callable[[], int] = lambda: int(time.time()),
-        is_valid: Callable[[bytes], bool] | None = None,
     ) -> None:
         """Create a batcher for `topic`.
 
         Args:
             get_time: Supplies envelope timestamps. Gossip deduplicates by content, so a retransmission needs a new one.
                 With whole seconds, identical envelopes from several nodes still count as one message.
-            is_valid: Returns whether an honest node could have published an entry. None accepts all entries.
         """
         self.counters: Counter[str] = Counter()
         self._network = network
         self._topic = topic
         self._linger_seconds = linger_seconds
         self._get_time = get_time
-        self._is_valid = is_valid
         self._waiting: list[bytes] = []
         self._waiting_bytes = 0
         self._filled = trio.lowlevel.ParkingLot()
@@ -114,27 +112,24 @@ class GossipBatcher:
         self._waiting_bytes -= size
         return items
 
-    def unpack(self, peer_id: str, data: bytes) -> tuple[bytes, ...]:
-        """Return the entries of an envelope. If it is invalid, give its origin a strike and return nothing.
 
-        One random entry is validated here. This catches a peer that floods forged signatures before the replica
-        spends time on all of them.
-        """
-        try:
-            items = decode_envelope(data)
-            if self._is_valid is not None and not self._is_valid(choice(items)):
-                raise DecodeError("envelope", "contains an invalid item")
-        except DecodeError:
-            self.counters["gossip_envelopes_invalid"] += 1
-            self._network.report_misbehaviour(peer_id)
-            return ()
-        self.counters[f"gossip_{self._topic}_received"] += len(items)
-        return items
+async def check_envelope(data: bytes, rules: ItemRules, is_wanted: Callable[[bytes], bool]) -> dict[bytes, CheckedItem]:
+    """Decode and verify the items of an envelope that pass the cheap test `is_wanted`, and return them by encoding.
 
-
-def make_item_validator(rules: ItemRules) -> Callable[[bytes], bool]:
-    """Return a predicate that applies the stateless checks (encoding, limits and signatures) to an encoded item."""
-    return lambda item: not isinstance(check_item(item, rules, verify_ed25519), Rejection)
+    Raises:
+        DecodeError: The envelope or a checked item is invalid. A forged envelope thus wastes one failed check.
+    """
+    checked = {}
+    deadline = time.perf_counter() + CHECK_SLICE_SECONDS
+    for item in dict.fromkeys(decode_envelope(data)):
+        if time.perf_counter() >= deadline:
+            await trio.lowlevel.checkpoint()
+            deadline = time.perf_counter() + CHECK_SLICE_SECONDS
+        if is_wanted(item):
+            result = checked[item] = check_item(item, rules, verify_ed25519)
+            if isinstance(result, Rejection):
+                raise DecodeError("envelope", f"contains an invalid item ({result.reason.name})")
+    return checked
 
 
 _Entry: TypeAlias = Annotated[bytes, Meta(min_length=1, max_length=MAX_ITEM_BYTES)]

@@ -10,6 +10,7 @@ Executors are dedicated nodes that run an external rollup in place of the valida
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 import trio
@@ -25,15 +26,16 @@ from p2p.network import (
     PeerDown,
     PeerUp,
     Source,
+    ValidationResult,
 )
 from p2p.protocols import BAN_SECONDS, ChannelName
 from sequencer.errors import DecodeError, PeerError
 from sequencer.node.follower_server import FollowerServer
-from sequencer.node.gossip import GossipBatcher
+from sequencer.node.gossip import check_envelope
 from sequencer.node.inbox import Inbox
 from sequencer.node.logs import WireRecorder
 from sequencer.node.peer_limiter import PeerLimiter
-from sequencer.node.verdict_gossip import VerdictGossip
+from sequencer.node.verdict_gossip import VerdictValidator
 from sequencer.types.events import (
     ExecutorVotesReceived,
     ItemsGossiped,
@@ -42,6 +44,7 @@ from sequencer.types.events import (
     PeerDisconnected,
 )
 from sequencer.types.genesis import Genesis
+from sequencer.types.item import SignedBundle
 from sequencer.types.peer_messages import (
     Channel,
     PeerMessage,
@@ -69,8 +72,7 @@ class MessageRouter:
         genesis: Genesis,
         *,
         is_validator: bool,
-        gossip: GossipBatcher,
-        verdicts: VerdictGossip,
+        is_item_wanted: Callable[[bytes], bool],
         followers: FollowerServer,
         log: FilteringBoundLogger,
         recorder: WireRecorder | None,
@@ -80,8 +82,9 @@ class MessageRouter:
         self._names = [validator.name for validator in genesis.validators]
         self._indices = {name: index for index, name in enumerate(self._names)}
         self._is_validator = is_validator
-        self._gossip = gossip
-        self._verdicts = verdicts
+        self._item_rules = genesis.item_rules
+        self._is_item_wanted = is_item_wanted
+        self._verdicts = VerdictValidator(genesis)
         self._followers = followers
         self._log = log
         self._recorder = recorder
@@ -148,14 +151,6 @@ class MessageRouter:
                 self._inbox.put_nowait(PeerDisconnected(self._indices[name]))
             case MessageArrived():
                 self._receive(event)
-            case GossipArrived(peer_id, data, "verdicts"):
-                votes = self._verdicts.unpack(peer_id, data)
-                if votes:
-                    self._inbox.put_nowait(ExecutorVotesReceived(votes))
-            case GossipArrived(peer_id, data):
-                items = self._gossip.unpack(peer_id, data)
-                if items:
-                    self._inbox.put_nowait(ItemsGossiped(items))
             case FollowerUp(name):
                 self._banned.discard(name)
                 self.counters["followers_up"] += 1
@@ -163,6 +158,33 @@ class MessageRouter:
                 self._banned.discard(name)
                 self._followers.on_disconnected(name)
                 self.counters["followers_down"] += 1
+
+    async def on_gossip(self, event: GossipArrived) -> ValidationResult:
+        try:
+            is_useful = await (self._receive_items if event.topic == "items" else self._receive_votes)(event.data)
+        except PeerError:
+            self.counters["gossip_envelopes_invalid"] += 1
+            return ValidationResult.REJECT
+        return ValidationResult.ACCEPT if is_useful else ValidationResult.IGNORE
+
+    async def _receive_items(self, data: bytes) -> bool:
+        """Queue an envelope's items, and return whether one is a new bundle. Other items cost their sender nothing."""
+        if not self.has_capacity("items"):
+            self.counters["gossip_envelopes_dropped"] += 1
+            return False
+        checked = await check_envelope(data, self._item_rules, self._is_item_wanted)
+        if checked:
+            self.counters["gossip_items_received"] += len(checked)
+            self._inbox.put_nowait(ItemsGossiped(tuple(checked), checked))
+        return any(isinstance(item, SignedBundle) for item in checked.values())
+
+    async def _receive_votes(self, data: bytes) -> bool:
+        """Queue an envelope's executor votes, and return whether one is new."""
+        await self.wait_for_capacity("verdicts")
+        votes, is_new = self._verdicts.unpack(data)
+        self.counters["gossip_verdicts_received"] += len(votes)
+        self._inbox.put_nowait(ExecutorVotesReceived(votes))
+        return is_new
 
     def _receive(self, event: MessageArrived) -> None:
         if event.name in self._banned:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import trio
 
-from p2p.network import EventHandler, NetworkEvent, Source
+from p2p.network import EventHandler, GossipArrived, NetworkEvent, Source, ValidationResult
 
 
 class EventLog(EventHandler):
@@ -16,6 +16,14 @@ class EventLog(EventHandler):
     def on_event(self, event: NetworkEvent) -> None:
         self.log.append(event)
         self._changed.unpark_all()
+
+    async def on_gossip(self, event: GossipArrived) -> ValidationResult:
+        """Reject data that starts with "invalid", and record all else. Data that starts with "stale" is ignored."""
+        if event.data.startswith(b"invalid"):
+            return ValidationResult.REJECT
+        await self.wait_for_capacity(event.topic)
+        self.on_event(event)
+        return ValidationResult.IGNORE if event.data.startswith(b"stale") else ValidationResult.ACCEPT
 
     def has_capacity(self, source: Source) -> bool:
         return source not in self._paused

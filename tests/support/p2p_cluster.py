@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import trio
 
@@ -122,16 +122,14 @@ class RunningNetwork(EventLog):
 
 
 @asynccontextmanager
-async def run_cluster(
-    count: int, validate_verdicts: Callable[[bytes], bool] | None = None
-) -> AsyncIterator[list[RunningNetwork]]:
-    """Yield `count` fully connected nodes. `validate_verdicts` enables the verdict topic."""
+async def run_cluster(count: int, **overrides: Any) -> AsyncIterator[list[RunningNetwork]]:
+    """Yield `count` fully connected nodes. `overrides` replace fields of their `NetworkConfig`."""
     addresses: dict[int, dict[ChannelName, str]] = {}
     nodes: list[RunningNetwork] = []
     async with trio.open_nursery() as nursery:
         for number in reversed(range(count)):
             config = make_config(number, count, addresses)
-            node = RunningNetwork(replace(config, validate_verdicts=validate_verdicts))
+            node = RunningNetwork(replace(config, **overrides))
             await nursery.start(node.run)
             addresses[number] = node.network.get_listen_addresses()
             nodes.insert(0, node)

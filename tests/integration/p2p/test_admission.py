@@ -11,6 +11,7 @@ import trio
 from p2p.connection import Connection
 from p2p.errors import ListenError
 from p2p.libp2p_network import Libp2pNetwork
+from p2p.limits import PeerLimits
 from p2p.network import (
     FollowerDown,
     FollowerUp,
@@ -18,7 +19,7 @@ from p2p.network import (
     NetworkConfig,
     PeerUp,
 )
-from p2p.protocols import ChannelName
+from p2p.protocols import MAX_FOLLOWER_MESSAGE_BYTES, ChannelName
 from tests.support.event_log import EventLog
 from tests.support.p2p_cluster import (
     SEEDS,
@@ -88,7 +89,7 @@ async def test_open_host_identity_is_rejected_by_the_votes_host() -> None:
 
 async def test_full_host_rejects_untrusted_peers_but_accepts_allowed_peers() -> None:
     allowed = frozenset({get_peer(4, "open").peer_id})
-    config = replace(make_config(1, 2, {}), max_untrusted_peers=0, allowed_peer_ids=allowed)
+    config = replace(make_config(1, 2, {}), limits=PeerLimits(max_peers=0), allowed_peer_ids=allowed)
     async with run_node(config) as node:
         await connect_until_closed(node, "open", UNTRUSTED)
         assert node.count("untrusted_rejected") == 1
@@ -98,6 +99,35 @@ async def test_full_host_rejects_untrusted_peers_but_accepts_allowed_peers() -> 
         )
         async with run_node(full) as follower:
             await follower.wait_for_event(PeerUp("node1"))
+
+
+async def test_full_node_replaces_an_idle_peer_at_its_own_address() -> None:
+    config = replace(create_isolated_validator(), limits=PeerLimits(max_peers_per_address=2))
+    async with run_node(config) as node, trio.open_nursery() as squatters:
+        for number in range(2):
+            squatters.start_soon(connect_until_closed, node, "open", bytes([90 + number]) * 32)
+        await wait_until(lambda: node.network.get_statistics().untrusted_peers == 2)
+        async with run_node(create_full_node(node.network.get_listen_addresses())) as follower:
+            await follower.wait_for_event(PeerUp("node1"))
+            await node.wait_for_count("open_evicted")
+        squatters.cancel_scope.cancel()
+
+
+async def test_rejected_full_node_reports_why_it_cannot_connect() -> None:
+    async with (
+        run_node(replace(create_isolated_validator(), limits=PeerLimits(max_peers=0))) as node,
+        run_node(create_full_node(node.network.get_listen_addresses())) as follower,
+    ):
+        await wait_until(lambda: "full" in follower.network.get_statistics().dial_errors.get("node1", ""))
+
+
+async def test_follower_that_sends_more_than_a_request_is_disconnected() -> None:
+    async with (
+        run_node(create_isolated_validator()) as node,
+        run_node(create_full_node(node.network.get_listen_addresses())) as follower,
+    ):
+        await wait_until(lambda: follower.network.send("node1", "open", bytes(MAX_FOLLOWER_MESSAGE_BYTES + 1)))
+        await node.wait_for_count("open_violation")
 
 
 async def test_third_strike_disconnects_and_bans_a_follower() -> None:

@@ -103,13 +103,8 @@ async def test_full_publish_queue_rejects_a_message() -> None:
         assert accepted == [True] * MAX_GOSSIP_PUBLISH_QUEUE + [False]
 
 
-def is_short(data: bytes) -> bool:
-    """A stand-in for the node's verdict validator."""
-    return len(data) < 100
-
-
 async def test_same_content_is_delivered_on_both_topics() -> None:
-    async with run_cluster(3, validate_verdicts=is_short) as nodes:
+    async with run_cluster(3, is_verdict_gossip_enabled=True) as nodes:
         await wait_for_mesh(nodes)
         nodes[0].network.publish(b"same bytes")
         await nodes[2].wait_for(lambda log: get_gossip(log) == [b"same bytes"])
@@ -120,16 +115,16 @@ async def test_same_content_is_delivered_on_both_topics() -> None:
 
 
 async def test_invalid_verdicts_are_dropped_and_ban_their_origin() -> None:
-    async with run_cluster(3, validate_verdicts=is_short) as nodes:
+    async with run_cluster(3, is_verdict_gossip_enabled=True) as nodes:
         await wait_for_mesh(nodes)
         for number in range(3):
-            nodes[0].network.publish(bytes([number]) * 100, "verdicts")
+            nodes[0].network.publish(b"invalid %d" % number, "verdicts")
         await wait_until(lambda: all(node.count("banned") for node in nodes[1:]))
         assert [node.count("verdicts_invalid") for node in nodes] == [0, 3, 3]
         assert [get_gossip(node.log) for node in nodes] == [[], [], []]
 
 
-async def test_verdict_topic_is_disabled_without_a_validator() -> None:
+async def test_verdict_topic_is_disabled_by_default() -> None:
     async with run_cluster(2) as nodes:
         await wait_for_mesh(nodes)
         assert not nodes[0].network.publish(b"verdict", "verdicts")

@@ -27,6 +27,7 @@ from p2p import gossip
 from p2p.connection import Connection
 from p2p.errors import ConnectionLost
 from p2p.libp2p_adapter import MAX_HANDSHAKE_BYTES, MAX_PACKET_PARTS
+from p2p.limits import PeerLimits
 from p2p.network import GossipArrived, PeerUp
 from p2p.protocols import (
     GOSSIP_FORWARDER_BURST_BYTES,
@@ -48,6 +49,8 @@ from tests.support.waiting import wait_until
 TOPIC = get_gossip_topic("items", NETWORK_ID)
 MESHSUB = "/meshsub/1.1.0"
 UNTRUSTED_SEED = bytes([77]) * 32
+WHOLE_CORE = PeerLimits(cpu_share=1, cpu_share_per_address=1, cpu_share_per_peer=1)
+"""Lets a test reach the limits that lie behind the CPU budget."""
 RANDOM = random.Random(7)
 
 
@@ -115,7 +118,7 @@ MALFORMED_PACKETS = {
 @asynccontextmanager
 async def run_target() -> AsyncIterator[RunningNetwork]:
     """Yield a node to attack, then check that its connection to an honest peer works and was never reset."""
-    async with run_cluster(2) as (first, second):
+    async with run_cluster(2, limits=WHOLE_CORE) as (first, second):
         yield first
         assert second.network.send("node0", "votes", b"still here")
         assert b"still here" in await first.wait_for_messages(1)
@@ -123,7 +126,9 @@ async def run_target() -> AsyncIterator[RunningNetwork]:
 
 
 @asynccontextmanager
-async def send_raw(node: RunningNetwork, data: bytes, protocol: str | None = MESHSUB) -> AsyncIterator[None]:
+async def send_raw(
+    node: RunningNetwork, data: bytes, protocol: str | None = MESHSUB, seed: bytes = UNTRUSTED_SEED
+) -> AsyncIterator[None]:
     """Connect as an untrusted peer, write `data` to a stream, and stay connected so that the node reads it.
 
     If `protocol` is None, the stream skips protocol negotiation.
@@ -138,7 +143,7 @@ async def send_raw(node: RunningNetwork, data: bytes, protocol: str | None = MES
         await done.wait()
         return True
 
-    async with run_raw_host(UNTRUSTED_SEED, "open") as host, trio.open_nursery() as nursery:
+    async with run_raw_host(seed, "open") as host, trio.open_nursery() as nursery:
         nursery.start_soon(host.dial, get_peer(0, "open", node.network.get_listen_addresses()["open"]), serve)
         with trio.fail_after(TIMEOUT_SECONDS):
             await written.wait()
@@ -202,7 +207,7 @@ async def test_item_flood_does_not_use_the_forwarder_budget_for_verdicts(monkeyp
     """Honest peers forward floods, and their verdicts must still get through."""
     monkeypatch.setattr(gossip, "GOSSIP_FORWARDER_BURST_BYTES", 1 << 20)  # 128 messages, each of which is verified
     monkeypatch.setattr(gossip, "GOSSIP_FORWARDER_BYTES_PER_SECOND", 1)
-    async with run_cluster(2, validate_verdicts=lambda _: True) as (node, _):
+    async with run_cluster(2, is_verdict_gossip_enabled=True, limits=WHOLE_CORE) as (node, _):
         item = rpc_pb2.Message(topicIDs=[TOPIC], data=b"x", from_id=b"\x00\x24" + bytes(36))
         votes = sign_message([get_gossip_topic("verdicts", NETWORK_ID)], b"1", bytes(60_000))
         async with send_raw(node, encode_packet(publish=[item] * 150)):
@@ -324,7 +329,7 @@ async def test_subscriber_that_never_accepts_a_stream_leaves_no_state() -> None:
 
 async def test_replayed_messages_do_not_use_the_budget_of_their_origin() -> None:
     old = [sign_message([TOPIC], bytes(7) + b"1", b"old %d" % number, SEEDS["open"][1]) for number in range(400)]
-    async with run_cluster(2) as (node, origin):
+    async with run_cluster(2, limits=WHOLE_CORE) as (node, origin):
         assert origin.network.publish(b"first")
         await node.wait_for(lambda log: any(isinstance(event, GossipArrived) for event in log))
         async with send_raw(node, encode_packet(publish=old)):
@@ -384,3 +389,45 @@ async def test_endless_protocol_name_fails_the_handshake(monkeypatch: pytest.Mon
                 await stream.send_all(encode_uvarint(1 << 30) + bytes(MAX_HANDSHAKE_BYTES))
                 while await stream.receive_some():
                     pass
+
+
+def get_gossip(node: RunningNetwork) -> list[bytes]:
+    return [event.data for event in node.log if isinstance(event, GossipArrived)]
+
+
+async def test_flood_of_empty_packets_pauses_its_sender_but_not_another_peer_at_its_address() -> None:
+    flood = encode_packet() * 200_000 + create_signed([TOPIC], b"1", b"after the flood")
+    async with run_cluster(2) as (node, _), send_raw(node, flood):
+        await node.wait_for_count("gossip_throttled")
+        async with send_raw(node, create_signed([TOPIC], b"2", b"honest"), seed=bytes([80]) * 32):
+            await wait_until(lambda: get_gossip(node))
+        assert get_gossip(node) == [b"honest"]
+
+
+async def test_only_accepted_messages_of_an_untrusted_origin_are_forwarded() -> None:
+    packets = b"".join(create_signed([TOPIC], data, data) for data in (b"stale", b"invalid", b"new"))
+    async with run_cluster(2) as (node, other):
+        await wait_until(lambda: node.network.get_statistics().gossip_peers)
+        async with send_raw(node, packets):
+            await wait_until(lambda: b"new" in get_gossip(other))
+        assert (node.count("items_received"), other.count("items_received")) == (3, 1)
+
+
+async def test_incomplete_packets_count_towards_the_shared_buffer_limit() -> None:
+    packet = encode_uvarint(200_000) + bytes(150_000)
+    async with run_cluster(2, limits=PeerLimits(max_buffer_bytes=200_000)) as (node, _):
+        async with send_raw(node, packet), send_raw(node, packet, seed=bytes([80]) * 32):
+            await node.wait_for_count("open_evicted")
+        assert node.count("untrusted_buffers_full") == 1
+
+
+async def test_exceptions_from_libp2p_are_logged_at_a_limited_rate(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("p2p.error_log.LOG_INTERVAL_SECONDS", 1e6)
+    logged = []
+    async with (
+        run_cluster(2, log_warning=lambda event, **fields: logged.append((event, fields))) as (node, _),
+        send_raw(node, MALFORMED_PACKETS["broken_key"] * 5),
+    ):
+        await node.wait_for_count("gossip_malformed", 5)
+    [fields] = [fields for event, fields in logged if event == "gossip_malformed"]
+    assert "Error" in fields["error"]

@@ -14,7 +14,7 @@ from p2p.protocols import MAX_GOSSIP_BYTES, TopicName
 from sequencer.codec import encode
 from sequencer.devnet.network import DevnetConfig, generate_network
 from sequencer.errors import DecodeError
-from sequencer.node.gossip import MAX_WAITING_BYTES, GossipBatcher, decode_envelope, make_item_validator
+from sequencer.node.gossip import MAX_WAITING_BYTES, GossipBatcher, check_envelope, decode_envelope
 from sequencer.node.verdict_gossip import VerdictGossip
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.types.parameters import MAX_ITEM_BYTES
@@ -109,30 +109,28 @@ async def test_items_that_exceed_the_queue_or_an_envelope_are_dropped() -> None:
         bytes(MAX_GOSSIP_BYTES + 1),
     ],
 )
-def test_malformed_envelope_gives_its_origin_a_strike(data: bytes) -> None:
-    sink = Sink()
-    gossip = GossipBatcher(sink)
-    assert gossip.unpack("untrusted", data) == ()
-    assert sink.strikes["untrusted"] == 1
+def test_malformed_envelope_is_rejected(data: bytes) -> None:
     with pytest.raises(DecodeError):
         decode_envelope(data)
 
 
-def test_envelope_with_an_invalid_item_gives_its_origin_a_strike() -> None:
+async def test_only_wanted_items_are_checked_and_the_first_invalid_one_ends_the_envelope() -> None:
     genesis = generate_network(DevnetConfig(1, "alpha", None)).genesis
     account = Account(bytes(32))
     builder = BundleBuilder(genesis).add_leg("alpha", account, [operation("set", "kv/a", 1)])
     good = sign_bundle(builder.build(account, 0, 1), (account,))
     bad = replace(good, signatures=(bytes(64),))
-    sink = Sink()
-    gossip = GossipBatcher(sink, is_valid=make_item_validator(genesis.item_rules))
+    screened = []
 
-    unpacked = [
-        gossip.unpack("untrusted", encode((TIME, item))) for item in (good.item_bytes, bad.item_bytes, b"no item")
-    ]
+    def is_wanted(item: bytes) -> bool:
+        screened.append(item)
+        return item != b"unwanted"
 
-    assert unpacked == [(good.item_bytes,), (), ()]
-    assert sink.strikes["untrusted"] == 2
+    envelope = encode((TIME, b"unwanted", good.item_bytes, good.item_bytes))
+    assert await check_envelope(envelope, genesis.item_rules, is_wanted) == {good.item_bytes: good}
+    with pytest.raises(DecodeError):
+        await check_envelope(encode((TIME, bad.item_bytes, good.item_bytes)), genesis.item_rules, is_wanted)
+    assert screened == [b"unwanted", good.item_bytes, bad.item_bytes]
 
 
 async def test_O7_item_of_the_maximum_size_is_gossiped(autojump_clock: trio.testing.MockClock) -> None:

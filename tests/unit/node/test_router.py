@@ -11,16 +11,23 @@ from structlog.testing import LogCapture
 from trio.testing import wait_all_tasks_blocked
 
 from p2p.memory import MemoryHub
-from p2p.network import LocalHost, MessageArrived, NetworkConfig, RemoteHost, RemotePeer
+from p2p.network import (
+    GossipArrived,
+    LocalHost,
+    MessageArrived,
+    NetworkConfig,
+    RemoteHost,
+    RemotePeer,
+    ValidationResult,
+)
+from sequencer.codec import encode
 from sequencer.devnet.network import DevnetConfig, generate_network
 from sequencer.node.follower_server import FollowerServer
-from sequencer.node.gossip import GossipBatcher
 from sequencer.node.inbox import MAX_INBOX_BYTES, Inbox
 from sequencer.node.logs import WireRecorder
 from sequencer.node.peer_limiter import RESPONSE_BURST_BYTES, PeerLimiter
 from sequencer.node.router import MessageRouter
-from sequencer.node.verdict_gossip import VerdictGossip, is_verdict_message
-from sequencer.types.attestation import ExecutorVote, HeartbeatAttestation
+from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.types.batch import Batch, BatchHeader
 from sequencer.types.events import (
     ExecutorVotesReceived,
@@ -46,6 +53,7 @@ from sequencer.types.vote import Vote, VoteKind
 from tests.support.event_log import EventLog
 from tests.support.node_fakes import GatedStore
 from tests.support.waiting import wait_until
+from tests.unit.node.test_verdict_gossip import EXTERNAL_GENESIS, VOTES, pack
 
 MESSAGE = GetBlockHeaders(bytes(32), 3)
 
@@ -70,8 +78,7 @@ class RouterHarness:
             self.own,
             genesis,
             is_validator=is_validator,
-            gossip=GossipBatcher(self.own),
-            verdicts=VerdictGossip(self.own),
+            is_item_wanted=lambda item: item != b"unwanted",
             followers=self.followers,
             log=wrap_logger(None, [self.log]),
             recorder=WireRecorder(wrap_logger(None, [self.wire_log]), ["val0", "val1"]),
@@ -91,7 +98,7 @@ def make_config(index: int) -> NetworkConfig:
     host = LocalHost(bytes(32), f"/memory/{index}")
     peer = RemoteHost("id", "/memory")
     others = (RemotePeer(f"val{1 - index}", peer, peer, peer),)
-    return NetworkConfig(f"val{index}", bytes(8), host, host, host, others, validate_verdicts=is_verdict_message)
+    return NetworkConfig(f"val{index}", bytes(8), host, host, host, others, is_verdict_gossip_enabled=True)
 
 
 async def test_G4_message_is_decoded_and_attributed_to_the_authenticated_sender(
@@ -242,28 +249,27 @@ async def test_message_on_the_wrong_channel_bans_its_sender(nursery: trio.Nurser
     nursery.cancel_scope.cancel()
 
 
-async def test_gossip_envelope_is_delivered_as_items(nursery: trio.Nursery, genesis: Genesis) -> None:
-    harness = RouterHarness(genesis)
+async def test_gossip_is_accepted_and_delivered_only_if_it_has_a_wanted_valid_bundle(
+    nursery: trio.Nursery, genesis: Genesis
+) -> None:
+    harness, account = RouterHarness(genesis), Account(bytes(32))
     await harness.start(nursery)
-    publisher = GossipBatcher(harness.other)
-    publisher.publish([b"one", b"two"])
-    publisher._send_envelope()
-    await wait_until(lambda: harness.inbox)
-    assert harness.inbox.pop() == ItemsGossiped((b"one", b"two"))
+    builder = BundleBuilder(genesis).add_leg("alpha", account, [operation("set", "kv/a", 1)])
+    signed = sign_bundle(builder.build(account, 0, 1), (account,))
+    results = [
+        await harness.router.on_gossip(GossipArrived("peer", encode((bytes(8), item))))
+        for item in (b"unwanted", b"malformed", signed.item_bytes)
+    ]
+    assert results == [ValidationResult.IGNORE, ValidationResult.REJECT, ValidationResult.ACCEPT]
+    assert harness.inbox.pop() == ItemsGossiped((signed.item_bytes,), {signed.item_bytes: signed})
     nursery.cancel_scope.cancel()
 
 
-async def test_A14_executor_votes_of_one_envelope_are_delivered_as_one_event(
-    nursery: trio.Nursery, genesis: Genesis
-) -> None:
-    harness = RouterHarness(genesis)
-    await harness.start(nursery)
-    votes = tuple(ExecutorVote(HeartbeatAttestation(3, height), 1, bytes(64)) for height in (5, 6))
-    publisher = VerdictGossip(harness.other)
-    publisher.publish(votes)
-    nursery.start_soon(publisher.run)
-    await wait_until(lambda: harness.inbox)
-    assert harness.inbox.pop() == ExecutorVotesReceived(votes)
+async def test_A14_executor_votes_of_one_envelope_are_delivered_as_one_event(nursery: trio.Nursery) -> None:
+    harness = RouterHarness(EXTERNAL_GENESIS)
+    await nursery.start(harness.router.run, harness.inbox)
+    assert await harness.router.on_gossip(GossipArrived("peer", pack(*VOTES), "verdicts")) is ValidationResult.ACCEPT
+    assert harness.inbox.pop() == ExecutorVotesReceived(VOTES)
     nursery.cancel_scope.cancel()
 
 

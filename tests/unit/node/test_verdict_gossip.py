@@ -10,9 +10,10 @@ import trio.testing
 
 from sequencer.codec import decode, encode
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
+from sequencer.errors import PeerError
 from sequencer.interop.attester import ExecutorIdentity
 from sequencer.interop.faulty_executor import falsify, falsify_votes
-from sequencer.node.verdict_gossip import VerdictGossip, decode_votes, is_verdict_message, make_verdict_validator
+from sequencer.node.verdict_gossip import VerdictGossip, VerdictValidator
 from sequencer.types.attestation import (
     Attestation,
     ExecutorVote,
@@ -26,8 +27,10 @@ from sequencer.types.genesis import GenesisExecutor, Rollup, RollupKind
 from tests.support.execution import GENESIS
 from tests.unit.node.test_gossip import Sink, drain
 
-CHAIN_ID = bytes(range(32))
 IDENTITY = ExecutorIdentity(3, 1, Ed25519Signer(bytes(32)))
+EXECUTORS = (GenesisExecutor("other", bytes(32)), GenesisExecutor("executor", IDENTITY.signer.public_key))
+EXTERNAL_GENESIS = replace(GENESIS, rollups=(Rollup(3, "external", "transfer", RollupKind.EXTERNAL, (), EXECUTORS),))
+CHAIN_ID = EXTERNAL_GENESIS.chain_id
 YES = VerdictAttestation(3, b"b" * 32, Verdict.YES, "", ((0, "amount_out", 7),), b"a" * 32)
 NO = VerdictAttestation(3, b"c" * 32, Verdict.NO, "FALSE@legs[1].conditions[0]", (), b"a" * 32)
 ATTESTATIONS = (YES, NO, RootAttestation(3, 9, 8, b"s" * 32, b"r" * 32, b"o" * 32), HeartbeatAttestation(3, 12))
@@ -41,13 +44,20 @@ def sign(attestation: Attestation) -> ExecutorVote:
 VOTES = tuple(sign(attestation) for attestation in ATTESTATIONS)
 
 
+def decode_votes(data: bytes) -> tuple[ExecutorVote, ...]:
+    return VerdictValidator(EXTERNAL_GENESIS).unpack(data)[0]
+
+
+def pack(*votes: ExecutorVote) -> bytes:
+    return encode((bytes(8), *map(encode, votes)))
+
+
 async def test_votes_published_together_share_an_envelope(autojump_clock: trio.testing.MockClock) -> None:
     sink = Sink()
     gossip = VerdictGossip(sink)
     gossip.publish(VOTES)
     await drain(gossip)
     assert [decode_votes(data) for data in sink.published] == [VOTES]
-    assert gossip.unpack("executor", sink.published[0]) == VOTES
 
 
 async def test_retransmitted_votes_get_a_distinct_envelope(autojump_clock: trio.testing.MockClock) -> None:
@@ -74,33 +84,26 @@ async def test_retransmitted_votes_get_a_distinct_envelope(autojump_clock: trio.
         encode((encode(VOTES[0]),)),
     ],
 )
-def test_malformed_envelope_is_dropped_and_its_origin_reported(data: bytes) -> None:
-    sink = Sink()
-    assert not is_verdict_message(data)
-    assert VerdictGossip(sink).unpack("peer", data) == ()
-    assert sink.strikes["peer"] == 1
+def test_malformed_envelope_is_rejected(data: bytes) -> None:
+    with pytest.raises(PeerError):
+        decode_votes(data)
 
 
-def test_canonical_envelope_is_accepted() -> None:
-    assert is_verdict_message(encode((bytes(8), *(encode(vote) for vote in VOTES))))
+def test_repeated_votes_are_delivered_but_are_not_new() -> None:
+    validator = VerdictValidator(EXTERNAL_GENESIS)
+    assert [validator.unpack(pack(*VOTES)) for _ in range(2)] == [(VOTES, True), (VOTES, False)]
 
 
-def test_envelope_of_forged_votes_is_not_forwarded() -> None:
-    executors = (GenesisExecutor("executor", IDENTITY.signer.public_key),)
-    genesis = replace(GENESIS, rollups=(Rollup(3, "external", "transfer", RollupKind.EXTERNAL, (), executors),))
-    validate = make_verdict_validator(genesis)
-    attestation = HeartbeatAttestation(3, 7)
-    signature = IDENTITY.signer.sign(compute_attestation_signing_bytes(genesis.chain_id, attestation))
-    valid = ExecutorVote(attestation, 0, signature)
-    forged = [
-        replace(valid, signature=bytes(64)),
-        replace(valid, executor=1),
-        replace(valid, attestation=HeartbeatAttestation(4, 7)),
-    ]
-    assert validate(encode((bytes(8), encode(valid))))
-    for vote in forged:
-        assert not validate(encode((bytes(8), *[encode(vote)] * 3)))
-    assert not validate(encode((bytes(8),)))
+def test_forged_vote_cannot_hide_among_repeated_ones() -> None:
+    validator = VerdictValidator(EXTERNAL_GENESIS)
+    validator.unpack(pack(*VOTES))
+    for forged in (
+        replace(VOTES[0], signature=bytes(64)),
+        replace(VOTES[0], executor=2),
+        replace(VOTES[0], attestation=HeartbeatAttestation(4, 7)),
+    ):
+        with pytest.raises(PeerError):
+            validator.unpack(pack(*VOTES, forged))
 
 
 def test_falsified_votes_are_validly_signed_and_invert_the_verdict() -> None:

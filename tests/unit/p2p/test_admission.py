@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+import math
+from dataclasses import dataclass, replace
 
 import pytest
 
-from p2p.admission import AdmissionControl
+from p2p.admission import ACTIVE_EVICTION_SECONDS, AdmissionControl
 from p2p.errors import ConfigurationError
+from p2p.limits import PeerLimits
 from p2p.network import LocalHost, NetworkConfig, RemoteHost, RemotePeer
 from p2p.protocols import MAX_BANS, MAX_STRIKES
+from p2p.rate_limit import get_address_group
 
 ADDRESS = "/ip4/127.0.0.1/tcp/1"
 PEER = RemotePeer("b", RemoteHost("b-votes", ADDRESS), RemoteHost("b-data", ADDRESS), RemoteHost("b-open", ADDRESS))
 LOCAL = LocalHost(bytes(32), ADDRESS)
-CONFIG = NetworkConfig("a", b"network1", LOCAL, LOCAL, LOCAL, (PEER,), frozenset({"allowed"}), 2)
+CONFIG = NetworkConfig(
+    "a", b"network1", LOCAL, LOCAL, LOCAL, (PEER,), limits=PeerLimits(max_peers=3, max_peers_per_address=2)
+)
 
 
 def test_validator_peer_id_is_recognized_only_on_its_own_channel() -> None:
@@ -23,11 +28,36 @@ def test_validator_peer_id_is_recognized_only_on_its_own_channel() -> None:
     assert admission.get_name("votes", "b-open") is None
 
 
-def test_peer_limit_applies_to_untrusted_peers_but_not_to_allowed_peers() -> None:
-    admission = AdmissionControl(CONFIG)
-    assert admission.has_capacity_for("x", ["y", "allowed"])
-    assert not admission.has_capacity_for("x", ["y", "z"])
-    assert admission.has_capacity_for("allowed", ["y", "z"])
+@dataclass(eq=False)
+class Connected:
+    address: str
+    last_active: float = -math.inf
+
+
+@pytest.mark.parametrize(
+    ("connected", "victim"),
+    [
+        pytest.param([Connected("new"), Connected("b")], None, id="room"),
+        pytest.param([Connected("b"), Connected("new"), Connected("new")], 1, id="oldest of the full address"),
+        pytest.param([Connected("a", 99), Connected("b", 1), Connected("a", 99)], 1, id="idle before active"),
+        pytest.param([Connected("b", 90), Connected("a", 99), Connected("a", 98)], 2, id="most crowded address"),
+        pytest.param([Connected("a"), Connected("b"), Connected("new", 99)], 2, id="not a less crowded address"),
+    ],
+)
+def test_new_peer_replaces_the_least_deserving_one(connected: list[Connected], victim: int | None) -> None:
+    selected = AdmissionControl(CONFIG).select_eviction(Connected("new"), connected, 100)
+    assert selected is (None if victim is None else connected[victim])
+
+
+def test_active_peers_of_the_same_address_are_replaced_only_slowly() -> None:
+    admission, new, connected = AdmissionControl(CONFIG), Connected("a"), [Connected("a", 0), Connected("a", 0)]
+    victims = [admission.select_eviction(new, connected, now) for now in (0, 0, ACTIVE_EVICTION_SECONDS)]
+    assert victims == [connected[0], new, connected[0]]
+
+
+def test_ipv6_addresses_are_grouped_by_prefix_unless_they_map_ipv4() -> None:
+    assert get_address_group("2001:db8::1") == get_address_group("2001:db8::f:2") != get_address_group("2001:db8:0:1::")
+    assert get_address_group("::ffff:192.0.2.1") == get_address_group("192.0.2.1") != get_address_group("192.0.2.2")
 
 
 def test_third_strike_bans_for_a_minute() -> None:

@@ -1,4 +1,4 @@
-"""Queues, budgets and content checks of gossip topics."""
+"""Byte rates of gossip topics."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ import pytest
 from trio.testing import MockClock
 
 from p2p.gossip_topic import GossipLimiter, Topic, make_topics
-from p2p.network import GossipArrived, LocalHost, NetworkConfig
-from p2p.protocols import GOSSIP_MESSAGE_COST_BYTES, GOSSIP_ORIGIN_BURST_BYTES, MAX_GOSSIP_BYTES, MAX_GOSSIP_INBOX
+from p2p.network import LocalHost, NetworkConfig
+from p2p.protocols import GOSSIP_MESSAGE_COST_BYTES, GOSSIP_ORIGIN_BURST_BYTES, MAX_GOSSIP_BYTES
 
 
 @pytest.fixture
@@ -20,7 +20,7 @@ def counters() -> Counter[str]:
 @pytest.fixture
 def topics(counters: Counter[str]) -> tuple[Topic, Topic]:
     host = LocalHost(bytes(32), "/memory")
-    config = NetworkConfig("x", bytes(8), host, None, None, (), validate_verdicts=bool)
+    config = NetworkConfig("x", bytes(8), host, None, None, (), is_verdict_gossip_enabled=True)
     by_name = make_topics(config, counters)
     return by_name["items"], by_name["verdicts"]
 
@@ -44,24 +44,3 @@ async def test_item_flood_does_not_use_the_verdict_budget(
     assert verdicts.is_within_budget("origin", data)
     autojump_clock.jump(1)
     assert items.is_within_budget("origin", data)
-
-
-async def test_full_inbox_drops_the_newest_message_of_its_own_topic_only(
-    topics: tuple[Topic, Topic], counters: Counter[str]
-) -> None:
-    items, verdicts = topics
-    for number in range(MAX_GOSSIP_INBOX + 1):
-        items.deliver("origin", b"%d" % number)
-    verdicts.deliver("origin", b"vote")
-    assert counters == {"items_received": MAX_GOSSIP_INBOX, "items_inbox_full": 1, "verdicts_received": 1}
-    assert await items.next_incoming() == GossipArrived("origin", b"0", "items")
-    assert await verdicts.next_incoming() == GossipArrived("origin", b"vote", "verdicts")
-
-
-async def test_content_is_checked_only_on_a_topic_with_a_validator(
-    topics: tuple[Topic, Topic], counters: Counter[str]
-) -> None:
-    items, verdicts = topics
-    assert items.is_valid(b"")
-    assert not verdicts.is_valid(b"")
-    assert counters == {"verdicts_invalid": 1}

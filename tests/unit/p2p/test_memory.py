@@ -169,8 +169,8 @@ async def test_invalid_verdict_is_dropped_and_gives_its_origin_a_strike() -> Non
     async with run_all(hub) as networks:
         assert not networks["a"].publish(b"verdict", "verdicts")
         for network in networks.values():
-            network.config = replace(network.config, validate_verdicts=lambda data: data == b"good")
-        assert networks["a"].publish(b"bad", "verdicts")
+            network.config = replace(network.config, is_verdict_gossip_enabled=True)
+        assert networks["a"].publish(b"invalid", "verdicts")
         assert networks["a"].publish(b"good", "verdicts")
         assert await receive(networks["b"], 1) == [GossipArrived(networks["a"].peer_id, b"good", "verdicts")]
         assert networks["b"].strikes == {networks["a"].peer_id: 1}
