@@ -43,6 +43,8 @@ class Dialer:
         *,
         is_fallback: bool,
     ) -> None:
+        self.error: str | None = None
+        """The reason why the latest dial failed."""
         self._host = host
         self._remote = remote
         self._serve = serve
@@ -66,7 +68,7 @@ class Dialer:
             self._retry = trio.Event()
             if await self._connect():
                 self._retry = trio.Event()  # Discard retry requests that were made while the connection was still up.
-                self._failures = 0
+                self._failures, self.error = 0, None
                 self._reported.clear()
             else:
                 self._failures += 1
@@ -82,6 +84,7 @@ class Dialer:
 
     def _report(self, reason: str) -> None:
         """Report each cause of a lasting outage once."""
+        self.error = reason
         if self._failures + 1 >= FAILURES_BEFORE_REPORT and reason not in self._reported:
             self._reported.add(reason)
             self._on_unreachable(reason)

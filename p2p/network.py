@@ -100,8 +100,6 @@ class NetworkConfig:
     """The idle timeout of a connection, which must span at least two heartbeats."""
     min_backoff_seconds: float = 0.1
     max_backoff_seconds: float = 0.5
-    on_unreachable: Callable[[str, str, str], None] = lambda name, address, reason: None
-    """Called with a peer's name, its address and the cause when dials keep failing."""
 
     def __post_init__(self) -> None:
         names = [peer.name for peer in self.peers]

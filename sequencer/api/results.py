@@ -418,7 +418,7 @@ class StatusResponse(Struct, frozen=True):
     following: str | None
     """The validator that currently supplies a full node's blocks."""
     sync_state: str | None
-    """The progress of state sync, or the reason why it last rejected a snapshot."""
+    """Why the node has no peers, the progress of state sync, or why it last rejected a snapshot."""
     faulty_snapshot_peers: dict[str, str]
     """Maps each validator that has served an invalid snapshot to the reason."""
     executes: str | None

@@ -7,6 +7,8 @@ derives parsing, validation and the generated file from these definitions. A sec
 
 from __future__ import annotations
 
+from p2p.limits import PeerLimits
+
 from dataclasses import dataclass, field
 from typing import Annotated, Literal, TypeAlias
 
@@ -44,6 +46,8 @@ class P2pConfig:
     port of the others, and also accepts connections from those that it does not list. A full node or executor lists the
     public port (the first port + 2) of the validators that it follows.
     """
+    limits: PeerLimits = field(default_factory=PeerLimits)
+    """Limits on peers that are neither validators nor allowed peers. An IPv6 /64 counts as one address."""
 
     def __post_init__(self) -> None:
         for peer_id in self.allowed_peer_ids:

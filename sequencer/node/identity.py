@@ -64,13 +64,8 @@ def find_executor_identity(home: Home) -> ExecutorIdentity | None:
     raise _key_error(home, "executor", f"the key does not match any executor of rollup {rollup.name!r} in the genesis")
 
 
-def make_network_config(
-    home: Home, index: ValidatorIndex | None, validate_verdicts: Callable[[bytes], bool] | None = None
-) -> NetworkConfig:
-    """Return the network configuration for validator `index`, or for a full node if it is None.
-
-    `validate_verdicts` filters executor gossip. That topic is disabled if the network has no external rollup.
-    """
+def make_network_config(home: Home, index: ValidatorIndex | None) -> NetworkConfig:
+    """Return the network configuration for validator `index`, or for a full node if it is None."""
     genesis, config, addresses = home.genesis, home.config, get_peer_addresses(home)
     hosts = {
         role: LocalHost(getattr(home.keys, role), address.multiaddress)
@@ -90,7 +85,8 @@ def make_network_config(
         peers=peers,
         allowed_peer_ids=frozenset(config.p2p.allowed_peer_ids),
         is_gossip_enabled=config.p2p.gossip,
-        validate_verdicts=validate_verdicts if any(rollup.executors for rollup in genesis.rollups) else None,
+        is_verdict_gossip_enabled=any(rollup.executors for rollup in genesis.rollups),
+        limits=config.p2p.limits,
     )
 
 

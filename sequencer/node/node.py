@@ -35,7 +35,7 @@ from sequencer.node.alarm_gate import gate_on_alarm
 from sequencer.node.config_file import ConfigError
 from sequencer.node.driver import Driver, run_abandonable
 from sequencer.node.follower_server import FollowerServer
-from sequencer.node.gossip import GossipBatcher, make_item_validator
+from sequencer.node.gossip import GossipBatcher
 from sequencer.node.home import Home, check_storage
 from sequencer.node.identity import (
     find_executor_identity,
@@ -48,7 +48,7 @@ from sequencer.node.metrics import NodeCollector
 from sequencer.node.publisher import Publisher
 from sequencer.node.router import MessageRouter
 from sequencer.node.rpc_backend import NodeBackend
-from sequencer.node.verdict_gossip import VerdictGossip, make_verdict_validator
+from sequencer.node.verdict_gossip import VerdictGossip
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
 from sequencer.replica.snapshot_schedule import SnapshotLimits
@@ -113,8 +113,7 @@ async def run_node(
             recorder = WireRecorder(wire_log, [validator.name for validator in home.genesis.validators])
         try:
             replica = await _load_replica(home, index, store)
-            network_config = make_network_config(home, index, make_verdict_validator(home.genesis))
-            network = make_network(replace(network_config, on_unreachable=partial(_log_unreachable, log)))
+            network = make_network(replace(make_network_config(home, index), log_warning=log.warning))
             await _run_services(home, store, replica, network, log, recorder, task_status)
         except* (StoreError, InvariantViolation) as failures:
             log.error("stopped", reason=str(unwrap_exception_group(failures)))
@@ -126,10 +125,6 @@ def unwrap_exception_group(error: BaseException) -> BaseException:
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
     return error
-
-
-def _log_unreachable(log: FilteringBoundLogger, peer: str, address: str, reason: str) -> None:
-    log.warning("peer_unreachable", peer=peer, address=address, reason=reason)
 
 
 def _open_store(home: Home, sync_file: SyncFile, *, is_validator: bool) -> NodeStore:
@@ -176,15 +171,14 @@ async def _run_services(
 ) -> None:
     genesis, config, identity = home.genesis, home.config, find_executor_identity(home)
     followers = FollowerServer(network, store, replica.get_evidence, frozenset(config.p2p.allowed_peer_ids))
-    gossip = GossipBatcher(network, is_valid=make_item_validator(genesis.item_rules))
+    gossip = GossipBatcher(network)
     verdicts = make_verdict_gossip(home, network)
     is_validator = home.keys.consensus is not None
     router = MessageRouter(
         network,
         genesis,
         is_validator=is_validator,
-        gossip=gossip,
-        verdicts=verdicts,
+        is_item_wanted=replica.wants_gossiped_item,
         followers=followers,
         log=log,
         recorder=recorder,
@@ -204,6 +198,7 @@ async def _run_services(
         durability=config.storage.durability,
         executes=None if identity is None else identity.rollup,
         accounts=home.accounts,
+        get_dial_errors=lambda: network.get_statistics().dial_errors,
         peer_addresses=get_peer_addresses(home),
     )
     listen = config.rpc.listen

@@ -157,11 +157,14 @@ class NodeBackend:
             durability=self._durability,
             gossip=GossipCounts(statistics.gossip_published, statistics.gossip_received, statistics.gossip_included),
             following=None if statistics.following is None else names[statistics.following],
-            sync_state=statistics.sync_state,
+            sync_state=(None if statistics.peers else self._describe_dial_errors()) or statistics.sync_state,
             faulty_snapshot_peers={names[peer]: reason for peer, reason in statistics.faulty_snapshot_peers.items()},
             executes=None if self._executes is None else self._genesis.get_rollup(self._executes).name,
             rollups=describe_rollups(self._genesis, self._replica.engine, height),
         )
+
+    def _describe_dial_errors(self) -> str:
+        return ". ".join(f"cannot connect to {name}: {reason}" for name, reason in self._get_dial_errors().items())
 
     async def get_transaction(self, item_id: Digest) -> TransactionRecord | None:
         row = await self._look_up(item_id, self._reader.get_transaction, item_id)

@@ -8,6 +8,10 @@ Executors are dedicated nodes that run an external rollup in place of the valida
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from dataclasses import field
+from sequencer.types.item import estimate_decoded_bytes
+
 from dataclasses import dataclass
 from typing import TypeAlias
 
@@ -65,6 +69,8 @@ class ItemsGossiped:
     """Encoded items arrived by gossip."""
 
     items: tuple[bytes, ...]
+    checked: Mapping[bytes, CheckedItem] = field(default_factory=dict)
+    """The results of the checks that the driver has run before forwarding the items. They are not repeated."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,6 +176,8 @@ def estimate_bulk_bytes(event: Event) -> int:
             return len(batch.payload)
         case MessageReceived(_, Batches() | SyncResponse() | SnapshotChunk() | EvidenceMessage()):
             return MAX_MESSAGE_BYTES
+        case ItemsGossiped(_, checked) if checked:
+            return sum(estimate_decoded_bytes(item, result) for item, result in checked.items())
         case ItemsSubmitted(_, items) | ItemsGossiped(items):
             return sum(map(len, items))
     return 0
