@@ -26,7 +26,7 @@ from p2p.protocols import (
     GOSSIP_FORWARDER_BYTES_PER_SECOND,
     MAX_GOSSIP_BYTES,
 )
-from p2p.work_budget import Quota, WorkBudget, measure_cpu
+from p2p.work_budget import MIN_PAUSE_SECONDS, Quota, WorkBudget, measure_cpu
 from p2p.yamux import WAKEUP_SECONDS, Muxer
 
 if TYPE_CHECKING:
@@ -36,6 +36,8 @@ REPLAY_WINDOW_SIZE: Final = 1_024
 """The reordering that is tolerated, in sequence numbers below an origin's highest."""
 USEFUL_WORK_WEIGHT: Final = 0.2
 """The fraction of its CPU time that is charged for an accepted message."""
+PACKET_SECONDS: Final = 0.000_3
+"""The estimated CPU time for waiting for a packet and for its turn."""
 RELAYED: Final = "relayed"
 """The address under which untrusted origins are charged for items that a trusted peer forwards."""
 
@@ -143,7 +145,7 @@ class GossipService:
         quota = Quota(self._budget, connection.address, connection.peer_id)
         async with self._take_turn(connection, quota):
             messages, seconds = await measure_cpu(self._gossipsub.unpack(packet))
-            quota.charge(seconds + WAKEUP_SECONDS)
+            quota.charge(seconds + PACKET_SECONDS)
         for message in messages:
             async with self._take_turn(connection, quota):
                 if await self._on_message(connection.peer_id, message, quota):
@@ -159,7 +161,7 @@ class GossipService:
                     yield
                     return
             self._counters["gossip_throttled"] += 1
-            with trio.move_on_after(delay):
+            with trio.move_on_after(max(delay, MIN_PAUSE_SECONDS)):
                 await connection.wait_closed()
         raise ConnectionLost("gossip: the connection is closed")
 

@@ -119,7 +119,12 @@ class Libp2pNetwork:
             untrusted_peers=len(self._untrusted),
             gossip_peers=0 if self._gossip is None else self._gossip.peer_count,
             counters={name: self._counters[name] for name in sorted(self._counters)},
-            dial_errors={name: dialer.error for name, dialers in self._dialers.items() for dialer in dialers if dialer.error and not self._peers[name].is_up},
+            dial_errors={
+                name: dialer.error
+                for name, dialers in self._dialers.items()
+                for dialer in dialers
+                if dialer.error and not self._peers[name].is_up
+            },
         )
 
     def get_listen_addresses(self) -> dict[ChannelName, str]:
@@ -164,7 +169,9 @@ class Libp2pNetwork:
             partial(self._serve, channel),
             self._is_banned,
             (config.min_backoff_seconds, config.max_backoff_seconds),
-            lambda reason: config.log_warning("peer_unreachable", peer=peer.name, address=remote.address, reason=reason),
+            lambda reason: config.log_warning(
+                "peer_unreachable", peer=peer.name, address=remote.address, reason=reason
+            ),
             is_fallback=config.is_validator and host.peer_id > remote.peer_id,
         )
         self._dialers.setdefault(peer.name, []).append(dialer)

@@ -25,6 +25,8 @@ HARD_LIMIT_FACTOR: Final = 2
 
 At this multiple of an address's rate or the total rate, all peers that share it must wait.
 """
+MIN_PAUSE_SECONDS: Final = 0.05
+"""Waking a peer costs CPU time too, so a flood is paused rarely and for longer."""
 MAX_BUSY_PEERS: Final = 256
 
 _T = TypeVar("_T")
@@ -84,7 +86,7 @@ class Quota:
         """Yield to other tasks, and wait until the peer may cause more work."""
         await trio.lowlevel.checkpoint()
         while delay := self.get_delay():  # noqa: ASYNC110  # Other peers may have used a shared limit meanwhile.
-            await trio.sleep(max(delay, 0.001))
+            await trio.sleep(max(delay, MIN_PAUSE_SECONDS))
 
 
 @types.coroutine

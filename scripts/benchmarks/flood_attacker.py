@@ -16,7 +16,16 @@ from p2p.connection import Connection
 from p2p.errors import ConnectionLost
 from p2p.host import ConnectionHandler, Host
 from p2p.libp2p_network import Libp2pNetwork
-from p2p.network import EventHandler, GossipArrived, LocalHost, NetworkConfig, NetworkEvent, RemoteHost, RemotePeer, ValidationResult
+from p2p.network import (
+    EventHandler,
+    GossipArrived,
+    LocalHost,
+    NetworkConfig,
+    NetworkEvent,
+    RemoteHost,
+    RemotePeer,
+    ValidationResult,
+)
 from sequencer.api import methods
 from sequencer.api.transactions import RawTransaction
 from sequencer.codec import encode

@@ -58,17 +58,28 @@ def main() -> int:
     return 0 if all(passed) else 1
 
 
-def measure_flood(cluster: Cluster, wallet: ChaosWallet, name: str, seconds: float, baseline: dict[str, float]) -> dict[str, object]:
+def measure_flood(
+    cluster: Cluster, wallet: ChaosWallet, name: str, seconds: float, baseline: dict[str, float]
+) -> dict[str, object]:
     result: dict[str, object] = {"flood": name}
     with flooding(cluster, name) as outcomes:
+        target = psutil.Process(cluster.get_pid("val0"))
+        target.cpu_percent()
         p50_ms, growth_mb = trio.run(measure, cluster, wallet, seconds)
+        result["val0_cpu_pct"] = target.cpu_percent()
         if name == "squatting":
             cluster.add_full_node("late", find_free_addresses(1)[0].port)
             result["start_and_sync_seconds"] = round(cluster.wait_until_synced("late", ["val0"]), 1)
             cluster.kill("late")
     ratios = {node: round(p50_ms[node] / baseline[node], 2) for node in CLIENTS}
     passed = max(ratios.values()) <= MAX_RATIO and growth_mb < MAX_GROWTH_MB and outcomes.total() > 0
-    return result | {"p50_ms": p50_ms, "ratio": ratios, "growth_mb": growth_mb, "attack": dict(outcomes), "passed": passed}
+    return result | {
+        "p50_ms": p50_ms,
+        "ratio": ratios,
+        "growth_mb": growth_mb,
+        "attack": dict(outcomes),
+        "passed": passed,
+    }
 
 
 async def measure(cluster: Cluster, wallet: ChaosWallet, seconds: float) -> tuple[dict[str, float], float]:

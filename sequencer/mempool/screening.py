@@ -13,11 +13,9 @@ from sequencer.types.bundle import BundleHeader
 from sequencer.types.bundle_checks import check_chain_and_window
 from sequencer.types.effects import SubmissionResult, SubmissionStatus
 from sequencer.types.item import peek_bundle_header, peek_bundle_id
-from sequencer.types.outcome import Reason, Rejection
+from sequencer.types.outcome import Rejection
 from sequencer.types.parameters import MAX_ITEM_BYTES
 from sequencer.types.primitives import Digest
-
-_DUPLICATE = Rejection(Reason.DUPLICATE, "item", "is already in the mempool")
 
 
 @dataclass(slots=True)
@@ -42,9 +40,12 @@ class ItemScreen:
     """A live view of the mempool's encoded transactions."""
     check_header: Callable[[BundleHeader, int], Rejection | None]
 
-    def check(self, item: bytes) -> SubmissionResult | None:
-        """Return the rejection of a duplicate, stale or unfunded bundle, or None if the item is worth decoding."""
-        return _reject(item, _DUPLICATE) if item in self.known else self._check(item, peek_bundle_header(item))
+    def is_wanted(self, item: bytes, window: AdmissionWindow) -> bool:
+        """Return whether the item is new, fits the window and is not a stale or unfunded bundle. Reserve nothing."""
+        if item in self.known:
+            return False
+        header = peek_bundle_header(item)
+        return window.admits(b"" if header is None else header.payer) and self._check(item, header) is None
 
     def reserve(self, items: Sequence[bytes], window: AdmissionWindow) -> ScreenedItems:
         """Screen the longest prefix that fits the window. Known and rejected items are free, as neither is decoded."""

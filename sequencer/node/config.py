@@ -7,14 +7,13 @@ derives parsing, validation and the generated file from these definitions. A sec
 
 from __future__ import annotations
 
-from p2p.limits import PeerLimits
-
 from dataclasses import dataclass, field
 from typing import Annotated, Literal, TypeAlias
 
 from msgspec import Meta
 
 from p2p.addresses import HostPort, is_peer_id
+from p2p.limits import PeerLimits
 from sequencer.store.node_store import DEFAULT_RETAIN_BYTES, DEFAULT_RETAIN_HEIGHTS, MIN_RETAIN_BYTES
 
 Role: TypeAlias = Literal["validator", "executor", "full node"]

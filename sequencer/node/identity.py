@@ -6,8 +6,6 @@ node has neither. `run_node` calls these functions at startup, so a mismatched k
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from p2p.network import LocalHost, NetworkConfig, RemoteHost, RemotePeer
 from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.interop.attester import ExecutorIdentity

@@ -93,9 +93,11 @@ class NodeBackend:
         executes: RollupId | None,
         accounts: Sequence[DevAccount] | None,
         peer_addresses: dict[str, str] | None = None,
+        get_dial_errors: Callable[[], dict[str, str]] = dict,
     ) -> None:
         self.peer_addresses = peer_addresses or {}
         self._name = name
+        self._get_dial_errors = get_dial_errors
         self._genesis = genesis
         self._replica = replica
         self._driver = driver

@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from types import MappingProxyType
 from typing import TypeAlias
 
 from sequencer.mempool.screening import ScreenedItems
@@ -107,12 +108,12 @@ class ItemChecks:
             self._start_batch(batch)
         return self._batches[batch.digest]
 
-    def start(self, check: Check) -> CompletedCheck | None:
-        """Complete the check if all results are known. Otherwise request the missing ones and return None."""
+    def start(self, check: Check, checked: Mapping[bytes, CheckedItem] = MappingProxyType({})) -> CompletedCheck | None:
+        """Complete the check if all results are cached or in `checked`. Otherwise request the rest and return None."""
         known: dict[bytes, CheckedItem] = {}
         missing: dict[bytes, None] = {}
         for item in check.items:
-            result = self._admitted.get(item) or self._batched.get(item)
+            result = self._admitted.get(item) or self._batched.get(item) or checked.get(item)
             if result is None:
                 missing[item] = None
             else:

@@ -180,9 +180,9 @@ class Replica:
         """Return the safety violation that makes this node's results untrustworthy, if any (C2, E2)."""
         return self._components.alarm
 
-    def screen_item(self, item: bytes) -> out.SubmissionResult | None:
-        """Return the rejection of a duplicate, stale or unfunded bundle without decoding it, or else None (O8)."""
-        return self._components.screen.check(item)
+    def wants_gossiped_item(self, item: bytes) -> bool:
+        """Return whether a gossiped item is worth decoding, judging by its header alone (O8)."""
+        return self._components.screen.is_wanted(item, self._mempool.gossip_window)
 
     def get_held(self, bundle_id: Digest) -> SignedBundle | None:
         """Return the bundle if it is in the mempool."""
@@ -227,8 +227,8 @@ class Replica:
                 return self._on_checked(self._checks.on_checked(request, results), now) or bool(self._checks.output)
             case events.ItemsSubmitted(request, items):
                 self._on_items_submitted(request, items, now)
-            case events.ItemsGossiped(items):
-                self._on_items_gossiped(items, now)
+            case events.ItemsGossiped():
+                self._on_items_gossiped(event, now)
             case events.ExecutorVotesReceived(votes):
                 self._components.attestations.on_votes(votes)
             case events.BlocksLoaded():
@@ -369,10 +369,11 @@ class Replica:
         check = SubmissionCheck(request, screened.items, screened, now.mono_ms)
         self._on_checked(self._checks.start(check), now)
 
-    def _on_items_gossiped(self, items: tuple[bytes, ...], now: Instant) -> None:
+    def _on_items_gossiped(self, event: events.ItemsGossiped, now: Instant) -> None:
         if self._config.is_gossip_enabled:
-            screened = self._components.screen.reserve(items, self._mempool.gossip_window)
-            self._on_checked(self._checks.start(GossipCheck(screened.items, screened.charges, now.mono_ms)), now)
+            screened = self._components.screen.reserve(event.items, self._mempool.gossip_window)
+            check = GossipCheck(screened.items, screened.charges, now.mono_ms)
+            self._on_checked(self._checks.start(check, event.checked), now)
 
     def _on_checked(self, completed: CompletedCheck | None, now: Instant) -> bool:
         """Pass check results to the waiting component. Return whether the step loop needs to run."""

@@ -9,17 +9,14 @@ Executors are dedicated nodes that run an external rollup in place of the valida
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field
-from sequencer.types.item import estimate_decoded_bytes
-
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from sequencer.types.attestation import ExecutorVote
 from sequencer.types.batch import Batch
 from sequencer.types.block import FinalizedBlock
 from sequencer.types.commitment import CommitmentCertificate
-from sequencer.types.item import CheckedItem
+from sequencer.types.item import CheckedItem, estimate_decoded_bytes
 from sequencer.types.peer_messages import (
     MAX_MESSAGE_BYTES,
     Batches,

@@ -96,3 +96,15 @@ def test_O8_stale_unfunded_and_duplicate_bundles_are_not_decoded_and_keep_their_
     assert [each.item_id for each in results] == [bundle.id for bundle in request]
     reasons = [each.rejection and each.rejection.reason for each in results]
     assert (reasons, count_checked(cluster, 0)) == ([Reason.SEQUENCE_USED, None, Reason.UNFUNDED, None], 3)
+
+
+def test_O8_gossiped_item_is_checked_once_and_its_repeats_are_not_wanted() -> None:
+    cluster = ReplicaCluster()
+    signed, is_wanted = make_bundle(cluster.genesis, 0), cluster.replicas[0].wants_gossiped_item
+    assert is_wanted(signed.item_bytes)
+    assert not is_wanted(replace(signed, bundle=replace(signed.bundle, payer=bytes(32))).item_bytes)
+    cluster.handle(0, ItemsGossiped((signed.item_bytes,), {signed.item_bytes: signed}))
+    assert not is_wanted(signed.item_bytes)
+    cluster.run(5_000)
+    assert (list_ordered(cluster), count_checked(cluster, 0)) == ([signed.id], 0)
+    assert not is_wanted(signed.item_bytes)
