@@ -39,7 +39,7 @@ class Dialer:
         serve: ConnectionHandler,
         is_banned: Callable[[str], bool],
         delay_seconds: tuple[float, float],
-        on_unreachable: Callable[[str], None],
+        on_unreachable: Callable[[str], object],
         *,
         is_fallback: bool,
     ) -> None:

@@ -26,7 +26,9 @@ async def test_validators_connect_if_only_one_knows_the_other_by_name(mover: int
 
 async def test_unreachable_address_is_reported_once_per_host() -> None:
     reports: list[tuple[str, ...]] = []
-    async with run_node(replace(make_config(0, 2, {}), on_unreachable=lambda *report: reports.append(report))) as node:
+    async with run_node(
+        replace(make_config(0, 2, {}), log_warning=lambda event, **fields: reports.append(tuple(fields.values())))
+    ) as node:
         await wait_until(lambda: len(reports) >= len(CHANNELS))
         await node.wait_for_count("dial_failed", node.count("dial_failed") + len(CHANNELS))
     assert [report[0] for report in reports] == ["node1"] * len(CHANNELS)

@@ -31,11 +31,15 @@ def flood(get_sender: Callable[[int], tuple[str, str]], honest_address: str = "h
 def test_flood_gets_its_rate_and_does_not_delay_a_light_peer_at_its_address(
     addresses: int, peers: int, rate: float
 ) -> None:
-    assert flood(lambda step: (str(step % addresses), str(step % peers)), "0") == (pytest.approx(rate, rel=0.1), 0)
+    achieved, waits = flood(lambda step: (str(step % addresses), str(step % peers)), "0")
+    assert achieved == pytest.approx(rate, rel=0.1)
+    assert waits == 0
 
 
 def test_fresh_identities_of_one_address_are_limited_and_do_not_delay_other_addresses() -> None:
-    assert flood(lambda step: ("0", str(step))) == (pytest.approx(HARD_LIMIT_FACTOR * PER_ADDRESS, rel=0.1), 0)
+    achieved, waits = flood(lambda step: ("0", str(step)))
+    assert achieved == pytest.approx(HARD_LIMIT_FACTOR * PER_ADDRESS, rel=0.1)
+    assert waits == 0
 
 
 def test_fresh_addresses_are_limited() -> None:
