@@ -49,6 +49,7 @@ class Outboxes(Protocol):
     def prove_message(self, source: RollupId, message_id: Digest) -> MessageDelivery | None: ...
     def check_delivery(self, delivery: MessageDelivery) -> Rejection | None: ...
     def get_in_flight(self, source: RollupId) -> int: ...
+    def get_reserve(self, source: RollupId, asset: str) -> int: ...
 
 
 @dataclass(slots=True)
@@ -100,21 +101,26 @@ class MessageRelay:
     def on_gossiped(self, checked: Sequence[CheckedItem]) -> None:
         """Store the valid deliveries from external rollups and ignore all other items.
 
-        A source is limited to its number of messages in flight, because Byzantine executors could otherwise prove any
-        number of invented messages.
+        A source is limited to its number of messages in flight and to its reserves. Byzantine executors could otherwise
+        fill this lane with invented messages that are valid one by one but not together.
         """
         counts = Counter(delivery.message.source for delivery in self._gossiped.values())
+        amounts: Counter[tuple[RollupId, str]] = Counter()
+        for stored in self._gossiped.values():
+            amounts[stored.message.source, stored.message.asset] += stored.message.amount
         for delivery in checked:
             if not isinstance(delivery, MessageDelivery) or delivery.message.id in self._gossiped:
                 continue  # A second proof of one message would be included as a separate item.
-            source = delivery.message.source
+            source, asset, amount = delivery.message.source, delivery.message.asset, delivery.message.amount
             if source not in self._external_sources or not self._is_valid(delivery):
                 continue
             share = MAX_GOSSIPED_DELIVERIES // len(self._external_sources)
-            if counts[source] >= min(share, self._outboxes.get_in_flight(source)):
+            is_overdrawn = amounts[source, asset] + amount > self._outboxes.get_reserve(source, asset)
+            if is_overdrawn or counts[source] >= min(share, self._outboxes.get_in_flight(source)):
                 self.counters.gossiped_dropped += 1
                 continue
             counts[source] += 1
+            amounts[source, asset] += amount
             self.counters.gossiped += 1
             self._gossiped[delivery.message.id] = delivery
 

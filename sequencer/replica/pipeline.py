@@ -29,7 +29,7 @@ SequenceKey: TypeAlias = tuple[tuple[Address, int], int]
 """((payer, channel), sequence number)."""
 
 _UNRELAYED_KINDS = (INVALID_ITEM_KIND, ItemKind.BUNDLE, SYSTEM_ITEM_KIND)
-_DUPLICATE_REASONS = (Reason.DUPLICATE.value, Reason.STALE.value, Reason.DELIVERED.value)
+_DUPLICATE_REASONS = (Reason.DUPLICATE.value, Reason.STALE.value, Reason.DELIVERED.value, Reason.RESERVE.value)
 _CAPACITY_REASONS = (Reason.PENDING_FULL.value, Reason.OUTBOX_FULL.value)
 
 

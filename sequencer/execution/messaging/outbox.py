@@ -25,6 +25,7 @@ from sequencer.execution.messaging.deliveries import (
     make_inbox_key,
     record_outbox_root,
 )
+from sequencer.execution.messaging.reserves import make_reserve_key
 from sequencer.execution.vm.builtin.context import OUTBOX_PREFIX
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import StateTree, Writes
@@ -164,6 +165,10 @@ class OutboxTracker:
     def get_in_flight(self, source: RollupId) -> int:
         """Return the number of messages from `source` that are reserved or sent but not yet delivered."""
         return get_in_flight(self._read, source)
+
+    def get_reserve(self, source: RollupId, asset: str) -> int:
+        """Return the most of an asset that deliveries can take from `source` (A24)."""
+        return int(self._read(make_reserve_key(source, asset)) or 0)
 
     def _needs_delivery(self, message_id: Digest) -> bool:
         return self._read(make_inbox_key(message_id)) is None

@@ -15,6 +15,7 @@ from sequencer.devnet.network import DevnetConfig, generate_network
 from sequencer.devnet.rollups import DEFAULT_ROLLUPS
 from sequencer.keys import write_key
 from sequencer.rpc.server import RpcAddress, serve_rpc
+from sequencer.types.fees import CHANNEL_BYTES
 from sequencer.types.item import SignedBundle
 from tests.integration.cli.conftest import CommandResult, InstantNode, Shell
 
@@ -193,7 +194,7 @@ async def test_preflight_rejects_only_a_bundle_that_would_abort(shell: Shell) ->
     assert shell.node.submissions == 1
 
 
-async def test_cancel_uses_the_sequence_number_and_costs_the_base_fee(shell: Shell) -> None:
+async def test_cancel_uses_the_sequence_number_and_costs_the_inclusion_fee(shell: Shell) -> None:
     path = shell.directory / "held.json"
     path.write_text(EXAMPLE_DRAFT)
     shell.node.is_ordering = False
@@ -204,7 +205,9 @@ async def test_cancel_uses_the_sequence_number_and_costs_the_base_fee(shell: She
     arguments = ("--payer", "alice", "--sequence", str(before["sequence"]))
     command = await shell.run_json("bundle", "cancel", *arguments)
     assert (before["status"], command.status, command.result["status"]) == ("pending", 0, "committed")
-    assert command.result["fee"] == str(shell.node.genesis.parameters.fee_base)
+    parameters = shell.node.genesis.parameters
+    fixed = parameters.fee_base + parameters.fee_per_state_byte * CHANNEL_BYTES * (before["sequence"] == 0)
+    assert 0 < int(command.result["fee"]) - fixed < 200 * parameters.fee_per_byte
 
 
 async def test_A18_ordered_bundle_cannot_be_cancelled(shell: Shell) -> None:

@@ -39,6 +39,7 @@ class FakeOutboxes:
         self.delivered: set[Digest] = set()
         self.proofs_made = 0
         self.in_flight = 1_024
+        self.reserve = 10**6
 
     def get_undelivered(self) -> Mapping[RollupId, Sequence[Digest]]:
         sources = dict.fromkeys(message.source for message in self.messages.values())
@@ -58,6 +59,9 @@ class FakeOutboxes:
 
     def get_in_flight(self, source: RollupId) -> int:
         return self.in_flight
+
+    def get_reserve(self, source: RollupId, asset: str) -> int:
+        return self.reserve
 
 
 class RelayHarness:
@@ -223,6 +227,14 @@ def test_A19_gossip_is_limited_to_the_sources_messages_in_flight() -> None:
     node.outboxes.in_flight = 3
     node.relay.on_gossiped([MessageDelivery(make_message(str(number), EXTERNAL), 10, PATH) for number in range(9)])
     assert (node.relay.counters.gossiped, node.relay.counters.gossiped_dropped) == (3, 6)
+
+
+def test_A24_gossip_is_limited_to_the_sources_reserve() -> None:
+    node = RelayHarness(FakeOutboxes())
+    node.outboxes.reserve = 15
+    for names in ("ab", "cde"):
+        node.relay.on_gossiped([MessageDelivery(make_message(name, EXTERNAL), 10, PATH) for name in names])
+    assert (node.relay.counters.gossiped, node.relay.counters.gossiped_dropped) == (3, 2)
 
 
 def test_A19_flood_from_one_source_leaves_capacity_for_others(monkeypatch: pytest.MonkeyPatch) -> None:
