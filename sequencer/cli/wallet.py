@@ -132,11 +132,12 @@ class Wallet:
             sequences = (await self.client.get_account(bytes.fromhex(payer[2:]))).sequences
             is_valid_channel = isinstance(channel, int) and 0 <= channel < len(sequences)
             bundle["sequence"] = sequences[channel] if is_valid_channel else 0
-        return dict(to_json(make_transaction_object(declare_access(read_bundle(bundle, genesis), genesis), genesis)))
+        completed = make_unique(declare_access(read_bundle(bundle, genesis), genesis))
+        return dict(to_json(make_transaction_object(completed, genesis)))
 
     def _sign(self, bundle: dict[str, Any]) -> SignedBundle:
         """Sign a completed draft. Raise `DecodeError` for an invalid field or `LocalError` for a missing key."""
-        return sign_bundle(make_unique(read_bundle(bundle, self.client.genesis)), tuple(self.accounts.values()))
+        return sign_bundle(read_bundle(bundle, self.client.genesis), tuple(self.accounts.values()))
 
     def get_address(self, name: str) -> Address:
         """Return the address of an account name, key file or hex address, or raise `CommandError`."""

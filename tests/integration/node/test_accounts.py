@@ -148,3 +148,19 @@ async def test_timeout_reports_the_id(
     error = json.loads(capsys.readouterr().out)
     assert error["error"] == "not_final"
     assert (await client.get_receipt(bytes.fromhex(error["id"][2:]))).status == "pending"
+
+
+async def test_one_node_cannot_end_a_wait_with_a_false_status(
+    cluster: NodeCluster, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    signed = sign_payment(cluster, 1)
+
+    async def lie(method: str, parameters: object) -> object:
+        unproven = {"failures": [], "is_final": False, "legs": None, "proof": None}
+        return {"id": "0x" + signed.id.hex(), "status": "replaced", **unproven}
+
+    async with Client([client.endpoint.url] * 2, cluster.genesis) as both:
+        monkeypatch.setattr(both.endpoint, "call", lie)
+        assert (await both.send_and_wait(signed)).status is Status.COMMIT
+        both.switch_endpoint()
+        assert (await both.wait_for_final(signed.id)).status is Status.COMMIT

@@ -105,3 +105,23 @@ def test_A27_only_a_system_item_has_a_receipt_without_legs(kind: int) -> None:
     assert verify_receipt(system, GENESIS, verify_ed25519).rollups == ()
     with pytest.raises(VerificationError):
         verify_receipt(replace(Receipt.from_bytes(ordinary), kind=kind, legs=()).to_bytes(), GENESIS, verify_ed25519)
+
+
+def test_A27_payment_that_creates_an_account_pays_for_its_state() -> None:
+    harness = EngineHarness(PRICED_GENESIS)
+    reference, results = ReferenceInterpreter(PRICED_GENESIS), []
+
+    def execute(leg: Leg) -> None:
+        bundle = harness.make_bundle(leg)
+        predicted, block = harness.engine.dry_run(bundle), harness.execute(bundle)
+        assert reference.apply(block.header, [harness.check(bundle)]) == block.results
+        assert (predicted.reason, predicted.fee) == (block.results[0].reason, block.results[0].fee)
+        results.extend(block.results)
+
+    for to in (BOB, UNFUNDED_ACCOUNT, UNFUNDED_ACCOUNT):
+        execute(pay(to, 100_000))
+    assert results[1].fee > results[2].fee
+    for to in (bytes(32), BOB):  # Nothing would be left to pay for a new account.
+        execute(pay(to, harness.engine.get_fee_balance(ALICE) - results[2].fee))
+    assert [result.status for result in results[3:]] == [Status.ABORT, Status.COMMIT]
+    assert harness.engine.get_fee_balance(ALICE) == 0
