@@ -177,7 +177,7 @@ def cancel(
 ) -> None:
     """Cancel a bundle that has not been ordered yet.
 
-    Sends an empty bundle with the same sequence number, which costs the base fee. Only the one that is ordered first
+    Sends an empty bundle with the same sequence number, which still costs a fee. Only the one that is ordered first
     takes effect.
     """
     if bundle_id is not None:

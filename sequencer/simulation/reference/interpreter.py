@@ -231,14 +231,22 @@ class ReferenceInterpreter:
         """Withhold the fee, run the operation on the fee balances and decide at once (A27)."""
         entry = LogEntry(bundle.id, index, block, {}, bundle)
         entry.held_fee = self.accounts.compute_max_fee(bundle)
-        if rejection := self.accounts.check_admission(bundle, block.height, entry.held_fee):
+        rejection = self.accounts.check_admission(bundle, block.height, entry.held_fee)
+        if rejection := rejection or self._check_room(_count_prepaid_bytes(bundle)):
             return self._get_result(entry, rejection)
         self.accounts.admit(bundle, entry.held_fee)
         self.messages.reserve(bundle)
+        self.state_bytes += CHANNEL_BYTES * (bundle.sequence == 0)
         state: State = {address.hex(): amount for address, amount in self.fee_balances.items() if amount}
         run = run_legs(bundle, 0, state, {}, RollupTable({}, {0: "system"}, frozenset()), block)
-        self.fee_balances.update({bytes.fromhex(key): int(amount) for key, amount in run.writes.items()})
-        reason = run.rejection and f"NO:system:{run.rejection}"
+        growth = FEE_BALANCE_BYTES * len(run.writes.keys() - state.keys())
+        state_fee = self.parameters.fee_per_state_byte * growth
+        reason = f"NO:system:{run.rejection}" if run.rejection else self._check_room(growth)
+        if not reason and int(run.state.get(bundle.payer.hex(), 0)) < state_fee:
+            reason = "STATE_UNFUNDED"
+        if not reason:
+            self.fee_balances.update({bytes.fromhex(key): int(amount) for key, amount in run.writes.items()})
+            self.state_bytes, entry.state_fee = self.state_bytes + growth, state_fee
         self._decide(entry, Status.ABORT if reason else Status.COMMIT, reason)
         return self._get_result(entry, "")
 

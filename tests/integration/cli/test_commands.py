@@ -15,7 +15,7 @@ from sequencer.devnet.network import DevnetConfig, generate_network
 from sequencer.devnet.rollups import DEFAULT_ROLLUPS
 from sequencer.keys import write_key
 from sequencer.rpc.server import RpcAddress, serve_rpc
-from sequencer.types.fees import CHANNEL_BYTES
+from sequencer.types.fees import compute_inclusion_fee
 from sequencer.types.item import SignedBundle
 from tests.integration.cli.conftest import CommandResult, InstantNode, Shell
 
@@ -128,7 +128,7 @@ async def test_no_wait_returns_once_the_transfer_is_accepted(shell: Shell) -> No
         (("receipt", "0x" + "00" * 32, "--out", "x"), "unknown"),
         (("proof", "inclusion", "--out", "x"), "--id"),
         (("proof", "list", "--rollup", "alpha", "--key", "a", "--out", "x"), "--key"),
-        (("proof", "outcome", "--id", "0x" + "00" * 32, "--out", "x"), "certif"),
+        (("proof", "outcome", "--id", "0x" + "00" * 32, "--out", "x"), "unknown"),
         (("example", "dance"), "'dance'"),
     ],
 )
@@ -205,9 +205,8 @@ async def test_cancel_uses_the_sequence_number_and_costs_the_inclusion_fee(shell
     arguments = ("--payer", "alice", "--sequence", str(before["sequence"]))
     command = await shell.run_json("bundle", "cancel", *arguments)
     assert (before["status"], command.status, command.result["status"]) == ("pending", 0, "committed")
-    parameters = shell.node.genesis.parameters
-    fixed = parameters.fee_base + parameters.fee_per_state_byte * CHANNEL_BYTES * (before["sequence"] == 0)
-    assert 0 < int(command.result["fee"]) - fixed < 200 * parameters.fee_per_byte
+    cancellation = decode(shell.node.items[-1][0], SignedBundle, "item").bundle
+    assert command.result["fee"] == str(compute_inclusion_fee(cancellation, shell.node.genesis.parameters))
 
 
 async def test_A18_ordered_bundle_cannot_be_cancelled(shell: Shell) -> None:
