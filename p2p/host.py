@@ -24,17 +24,15 @@ from p2p.error_log import ErrorLog
 from p2p.errors import ConnectionLost
 from p2p.libp2p_adapter import Libp2pHost
 from p2p.network import NetworkConfig, RemoteHost
-from p2p.protocols import ChannelName, get_protocol_id
+from p2p.protocols import MAX_HANDSHAKES, ChannelName, get_protocol_id
 from p2p.rate_limit import get_address_group
-from p2p.sockets import describe_socket_error, open_listeners
+from p2p.sockets import describe_socket_error, open_listeners, serve_listeners
 from p2p.work_budget import Quota, WorkBudget
 from p2p.yamux import Muxer, Stream
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
-MAX_HANDSHAKES: Final = 64
-"""The limit on concurrent inbound handshakes. A further one evicts the oldest of the address that has the most."""
 HANDSHAKE_SECONDS: Final = 5.0
 DIAL_SECONDS: Final = 5.0
 """The timeout of a dial, including its handshake."""
@@ -87,7 +85,8 @@ class Host:
         async with self.libp2p.run(), trio.open_nursery() as nursery:
             try:
                 handler = partial(self._accept, serve=serve)
-                await nursery.start(trio.serve_listeners, handler, self._listeners)
+                on_failure = partial(self._counters.update, ["accept_failed"])
+                nursery.start_soon(serve_listeners, handler, self._listeners, on_failure)
                 task_status.started()
                 await self._keep_alive()
             finally:

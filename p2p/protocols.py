@@ -17,6 +17,8 @@ MIN_NETWORK_ID_BYTES: Final = 8
 PARTIAL_MESSAGE_SECONDS: Final = 20.0
 """The time allowed between the first and last byte of a message, which stops slowloris attacks."""
 
+MAX_HANDSHAKES: Final = 64
+"""The limit on concurrent inbound handshakes. A further one evicts the oldest of the address that has the most."""
 MAX_GOSSIP_BYTES: Final = (64 << 10) + 32
 """The largest payload of a gossip message, which fits a transaction of 64 KiB and its envelope."""
 GOSSIP_PUBLISH_SECONDS: Final = 0.25

@@ -1,4 +1,4 @@
-"""Bind TCP addresses, resolve host names, and explain failures to the operator."""
+"""Bind TCP addresses, accept connections, resolve host names, and explain failures to the operator."""
 
 from __future__ import annotations
 
@@ -6,12 +6,16 @@ import errno
 import os
 import socket
 from collections import defaultdict
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 import trio
 
 from p2p.addresses import HostPort
 from p2p.errors import ListenError
+
+ACCEPT_RETRY_SECONDS = 0.1
+_CAPACITY_ERRORS = (errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS)
 
 
 async def open_listeners(address: HostPort, backlog: int) -> list[trio.SocketListener]:
@@ -27,6 +31,36 @@ async def open_listeners(address: HostPort, backlog: int) -> list[trio.SocketLis
         else:
             reason = describe_socket_error(error)
         raise ListenError(str(address), reason, is_busy=error.errno == errno.EADDRINUSE) from error
+
+
+async def serve_listeners(
+    handler: Callable[[trio.SocketStream], Awaitable[None]],
+    listeners: Sequence[trio.SocketListener],
+    on_failure: Callable[[], None],
+) -> None:
+    """Run `handler` for each connection until cancelled.
+
+    If an accept lacks descriptors or memory, call `on_failure` where `trio.serve_listeners` would log a traceback.
+    """
+
+    async def handle(stream: trio.SocketStream) -> None:
+        with stream.socket:
+            await handler(stream)
+
+    async def accept(listener: trio.SocketListener) -> None:
+        async with listener:
+            while True:
+                try:
+                    nursery.start_soon(handle, await listener.accept())
+                except OSError as error:
+                    if error.errno not in _CAPACITY_ERRORS:
+                        raise
+                    on_failure()
+                    await trio.sleep(ACCEPT_RETRY_SECONDS)
+
+    async with trio.open_nursery() as nursery:
+        for listener in listeners:
+            nursery.start_soon(accept, listener)
 
 
 def describe_socket_error(error: OSError) -> str:

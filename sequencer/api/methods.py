@@ -7,7 +7,7 @@ sides are type-checked against one definition. Positional parameters follow the 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Annotated, Any, Generic, TypeAlias, TypeVar, cast
+from typing import Annotated, Any, Generic, TypeAlias, TypeVar, cast, get_args
 
 from msgspec import Meta, Struct, field
 
@@ -39,17 +39,24 @@ class Method(Generic[ParamsT, ResultT]):
     name: str
     params: type[ParamsT]
     result: type[ResultT]
-    positional_names: tuple[str, ...] = ()
-    """Needed only if `params` is a union, which has no field order."""
 
     def read_params(self, value: object) -> ParamsT:
         """Decode named or positional parameters, or raise `DecodeError`."""
         if isinstance(value, list):
-            names = self.positional_names or self.params.__struct_encode_fields__
+            names = self._get_positional_names(value)
             if len(value) > len(names):
                 raise DecodeError("$", f"has {len(value)} parameters, but {self.name} takes at most {len(names)}")
             value = dict(zip(names, value, strict=False))
         return from_json(value, self.params)
+
+    def _get_positional_names(self, values: list[object]) -> tuple[str, ...]:
+        """Return the field order. For a tagged union, the first value is the tag and selects the other fields."""
+        variants = get_args(self.params)
+        if not variants:
+            return self.params.__struct_encode_fields__
+        tags = [variant.__struct_config__.tag for variant in variants]
+        variant = variants[tags.index(values[0]) if values and values[0] in tags else 0]
+        return (variant.__struct_config__.tag_field, *variant.__struct_encode_fields__)
 
 
 class NoParams(StrictStruct, frozen=True):
@@ -215,7 +222,7 @@ GET_BLOCKS = Method("seq_getBlocks", BlocksParams, results.BlocksResponse)
 GET_STATE = Method("seq_getState", StateParams, results.StateResponse)
 GET_ACCOUNT = Method("seq_getAccount", AccountParams, results.AccountResponse)
 GET_PROOF: Method[ProofParams, results.ProofResponse] = Method(
-    "seq_getProof", cast(Any, ProofParams), results.ProofResponse, ("kind", "rollup", "key", "height")
+    "seq_getProof", cast(Any, ProofParams), results.ProofResponse
 )
 STATUS = Method("seq_status", NoParams, results.StatusResponse)
 VALIDATORS = Method("seq_validators", NoParams, results.ValidatorsResponse)

@@ -399,6 +399,8 @@ class StatusResponse(Struct, frozen=True):
     network: str
     role: str
     """`validator`, `observer` (has a validator key but does not sign), `executor` or `full`."""
+    problems: dict[str, str]
+    """The reasons why `/health` fails, as descriptions by code. Empty on a healthy node."""
     observer_reason: str | None
     alarm: str | None
     """The safety violation that made the node stop signing."""

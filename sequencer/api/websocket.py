@@ -79,7 +79,7 @@ class WebSocket:
             async with self._send_lock:
                 await self._stream.send_all(self._protocol.send(event))
         except _FAILURES as error:
-            raise DisconnectedError(str(error)) from None
+            raise DisconnectedError(str(error)) from error
 
     async def receive_event(self) -> events.Event:
         try:
@@ -89,5 +89,5 @@ class WebSocket:
                     raise DisconnectedError("the connection was closed")
                 self._protocol.receive_data(bytes(data))
         except _FAILURES as error:
-            raise DisconnectedError(str(error)) from None
+            raise DisconnectedError(str(error)) from error
         return event

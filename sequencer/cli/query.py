@@ -19,7 +19,7 @@ def status(
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Show a node's height, peers and rollups."""
+    """Show a node's health, height, peers and rollups."""
     if height is None:
         response = call_node(url, "seq_status", {})
         print_result(response if as_json else describe_status(response), as_json)
@@ -29,9 +29,11 @@ def status(
 
 
 def describe_status(response: Mapping[str, Any]) -> dict[str, object]:
-    """Replace the rollup list of a `seq_status` response with one readable field per rollup."""
+    """Replace the problems and rollups of a `seq_status` response with readable fields."""
     rollups = {f"rollup {rollup['name']}": describe_rollup(rollup) for rollup in response["rollups"]}
-    return {name: value for name, value in response.items() if name != "rollups"} | rollups
+    health = "; ".join(f"{code}: {text}" for code, text in response["problems"].items()) or "ok"
+    fields = {name: value for name, value in response.items() if name not in ("rollups", "problems")}
+    return fields | {"health": health} | rollups
 
 
 def describe_rollup(rollup: Mapping[str, Any]) -> str:

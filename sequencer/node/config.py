@@ -14,6 +14,7 @@ from msgspec import Meta
 
 from p2p.addresses import HostPort, is_peer_id
 from p2p.limits import PeerLimits
+from sequencer.rpc.config import RpcConfig
 from sequencer.store.node_store import DEFAULT_RETAIN_BYTES, DEFAULT_RETAIN_HEIGHTS, MIN_RETAIN_BYTES
 
 Role: TypeAlias = Literal["validator", "executor", "full node"]
@@ -55,11 +56,11 @@ class P2pConfig:
 
 
 @dataclass(frozen=True, slots=True)
-class RpcConfig:
-    """The `[rpc]` table."""
+class HealthConfig:
+    """The `[health]` table."""
 
-    listen: HostPort = ANY_LOOPBACK_PORT
-    """The local address to bind. The server has no TLS or authentication, so expose it through a reverse proxy."""
+    max_lag_seconds: Annotated[float, Meta(ge=1, le=3600)] = 10.0
+    """How long a new block, its execution or its certificate may be overdue before the node is unhealthy."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,6 +117,8 @@ class NodeConfig:
     """Connections to other nodes."""
     rpc: RpcConfig = field(default_factory=RpcConfig)
     """The HTTP server for JSON-RPC, streams, /health and /metrics."""
+    health: HealthConfig = field(default_factory=HealthConfig)
+    """The health check, GET /health."""
     storage: StorageConfig = field(default_factory=StorageConfig)
     """Durability and retention."""
     validator: ValidatorConfig = field(default_factory=ValidatorConfig, metadata={"role": "validator"})

@@ -13,6 +13,7 @@ from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
+from itertools import zip_longest
 from typing import Protocol, TypeAlias, TypeVar
 
 import trio
@@ -21,6 +22,7 @@ from prometheus_client import CollectorRegistry, Histogram
 from sequencer.crypto.signatures import Verifier
 from sequencer.node.group_commit import DURATION_BUCKETS, GroupCommit
 from sequencer.node.inbox import Inbox
+from sequencer.rpc.cpu_budget import charge_cpu
 from sequencer.store.interface import Store
 from sequencer.types.attestation import ExecutorVote
 from sequencer.types.commitment import Commitment, CommitmentCertificate
@@ -152,6 +154,8 @@ class Driver:
         self._verifier = verifier
         self._pending: dict[int, trio.Event] = {}
         self._results: dict[int, tuple[SubmissionResult, ...]] = {}
+        self._check_seconds: dict[int, float] = {}
+        """The CPU time spent on each item of the pending submissions, by `id` because clients may send equal bytes."""
         self._last_request = 0
         self._pending_bytes = 0
         self._is_executing = False
@@ -237,12 +241,29 @@ class Driver:
         while queue:
             check, results = queue[0]
             if len(results) < len(check.items):
-                results.append(check_item(check.items[len(results)], self._rules, self._verifier))
+                results.append(self._check_item(check.items[len(results)]))
             else:
                 queue.popleft()
                 self._dispatch(self._core.handle(ItemsChecked(check.request, tuple(results)), _read_clocks()))
             if time.perf_counter() >= deadline:
                 return
+
+    def _check_item(self, item: bytes) -> CheckedItem:
+        if id(item) not in self._check_seconds:
+            return check_item(item, self._rules, self._verifier)
+        started = time.thread_time()
+        result = check_item(item, self._rules, self._verifier)
+        self._check_seconds[id(item)] += time.thread_time() - started
+        return result
+
+    def _charge_rejected(self, items: Sequence[bytes], results: Sequence[SubmissionResult]) -> None:
+        """Charge the RPC client for the checks of items that will pay no fee, or whose results it abandoned."""
+        seconds = 0.0
+        for item, result in zip_longest(items, results):
+            cost = self._check_seconds.pop(id(item), 0.0)
+            if result is None or result.rejection is not None or result.is_known:
+                seconds += cost
+        charge_cpu(seconds)
 
     def _dispatch(self, effects: Sequence[Effect]) -> None:
         """Start effects that do not depend on the disk, and submit the others to the group commit."""
@@ -329,6 +350,7 @@ class Driver:
         size = sum(map(len, items))
         self._pending[request] = done
         self._pending_bytes += size
+        self._check_seconds.update(dict.fromkeys(map(id, items), 0.0))
         try:
             self.inbox.put_nowait(ItemsSubmitted(request, tuple(items)))
             await done.wait()
@@ -336,7 +358,7 @@ class Driver:
         finally:
             del self._pending[request]
             self._pending_bytes -= size
-            self._results.pop(request, None)
+            self._charge_rejected(items, self._results.pop(request, ()))
 
     def _respond(self, request: int, submissions: tuple[SubmissionResult, ...]) -> None:
         if request not in self._pending:

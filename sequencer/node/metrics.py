@@ -7,6 +7,7 @@ several nodes can run in one process.
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -61,6 +62,8 @@ class NodeCollector(Collector):
             yield CounterMetricFamily(f"sequencer_{name}", description, value)
         yield _collect_events(replica.counters, network.counters, store.counters, *self.counters)
         yield from self._collect_rollups()
+        skew = math.nan if replica.clock_skew_ms is None else replica.clock_skew_ms / 1000
+        yield GaugeMetricFamily("sequencer_clock_skew_seconds", "The local clock minus block time.", skew)
         description = "Lowest block height that a connected follower has requested."
         yield _make_gauge("follower_lowest_requested_height", description, "peer", self.followers.lowest_requested)
 

@@ -34,8 +34,10 @@ from sequencer.interop.faulty_executor import falsify_votes
 from sequencer.node.alarm_gate import gate_on_alarm
 from sequencer.node.config_file import ConfigError
 from sequencer.node.driver import Driver, run_abandonable
+from sequencer.node.file_limit import count_reserved_descriptors, fit_rpc_connections
 from sequencer.node.follower_server import FollowerServer
 from sequencer.node.gossip import GossipBatcher
+from sequencer.node.health import HealthMonitor
 from sequencer.node.home import Home, check_storage
 from sequencer.node.identity import (
     find_executor_identity,
@@ -52,7 +54,8 @@ from sequencer.node.verdict_gossip import VerdictGossip
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
 from sequencer.replica.snapshot_schedule import SnapshotLimits
-from sequencer.rpc.server import RpcAddress, serve_rpc
+from sequencer.rpc.config import RpcConfig
+from sequencer.rpc.server import serve_rpc
 from sequencer.store.disk import Disk, Durability, SyncFile, sync_data
 from sequencer.store.node_store import NodeStore, StoreOptions
 from sequencer.types.genesis import Genesis
@@ -103,10 +106,13 @@ async def run_node(
     """
     index = find_validator_index(home)
     check_storage(home.path)
+    rpc = _fit_file_limit(home, is_validator=index is not None)
     store = await trio.to_thread.run_sync(partial(_open_store, home, sync_file, is_validator=index is not None))
     with ExitStack() as stack:
         stack.callback(store.close)
         log = stack.enter_context(open_log(home.path / EVENT_LOG_FILE, home.config.log.level))
+        if rpc != home.config.rpc:
+            log.warning("rpc_connections_limited", max_connections=rpc.limits.max_connections, remedy="raise ulimit -n")
         recorder = None
         if home.config.validator.record_wire:
             wire_log = stack.enter_context(open_log(home.path / WIRE_LOG_FILE))
@@ -114,7 +120,7 @@ async def run_node(
         try:
             replica = await _load_replica(home, index, store)
             network = make_network(replace(make_network_config(home, index), log_warning=log.warning))
-            await _run_services(home, store, replica, network, log, recorder, task_status)
+            await _run_services(home, rpc, store, replica, network, log, recorder, task_status)
         except* (StoreError, InvariantViolation) as failures:
             log.error("stopped", reason=str(unwrap_exception_group(failures)))
             raise
@@ -125,6 +131,18 @@ def unwrap_exception_group(error: BaseException) -> BaseException:
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
     return error
+
+
+def _fit_file_limit(home: Home, *, is_validator: bool) -> RpcConfig:
+    """Return the RPC settings with as many connections as the limit on open files allows."""
+    rpc, p2p = home.config.rpc, home.config.p2p
+    reserved = count_reserved_descriptors(
+        hosts=3 if is_validator else 1,
+        validators=len(home.genesis.validators),
+        other_peers=p2p.limits.max_peers + len(p2p.allowed_peer_ids),
+    )
+    connections = fit_rpc_connections(rpc.limits.max_connections, reserved)
+    return replace(rpc, limits=replace(rpc.limits, max_connections=connections))
 
 
 def _open_store(home: Home, sync_file: SyncFile, *, is_validator: bool) -> NodeStore:
@@ -162,6 +180,7 @@ async def _load_replica(home: Home, index: int | None, store: NodeStore) -> Repl
 
 async def _run_services(
     home: Home,
+    rpc: RpcConfig,
     store: NodeStore,
     replica: Replica,
     network: Network,
@@ -188,6 +207,14 @@ async def _run_services(
     driver = Driver(replica, store, publisher, genesis.item_rules, verify_ed25519, registry, network.coalesce)
     counters = (driver.counters, followers.counters, router.counters, gossip.counters, verdicts.counters)
     registry.register(NodeCollector(genesis, replica, driver, store, network, followers, counters))
+    health = HealthMonitor(
+        genesis,
+        find_validator_index(home),
+        config.health.max_lag_seconds,
+        lambda: (replica.get_statistics(), publisher.height),
+        log,
+    )
+    registry.register(health)
     backend = NodeBackend(
         config.name,
         genesis,
@@ -195,24 +222,19 @@ async def _run_services(
         driver,
         publisher,
         store.reader,
+        health=health,
         durability=config.storage.durability,
         executes=None if identity is None else identity.rollup,
         accounts=home.accounts,
         get_dial_errors=lambda: network.get_statistics().dial_errors,
         peer_addresses=get_peer_addresses(home),
     )
-    listen = config.rpc.listen
     async with trio.open_nursery() as nursery:
         with _listening_on("p2p.listen"):
             await nursery.start(router.run, driver.inbox)
         with _listening_on("rpc.listen"):
             rpc_port = await nursery.start(
-                partial(
-                    serve_rpc,
-                    gate_on_alarm(backend, replica.get_alarm),
-                    RpcAddress(listen.host, listen.port),
-                    registry=registry,
-                )
+                partial(serve_rpc, gate_on_alarm(backend, replica.get_alarm), rpc, registry=registry)
             )
         for task in (
             gossip.run,
@@ -220,10 +242,11 @@ async def _run_services(
             partial(followers.run, publisher),
             driver.run,
             partial(_log_disputes, genesis, replica, publisher),
+            health.run,
             partial(_maintain_store, store, log),
         ):
             nursery.start_soon(task)
-        url = f"http://{replace(listen, port=rpc_port)}"
+        url = f"http://{replace(rpc.listen, port=rpc_port)}"
         addresses = NodeAddresses(url, network.get_listen_addresses(), replica.observer_reason)
         log.info("started", height=publisher.height, rpc=addresses.rpc)
         if replica.observer_reason is not None:

@@ -8,7 +8,6 @@ from __future__ import annotations
 import faulthandler
 import gc
 import os
-import resource
 import signal
 import sys
 from collections.abc import Awaitable, Callable
@@ -31,21 +30,11 @@ GC_INTERVAL_SECONDS = 0.25
 GC_INTERVALS_PER_FULL_COLLECTION = 240
 GIL_SWITCH_SECONDS = 0.000_5
 """With the default of 5 ms, a worker thread that holds the GIL would delay votes on the event loop."""
-DESCRIPTOR_LIMIT = 8_192
-"""The requested limit on open files. Many systems default to 1,024 or 256."""
 
 
 def preload() -> None:
     """Import libp2p ahead of `run_process`, for example so that forked node processes share its memory."""
     import_module("p2p.libp2p_network")
-
-
-def raise_descriptor_limit() -> None:
-    """Raise the soft limit on open files, so that connections cannot use up the descriptors that the store needs."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = DESCRIPTOR_LIMIT if hard == resource.RLIM_INFINITY else min(DESCRIPTOR_LIMIT, hard)
-    if soft != resource.RLIM_INFINITY and soft < wanted:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
 
 
 def run_process(
@@ -63,7 +52,6 @@ def run_process(
     Raises:
         LocalError: The node cannot start.
     """
-    raise_descriptor_limit()
     disable_created_metrics()  # type: ignore[no-untyped-call]  # omits a `_created` series per counter
     faulthandler.register(signal.SIGUSR1, STDERR_DESCRIPTOR)
     gc.set_threshold(*GC_THRESHOLDS)

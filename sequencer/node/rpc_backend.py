@@ -32,6 +32,7 @@ from sequencer.execution.atomicity.dry_run import dry_run_item
 from sequencer.execution.proofs import build_receipt
 from sequencer.node.bundle_trace import add_in_memory_details, is_admitted, read_bundle_trace
 from sequencer.node.driver import Driver, TooManyRequests
+from sequencer.node.health import HealthMonitor
 from sequencer.node.publisher import Publisher
 from sequencer.rpc.backend import (
     BlockRecord,
@@ -41,6 +42,7 @@ from sequencer.rpc.backend import (
     UnavailableError,
 )
 from sequencer.rpc.bundle_trace import BundleTrace
+from sequencer.rpc.cpu_budget import cpu_checkpoint, run_metered_thread, wait_for_cpu
 from sequencer.rpc.limits import RETRY_AFTER_MS
 from sequencer.types.batch import decode_payload
 from sequencer.types.bundle import MAX_CHANNEL
@@ -89,6 +91,7 @@ class NodeBackend:
         publisher: Publisher,
         reader: BlockReader,
         *,
+        health: HealthMonitor,
         durability: str,
         executes: RollupId | None,
         accounts: Sequence[DevAccount] | None,
@@ -103,6 +106,7 @@ class NodeBackend:
         self._driver = driver
         self._publisher = publisher
         self._reader = reader
+        self._health = health
         self._durability = durability
         self._executes = executes
         self._accounts = None if accounts is None else tuple(accounts)
@@ -111,7 +115,7 @@ class NodeBackend:
         self._limiter = trio.CapacityLimiter(READ_THREADS)
 
     async def _read(self, read: Callable[..., _T], *arguments: object) -> _T:
-        return await trio.to_thread.run_sync(partial(read, *arguments), limiter=self._limiter)
+        return await run_metered_thread(partial(read, *arguments), self._limiter)
 
     @property
     def genesis(self) -> Genesis:
@@ -131,12 +135,12 @@ class NodeBackend:
 
     async def _wait_for_dry_run(self) -> None:
         """Wait until a dry run is cheap. In mid-block, it would have to rebuild the whole backlog of pending items."""
-        await trio.lowlevel.checkpoint()
+        await cpu_checkpoint()
         if not await self._wait_until(lambda: self._replica.engine.can_dry_run, DRY_RUN_TIMEOUT_SECONDS):
             raise UnavailableError("the node is executing a block with a large backlog; retry later")
 
     async def get_status(self) -> StatusResponse:
-        await trio.lowlevel.checkpoint()
+        await cpu_checkpoint()
         statistics = self._replica.get_statistics()
         oldest = self._reader.get_oldest_executed_height()
         height = self._publisher.height
@@ -146,6 +150,7 @@ class NodeBackend:
             chain_id=self._genesis.chain_id,
             network=self._genesis.name,
             role=statistics.role,
+            problems=self._health.get_problems(),
             observer_reason=statistics.observer_reason,
             alarm=statistics.alarm or (statistics.executor.dispute if statistics.executor else None),
             view=statistics.view,
@@ -214,6 +219,7 @@ class NodeBackend:
         with trio.move_on_after(max_seconds):
             while not condition():
                 update_count = await self._publisher.wait_for_update(update_count)
+                await wait_for_cpu()
         return condition()
 
     async def get_bundle_trace(self, bundle_id: Digest) -> BundleTrace:
@@ -227,7 +233,7 @@ class NodeBackend:
         return await self._read(build_stored_receipt, self._reader, bundle_id)
 
     async def get_blocks(self, from_height: Height, until_height: Height) -> tuple[BlockRecord, ...]:
-        await trio.lowlevel.checkpoint()
+        await cpu_checkpoint()
         until = min(until_height, from_height + MAX_BLOCKS_PER_QUERY, self._publisher.height + 1)
         if from_height in self._publisher.recent:
             return tuple(map(self._publisher.recent.get_record, range(from_height, until)))
@@ -235,7 +241,7 @@ class NodeBackend:
 
     async def get_items(self, height: Height) -> tuple[bytes, ...] | None:
         if height > self._publisher.height:
-            await trio.lowlevel.checkpoint()
+            await cpu_checkpoint()
             return None
         return await self._read(_read_items, self._reader, height)
 
@@ -245,39 +251,39 @@ class NodeBackend:
         return await self._read(self._reader.get_certificate_covering, from_height)
 
     async def get_state(self, rollup: RollupId, key: str, height: Height | None) -> StateReading:
-        await trio.lowlevel.checkpoint()
+        await cpu_checkpoint()
         engine = self._get_engine_for(rollup)
         # Default to the durable height, so that the result is never ahead of `seq_status`.
         read_height = min(self._publisher.height, engine.height) if height is None else height
         return self._read_history(engine.read_state, read_height, rollup, key)
 
     async def list_state(self, rollup: RollupId, height: Height | None, prefix: str) -> StateListing:
-        await trio.lowlevel.checkpoint()
+        await cpu_checkpoint()
         engine = self._get_engine_for(rollup)
         read_height = min(self._publisher.height, engine.height) if height is None else height
         return self._read_history(engine.list_entries, read_height, rollup, prefix)
 
     async def get_account(self, address: Address) -> AccountResponse:
-        await trio.lowlevel.checkpoint()
+        await cpu_checkpoint()
         engine = self._replica.engine
         sequences = tuple(engine.get_sequence(address, channel) for channel in range(MAX_CHANNEL + 1))
         pending = tuple(self._replica.get_pending_sequence(address, channel) for channel in range(MAX_CHANNEL + 1))
         return AccountResponse(address, engine.height, Amount(engine.get_fee_balance(address)), sequences, pending)
 
     async def prove_state(self, height: Height, rollup: RollupId, key: str) -> bytes:
-        await trio.lowlevel.checkpoint()
+        await cpu_checkpoint()
         return self._read_history(self._get_engine_for(rollup).prove_state, height, rollup, key)
 
     async def prove_message(self, source: RollupId, message_id: Digest, max_height: Height) -> MessageDelivery | None:
-        await trio.lowlevel.checkpoint()
+        await cpu_checkpoint()
         return self._get_engine_for(source).prove_sent(source, message_id, max_height)
 
     async def prove_sequence(self, height: Height, payer: Address, channel: int) -> bytes:
-        await trio.lowlevel.checkpoint()
+        await cpu_checkpoint()
         return self._read_history(self._replica.engine.prove_sequence, height, payer, channel)
 
     async def prove_fee_balance(self, height: Height, payer: Address) -> bytes:
-        await trio.lowlevel.checkpoint()
+        await cpu_checkpoint()
         return self._read_history(self._replica.engine.prove_fee_balance, height, payer)
 
     def _get_engine_for(self, rollup: RollupId) -> ExecutionEngine:

@@ -67,6 +67,8 @@ class ReplicaStatistics:
     """The greatest height whose commitment a quorum has signed."""
     is_halted: bool
     """Whether the node proposes only empty blocks because too many checkpoints are uncertified."""
+    is_behind: bool
+    """Whether peers claim to be well above the executed height."""
     delivery_lag: int
     """The number of finalized blocks that have not been executed."""
     admission_limit: int
@@ -104,6 +106,7 @@ def collect_statistics(components: Components, submissions_rejected: int, messag
         executed_height=components.engine.height,
         certified_height=components.certifier.certified_height,
         is_halted=components.certifier.is_halted,
+        is_behind=components.block_sync.is_behind(components.engine.height),
         delivery_lag=components.pipeline.lag,
         admission_limit=components.mempool.client_window.limit,
         admission_backlog=components.mempool.client_window.used,

@@ -2,12 +2,13 @@
 
 `server.serve_rpc` is the entry point. A call passes through these modules in order:
 
-connections   accepts TCP connections and enforces their deadlines
-guard         rejects cross-site requests
+connections   serves HTTP on TCP connections, and charges their work to the `cpu_budget`
+guard         identifies the client and rejects cross-site requests
 application   routes HTTP requests and applies the `limits`
-dispatch      decodes JSON-RPC calls into the structs of `sequencer.api`
+jsonrpc       handles the JSON-RPC envelope, for any method table
+dispatch      decodes parameters into the structs of `sequencer.api`
 methods/      the handlers
 backend       the interface through which handlers query the node
 
-For the two WebSocket routes, `bulk_submission` and `block_feed` take the place of `dispatch` and `methods/`.
+For the two WebSocket routes, `bulk_submission` and `block_feed` connect `application` to `backend`.
 """

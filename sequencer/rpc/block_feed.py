@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from dataclasses import replace
+from functools import partial
 from typing import TypeAlias
 from weakref import WeakValueDictionary
 
@@ -21,6 +22,7 @@ from sequencer.errors import DecodeError
 from sequencer.execution.engine.commitments import compute_namespace_entries
 from sequencer.execution.proofs import build_data_proof, list_decisions
 from sequencer.rpc.backend import BlockRecord, RpcBackend
+from sequencer.rpc.cpu_budget import run_metered, run_metered_thread, without_cpu_waits
 from sequencer.rpc.limits import MESSAGE_UNITS, READ_ITEM_UNITS, Throttle
 from sequencer.types.data_proof import DataProof
 from sequencer.types.executed import ExecutedBlock
@@ -46,7 +48,7 @@ class BlockFeed:
         """Send blocks from `start` until the client disconnects. A pruned height raises `RpcError`."""
         await self._check_retained(start)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._push, socket, throttle, start, namespace)
+            nursery.start_soon(run_metered, self._push, socket, throttle, start, namespace)
             await socket.receive()
             raise DecodeError("message", "is not expected on this route; send transactions to /submit")
 
@@ -55,7 +57,9 @@ class BlockFeed:
         while True:
             if await self._backend.get_certificate(height) is not None:
                 await throttle.wait()  # Waiting only after a message would make the first of each connection free.
-                if (message := await self._get_message(throttle, height, namespace)) is not None:
+                with without_cpu_waits():
+                    message = await self._get_message(throttle, height, namespace)
+                if message is not None:
                     throttle.charge(MESSAGE_UNITS + len(message) // 1024)
                     await socket.send(message)
                     height += 1
@@ -107,7 +111,7 @@ class BlockFeed:
             throttle.charge(MESSAGE_UNITS + sum(map(len, items)) // 1024)
             bundles |= {each.item_id: items[each.ordered_index] for each in decisions if each.ordered_height == ordered}
         # Decoding a block's worth of bundles on the event loop would delay votes.
-        return await trio.to_thread.run_sync(build_data_proof, block, rollup, bundles)
+        return await run_metered_thread(partial(build_data_proof, block, rollup, bundles))
 
 
 def make_block_message(record: BlockRecord, namespace: RollupId = SYSTEM_NAMESPACE) -> BlockMessage:

@@ -13,6 +13,7 @@ from sequencer.codec import decode, encode
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.errors import DecodeError
 from sequencer.rpc.backend import RpcBackend, UnavailableError
+from sequencer.rpc.cpu_budget import run_metered
 from sequencer.rpc.limits import (
     MESSAGE_UNITS,
     REJECTED_BYTES_PER_UNIT,
@@ -52,7 +53,7 @@ class BulkSubmission:
                     request = decode(data, SubmitRequest, "request")
                     throttle.charge(len(request.items))
                     if self._budget.try_acquire(len(data)):
-                        nursery.start_soon(self._respond, socket, throttle, slots, request, len(data))
+                        nursery.start_soon(run_metered, self._respond, socket, throttle, slots, request, len(data))
                     else:
                         await socket.send(encode(_make_retry_response(request)))
                         slots.release()

@@ -1,283 +1,228 @@
-"""Connection management for the HTTP server, which protects the node from slow or numerous clients.
+"""Serve an ASGI application over HTTP/1, with deadlines and a limit on connections. h11 implements the protocol.
 
-Hypercorn parses HTTP, but it does not limit the number of connections, it shields blocked writes from cancellation, and
-its idle timer stops after a pipelined request or an HTTP/2 upgrade. `serve_rpc` therefore accepts connections through
-`ConnectionManager`, which caps their number, allows only HTTP/1 and gives each connection its own deadline.
-WebSockets bypass hypercorn after the request headers, which avoids its per-message queues and its compression.
+Each connection is one task that reads only when the application asks for data. A client that half-closes therefore
+still gets its responses, and `100 Continue` is sent only for a body that is wanted. The application finds the
+`HttpConnection` in `scope["connection"]`, and takes over its socket to serve a WebSocket.
 """
 
 from __future__ import annotations
 
 import logging
-import math
-from collections import OrderedDict
-from collections.abc import Awaitable, Callable
-from functools import partial
-from typing import TypeAlias, cast
+from collections import Counter
+from collections.abc import Iterable
+from email.utils import formatdate
+from http import HTTPStatus
+from urllib.parse import unquote
 
 import h11
 import trio
-from hypercorn.app_wrappers import ASGIWrapper
-from hypercorn.config import Config
-from hypercorn.protocol import ProtocolWrapper
-from hypercorn.protocol.h11 import H2CProtocolRequiredError, H2ProtocolAssumedError, H11Protocol
-from hypercorn.trio.tcp_server import TCPServer
-from hypercorn.trio.worker_context import WorkerContext
-from hypercorn.typing import ASGIFramework
-from starlette.requests import Request
-from starlette.types import ASGIApp, Message, Receive, Scope, Send
+from starlette.datastructures import Headers
+from starlette.types import ASGIApp, Message, Scope
 
+from sequencer.errors import InvariantViolation
+from sequencer.rpc.cpu_budget import CURRENT_METER, CpuBudget, Meter, cpu_checkpoint, run_metered, wait_for_cpu
+from sequencer.rpc.guard import HttpError, RequestGuard
 from sequencer.rpc.limits import RpcLimits
 from sequencer.rpc.metrics import RpcMetrics
 
 _LOG = logging.getLogger(__name__)
 
-EVENTS_PATH = "/events"
-"""The only route whose response has no deadline."""
+READ_BYTES = 64 << 10
 MAX_DISCARDED_BYTES = 64 << 20
 """How much of an unwanted request body is read so that the client can receive the response."""
 
-ClientAddress: TypeAlias = tuple[str, int]
-
-
-class WriteTimeoutStream:
-    """A socket stream with a timeout on each write. It implements the methods that hypercorn's `TCPServer` uses."""
-
-    def __init__(self, stream: trio.SocketStream, max_write_seconds: float) -> None:
-        self._stream = stream
-        self._max_write_seconds = max_write_seconds
-        self.socket = stream.socket
-
-    async def receive_some(self, max_bytes: int) -> bytes:
-        return bytes(await self._stream.receive_some(max_bytes))
-
-    async def send_all(self, data: bytes) -> None:
-        """Send the data. On timeout, close the socket and raise `BrokenResourceError`."""
-        with trio.move_on_after(self._max_write_seconds):
-            await self._stream.send_all(data)
-            return
-        self.close()
-        raise trio.BrokenResourceError("write timed out")
-
-    async def send_eof(self) -> None:
-        """Do nothing. Hypercorn closes the stream next, and two tasks may call this concurrently."""
-        await trio.lowlevel.cancel_shielded_checkpoint()
-
-    def close(self) -> None:
-        """Close the socket immediately. A pending read raises `ClosedResourceError`."""
-        self._stream.socket.close()
-
-    async def aclose(self) -> None:
-        self.close()
-        await trio.lowlevel.cancel_shielded_checkpoint()
-
-
-WebSocketHandler: TypeAlias = Callable[[Request, WriteTimeoutStream], Awaitable[None]]
-
-
-class _UpgradingProtocol(H11Protocol):
-    """Hands the connection to `on_websocket` on an upgrade request. Hypercorn does not read in the meantime."""
-
-    on_websocket: Callable[[h11.Request], Awaitable[None]]
-
-    async def _create_stream(self, request: h11.Request) -> None:
-        upgrade = dict(request.headers).get(b"upgrade", b"")
-        if request.method.upper() == b"GET" and b"websocket" in upgrade.lower():
-            await self.on_websocket(request)
-        else:
-            await super()._create_stream(request)
-
-
-class Http1Server(TCPServer):
-    """Hypercorn's connection handler, without the protocol wrapper that would upgrade to HTTP/2."""
-
-    on_websocket: Callable[[h11.Request], Awaitable[None]]
-
-    @property  # type: ignore[override] # an H11Protocol takes the same calls as its wrapper
-    def protocol(self) -> H11Protocol:
-        return self._protocol
-
-    @protocol.setter
-    def protocol(self, wrapper: ProtocolWrapper) -> None:
-        self._protocol = _UpgradingProtocol(
-            self.app,
-            self.config,
-            self.context,
-            wrapper.task_group,
-            wrapper.state,
-            wrapper.ssl,
-            wrapper.client,
-            wrapper.server,
-            wrapper.send,
-        )
-        self._protocol.on_websocket = self.on_websocket
-
 
 class HttpConnection:
-    """An open connection and the cancel scope that enforces its deadline."""
+    """One client's socket and HTTP state."""
 
-    def __init__(self, stream: WriteTimeoutStream, seconds: float) -> None:
-        self.stream = stream
-        self.scope = trio.CancelScope()
-        self.extend(seconds)
+    def __init__(self, stream: trio.SocketStream, limits: RpcLimits, meter: Meter) -> None:
+        self.meter = meter
+        self.cancel_scope = trio.CancelScope()
+        self.is_idle = True
+        """Whether the server is waiting for the client to complete a request."""
+        self.active_at = trio.current_time()
+        self._stream = stream
+        self._limits = limits
+        self._http = h11.Connection(h11.SERVER, limits.max_header_bytes)
+        self._is_head = False
+        self._unsent = b""
 
-    def extend(self, seconds: float) -> None:
-        """Move the deadline to `seconds` from now."""
-        self.scope.deadline = trio.current_time() + seconds
+    @property
+    def client(self) -> str:
+        """The address to which limits apply."""
+        return self.meter.client
 
+    def abort(self) -> None:
+        """Free the descriptor immediately, and cancel the current request."""
+        self.cancel_scope.cancel()
+        self._stream.socket.close()
 
-class _LingeringExchange:
-    """Wraps a request's ASGI callables to discard any unread body before the response ends.
+    async def receive_some(self, max_bytes: int) -> bytes:
+        data = bytes(await self._stream.receive_some(max_bytes))
+        await wait_for_cpu()
+        return data
 
-    Hypercorn deadlocks if a response ends while its queue of body chunks is full. Many clients also read the response
-    only after they have written the whole body.
-    """
+    async def send_all(self, data: bytes) -> None:
+        """Send raw bytes. On timeout, close the socket and raise `BrokenResourceError`."""
+        with trio.move_on_after(self._limits.max_write_seconds):
+            await self._stream.send_all(data)
+            return
+        self._stream.socket.close()
+        raise trio.BrokenResourceError("write timed out")
 
-    def __init__(self, receive: Receive, send: Send, connection: HttpConnection, linger_seconds: float) -> None:
-        self._receive = receive
-        self._send = send
-        self._connection = connection
-        self._linger_seconds = linger_seconds
-        self._has_more_body = True
+    async def read_request(self) -> h11.Request | None:
+        """Return the head of the next request, or None if the client is done. Raises `HttpError` or `TooSlowError`."""
+        self._is_head = False
+        with trio.fail_after(self._limits.max_idle_seconds):
+            request = await self._read_event()
+        if not isinstance(request, h11.Request):
+            return None
+        self._is_head = request.method == b"HEAD"
+        size = len(request.target) + sum(len(name) + len(value) for name, value in request.headers)
+        if size > self._limits.max_header_bytes:  # h11 limits only incomplete headers.
+            raise HttpError.for_limit(431, "the headers are too large", "max_header_bytes")
+        headers = dict(request.headers)
+        if b"transfer-encoding" in headers and b"content-length" in headers:  # A proxy might disagree on the length.
+            raise HttpError(400, "send either Content-Length or Transfer-Encoding, not both")
+        if b"transfer-encoding" not in headers and not int(headers.get(b"content-length", 0)):
+            await self._read_event()
+        return request
+
+    async def _read_event(self) -> object:
+        try:
+            while (event := self._http.next_event()) is h11.NEED_DATA:
+                self._http.receive_data(await self.receive_some(READ_BYTES))
+        except h11.RemoteProtocolError as error:
+            if error.error_status_hint == 431:
+                raise HttpError.for_limit(431, "the headers are too large", "max_header_bytes") from None
+            raise HttpError(error.error_status_hint, f"invalid HTTP request: {str(error)[:200]}") from None
+        self.is_idle = not isinstance(event, h11.EndOfMessage)
+        return event
 
     async def receive(self) -> Message:
-        message = await self._receive()
-        self._has_more_body = message.get("more_body", False)
-        return message
+        """Return the next part of the body as an ASGI message, or raise `HttpError` if it is malformed."""
+        if self._http.they_are_waiting_for_100_continue:
+            response = h11.InformationalResponse(status_code=100, headers=[], reason="Continue")
+            await self.send_all(self._http.send(response))
+        if self._http.their_state is h11.SEND_BODY and isinstance(event := await self._read_event(), h11.Data):
+            if event.chunk_end:  # One read can hold thousands of chunks.
+                await cpu_checkpoint()
+            return {"type": "http.request", "body": bytes(event.data), "more_body": True}
+        return {"type": "http.request", "body": b"", "more_body": False}
 
     async def send(self, message: Message) -> None:
-        if self._has_more_body and message["type"] == "http.response.body" and not message.get("more_body"):
-            await self._send({**message, "more_body": True})
-            self._connection.extend(self._linger_seconds)
-            discarded = 0
-            while self._has_more_body:
-                discarded += len((await self.receive()).get("body", b""))
-                if discarded > MAX_DISCARDED_BYTES:
-                    self._connection.scope.cancel()
-            message = {**message, "body": b""}
-        await self._send(message)
+        """Send an ASGI message. The head of a response is written together with the first part of its body."""
+        if message["type"] == "http.response.start":
+            self._unsent = self._encode_head(HTTPStatus(message["status"]), message["headers"])
+            return
+        data, self._unsent = self._unsent, b""
+        if message.get("body") and not self._is_head:
+            data += self._http.send(h11.Data(message["body"]))
+        if not message.get("more_body"):
+            data += self._http.send(h11.EndOfMessage())
+        await self.send_all(data)
+
+    def _encode_head(self, status: HTTPStatus, headers: Iterable[tuple[bytes, bytes]]) -> bytes:
+        fields = [*headers, (b"date", formatdate(usegmt=True).encode())]
+        if self.is_idle:  # The rest of the request will not be parsed.
+            fields.append((b"connection", b"close"))
+        return self._http.send(h11.Response(status_code=status, headers=fields, reason=status.phrase))
+
+    def finish_request(self) -> bool:
+        """Prepare for the next request, and return whether there can be one."""
+        self.is_idle, self.active_at = True, trio.current_time()
+        if self._http.states != {h11.CLIENT: h11.DONE, h11.SERVER: h11.DONE}:
+            return False
+        self._http.start_next_cycle()
+        return True
+
+    async def discard_input(self) -> None:
+        """Read until the client closes its side or has sent too much."""
+        discarded = 0
+        while discarded < MAX_DISCARDED_BYTES and (data := await self.receive_some(READ_BYTES)):
+            discarded += len(data)
+
+    async def linger(self) -> None:
+        """Close in stages, because closing with unread input would destroy the response (RFC 9112, section 9.6)."""
+        await self._stream.send_eof()
+        with trio.move_on_after(self._limits.max_request_seconds):
+            await self.discard_input()
 
 
 class ConnectionManager:
-    """Serves an ASGI application on a bounded number of connections. When full, it evicts the longest idle one."""
+    """Serves a bounded number of connections. When full, it evicts one of the client that has the most."""
 
-    def __init__(self, app: ASGIApp, on_websocket: WebSocketHandler, limits: RpcLimits, metrics: RpcMetrics) -> None:
-        self._app = ASGIWrapper(cast(ASGIFramework, self._track))
-        self._inner = app
-        self._on_websocket = on_websocket
+    def __init__(self, app: ASGIApp, guard: RequestGuard, limits: RpcLimits, metrics: RpcMetrics) -> None:
+        self._app = app
+        self._guard = guard
         self._limits = limits
-        self._config = make_config(limits)
-        self._context = WorkerContext(None)
-        self._idle: OrderedDict[ClientAddress, HttpConnection] = OrderedDict()
-        self._busy: dict[ClientAddress, HttpConnection] = {}
         self._metrics = metrics
-        metrics.connections.set_function(self.__len__)
+        self._budget = CpuBudget(limits.cpu_share, metrics)
+        self._connections: set[HttpConnection] = set()
+        metrics.connections.set_function(self._connections.__len__)
 
-    def __len__(self) -> int:
-        return len(self._idle) + len(self._busy)
-
-    async def serve(self, listeners: list[trio.SocketListener]) -> None:
-        """Accept and serve connections until cancelled."""
-        await trio.serve_listeners(self._handle, listeners)
-
-    async def _handle(self, raw: trio.SocketStream) -> None:
-        stream = WriteTimeoutStream(raw, self._limits.max_write_seconds)
-        client = _get_client(raw)
-        if client is None or not self._ensure_capacity():
-            stream.close()
-            return
-        connection = self._idle[client] = HttpConnection(stream, self._limits.max_idle_seconds)
+    async def handle(self, stream: trio.SocketStream) -> None:
+        """Serve an accepted socket, which the caller closes. Raises only `InvariantViolation`."""
         try:
-            with connection.scope:
-                await self._serve_http1(stream, client)
-        except Exception:  # noqa: BLE001 # One connection must not stop the server.
+            peer = stream.socket.getpeername()[0]
+        except OSError:
+            return  # The client has already disconnected.
+        if len(self._connections) >= self._limits.max_connections:
+            self._evict()
+        connection = HttpConnection(stream, self._limits, Meter(self._budget, self._guard.identify_client(peer)))
+        self._connections.add(connection)
+        CURRENT_METER.set(connection.meter)
+        try:
+            with connection.cancel_scope:
+                await run_metered(self._serve, connection, peer)
+        except* (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError):
+            pass
+        except* InvariantViolation:
+            raise
+        except* Exception:  # noqa: BLE001 # One connection must not stop the node.
             self._metrics.connections_broken.inc()
-            _LOG.debug("connection ended by an error in the HTTP library", exc_info=True)
+            _LOG.exception("an RPC connection failed")
         finally:
-            self._idle.pop(client, None)
-            self._busy.pop(client, None)
-            stream.close()
+            self._connections.discard(connection)
 
-    async def _serve_http1(self, stream: WriteTimeoutStream, client: ClientAddress) -> None:
-        server = Http1Server(self._app, self._config, self._context, {}, stream)  # type: ignore[arg-type] # duck-typed
-        server.on_websocket = partial(self._upgrade, client)
-        try:
-            await server
-        except* (H2CProtocolRequiredError, H2ProtocolAssumedError):
-            self._metrics.connections_dropped.inc()
-
-    async def _upgrade(self, client: ClientAddress, request: h11.Request) -> None:
-        """Serve a WebSocket and then end the connection."""
-        connection = self._idle.pop(client, None) or self._busy.get(client)
-        if connection is None:  # The connection has just been evicted.
-            return
-        self._busy[client] = connection
-        connection.extend(math.inf)
-        path, _, query = request.target.partition(b"?")
-        scope = {
-            "type": "http",
-            "method": "GET",
-            "http_version": request.http_version.decode(),
-            "path": path.decode("latin-1"),
-            "query_string": query,
-            "headers": list(request.headers),
-            "client": client,
-        }
-        await self._on_websocket(Request(scope), connection.stream)
-        connection.scope.cancel()
-
-    def _ensure_capacity(self) -> bool:
-        """Evict the longest idle connection if necessary, and return whether a new connection fits."""
-        if len(self) < self._limits.max_connections:
-            return True
+    def _evict(self) -> None:
+        counts = Counter(connection.client for connection in self._connections)
+        victim = max(self._connections, key=lambda each: (counts[each.client], each.is_idle, -each.active_at))
+        self._connections.remove(victim)
         self._metrics.connections_dropped.inc()
-        if not self._idle:
-            return False
-        _, oldest = self._idle.popitem(last=False)
-        oldest.scope.cancel()
-        return True
+        victim.abort()
 
-    async def _track(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Run the application for one request, and mark the connection as busy in the meantime."""
-        client = scope["client"]
-        connection = self._idle.pop(client, None)
-        if connection is None:  # The connection has just been evicted.
-            return
-        self._busy[client] = connection
-        connection.extend(self._get_busy_seconds(scope))
-        exchange = _LingeringExchange(receive, send, connection, self._limits.max_request_seconds)
+    async def _serve(self, connection: HttpConnection, peer: str) -> None:
+        direct_client = connection.client
         try:
-            await self._inner(scope, exchange.receive, exchange.send)
-        finally:
-            connection.extend(self._limits.max_idle_seconds)
-            if self._busy.pop(client, None) is not None:
-                self._idle[client] = connection
-
-    def _get_busy_seconds(self, scope: Scope) -> float:
-        """Return the time allowed to read the body, handle it, and write the response headers and body."""
-        if scope.get("path") == EVENTS_PATH:
-            return math.inf
-        return 2 * self._limits.max_request_seconds + 2 * self._limits.max_write_seconds
-
-
-def make_config(limits: RpcLimits) -> Config:
-    """Return hypercorn's configuration, with its logging, server header and idle timer disabled."""
-    config = Config()
-    config.accesslog = None
-    config.errorlog = None
-    config.include_server_header = False
-    config.keep_alive_timeout = math.inf
-    config.keep_alive_max_requests = 1_000_000
-    config.h11_max_incomplete_size = limits.max_header_bytes
-    config.max_app_queue_size = 2
-    config.wsgi_max_body_size = limits.max_body_bytes
-    return config
+            while request := await connection.read_request():
+                scope = _make_scope(request, connection)
+                if forwarded := Headers(scope=scope).getlist("x-forwarded-for"):
+                    connection.meter.client = self._guard.identify_client(peer, ",".join(forwarded))
+                await wait_for_cpu()
+                await self._app(scope, connection.receive, connection.send)
+                connection.meter.client = direct_client
+                if not connection.finish_request():
+                    break
+        except HttpError as error:
+            self._metrics.rejected.labels(error.http_status).inc()
+            await error.to_response()({"type": "http"}, connection.receive, connection.send)
+        await connection.linger()
 
 
-def _get_client(stream: trio.SocketStream) -> ClientAddress | None:
-    """Return the remote address as it appears in the ASGI scope, or None if the client has disconnected."""
-    try:
-        address = stream.socket.getpeername()
-    except OSError:
-        return None
-    return (str(address[0]), int(address[1]))
+def _make_scope(request: h11.Request, connection: HttpConnection) -> Scope:
+    path, _, query = request.target.partition(b"?")
+    headers = list(request.headers)
+    if path.lower().startswith((b"http://", b"https://")):  # The absolute form overrides Host (RFC 9112, 3.2.2).
+        host, _, rest = path.partition(b"://")[2].partition(b"/")
+        path, headers = b"/" + rest, [(b"host", host), *(header for header in headers if header[0] != b"host")]
+    return {
+        "type": "http",
+        "asgi": {"version": "3.0", "spec_version": "2.4"},
+        "http_version": request.http_version.decode(),
+        "method": request.method.decode(),
+        "path": unquote(path.decode("latin-1")),
+        "query_string": query,
+        "headers": headers,
+        "connection": connection,
+    }

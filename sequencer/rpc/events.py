@@ -6,19 +6,19 @@ reading is disconnected by the connection's write timeout.
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator
 from contextlib import aclosing
 
 import trio
 from starlette.requests import Request
-from starlette.responses import StreamingResponse
-from starlette.types import Receive, Scope, Send
+from starlette.types import Send
 
 from sequencer.api.encoding import encode_json
 from sequencer.api.errors import ErrorCode
 from sequencer.api.results import PrunedEvent
 from sequencer.codec import U64_MAX
 from sequencer.rpc.backend import RpcBackend, UnavailableError
+from sequencer.rpc.cpu_budget import run_metered
 from sequencer.rpc.guard import HttpError
 from sequencer.rpc.limits import EVENT_BYTES_PER_UNIT, MESSAGE_UNITS, READ_ITEM_UNITS, Throttle
 from sequencer.rpc.methods.blocks import BLOCKS_PER_READ, make_block_response, make_certificate_info
@@ -26,23 +26,30 @@ from sequencer.types.primitives import Height
 
 KEEP_ALIVE_SECONDS = 5.0
 """An idle stream sends a comment at this interval, so that both sides can detect a dead connection."""
+_HEADERS = (
+    (b"content-type", b"text/event-stream; charset=utf-8"),
+    (b"cache-control", b"no-store"),
+    (b"x-accel-buffering", b"no"),  # nginx would otherwise hold events back.
+    (b"connection", b"close"),
+)
 
 
-class EventStream(StreamingResponse):
-    """An endless streaming response. It calls `on_close` when it ends for any reason."""
+async def stream_events(backend: RpcBackend, throttle: Throttle, request: Request, send: Send) -> None:
+    """Respond with events until the client closes its side or the node stops serving blocks."""
+    start = read_start_height(request)
 
-    def __init__(self, backend: RpcBackend, throttle: Throttle, start: Height, on_close: Callable[[], None]) -> None:
-        self._events = generate_events(backend, throttle, start)
-        super().__init__(self._events, media_type="text/event-stream")
-        self.headers["cache-control"] = "no-store"
-        self._on_close = on_close
+    async def watch_client() -> None:
+        await request["connection"].discard_input()
+        request["connection"].abort()
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        try:
-            await super().__call__(scope, receive, send)
-        finally:
-            self._on_close()
-            await self._events.aclose()
+    await send({"type": "http.response.start", "status": 200, "headers": list(_HEADERS)})
+    if request.method != "HEAD":
+        async with trio.open_nursery() as nursery, aclosing(generate_events(backend, throttle, start)) as events:
+            nursery.start_soon(run_metered, watch_client)
+            async for event in events:
+                await send({"type": "http.response.body", "body": event.encode(), "more_body": True})
+            nursery.cancel_scope.cancel()
+    await send({"type": "http.response.body"})
 
 
 def read_start_height(request: Request) -> Height:

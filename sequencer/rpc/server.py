@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 import trio
 from prometheus_client import CollectorRegistry
 
-from p2p.addresses import HostPort
-from p2p.sockets import open_listeners
+from p2p.sockets import open_listeners, serve_listeners
 from sequencer.rpc.application import RpcApplication
 from sequencer.rpc.backend import RpcBackend
+from sequencer.rpc.config import RpcConfig
 from sequencer.rpc.connections import ConnectionManager
-from sequencer.rpc.dispatch import RpcDispatcher
 from sequencer.rpc.guard import RequestGuard
-from sequencer.rpc.limits import RpcLimits
-from sequencer.rpc.methods import HANDLERS
 from sequencer.rpc.metrics import RpcMetrics
 
 if TYPE_CHECKING:
@@ -26,22 +21,9 @@ if TYPE_CHECKING:
 LISTEN_BACKLOG = 1_024
 
 
-@dataclass(frozen=True, slots=True)
-class RpcAddress:
-    """The address that the server listens on."""
-
-    host: str = "127.0.0.1"
-    """The interface's IP address. The server has no authentication, so expose it only through a proxy."""
-    port: int = 0
-    """With 0, the operating system chooses a free port."""
-    allowed_hosts: Sequence[str] = field(default=())
-    """Additional host names, without ports, that are accepted in the `Host` header."""
-
-
 async def serve_rpc(
     backend: RpcBackend,
-    address: RpcAddress,
-    limits: RpcLimits | None = None,
+    config: RpcConfig,
     *,
     registry: CollectorRegistry | None = None,
     task_status: TaskStatus[int] = trio.TASK_STATUS_IGNORED,
@@ -54,14 +36,8 @@ async def serve_rpc(
         ListenError: The port cannot be bound.
         InvariantViolation: A handler detected an inconsistency, so the node must stop.
     """
-    limits = limits or RpcLimits()
-    metrics = RpcMetrics(registry or CollectorRegistry())
-    dispatcher = RpcDispatcher(backend, HANDLERS, limits, metrics)
-    guard = RequestGuard((*address.allowed_hosts, f"[{address.host}]" if ":" in address.host else address.host))
-    application = RpcApplication(backend, dispatcher, guard, limits, metrics)
-    listeners = await open_listeners(HostPort(address.host, address.port), LISTEN_BACKLOG)
-    connections = ConnectionManager(application.asgi, application.serve_websocket, limits, metrics)
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(dispatcher.watch_invariants)
-        nursery.start_soon(connections.serve, listeners)
-        task_status.started(int(listeners[0].socket.getsockname()[1]))
+    metrics, guard = RpcMetrics(registry or CollectorRegistry()), RequestGuard(config)
+    connections = ConnectionManager(RpcApplication(backend, guard, config, metrics), guard, config.limits, metrics)
+    listeners = await open_listeners(config.listen, LISTEN_BACKLOG)
+    task_status.started(int(listeners[0].socket.getsockname()[1]))
+    await serve_listeners(connections.handle, listeners, metrics.accept_failures.inc)

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import json
+import os
 import random
+import re
 import ssl
 from abc import abstractmethod
+from base64 import b64encode
 from collections.abc import Mapping
 from contextlib import aclosing
 from functools import cache
@@ -61,9 +64,34 @@ class Backoff:
 
 
 @cache
-def _get_tls_context() -> ssl.SSLContext:
-    """Return a context that all endpoints share, because loading the root certificates is slow."""
-    return httpx.create_ssl_context(trust_env=False)
+def _load_tls_context(file: str | None, directory: str | None) -> ssl.SSLContext:
+    """Trust the given certificates or, by default, those of the system and certifi. Loading them is slow."""
+    if not (file or directory):
+        context = httpx.create_ssl_context(trust_env=False)
+        context.load_default_certs()
+        return context
+    try:
+        return ssl.create_default_context(cafile=file or None, capath=directory or None)
+    except OSError as error:
+        raise UnreachableError(f"SSL_CERT_FILE: cannot load {file}: {error}", check="connect") from None
+
+
+def _describe(error: BaseException) -> str:
+    """Describe a failure by its root cause, which httpx and trio wrap in exceptions that often have no text."""
+    text, cause = str(error) or type(error).__name__, error
+    while True:
+        if isinstance(cause, ssl.SSLCertVerificationError):
+            return f"TLS certificate rejected: {cause.verify_message}; SSL_CERT_FILE selects the trusted authorities"
+        if isinstance(cause, ssl.SSLError):
+            return f"TLS failed: {cause.reason or cause}; check that the server uses HTTPS"
+        if isinstance(cause, trio.TooSlowError):
+            return "timed out"
+        if isinstance(cause, OSError) and cause.strerror:
+            return cause.strerror
+        inner = cause.exceptions[0] if isinstance(cause, BaseExceptionGroup) else cause.__cause__ or cause.__context__
+        if inner is None:
+            return text
+        cause = inner
 
 
 class _Body(httpx.AsyncByteStream):
@@ -111,11 +139,15 @@ class Connection(trio.abc.AsyncResource):
         with trio.CancelScope(shield=True):
             await trio.aclose_forcefully(self._stream)
 
-    async def handshake(self, host: str, target: str) -> None:
-        await self._socket.send_event(events.Request(host, target))
-        if not isinstance(await self._socket.receive_event(), events.AcceptConnection):
-            body = await self._socket.receive_event()
-            raise _parse_error(self._url, body.data if isinstance(body, events.RejectData) else b"")
+    async def handshake(self, url: httpx.URL) -> None:
+        credentials = b64encode(f"{url.username}:{url.password}".encode())
+        headers = [(b"authorization", b"Basic " + credentials)] if url.userinfo else []
+        await self._socket.send_event(events.Request(url.netloc.decode(), url.raw_path.decode(), extra_headers=headers))
+        response = await self._socket.receive_event()
+        if isinstance(response, events.RejectConnection):
+            body = await self._socket.receive_event() if response.has_body else None
+            data = body.data if isinstance(body, events.RejectData) else b""
+            raise _make_error(self._url, _parse_response(data), response.status_code)
 
     async def send(self, request: SubmitRequest) -> None:
         try:
@@ -130,7 +162,7 @@ class Connection(trio.abc.AsyncResource):
         except DisconnectedError as error:
             raise UnreachableError(f"{self._url}: {error}") from None
         if data.startswith(_ERROR_PREFIX):
-            raise _parse_error(self._url, decode(data, ErrorMessage, "error").response)
+            raise _make_error(self._url, _parse_response(decode(data, ErrorMessage, "error").response))
         return decode(data, schema, "message")
 
 
@@ -138,13 +170,21 @@ class Endpoint(RpcCaller):
     """A pool of keep-alive connections to one node. Calls may run concurrently."""
 
     def __init__(self, url: str, max_response_bytes: int = MAX_RESPONSE_BYTES) -> None:
-        """Take a URL such as `http://127.0.0.1:8600`. Proxy settings in the environment are ignored."""
-        self.url = url.rstrip("/") + "/"
+        """Take a URL such as `http://[::1]:8600` or `https://example.org/prefix`. `ws` and `wss` are synonyms.
+
+        `SSL_CERT_FILE` and `SSL_CERT_DIR` select the trusted certificates. Proxy settings are ignored.
+        """
+        base, separator, query = re.sub(r"(?i)^ws(?=s?:)", "http", url).partition("?")
+        self._base, self._query = base.rstrip("/") + "/", separator + query
+        self.url = re.sub(r"//[^/]*@", "//", self._base, count=1)
+        """The URL for messages. It omits the credentials and the query, which may be secret."""
         self._max_response_bytes = max_response_bytes
         self._next_id = 0
-        self._is_tls = url.lower().startswith("https:")
+        self._is_tls = base.lower().startswith("https:")
+        trusted = os.environ.get("SSL_CERT_FILE"), os.environ.get("SSL_CERT_DIR")
+        self._tls = _load_tls_context(*trusted) if self._is_tls else _NO_TLS
         self._http = httpx.AsyncClient(
-            verify=_get_tls_context() if self._is_tls else _NO_TLS,
+            verify=self._tls,
             timeout=httpx.Timeout(RESPONSE_TIMEOUT_SECONDS, connect=CONNECT_TIMEOUT_SECONDS),
             limits=httpx.Limits(max_connections=MAX_CONNECTIONS, keepalive_expiry=5.0),
             headers={"content-type": "application/json", "accept-encoding": "identity"},
@@ -160,40 +200,46 @@ class Endpoint(RpcCaller):
         self._next_id += 1
         request = {"jsonrpc": "2.0", "id": self._next_id, "method": method, "params": parameters}
         try:
-            value = json.loads(await self._post(encode_json(request).encode()))
-        except (httpx.ConnectError, httpx.ConnectTimeout, httpx.UnsupportedProtocol, httpx.InvalidURL) as error:
-            raise UnreachableError(f"{self.url}: {str(error) or type(error).__name__}", check="connect") from None
+            status, body = await self._post(encode_json(request).encode())
+        except (httpx.ConnectError, httpx.ConnectTimeout, httpx.InvalidURL) as error:
+            raise UnreachableError(f"{self.url}: {_describe(error)}", check="connect") from None
         except (httpx.HTTPError, ValueError, RecursionError) as error:
-            raise UnreachableError(f"{self.url}: {str(error) or type(error).__name__}") from None
-        if not isinstance(value, dict):
-            raise UnreachableError(f"{self.url}: the response is not JSON-RPC")
-        if "result" in value and value.get("id") == request["id"]:
-            return value["result"]
-        raise _make_error(self.url, value.get("error"))
+            raise UnreachableError(f"{self.url}: {_describe(error)}") from None
+        response = _parse_response(body)
+        if "result" in response and response.get("id") == request["id"]:
+            return response["result"]
+        raise _make_error(self.url, response, status)
+
+    def _make_url(self, target: str = "") -> httpx.URL:
+        query = self._query.replace("?", "&", 1) if "?" in target else self._query
+        url = httpx.URL(self._base + target.lstrip("/") + query)
+        if url.scheme not in ("http", "https") or not url.host or not 0 <= (url.port or 0) < 1 << 16:
+            raise httpx.InvalidURL("expected a URL such as http://127.0.0.1:8600")
+        return url
 
     async def connect(self, target: str, seconds: float = RESPONSE_TIMEOUT_SECONDS) -> Connection:
         """Open a WebSocket to a path with an optional query, within `seconds`. Raises like `call`."""
         try:
-            url = httpx.URL(self.url + target.lstrip("/"))
+            url = self._make_url(target)
             with trio.fail_after(seconds):
                 stream: trio.abc.Stream = await trio.open_tcp_stream(
                     url.host, url.port or (443 if self._is_tls else 80)
                 )
                 if self._is_tls:
-                    stream = trio.SSLStream(stream, _get_tls_context(), server_hostname=url.host, https_compatible=True)
+                    stream = trio.SSLStream(stream, self._tls, server_hostname=url.host, https_compatible=True)
                 connection = Connection(self.url, stream, self._max_response_bytes)
                 try:
-                    await connection.handshake(url.netloc.decode(), url.raw_path.decode())
+                    await connection.handshake(url)
                 except BaseException:
                     await connection.aclose()
                     raise
                 return connection
         except (OSError, ValueError, httpx.InvalidURL, DisconnectedError, trio.TooSlowError) as error:
-            raise UnreachableError(f"{self.url}: {str(error) or type(error).__name__}", check="connect") from None
+            raise UnreachableError(f"{self.url}: {_describe(error)}", check="connect") from None
 
-    async def _post(self, body: bytes) -> bytearray:
-        """Return the raw response body. It is never decompressed, because that would bypass the size limit."""
-        request = self._http.build_request("POST", self.url, content=body)
+    async def _post(self, body: bytes) -> tuple[int, bytearray]:
+        """Return the status and the body, which is never decompressed because that would bypass the size limit."""
+        request = self._http.build_request("POST", self._make_url(), content=body)
         request.stream = _Body(body)
         data = bytearray()
         async with aclosing(await self._http.send(request, stream=True)) as response:
@@ -205,19 +251,22 @@ class Endpoint(RpcCaller):
         if scope.cancel_called:
             message = f"{self.url}: the response exceeds max_response_bytes ({self._max_response_bytes})"
             raise UnreachableError(message, check="response.size")
-        return data
+        return response.status_code, data
 
 
-def _parse_error(url: str, response: bytes) -> Exception:
+def _parse_response(body: bytes | bytearray) -> dict[str, Any]:
     try:
-        return _make_error(url, json.loads(response)["error"])
-    except (ValueError, RecursionError, LookupError, TypeError):
-        return _make_error(url, None)
+        value = json.loads(body)
+    except (ValueError, RecursionError):
+        return {}
+    return value if isinstance(value, dict) else {}
 
 
-def _make_error(url: str, error: object) -> Exception:
+def _make_error(url: str, response: Mapping[str, object], status: int | None = None) -> Exception:
+    error = response.get("error")
     if not isinstance(error, dict) or type(error.get("code")) is not int:
-        return UnreachableError(f"{url}: the response is not JSON-RPC")
+        prefix = f"HTTP {status} {httpx.codes.get_reason_phrase(status)}; " if status else ""
+        return UnreachableError(f"{url}: {prefix}the response is not JSON-RPC")
     data = error.get("data")
     error_type = RejectedError if error["code"] == ErrorCode.REJECTED else ResponseError
     return error_type(error["code"], str(error.get("message")), data if isinstance(data, dict) else {})

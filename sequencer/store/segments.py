@@ -13,6 +13,8 @@ from typing import NamedTuple
 from sequencer.store.disk import AppendFile, Disk, read_until_bad_sector, remove_file, try_read, wrap_os_errors
 from sequencer.store.encoding import Frame, read_frame, scan_frames
 
+MAX_OPEN_SEGMENTS = 8
+"""The number of descriptors that one reader caches."""
 MAX_SEGMENT_BYTES = 64 << 20
 """The size at which a segment is rotated. The last write may exceed it."""
 
@@ -109,6 +111,8 @@ class SegmentReader:
 
     def _open(self, number: int) -> int | None:
         if number not in self._descriptors:
+            if len(self._descriptors) >= MAX_OPEN_SEGMENTS:
+                os.close(self._descriptors.pop(next(iter(self._descriptors))))
             path = get_segment_path(self._directory, number)
             with wrap_os_errors("open", path):
                 try:

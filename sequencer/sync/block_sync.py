@@ -52,6 +52,8 @@ class BlockSync:
         self._heights: dict[ValidatorIndex, Height] = {}
         self._highest: Height = 0
         """The greatest height ever reported, which avoids scanning all peers on each poll."""
+        self._source_height: Height = 0
+        """The height that the peer of the latest response reported."""
         self._pending: _PendingRequest | None = None
         self._late: set[ValidatorIndex] = set()
         """Peers with an abandoned request. One late response from each is still accepted."""
@@ -68,6 +70,11 @@ class BlockSync:
         """Record that a peer claims to have finalized `height`."""
         self._heights[peer] = max(height, self._heights.get(peer, 0))
         self._highest = max(height, self._highest)
+
+    def is_behind(self, height: Height) -> bool:
+        """Return whether peers claim to be well above `height`. A full node hears only the peer that it follows."""
+        limit = height + MIN_BEHIND_HEIGHTS
+        return self._weak_quorum_reached(limit) or (self.rotation is not None and self._source_height >= limit)
 
     def on_connected(self, peer: ValidatorIndex) -> None:
         """Add a peer to a full node's rotation."""
@@ -147,6 +154,7 @@ class BlockSync:
             self._late.discard(peer)
         else:
             self._pending = None
+        self._source_height = response.newest
         blocks = tuple(block for block in response.blocks if block.header.height > head.height)
         if not blocks and is_late and response.blocks:
             return ()  # Another peer has already supplied these blocks.

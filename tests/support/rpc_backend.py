@@ -220,6 +220,7 @@ class InMemoryBackend:
             chain_id=self._genesis.chain_id,
             network=self._genesis.name,
             role="validator",
+            problems={} if self.engine.height else {"starting": "no block yet"},
             observer_reason=None,
             alarm=None,
             view=self.engine.header.view,

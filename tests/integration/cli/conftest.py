@@ -19,7 +19,8 @@ from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.devnet.network import DevnetConfig, NetworkSpec, generate_network
 from sequencer.devnet.rollups import DEFAULT_ROLLUPS
 from sequencer.rpc.backend import BlockRecord
-from sequencer.rpc.server import RpcAddress, serve_rpc
+from sequencer.rpc.config import RpcConfig
+from sequencer.rpc.server import serve_rpc
 from sequencer.types.commitment import CommitmentCertificate
 from sequencer.types.effects import SubmissionResult
 from sequencer.types.signing import SignatureKind, compute_signing_bytes, encode_signers
@@ -106,5 +107,5 @@ class Shell:
 async def shell(nursery: trio.Nursery, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Shell:
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
     node = InstantNode(generate_network(DevnetConfig(4, DEFAULT_ROLLUPS, 5)))
-    port = await nursery.start(serve_rpc, node, RpcAddress())
+    port = await nursery.start(serve_rpc, node, RpcConfig())
     return Shell(node, f"http://127.0.0.1:{port}", tmp_path)

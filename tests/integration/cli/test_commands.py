@@ -14,7 +14,8 @@ from sequencer.codec import decode
 from sequencer.devnet.network import DevnetConfig, generate_network
 from sequencer.devnet.rollups import DEFAULT_ROLLUPS
 from sequencer.keys import write_key
-from sequencer.rpc.server import RpcAddress, serve_rpc
+from sequencer.rpc.config import RpcConfig
+from sequencer.rpc.server import serve_rpc
 from sequencer.types.fees import compute_inclusion_fee
 from sequencer.types.item import SignedBundle
 from tests.integration.cli.conftest import CommandResult, InstantNode, Shell
@@ -347,7 +348,7 @@ async def test_load_exits_1_when_accepted_transactions_are_never_ordered(
 
 async def test_load_rejects_endpoints_of_different_networks(shell: Shell, nursery: trio.Nursery) -> None:
     other = InstantNode(generate_network(DevnetConfig(4, DEFAULT_ROLLUPS, 6)))
-    port = await nursery.start(serve_rpc, other, RpcAddress())
+    port = await nursery.start(serve_rpc, other, RpcConfig())
     endpoints = ("--rpc", shell.url, "--rpc", f"http://127.0.0.1:{port}")
     command = await shell.run("load", "--rate", "20", "--seconds", "1", *endpoints)
     assert command.status == 2

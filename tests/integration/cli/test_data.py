@@ -10,7 +10,8 @@ import pytest
 import trio
 
 from sequencer.devnet.network import DevnetConfig, generate_network
-from sequencer.rpc.server import RpcAddress, serve_rpc
+from sequencer.rpc.config import RpcConfig
+from sequencer.rpc.server import serve_rpc
 from sequencer.sdk import Account, Client
 from sequencer.sdk.builder import MAX_ENTRY_BYTES
 from tests.integration.cli.conftest import InstantNode, Shell
@@ -22,7 +23,7 @@ GUIDE = read_document("docs/guides/data-rollups.md")
 @pytest.fixture
 async def shell(nursery: trio.Nursery, tmp_path: Path) -> Shell:
     node = InstantNode(generate_network(DevnetConfig(4, "alpha,feed:data", 5)))
-    return Shell(node, f"http://127.0.0.1:{await nursery.start(serve_rpc, node, RpcAddress())}", tmp_path)
+    return Shell(node, f"http://127.0.0.1:{await nursery.start(serve_rpc, node, RpcConfig())}", tmp_path)
 
 
 def write(shell: Shell, data: bytes) -> str:

@@ -9,8 +9,9 @@ import httpx
 import pytest
 import trio
 
+from sequencer.rpc.config import RpcConfig
 from sequencer.rpc.limits import RpcLimits
-from sequencer.rpc.server import RpcAddress, serve_rpc
+from sequencer.rpc.server import serve_rpc
 from tests.support.rpc_backend import InMemoryBackend
 
 
@@ -54,7 +55,7 @@ class RunningServer:
 
 async def serve(nursery: trio.Nursery, node: InMemoryBackend, limits: RpcLimits | None = None) -> RunningServer:
     """Start a server that ends with the nursery."""
-    return RunningServer(node, await nursery.start(serve_rpc, node, RpcAddress(), limits))
+    return RunningServer(node, await nursery.start(serve_rpc, node, RpcConfig(limits=limits or RpcLimits())))
 
 
 @pytest.fixture

@@ -49,8 +49,6 @@ INVALID_REQUESTS: dict[str, object] = {
     "no method": {"jsonrpc": "2.0", "id": 1},
     "method not text": {"jsonrpc": "2.0", "id": 1, "method": 5},
     "id an object": {"jsonrpc": "2.0", "id": {}, "method": "seq_status"},
-    "id a float": {"jsonrpc": "2.0", "id": 1.5, "method": "seq_status"},
-    "id too long": {"jsonrpc": "2.0", "id": "x" * 129, "method": "seq_status"},
     "unknown member": {"jsonrpc": "2.0", "id": 1, "method": "seq_status", "extra": 1},
 }
 
@@ -74,7 +72,6 @@ async def test_dev_methods_are_not_found_outside_a_devnet(nursery: trio.Nursery)
 PARAMETERS: dict[str, tuple[str, object, str]] = {
     "unknown parameter": ("seq_status", {"x": 1}, "$.x"),
     "too many parameters": ("seq_getBlock", [1, False, 3], "$"),
-    "parameters not a structure": ("seq_getBlock", "1", "$"),
     "missing": ("seq_getTransactionReceipt", {}, "$.id"),
     "upper-case hex": ("seq_getTransactionReceipt", {"id": "0x" + "AB" * 32}, "$.id"),
     "short id": ("seq_getTransactionReceipt", {"id": "0x00"}, "$.id"),

@@ -112,9 +112,9 @@ async def test_invalid_start_height_gets_http_400(server: RunningServer) -> None
             assert (await http.get(server.url + "events" + query)).status_code == 400
 
 
-async def test_head_request_is_rejected_without_opening_a_stream(server: RunningServer) -> None:
+async def test_head_request_succeeds_without_holding_a_stream(server: RunningServer) -> None:
     async with httpx.AsyncClient(trust_env=False) as http:
-        assert (await http.head(server.url + "events")).status_code == 405
+        assert (await http.head(server.url + "events")).status_code == 200
         assert "sequencer_rpc_streams 0" in (await http.get(server.url + "metrics")).text
 
 

@@ -12,7 +12,8 @@ import trio
 from sequencer.api.results import StatusResponse
 from sequencer.errors import InvariantViolation
 from sequencer.rpc.backend import UnavailableError
-from sequencer.rpc.server import RpcAddress, serve_rpc
+from sequencer.rpc.config import RpcConfig
+from sequencer.rpc.server import serve_rpc
 from tests.integration.rpc.conftest import serve
 from tests.support.rpc_backend import InMemoryBackend
 
@@ -53,5 +54,5 @@ async def test_invariant_violation_stops_the_server() -> None:
 
     with pytest.RaisesGroup(InvariantViolation, flatten_subgroups=True), trio.fail_after(10):
         async with trio.open_nursery() as nursery:
-            await request_status(await nursery.start(serve_rpc, node, RpcAddress()))
+            await request_status(await nursery.start(serve_rpc, node, RpcConfig()))
             await trio.sleep_forever()

@@ -10,9 +10,11 @@ import httpx
 import pytest
 import trio
 
+from p2p.addresses import HostPort
 from p2p.errors import ListenError
+from sequencer.rpc.config import RpcConfig
 from sequencer.rpc.limits import RpcLimits
-from sequencer.rpc.server import RpcAddress, serve_rpc
+from sequencer.rpc.server import serve_rpc
 from tests.integration.rpc.conftest import RunningServer, serve
 from tests.support.rpc_backend import InMemoryBackend
 
@@ -88,7 +90,7 @@ async def test_unknown_host_is_rejected(server: RunningServer) -> None:
 async def test_cors_preflight_is_not_approved(server: RunningServer) -> None:
     async with httpx.AsyncClient(trust_env=False) as http:
         response = await http.options(server.url, headers={"origin": "https://evil.example"})
-    assert response.status_code == 405
+    assert response.status_code == 403
     assert not [name for name in response.headers if name.startswith("access-control")]
 
 
@@ -248,4 +250,4 @@ async def test_client_over_the_rate_limit_is_rejected_until_the_bucket_refills(n
 
 async def test_server_fails_to_start_on_a_port_in_use(server: RunningServer) -> None:
     with pytest.raises(ListenError, match=str(server.port)):
-        await serve_rpc(InMemoryBackend(), RpcAddress(port=server.port))
+        await serve_rpc(InMemoryBackend(), RpcConfig(HostPort("127.0.0.1", server.port)))

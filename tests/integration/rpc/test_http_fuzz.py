@@ -65,7 +65,7 @@ async def count_connections(server: RunningServer) -> float:
 
 @pytest.mark.parametrize("seed", [1, 2])
 async def test_mutated_requests_leak_no_connections(
-    nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch, seed: int
+    nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, seed: int
 ) -> None:
     monkeypatch.setattr(events, "KEEP_ALIVE_SECONDS", 0.1)
     server = await serve(nursery, InMemoryBackend(), LIMITS)
@@ -75,6 +75,7 @@ async def test_mutated_requests_leak_no_connections(
             for _ in range(10):
                 clients.start_soon(send_and_disconnect, server.port, mutate_request(rng), rng.random() / 20)
     assert await server.result("seq_status")
+    assert not caplog.records
     with trio.fail_after(20):
         while await count_connections(server) > 0:
             await trio.lowlevel.checkpoint()

@@ -437,7 +437,7 @@ async def test_health_check_fails_until_the_first_block(server: RunningServer) -
         server.node.advance()
         after = await http.get(server.url + "health")
     assert (before.status_code, after.status_code) == (503, 200)
-    assert (before.json()["reason"], after.json()["reason"]) == ("no block yet", None)
+    assert (list(before.json()["problems"]), after.json()["problems"]) == (["starting"], {})
 
 
 async def test_metrics_count_calls_by_method(server: RunningServer) -> None:

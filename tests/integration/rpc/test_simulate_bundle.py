@@ -147,4 +147,4 @@ async def test_large_simulation_exceeds_the_rate_limit(nursery: trio.Nursery) ->
     await simulate(server, small)
     item = SignedBundle(large, small.signatures).item_bytes
     error: Any = await server.error("seq_simulateBundle", {"transaction": {"item": to_hex(item)}})
-    assert (error["code"], error["data"]["limit"]) == (-32005, "rate")
+    assert (error["code"], error["data"]["limit"]) == (-32005, "rate_burst")

@@ -73,7 +73,7 @@ def test_documented_limits_match_the_defaults() -> None:
     listed = {strip_code(row[0]): float(row[1]) for row in table}
     defaults = RpcLimits()
     known = {field.name: float(getattr(defaults, field.name)) for field in fields(defaults)}
-    assert listed == {name: known[name] for name in listed}
+    assert listed == known
 
 
 @pytest.mark.parametrize("method", sorted(HANDLERS))

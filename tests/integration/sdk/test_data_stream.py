@@ -13,7 +13,8 @@ from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import LocalError, VerificationError
 from sequencer.rpc.backend import BlockRecord
 from sequencer.rpc.block_feed import make_block_message
-from sequencer.rpc.server import RpcAddress, serve_rpc
+from sequencer.rpc.config import RpcConfig
+from sequencer.rpc.server import serve_rpc
 from sequencer.sdk import Client
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.finality import FinalityVerifier
@@ -44,7 +45,7 @@ def make_node() -> InMemoryBackend:
 
 
 async def read(nursery: trio.Nursery, start: int, *nodes: InMemoryBackend) -> list[tuple[int, list[bytes]]]:
-    urls = [f"http://127.0.0.1:{await nursery.start(serve_rpc, node, RpcAddress())}" for node in nodes]
+    urls = [f"http://127.0.0.1:{await nursery.start(serve_rpc, node, RpcConfig())}" for node in nodes]
     async with Client(urls, GENESIS) as client, aclosing(client.follow_data("feed", start)) as stream:
         blocks = [await anext(stream) for _ in range(start, len(STREAM) + 1)]
     return [(block.height, [entry for each in block.publications for entry in each.entries]) for block in blocks]

@@ -16,7 +16,7 @@ from sequencer.cli.output import print_result
 from sequencer.errors import LocalError, SequencerError, StoreError, VerificationError
 from tests.support.cli import list_commands
 
-SLOW_IMPORTS = {"trio", "libp2p", "httpx", "starlette", "hypercorn", "nacl", "cryptography", "pyrsistent", "psutil"}
+SLOW_IMPORTS = {"trio", "libp2p", "httpx", "starlette", "h11", "nacl", "cryptography", "pyrsistent", "psutil"}
 
 
 def find_slow_imports(commands: list[list[str]]) -> set[str]:

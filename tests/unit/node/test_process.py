@@ -1,9 +1,8 @@
-"""Resource limits and signal handling of a node process."""
+"""Garbage collection and signal handling of a node process."""
 
 from __future__ import annotations
 
 import os
-import resource
 import signal
 from typing import Any
 
@@ -12,26 +11,13 @@ import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from sequencer.node.process import (
-    DESCRIPTOR_LIMIT,
     GC_INTERVAL_SECONDS,
     GC_INTERVALS_PER_FULL_COLLECTION,
     _run,
     _stop_on_signal,
     collect_garbage,
-    raise_descriptor_limit,
 )
 from tests.support.waiting import wait_until
-
-
-def test_low_descriptor_limit_is_raised() -> None:
-    """Otherwise RPC clients could use up the descriptors that the store needs."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (256, hard))
-    try:
-        raise_descriptor_limit()
-        assert resource.getrlimit(resource.RLIMIT_NOFILE) == (min(DESCRIPTOR_LIMIT, hard), hard)
-    finally:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
 async def test_first_signal_after_stdin_closes_does_not_force_an_exit(

@@ -33,7 +33,7 @@ class Node:
         stub = Mock()
         self.publisher = Publisher(stub, stub, stub, stub, self.engine.commitment, CollectorRegistry())
         replica: Any = SimpleNamespace(engine=self.engine)
-        settings: dict[str, Any] = {"durability": "os", "executes": None, "accounts": None}
+        settings: dict[str, Any] = {"health": stub, "durability": "os", "executes": None, "accounts": None}
         self.backend = NodeBackend("val0", EXTERNAL_GENESIS, replica, stub, self.publisher, stub, **settings)
         self.item, _ = self.chain.make_item(self.chain.bundle(write_leg(DELTA, "asked")))
 

@@ -1,0 +1,74 @@
+# Alerting rules for a scrape job named "sequencer". docs/guides/monitoring.md gives the remedies.
+groups:
+  - name: sequencer
+    rules:
+      - alert: SequencerDown
+        expr: up{job="sequencer"} == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} does not respond."
+      - alert: SequencerStoppedSigning
+        expr: sequencer_health_problem{problem=~"alarm|not_signing|frozen"} == 1
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} needs an operator: {{ $labels.problem }}."
+      - alert: SequencerNoProgress
+        expr: sequencer_health_problem{problem=~"no_peers|no_quorum|stalled"} == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} makes no progress: {{ $labels.problem }}."
+      - alert: SequencerLagging
+        expr: sequencer_health_problem{problem=~"catching_up|execution_lagging|certificates_lagging"} == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is behind: {{ $labels.problem }}."
+      - alert: SequencerEquivocation
+        expr: increase(sequencer_events_total{event="evidence_held"}[10m]) > 0
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has new evidence against a validator; call seq_getEvidence."
+      - alert: SequencerRollupSuspended
+        expr: sequencer_suspended == 1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} reports that the executors of {{ $labels.rollup }} do not respond."
+      - alert: SequencerSlowDisk
+        expr: histogram_quantile(0.99, rate(sequencer_store_write_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has slow disk writes, which delay its votes."
+      - alert: SequencerClockSkew
+        expr: abs(sequencer_clock_skew_seconds) > 2
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has a clock that disagrees with block time."
+      - alert: SequencerRpcThrottled
+        expr: rate(sequencer_rpc_cpu_waits_total[5m]) > 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} delays clients; see rpc.limits.cpu_share."
+      - alert: SequencerAcceptFailures
+        expr: increase(sequencer_rpc_accept_failures_total[5m]) > 0
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has run out of file descriptors or memory."

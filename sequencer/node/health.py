@@ -1,0 +1,140 @@
+"""Decide whether a node is in step with the chain, for `/health`, `seq_status`, the metrics and the log.
+
+Leaders propose blocks even when idle, so a healthy node's heights always grow. Progress is measured on the monotonic
+clock and never against block timestamps, so a wrong wall clock does not distort the result.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections import deque
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
+
+import trio
+from prometheus_client.core import GaugeMetricFamily, Metric
+from prometheus_client.registry import Collector
+from structlog.typing import FilteringBoundLogger
+
+from sequencer.replica.statistics import ReplicaStatistics
+from sequencer.types.genesis import Genesis
+from sequencer.types.primitives import Height, ValidatorIndex
+
+CHECK_INTERVAL_SECONDS = 0.5
+MAX_BEHIND_HEIGHTS = 32
+"""A node that knows of this many final blocks above its own is catching up."""
+
+
+class Problem(enum.StrEnum):
+    """A reason why a node is unhealthy. `docs/guides/monitoring.md` gives the remedies."""
+
+    ALARM = enum.auto()
+    NOT_SIGNING = enum.auto()
+    FROZEN = enum.auto()
+    NO_PEERS = enum.auto()
+    NO_QUORUM = enum.auto()
+    STARTING = enum.auto()
+    STALLED = enum.auto()
+    CATCHING_UP = enum.auto()
+    EXECUTION_LAGGING = enum.auto()
+    CERTIFICATES_LAGGING = enum.auto()
+
+
+class _Sample(NamedTuple):
+    time: float
+    finalized: Height
+    stored: Height
+
+
+class HealthMonitor(Collector):
+    """Compares a node's heights with those of one window ago."""
+
+    def __init__(
+        self,
+        genesis: Genesis,
+        index: ValidatorIndex | None,
+        max_lag_seconds: float,
+        observe: Callable[[], tuple[ReplicaStatistics, Height]],
+        log: FilteringBoundLogger,
+    ) -> None:
+        """`observe` returns the replica's statistics and the highest height that is executed and stored."""
+        self._committee = genesis.committee
+        self._index = index
+        self._window = max_lag_seconds + (genesis.parameters.idle_ms + genesis.parameters.commitment_interval_ms) / 1000
+        self._observe = observe
+        self._log = log
+        statistics, stored = observe()
+        self._samples = deque([_Sample(trio.current_time(), statistics.finalized_height, stored)])
+        self._initial_height = max(statistics.finalized_height, stored)
+        self._logged: set[str] | None = None
+
+    async def run(self) -> None:
+        """Record the heights periodically, and log each change in the set of problems."""
+        while True:
+            await trio.sleep(CHECK_INTERVAL_SECONDS)
+            (statistics, stored), now = self._observe(), trio.current_time()
+            self._samples.append(_Sample(now, statistics.finalized_height, stored))
+            while self._samples[1].time <= now - self._window:
+                self._samples.popleft()
+            self._log_change(self.get_problems(), stored)
+
+    def _log_change(self, problems: dict[str, str], height: Height) -> None:
+        if set(problems) == self._logged:
+            return
+        self._logged = set(problems)
+        if not problems:
+            self._log.info("healthy", height=height)
+        elif Problem.STARTING in problems:
+            self._log.info("unhealthy", height=height, problems=problems)
+        else:
+            self._log.warning("unhealthy", height=height, problems=problems)
+
+    def get_problems(self) -> dict[str, str]:
+        """Return a description of each current problem by its code. The result is empty if the node is healthy."""
+        statistics, stored = self._observe()
+        found = (*_check_duties(statistics), *self._check_peers(statistics), *self._check_progress(statistics, stored))
+        return {problem.value: description for problem, description in found}
+
+    def _check_peers(self, statistics: ReplicaStatistics) -> Iterator[tuple[Problem, str]]:
+        own = [self._index] if self._index is not None and statistics.role == "validator" else []
+        if self._committee.is_quorum(sorted([*own, *statistics.peers])):
+            return
+        if not statistics.peers:
+            yield Problem.NO_PEERS, "no other validator is connected" if own else "no validator is connected"
+        if own:
+            yield (
+                Problem.NO_QUORUM,
+                f"only {len(statistics.peers) + 1} of {self._committee.size} validators are reachable",
+            )
+
+    def _check_progress(self, statistics: ReplicaStatistics, stored: Height) -> Iterator[tuple[Problem, str]]:
+        past, finalized, certified = self._samples[0], statistics.finalized_height, statistics.certified_height
+        is_due = trio.current_time() - past.time >= self._window
+        if is_due and stored <= past.stored:
+            detail = f"; {statistics.sync_state}" if statistics.sync_state else ""
+            yield Problem.STALLED, f"no new block for more than {self._window:g} s{detail}"
+        elif stored <= self._initial_height:
+            yield Problem.STARTING, "no new block since the node started"
+        if statistics.is_behind or max(finalized, certified) >= stored + MAX_BEHIND_HEIGHTS:
+            yield Problem.CATCHING_UP, f"the chain is ahead of this node's height {stored}"
+        if is_due and stored < past.finalized:
+            yield Problem.EXECUTION_LAGGING, f"height {finalized} is final, but only {stored} is executed and stored"
+        if statistics.is_halted or (is_due and certified < past.stored < stored):
+            yield Problem.CERTIFICATES_LAGGING, f"height {stored} is executed, but only {certified} is certified"
+
+    def collect(self) -> Iterator[Metric]:
+        problems = self.get_problems()
+        yield GaugeMetricFamily("sequencer_healthy", "1 if /health reports no problem.", not problems)
+        family = GaugeMetricFamily("sequencer_health_problem", "1 if /health reports the problem.", labels=["problem"])
+        for problem in Problem:
+            family.add_metric([problem.value], problem in problems)
+        yield family
+
+
+def _check_duties(statistics: ReplicaStatistics) -> Iterator[tuple[Problem, str]]:
+    if statistics.alarm is not None:
+        yield Problem.ALARM, statistics.alarm
+    if statistics.observer_reason is not None:
+        yield Problem.NOT_SIGNING, statistics.observer_reason
+    if statistics.executor is not None and statistics.executor.is_frozen:
+        yield Problem.FROZEN, "a certified result contradicts this executor's own, so it no longer attests"

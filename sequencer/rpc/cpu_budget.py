@@ -1,0 +1,167 @@
+"""One CPU budget for all RPC clients, which share the interpreter with consensus.
+
+The CPU time that a client causes is measured and becomes its debt. The budget repays all debts at a fixed total rate,
+in equal parts (max-min fairness). A client with too much debt waits, while one that uses less than its part never does.
+
+A context variable holds the current `Meter`, so any code that runs for a client can call this module's functions.
+Outside a connection they neither charge nor wait.
+"""
+
+from __future__ import annotations
+
+import time
+import types
+from collections.abc import Callable, Coroutine, Generator, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass, replace
+from typing import Any, TypeVar
+from weakref import WeakValueDictionary
+
+import trio
+
+from sequencer.rpc.metrics import RpcMetrics
+
+BURST_SECONDS = 0.05
+"""The debt that all clients together may have without waiting."""
+TICK_SECONDS = 0.005
+MAX_DEBTORS = 64
+"""Further clients share one account. Otherwise each new address would get a free call."""
+_SHARED_ACCOUNT = "*"
+_T = TypeVar("_T")
+
+
+class CpuBudget:
+    """Divides `share` of one core among clients."""
+
+    def __init__(self, share: float, metrics: RpcMetrics) -> None:
+        self._share = share
+        self._metrics = metrics
+        self._debts: dict[str, float] = {}
+        self._repaid_at = trio.current_time()
+        self._queues: WeakValueDictionary[str, trio.Lock] = WeakValueDictionary()
+        self._threads: WeakValueDictionary[str, trio.Lock] = WeakValueDictionary()
+
+    def charge(self, client: str, seconds: float) -> None:
+        self._repay()
+        account = self._get_account(client)
+        self._debts[account] = self._debts.get(account, 0) + seconds
+        self._metrics.cpu_seconds.inc(seconds)
+
+    async def wait(self, client: str) -> None:
+        """Return once the client is within its budget. If it already is, this does not yield to other tasks."""
+        if not self._is_exhausted(client):
+            return
+        self._metrics.cpu_waits.inc()
+        async with self._queues.setdefault(self._get_account(client), trio.Lock()):
+            while True:
+                # Sleeping first lets the previous waiter's work be charged.
+                await trio.sleep(TICK_SECONDS * max(1, len(self._queues)))
+                if not self._is_exhausted(client):
+                    return
+
+    def get_thread_lock(self, client: str) -> trio.Lock:
+        """Return the lock that limits a client to one worker thread."""
+        return self._threads.setdefault(client, trio.Lock())
+
+    def _get_account(self, client: str) -> str:
+        return client if client in self._debts or len(self._debts) < MAX_DEBTORS else _SHARED_ACCOUNT
+
+    def _is_exhausted(self, client: str) -> bool:
+        self._repay()
+        return self._debts.get(self._get_account(client), 0) * len(self._debts) > BURST_SECONDS
+
+    def _repay(self) -> None:
+        elapsed = trio.current_time() - self._repaid_at
+        if elapsed < TICK_SECONDS:
+            return
+        self._repaid_at += elapsed
+        credit = elapsed * self._share
+        debts, self._debts = sorted(self._debts.items(), key=lambda entry: entry[1]), {}
+        for position, (account, debt) in enumerate(debts):
+            payment = min(debt, credit / (len(debts) - position))
+            credit -= payment
+            if payment < debt:
+                self._debts[account] = debt - payment
+
+
+@dataclass
+class Meter:
+    """The client that a connection works for. Behind a proxy, it changes with each request."""
+
+    budget: CpuBudget
+    client: str
+    may_wait: bool = True
+
+
+CURRENT_METER: ContextVar[Meter | None] = ContextVar("meter", default=None)
+
+
+def charge_cpu(seconds: float) -> None:
+    """Charge the current client for CPU time."""
+    if meter := CURRENT_METER.get():
+        meter.budget.charge(meter.client, seconds)
+
+
+async def wait_for_cpu() -> None:
+    """Wait until the current client is within its budget. Call this immediately before expensive work."""
+    if (meter := CURRENT_METER.get()) and meter.may_wait:
+        await meter.budget.wait(meter.client)
+
+
+async def cpu_checkpoint() -> None:
+    """Let other tasks run, and then wait like `wait_for_cpu`."""
+    await trio.lowlevel.checkpoint()
+    await wait_for_cpu()
+
+
+@contextmanager
+def without_cpu_waits() -> Iterator[None]:
+    """Charge but do not delay the enclosed work. This prevents priority inversion while a shared lock is held."""
+    meter = CURRENT_METER.get()
+    token = CURRENT_METER.set(meter and replace(meter, may_wait=False))
+    try:
+        yield
+    finally:
+        CURRENT_METER.reset(token)
+
+
+async def run_metered(function: Callable[..., Coroutine[Any, Any, None]], *arguments: object) -> None:
+    """Run an async function and charge the current client for it. Child tasks need their own `run_metered`."""
+    await _meter_steps(function(*arguments))
+
+
+@types.coroutine
+def _meter_steps(coroutine: Coroutine[Any, Any, None]) -> Generator[Any, Any, None]:
+    # A trio instrument could do this too, but it would slow down every task of the node. Trio resumes tasks only with
+    # `send`, even to cancel them.
+    outcome = None
+    while True:
+        started = time.thread_time()
+        try:
+            trap = coroutine.send(outcome)
+        except StopIteration:
+            return
+        finally:
+            charge_cpu(time.thread_time() - started)
+        outcome = yield trap
+
+
+async def run_metered_thread(work: Callable[[], _T], limiter: trio.CapacityLimiter | None = None) -> _T:
+    """Run `work` in a worker thread once the current client is within its budget, and charge for it."""
+    meter, seconds = CURRENT_METER.get(), 0.0
+
+    def measure() -> _T:
+        nonlocal seconds
+        started = time.thread_time()
+        try:
+            return work()
+        finally:
+            seconds = time.thread_time() - started
+
+    async with meter.budget.get_thread_lock(meter.client) if meter and meter.may_wait else trio.Lock():
+        await wait_for_cpu()
+        try:
+            return await trio.to_thread.run_sync(measure, limiter=limiter)
+        finally:
+            charge_cpu(seconds)

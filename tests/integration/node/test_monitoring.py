@@ -1,0 +1,73 @@
+"""Health checks of running nodes, and the metrics that the shipped dashboard and alerts use."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import httpx
+import pytest
+import trio
+
+from tests.support.node_cluster import NodeCluster
+
+DEPLOY = Path(__file__).parents[3] / "deploy"
+ALERTS = DEPLOY / "prometheus/alerts.yml"
+PANELS = json.loads((DEPLOY / "grafana/dashboard.json").read_text())["panels"]
+QUERIES = [target["expr"] for panel in PANELS for target in panel["targets"]]
+
+
+def connect(cluster: NodeCluster, name: str) -> httpx.AsyncClient:
+    addresses = cluster.nodes[name].addresses
+    assert addresses is not None
+    return httpx.AsyncClient(base_url=addresses.rpc, trust_env=False, timeout=30)
+
+
+async def wait_for_health(http: httpx.AsyncClient, problem: str | None) -> None:
+    with trio.fail_after(40):
+        while problem not in ((response := await http.get("/health")).json()["problems"] or [None]):
+            pass
+    assert response.status_code == (503 if problem else 200)
+    assert (await http.get("/live")).status_code == 200
+
+
+async def test_health_follows_the_loss_and_return_of_peers(tmp_path: Path, nursery: trio.Nursery) -> None:
+    cluster = NodeCluster(tmp_path, nursery, ("val0", "val1"))
+    await cluster.start()
+    await cluster.start_full_node("full")
+    async with connect(cluster, "val0") as validator, connect(cluster, "full") as full:
+        await wait_for_health(validator, None)
+        await cluster.kill("val1")
+        await wait_for_health(validator, "no_quorum")
+        assert await cluster.get_metrics("val0", 'problem="no_quorum"') == [1]
+        await cluster.start("val1")
+        await wait_for_health(validator, None)
+        await wait_for_health(full, None)
+        await cluster.kill()
+        await wait_for_health(full, "no_peers")
+
+
+async def test_dashboard_and_alerts_use_only_exported_series(tmp_path: Path, nursery: trio.Nursery) -> None:
+    cluster = NodeCluster(tmp_path, nursery, ("val0",))
+    await cluster.start()
+    await cluster.wait_for_height(3)
+    async with connect(cluster, "val0") as http:
+        await http.get("/missing")  # Error series appear with the first error.
+        await http.post("/", json={})
+        exported = (await http.get("/metrics")).text
+    used = re.findall(r'(sequencer_\w+)(?:\{(?!instance)(\w+)=~?"(.*?)")?', " ".join([*QUERIES, ALERTS.read_text()]))
+    assert len(used) > len(QUERIES)
+    for name, label, values in used:
+        for value in values.split("|"):
+            series = f'{name}{{{label}="{value}"' if label else rf"{name}\b"
+            assert re.search(f"^{series}", exported, re.MULTILINE), series
+
+
+@pytest.mark.skipif(shutil.which("promtool") is None, reason="needs promtool")
+def test_prometheus_accepts_the_alerts_and_dashboard_queries(tmp_path: Path) -> None:
+    rules = [{"record": f"query{n}", "expr": text.replace("$__rate_interval", "1m")} for n, text in enumerate(QUERIES)]
+    (tmp_path / "rules.yml").write_text(json.dumps({"groups": [{"name": "dashboard", "rules": rules}]}))
+    subprocess.run(["promtool", "check", "rules", ALERTS, tmp_path / "rules.yml"], check=True, timeout=60)

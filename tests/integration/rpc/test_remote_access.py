@@ -1,0 +1,171 @@
+"""Host names, CORS, fairness between addresses, and clients behind a real nginx with TLS."""
+
+from __future__ import annotations
+
+import shutil
+import socket
+import ssl
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import httpx
+import pytest
+import trio
+from wsproto import ConnectionType, WSConnection, events
+
+from p2p.addresses import HostPort
+from sequencer.api.stream import BlockMessage
+from sequencer.rpc.config import RpcConfig
+from sequencer.rpc.guard import RequestGuard
+from sequencer.rpc.limits import RpcLimits
+from sequencer.rpc.server import serve_rpc
+from sequencer.sdk.errors import UnreachableError
+from sequencer.sdk.transport import Endpoint
+from tests.integration.rpc.conftest import RunningServer
+from tests.integration.rpc.test_http import STATUS, connect, make_post
+from tests.support.rpc_backend import InMemoryBackend
+from tests.unit.specs.markdown import read_document, read_fenced
+
+APP = "https://app.example"
+CONFIG = RpcConfig(allowed_hosts=("rpc.example",), cors_origins=(APP,), trusted_proxies=("127.0.0.0/8",))
+
+
+async def start(nursery: trio.Nursery, **changes: Any) -> RunningServer:
+    node = InMemoryBackend()
+    node.advance()
+    return RunningServer(node, await nursery.start(serve_rpc, node, replace(CONFIG, **changes)))
+
+
+async def test_configured_hosts_and_origins_are_served_and_others_get_the_setting(nursery: trio.Nursery) -> None:
+    server = await start(nursery)
+    for host in ("RPC.example:8443", "203.0.113.7", "[2001:db8::1]:80"):
+        assert (await server.post(STATUS, host=host, origin=f"https://{host}")).status_code == 200
+    for header, setting in (("host", "rpc.allowed_hosts"), ("origin", "rpc.cors_origins")):
+        assert (await server.post(STATUS, **{header: "evil"})).json()["error"]["data"] == {"setting": setting}
+    async with httpx.AsyncClient(trust_env=False, headers={"origin": APP}) as http:
+        asked = {"access-control-request-method": "POST", "access-control-request-headers": "content-type"}
+        preflight = (await http.options(server.url, headers=asked)).raise_for_status()
+        for response in (preflight, await http.post(server.url, json={}), await http.get(server.url)):
+            assert response.headers["access-control-allow-origin"] == APP
+
+
+@pytest.mark.parametrize("setting", ["allowed_hosts", "cors_origins", "trusted_proxies"])
+def test_entry_that_could_never_match_is_rejected(setting: str) -> None:
+    settings: dict[str, Any] = {setting: ("https://example.org/",)}
+    with pytest.raises(ValueError, match=f"^{setting}: "):
+        RpcConfig(**settings)
+
+
+@pytest.mark.parametrize(
+    ("peer", "header", "client"),
+    [
+        ("192.0.2.1", "192.0.2.2", "192.0.2.1"),
+        ("127.0.0.1", "192.0.2.9, 192.0.2.2:55, 127.0.0.2", "192.0.2.2"),
+        ("127.0.0.1", "192.0.2.9, junk", "127.0.0.1"),
+        ("127.0.0.1", "2001:db8::5", "2001:db8::/64"),
+    ],
+)
+def test_client_is_the_nearest_untrusted_hop(peer: str, header: str, client: str) -> None:
+    assert RequestGuard(CONFIG).identify_client(peer, header) == client
+
+
+async def test_clients_of_a_proxy_have_separate_rate_limits(nursery: trio.Nursery) -> None:
+    server = await start(nursery, limits=RpcLimits(rate_per_second=0.001, rate_burst=2))
+    responses = [await server.post(STATUS, **{"x-forwarded-for": f"192.0.2.{n}"}) for n in (1, 1, 2)]
+    assert [response.status_code for response in responses] == [200, 429, 200]
+    assert int(responses[1].headers["retry-after"]) > 0
+
+
+async def test_idle_streams_give_way_to_an_address_that_has_fewer(nursery: trio.Nursery) -> None:
+    server = await start(nursery, limits=RpcLimits(max_streams=2))
+    async with AsyncExitStack() as stack:
+        for address, status in ((1, 101), (1, 101), (1, 503), (2, 101), (1, 503)):
+            stream = await stack.enter_async_context(connect(server.port))
+            headers = [(b"origin", APP.encode()), (b"x-forwarded-for", b"192.0.2.%d" % address)]
+            request = events.Request("rpc.example", "/submit", extra_headers=headers)
+            await stream.send_all(WSConnection(ConnectionType.CLIENT).send(request))
+            assert (await stream.receive_some()).startswith(b"HTTP/1.1 %d" % status)
+
+
+async def test_unfinished_bodies_cannot_hold_every_connection(nursery: trio.Nursery) -> None:
+    server = await start(nursery, limits=RpcLimits(max_connections=1))
+    async with connect(server.port) as stream:
+        await stream.send_all(make_post(server.port, b"", 9)[:-2] + b"Expect: 100-continue\r\n\r\n")
+        await stream.receive_some()
+        assert await server.result("seq_status")
+
+
+async def check_call_and_websocket(url: str) -> None:
+    async with Endpoint(url) as endpoint, await endpoint.connect("/blocks?from=1") as blocks:
+        assert (await endpoint.call("seq_status", {}))["height"] == 1
+        assert (await blocks.receive(BlockMessage)).commitment.height == 1
+
+
+async def check_failure(url: str, cause: str) -> None:
+    async with Endpoint(url) as endpoint:
+        with pytest.raises(UnreachableError, match=cause):
+            await endpoint.call("seq_status", {})
+        with pytest.raises(UnreachableError, match=cause):
+            await endpoint.connect("/blocks")
+
+
+async def test_client_reaches_an_ipv6_address(nursery: trio.Nursery) -> None:
+    await check_call_and_websocket(f"http://[::1]:{(await start(nursery, listen=HostPort('::1', 0))).port}")
+
+
+@pytest.mark.parametrize("url", ["localhost:8600", "ftp://localhost", "http://", "http://localhost:99999"])
+async def test_malformed_url_is_explained(url: str) -> None:
+    await check_failure(url, "expected a URL")
+
+
+@pytest.fixture
+async def proxy(server: RunningServer, tmp_path: Path) -> AsyncIterator[str]:
+    """Run nginx with the guide's configuration and a self-signed `cert.pem`, and yield its host and port."""
+    nginx = shutil.which("nginx") or shutil.which("/usr/sbin/nginx")
+    if nginx is None or shutil.which("openssl") is None:
+        pytest.skip("needs nginx and openssl")
+    request = "openssl req -x509 -newkey ed25519 -nodes -keyout key.pem -out cert.pem -subj /CN=test"
+    await trio.run_process([*request.split(), "-addext", "subjectAltName=IP:127.0.0.1"], cwd=tmp_path)
+    (location,) = read_fenced(read_document("docs/guides/public-rpc.md"), "nginx")
+    paths = "".join(f"{name}_temp_path temp;" for name in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.setblocking(False)
+        address, descriptor = f"127.0.0.1:{listener.getsockname()[1]}", listener.fileno()
+        (tmp_path / "nginx.conf").write_text(f"""
+            daemon off; pid pid; events {{}}
+            http {{ access_log off; {paths} server {{
+                listen {address} ssl; ssl_certificate cert.pem; ssl_certificate_key key.pem;
+                location /down/ {{ return 502; }} {location.replace("21003", str(server.port))}
+            }} }}""")
+        command = [nginx, "-p", str(tmp_path), "-c", "nginx.conf", "-e", "stderr"]
+        # nginx inherits the listening sockets that this variable names.
+        run = partial(trio.run_process, command, env={"NGINX": f"{descriptor};"}, pass_fds=[descriptor])
+        async with trio.open_nursery() as nursery:
+            await nursery.start(run)
+            yield address
+            nursery.cancel_scope.cancel()
+
+
+async def test_clients_work_through_nginx_and_report_its_failures(
+    server: RunningServer, proxy: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    server.node.advance()
+    tls = ssl.create_default_context(cafile=tmp_path / "cert.pem")
+    async with await trio.open_ssl_over_tcp_stream(
+        "127.0.0.1", HostPort.parse(proxy).port, ssl_context=tls, https_compatible=True
+    ) as stream:
+        await stream.send_all(b"GET /sequencer/events HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        received = b""
+        while b"event: certificate" not in received:
+            received += await anext(stream)
+        assert b": keep-alive\n" not in received  # No later write was needed to flush the event.
+    await check_failure(f"https://{proxy}/sequencer", "self.signed certificate")
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "cert.pem"))
+    await check_call_and_websocket(f"https://{proxy}/sequencer")
+    await check_call_and_websocket(f"wss://user:secret@{proxy}/sequencer/?key=1")
+    await check_failure(f"https://{proxy}/down", "HTTP 502")
+    await check_failure(f"https://127.0.0.1:{server.port}", "TLS failed")

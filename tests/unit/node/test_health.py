@@ -1,0 +1,58 @@
+"""The health monitor's rules, in virtual time."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+import trio
+from trio.testing import MockClock
+
+from sequencer.devnet.network import DevnetConfig, generate_network
+from sequencer.node.health import HealthMonitor
+
+GENESIS = generate_network(DevnetConfig(4, "alpha", 7)).genesis
+HEIGHTS = ("finalized_height", "executed_height", "certified_height")
+HEALTHY = {"role": "validator", "peers": (1, 2), "is_behind": False, "is_halted": False} | dict.fromkeys(
+    ("alarm", "observer_reason", "executor", "sync_state")
+)
+
+
+@pytest.mark.parametrize(
+    ("fault", "expected"),
+    [
+        ({"peers": (1,)}, {"no_quorum"}),
+        ({"peers": ()}, {"no_quorum", "no_peers"}),
+        ({"role": "full", "peers": ()}, {"no_peers"}),
+        ({"role": "full", "peers": (1,), "is_behind": True}, {"catching_up"}),
+        ({"alarm": "diverged"}, {"alarm"}),
+        ({"role": "observer", "observer_reason": "lost votes"}, {"not_signing"}),
+        ({"role": "executor", "executor": SimpleNamespace(is_frozen=True)}, {"frozen"}),
+        ({"is_halted": True}, {"certificates_lagging"}),
+        ({"certified_height": 2}, {"certificates_lagging"}),
+        ({"finalized_height": 25}, {"execution_lagging"}),
+        ({"finalized_height": 60}, {"execution_lagging", "catching_up"}),
+        (dict.fromkeys(HEIGHTS, 2), {"stalled"}),
+    ],
+)
+async def test_problem_is_reported_and_logged_until_the_node_recovers(
+    nursery: trio.Nursery, autojump_clock: MockClock, fault: dict[str, object], expected: set[str]
+) -> None:
+    state: Any = SimpleNamespace(**HEALTHY, **dict.fromkeys(HEIGHTS, 0))
+    monitor = HealthMonitor(GENESIS, 0, 10, lambda: (state, state.executed_height), log := Mock())
+    nursery.start_soon(monitor.run)
+
+    async def advance(heights: range, overrides: dict[str, object]) -> set[str]:
+        for height in heights:
+            vars(state).update({**HEALTHY, **dict.fromkeys(HEIGHTS, height), **overrides})
+            await trio.sleep(1)
+        return set(monitor.get_problems())
+
+    assert set(monitor.get_problems()) == {"starting"}
+    assert not await advance(range(1, 3), {})
+    assert await advance(range(3, 20), fault) == expected
+    assert set(log.warning.call_args.kwargs["problems"]) == expected
+    assert not await advance(range(60, 62), {})
+    assert [call.args[0] for call in log.info.call_args_list] == ["healthy", "healthy"]

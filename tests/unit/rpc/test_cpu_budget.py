@@ -1,0 +1,59 @@
+"""The CPU budget's fairness in virtual time, and its measurement of real work."""
+
+from __future__ import annotations
+
+import time
+from unittest.mock import Mock
+
+import pytest
+import trio
+from trio.testing import MockClock
+
+from sequencer.rpc import cpu_budget
+from sequencer.rpc.cpu_budget import CURRENT_METER, MAX_DEBTORS, CpuBudget, Meter
+
+COST = 0.02
+
+
+async def flood(budget: CpuBudget, client: str) -> None:
+    while True:
+        await trio.lowlevel.checkpoint()
+        await budget.wait(client)
+        budget.charge(client, COST)
+
+
+@pytest.mark.parametrize("addresses", [1, 20, 300])
+async def test_total_is_the_share_for_any_number_of_addresses(
+    nursery: trio.Nursery, autojump_clock: MockClock, addresses: int
+) -> None:
+    budget = CpuBudget(0.25, metrics := Mock())
+    for connection in range(300):
+        nursery.start_soon(flood, budget, str(connection % addresses))
+    await trio.sleep(12)
+    assert 2.8 < COST * metrics.cpu_seconds.inc.call_count < 3.1 + COST * min(addresses, MAX_DEBTORS)
+
+
+async def test_light_client_never_waits_during_a_flood(nursery: trio.Nursery, autojump_clock: MockClock) -> None:
+    budget = CpuBudget(0.25, Mock())
+    for address in range(10):
+        nursery.start_soon(flood, budget, str(address))
+    for _ in range(30):
+        await trio.sleep(0.1)
+        with trio.testing.assert_no_checkpoints():
+            await budget.wait("light")
+        budget.charge("light", 0.002)
+
+
+async def test_work_on_the_event_loop_and_in_threads_is_charged() -> None:
+    def burn() -> None:
+        deadline = time.thread_time() + COST
+        while time.thread_time() < deadline:
+            pass
+
+    async def work() -> None:
+        await cpu_budget.run_metered_thread(burn)
+        burn()
+
+    CURRENT_METER.set(Meter(CpuBudget(1, metrics := Mock()), "client"))
+    await cpu_budget.run_metered(work)
+    assert sum(call.args[0] for call in metrics.cpu_seconds.inc.call_args_list) >= 2 * COST
