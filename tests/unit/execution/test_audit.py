@@ -66,7 +66,7 @@ def test_A12_false_roots_from_before_a_restart_are_disputed_and_true_ones_are_no
 
 def test_A12_repeated_disputes_are_bounded_but_the_freezing_one_is_kept() -> None:
     pair = NodePair()
-    for make_verdict in [*[no_verdict] * (2 * MAX_REPEATED_DISPUTES), yes_verdict]:
+    for remaining in reversed(range(2 * MAX_REPEATED_DISPUTES)):
         bundle = pair.executor.bundle(make_leg(DELTA, transfer(BOB, BALANCE + 1)))
-        pair.run(bundle, make_verdict(bundle))
+        pair.run(bundle, no_verdict(bundle) if remaining else yes_verdict(bundle))
     assert len(pair.executor.engine.disputes) == MAX_REPEATED_DISPUTES + 1
