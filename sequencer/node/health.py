@@ -21,6 +21,7 @@ from sequencer.types.genesis import Genesis
 from sequencer.types.primitives import Height, ValidatorIndex
 
 CHECK_INTERVAL_SECONDS = 0.5
+CLOCK_SKEW_WARNING_MS = 2_000
 MAX_BEHIND_HEIGHTS = 32
 """A node that knows of this many final blocks above its own is catching up."""
 
@@ -67,6 +68,7 @@ class HealthMonitor(Collector):
         self._samples = deque([_Sample(trio.current_time(), statistics.finalized_height, stored)])
         self._initial_height = max(statistics.finalized_height, stored)
         self._logged: set[str] | None = None
+        self._is_clock_skewed = False
 
     async def run(self) -> None:
         """Record the heights periodically, and log each change in the set of problems."""
@@ -77,6 +79,14 @@ class HealthMonitor(Collector):
             while self._samples[1].time <= now - self._window:
                 self._samples.popleft()
             self._log_change(self.get_problems(), stored)
+            self._log_clock_skew(statistics.clock_skew_ms)
+
+    def _log_clock_skew(self, skew_ms: int | None) -> None:
+        if skew_ms is None:
+            return
+        was_skewed, self._is_clock_skewed = self._is_clock_skewed, abs(skew_ms) > CLOCK_SKEW_WARNING_MS
+        if self._is_clock_skewed and not was_skewed:
+            self._log.warning("clock_skew", skew_ms=skew_ms, remedy="check NTP on this host and on the validators")
 
     def _log_change(self, problems: dict[str, str], height: Height) -> None:
         if set(problems) == self._logged:

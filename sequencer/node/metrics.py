@@ -61,6 +61,8 @@ class NodeCollector(Collector):
         ):
             yield CounterMetricFamily(f"sequencer_{name}", description, value)
         yield _collect_events(replica.counters, network.counters, store.counters, *self.counters)
+        skew = math.nan if replica.clock_skew_ms is None else replica.clock_skew_ms / 1000
+        yield GaugeMetricFamily("sequencer_clock_skew_seconds", "Local clock minus block time.", skew)
         yield from self._collect_rollups()
         skew = math.nan if replica.clock_skew_ms is None else replica.clock_skew_ms / 1000
         yield GaugeMetricFamily("sequencer_clock_skew_seconds", "The local clock minus block time.", skew)

@@ -151,6 +151,7 @@ class NodeBackend:
             network=self._genesis.name,
             role=statistics.role,
             problems=self._health.get_problems(),
+            clock_skew_ms=None if statistics.clock_skew_ms is None else str(statistics.clock_skew_ms),
             observer_reason=statistics.observer_reason,
             alarm=statistics.alarm or (statistics.executor.dispute if statistics.executor else None),
             view=statistics.view,

@@ -221,6 +221,7 @@ class InMemoryBackend:
             network=self._genesis.name,
             role="validator",
             problems={} if self.engine.height else {"starting": "no block yet"},
+            clock_skew_ms=None,
             observer_reason=None,
             alarm=None,
             view=self.engine.header.view,

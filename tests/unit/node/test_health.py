@@ -16,7 +16,7 @@ from sequencer.node.health import HealthMonitor
 GENESIS = generate_network(DevnetConfig(4, "alpha", 7)).genesis
 HEIGHTS = ("finalized_height", "executed_height", "certified_height")
 HEALTHY = {"role": "validator", "peers": (1, 2), "is_behind": False, "is_halted": False} | dict.fromkeys(
-    ("alarm", "observer_reason", "executor", "sync_state")
+    ("alarm", "observer_reason", "executor", "sync_state", "clock_skew_ms")
 )
 
 
@@ -56,3 +56,12 @@ async def test_problem_is_reported_and_logged_until_the_node_recovers(
     assert set(log.warning.call_args.kwargs["problems"]) == expected
     assert not await advance(range(60, 62), {})
     assert [call.args[0] for call in log.info.call_args_list] == ["healthy", "healthy"]
+
+
+async def test_clock_skew_is_logged_once_per_episode(nursery: trio.Nursery, autojump_clock: MockClock) -> None:
+    state: Any = SimpleNamespace(**HEALTHY, **dict.fromkeys(HEIGHTS, 0))
+    nursery.start_soon(HealthMonitor(GENESIS, 0, 10, lambda: (state, 0), log := Mock()).run)
+    for skew_ms in (40, 30_000, None, 30_001, 40, -5_000):
+        state.clock_skew_ms = skew_ms
+        await trio.sleep(1)
+    assert [call.kwargs["skew_ms"] for call in log.warning.call_args_list] == [30_000, -5_000]

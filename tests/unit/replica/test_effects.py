@@ -174,7 +174,7 @@ def test_I15_identical_runs_produce_identical_effects() -> None:
 
 
 def test_I15_replaying_recorded_events_reproduces_the_effects(cluster: ReplicaCluster) -> None:
-    replica = Replica(ReplicaConfig(GENESIS, 0, make_signer(0), VERIFY))
+    replica = Replica(ReplicaConfig(GENESIS, 0, make_signer(0), VERIFY, is_rollback_checked=False))
     for step in (step for step in cluster.steps if step.replica == 0):
         now = at(step.now_ms)
         effects = replica.start(now) if step.event is None else replica.handle(step.event, now)
