@@ -1,8 +1,10 @@
 """Decide which authenticated peers may stay connected.
 
 `Libp2pNetwork` consults this module after each handshake. Validators and allowed peers (listed by the operator) always
-have a slot. All other peers are untrusted and share a limited number of slots on the public host. An invalid message
-earns a strike, and three strikes earn a temporary ban. Times are in seconds on a monotonic clock.
+have a slot. All other peers are untrusted and share a limited number of slots on the public host, where a new peer can
+evict an old one. An invalid message earns a strike, and three strikes earn a temporary ban.
+
+Times are in seconds on a monotonic clock.
 """
 
 from __future__ import annotations

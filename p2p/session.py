@@ -83,7 +83,7 @@ class Session:
 
         With `is_passive`, the peer is a follower. It opens its stream first, or never if it only gossips.
         """
-        if is_passive:
+        if self.connection.muxer.is_untrusted:
             self._limits = replace(self._limits, max_message_bytes=MAX_FOLLOWER_MESSAGE_BYTES)
         try:
             self._outgoing, self._incoming = await self._open_streams(is_passive)

@@ -186,6 +186,10 @@ class Muxer:
         self._silent_intervals = 0
 
     @property
+    def is_untrusted(self) -> bool:
+        return self.quota.budget is not None
+
+    @property
     def buffered_bytes(self) -> int:
         """The data that is held in memory for this connection, in both directions."""
         streams = self._streams.values()
@@ -267,7 +271,7 @@ class Muxer:
     async def _read(self) -> None:
         self._on_plaintext(b"")
         while True:
-            if self.quota.budget is None:
+            if not self.is_untrusted:
                 delay = self._receive(MAX_READS_PER_STEP)
             else:
                 await self.quota.wait()

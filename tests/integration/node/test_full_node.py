@@ -151,3 +151,16 @@ async def get_followed(cluster: NodeCluster) -> str:
         while (followed := (await client.call("seq_status", {}))["following"]) is None:
             await trio.lowlevel.checkpoint()
     return str(followed)
+
+
+async def test_full_node_without_peers_reports_its_dial_errors(
+    nursery: trio.Nursery, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = NodeCluster(tmp_path, nursery)
+    await cluster.start_full_node(FULL)
+    network = cluster.hub.get(FULL)
+    statistics = replace(network.get_statistics(), dial_errors={"val0": "timed out"})
+    monkeypatch.setattr(network, "get_statistics", lambda: statistics)
+    async with cluster.nodes[FULL].client as client:
+        assert "val0: timed out" in (await client.call("seq_status", {}))["sync_state"]
+    nursery.cancel_scope.cancel()

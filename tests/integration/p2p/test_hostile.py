@@ -431,3 +431,14 @@ async def test_exceptions_from_libp2p_are_logged_at_a_limited_rate(monkeypatch: 
         await node.wait_for_count("gossip_malformed", 5)
     [fields] = [fields for event, fields in logged if event == "gossip_malformed"]
     assert "Error" in fields["error"]
+
+
+async def test_flood_that_a_trusted_peer_relays_is_charged_to_its_origin_and_does_not_pause_that_peer() -> None:
+    flood = b"".join(create_signed([TOPIC], b"1", b"%d" % number) for number in range(10))
+    allowed = frozenset({get_peer(4, "open").peer_id})
+    async with (
+        run_cluster(2, limits=PeerLimits(cpu_share_per_peer=1e-9), allowed_peer_ids=allowed) as (node, _),
+        send_raw(node, flood + create_signed([TOPIC], b"1", b"own", SEEDS["open"][4]), seed=SEEDS["open"][4]),
+    ):
+        await wait_until(lambda: b"own" in get_gossip(node))
+        assert get_gossip(node) == [b"0", b"own"]
