@@ -144,6 +144,8 @@ class HealthMonitor(Collector):
 def _check_duties(statistics: ReplicaStatistics) -> Iterator[tuple[Problem, str]]:
     if statistics.alarm is not None:
         yield Problem.ALARM, statistics.alarm
+    elif statistics.executor is not None and statistics.executor.dispute is not None:
+        yield Problem.ALARM, statistics.executor.dispute
     if statistics.observer_reason is not None:
         yield Problem.NOT_SIGNING, statistics.observer_reason
     if statistics.executor is not None and statistics.executor.is_frozen:

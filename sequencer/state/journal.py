@@ -54,10 +54,11 @@ class Journal:
 
     def set(self, key: str, value: StateValue | None) -> None:
         """Write a key. Zero, empty bytes and None all delete it."""
-        previous = self.get(key)
+        buffered = self._writes.get(key, _UNWRITTEN)
+        previous = self.get(key) if isinstance(buffered, _Unwritten) else buffered
         is_same_size = value and type(value) is type(previous) is int
         growth = 0 if is_same_size else measure_entry(key, value) - measure_entry(key, previous)
-        self._undo.append((key, self._writes.get(key, _UNWRITTEN), growth))
+        self._undo.append((key, buffered, growth))
         self._writes[key] = value or None
 
     def get_amount(self, key: str) -> int:

@@ -74,7 +74,7 @@ def _revert_nothing(journal: Journal, checkpoint: int) -> None:
 def _revert_all_but_one(journal: Journal, checkpoint: int) -> None:
     """Mutant: one write survives."""
     while journal.checkpoint() > checkpoint + 1:
-        key, previous = journal._undo.pop()
+        key, previous, _ = journal._undo.pop()
         journal._writes[key] = None if not isinstance(previous, int | bytes) else previous
 
 

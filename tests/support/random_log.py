@@ -52,7 +52,7 @@ def assert_equal_states(harness: EngineHarness, reference: ReferenceInterpreter)
         assert snapshot[rollup] == state, f"state of rollup {rollup} differs from the reference"
     system = {f"deposit/{payer.hex()}": amount for payer, amount in reference.fee_balances.items()}
     system.update({f"sequence/{p.hex()}/{channel}": n for (p, channel), n in reference.sequences.items()})
-    system["burned"] = reference.burned
+    system |= {"burned": reference.burned, "state_bytes": reference.state_bytes, **reference.reserves.entries}
     assert snapshot[0] == {key: amount for key, amount in system.items() if amount}, "the system state differs"
 
 
@@ -77,7 +77,9 @@ def assert_conserved(harness: EngineHarness) -> None:
     """Assert that each rollup's assets, and fee balances plus burned fees, equal their genesis totals (A17)."""
     for rollup in GENESIS.rollups:
         assert sum_assets(get_state(harness, rollup.id)) == sum_assets(dict(rollup.state)), "an asset's supply changed"
-    total = sum(int(str(value)) for key, value in get_state(harness, 0).items() if not key.startswith("sequence/"))
+    total = sum(
+        int(str(value)) for key, value in get_state(harness, 0).items() if key.startswith(("deposit/", "burned"))
+    )
     assert total == sum(amount for _, amount in GENESIS.fee_balances), "fee balances and burned fees do not add up"
 
 

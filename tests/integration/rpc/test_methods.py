@@ -208,6 +208,10 @@ async def test_range_starting_at_a_pruned_block_reports_the_oldest_height(server
     assert (error["code"], error["data"]["oldest_height"]) == (-32001, 3)
 
 
+FEE_BALANCE_AFTER_TRANSFER = 10_000_000 - 1_001 - 236 - 10_800
+"""The fee covers one operation, 236 bytes and a new channel."""
+
+
 async def test_state_and_account_default_to_the_latest_height(server: RunningServer) -> None:
     await send(server, 40)
     state = await get(server, "seq_getState", rollup="alpha", key=GOLD)
@@ -215,7 +219,7 @@ async def test_state_and_account_default_to_the_latest_height(server: RunningSer
     account = await get(server, "seq_getAccount", address=to_hex(ALICE.public_key))
     assert state == {"height": 1, "resolved_height": 1, "is_resolved": True, "value": "960"}
     assert absent == {"height": 1, "resolved_height": 1, "is_resolved": True, "value": None}
-    assert (account["fee_balance"], account["sequences"]) == ("9998999", [1] + [0] * 15)
+    assert (account["fee_balance"], account["sequences"]) == (str(FEE_BALANCE_AFTER_TRANSFER), [1] + [0] * 15)
 
 
 PROOFS: dict[str, dict[str, object]] = {
@@ -231,7 +235,7 @@ PROOFS: dict[str, dict[str, object]] = {
     [
         ("state", GOLD, 960),
         ("sequence", f"sequence/{ALICE.public_key.hex()}/0", 1),
-        ("fee_balance", f"deposit/{ALICE.public_key.hex()}", 9_998_999),
+        ("fee_balance", f"deposit/{ALICE.public_key.hex()}", FEE_BALANCE_AFTER_TRANSFER),
         ("absence", "nothing", None),
     ],
 )

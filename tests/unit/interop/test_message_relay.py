@@ -9,7 +9,8 @@ import pytest
 from sequencer.interop import message_relay
 from sequencer.interop.message_relay import DELIVERY_HEIGHTS_PER_RANK, REGOSSIP_HEIGHTS, RETRY_HEIGHTS, MessageRelay
 from sequencer.interop.ranked_inclusion import HEIGHTS_PER_RANK, RankedInclusion
-from sequencer.mempool.mempool import AddToLane, compute_rank
+from sequencer.mempool.mempool import AddToLane
+from sequencer.mempool.ranking import compute_rank
 from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.types.leaves import MerklePath
 from sequencer.types.outcome import Reason, Rejection
