@@ -54,7 +54,10 @@ def write_key(path: Path, seed: bytes, passphrase: bytes | None = None) -> None:
     pem = _encode_plain(seed) if passphrase is None else _encode_encrypted(seed, passphrase)
     path.touch(mode=0o600)
     path.chmod(0o600)  # An existing file may have wider permissions.
-    path.write_bytes(pem)
+    with path.open("wb") as file:
+        file.write(pem)
+        file.flush()
+        os.fsync(file.fileno())
 
 
 def _encode_plain(seed: bytes) -> bytes:

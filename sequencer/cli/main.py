@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import sys
 from collections.abc import Sequence
 from typing import Annotated
@@ -12,7 +11,7 @@ import typer
 from sequencer import __version__
 from sequencer.cli import account, bundle, config, data, init, keys, network, proof, query, simulate, workloads
 from sequencer.cli.common import ExitCode, run_guarded
-from sequencer.cli.output import print_diagnostic
+from sequencer.cli.output import prepare_standard_streams, print_diagnostic
 
 # Plain help is used because typer's boxed layout truncates long option values.
 app = typer.Typer(add_completion=False, rich_markup_mode=None, context_settings={"help_option_names": ["-h", "--help"]})
@@ -56,17 +55,10 @@ def root(
         raise typer.Exit(ExitCode.ERROR)
 
 
-def _open_standard_descriptors() -> None:
-    """Attach closed standard streams to /dev/null. Otherwise a data file could get their number and receive output."""
-    while (descriptor := os.open(os.devnull, os.O_RDWR)) <= 2:
-        os.set_inheritable(descriptor, True)
-    os.close(descriptor)
-
-
 def main(argv: Sequence[str] | None = None) -> int:
     """Run a command and return its exit code."""
     arguments = sys.argv[1:] if argv is None else list(argv)
-    _open_standard_descriptors()
+    prepare_standard_streams()
     # Override PYTHONDONTWRITEBYTECODE, because recompiling libp2p would dominate every startup.
     sys.dont_write_bytecode = False
 

@@ -30,7 +30,7 @@ from sequencer.cli.output import print_diagnostic, print_json
 from sequencer.devnet.temporary import temporary_directory
 from sequencer.errors import LocalError
 from sequencer.keys import read_passphrase
-from sequencer.node.signals import defer_signals, run_until_signal
+from sequencer.node.signals import defer_signals, handle_node_signals, run_until_signal
 
 DEFAULT_VALIDATORS = 4
 MAX_START_ATTEMPTS = 3
@@ -139,6 +139,7 @@ def _run_child(home: Path) -> int:
     return run_guarded(lambda: node(home, stop_when_stdin_closes=True, as_json=True), as_json=True)
 
 
+@handle_node_signals()
 def node(
     home: NodeHome,
     passphrase_file: PassphraseFile = None,

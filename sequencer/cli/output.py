@@ -6,13 +6,41 @@ and commands can be copied or piped intact.
 
 from __future__ import annotations
 
+import io
 import json
+import os
 import sys
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, TextIO
 
 if TYPE_CHECKING:
+    from _typeshed import ReadableBuffer
     from rich.text import Text
+
+STDERR_DESCRIPTOR = 2
+
+
+class _BestEffortFile(io.FileIO):
+    def write(self, data: ReadableBuffer, /) -> int:
+        try:
+            return super().write(data)
+        except OSError:
+            return memoryview(data).nbytes
+
+
+def prepare_standard_streams() -> None:
+    """Keep closed streams, unencodable text and an unwritable stderr from stopping a command."""
+    # A data file could otherwise get the number of a closed stream and receive its output.
+    while (descriptor := os.open(os.devnull, os.O_RDWR)) <= STDERR_DESCRIPTOR:
+        os.set_inheritable(descriptor, True)
+    os.close(descriptor)
+    sys.stdin = sys.stdin or os.fdopen(0, closefd=False)
+    sys.stdout = sys.stdout or os.fdopen(1, "w", closefd=False)
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        sys.stdout.reconfigure(errors="backslashreplace")
+    if sys.stderr is sys.__stderr__:  # A caller's redirection stays in place.
+        file = _BestEffortFile(STDERR_DESCRIPTOR, "w", closefd=False)
+        sys.stderr = io.TextIOWrapper(file, errors="backslashreplace", line_buffering=True)
 
 
 def print_line(text: str | Text = "", style: str | None = None, stream: TextIO | None = None) -> None:

@@ -112,8 +112,9 @@ def write_home(
     for key, seed in asdict(keys).items():
         if seed is not None:
             write_key(get_key_path(path, key), seed, passphrase)
-    (path / GENESIS_FILE).write_bytes(genesis.to_bytes())
-    (path / CHAIN_ID_FILE).write_text(f"0x{genesis.chain_id.hex()}\n")
+    Disk().sync_directory(path / KEY_DIRECTORY)
+    Disk().replace(path / GENESIS_FILE, genesis.to_bytes())
+    Disk().replace(path / CHAIN_ID_FILE, f"0x{genesis.chain_id.hex()}\n".encode())
     if accounts is not None:
         _write_json(path / ACCOUNTS_FILE, [{"name": account.name, "seed": account.seed.hex()} for account in accounts])
     if keys.consensus is not None:
@@ -154,7 +155,9 @@ def read_home(path: Path, passphrase: bytes | None = None) -> Home:
 
 
 def get_role(home: Path) -> Role:
-    """Return the role that a home's key files give it."""
+    """Return the role that a home's key files give it, or raise `HomeError` if it has no keys."""
+    if not (home / KEY_DIRECTORY).is_dir():
+        raise HomeError(home / KEY_DIRECTORY, "the directory is missing; restore the node's keys", "no_keys")
     if any(get_key_path(home, key).exists() for key in ("consensus", "votes")):
         return "validator"
     return "executor" if get_key_path(home, "executor").exists() else "full node"

@@ -5,10 +5,8 @@
 
 from __future__ import annotations
 
-import faulthandler
 import gc
 import os
-import signal
 import sys
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -23,7 +21,6 @@ from sequencer.node.home import Home
 from sequencer.node.node import NetworkFactory, NodeAddresses, make_libp2p_network, run_node, unwrap_exception_group
 from sequencer.node.signals import list_stop_signals
 
-STDERR_DESCRIPTOR = 2
 GC_THRESHOLDS = (10_000, 10, 1_000)
 """Automatic garbage collection handles only bursts. `collect_garbage` does the rest."""
 GC_INTERVAL_SECONDS = 0.25
@@ -47,13 +44,12 @@ def run_process(
     """Run a node, call `announce` once it is listening, and return the exit status.
 
     The status is 0 after a stop signal or, with `is_stdin_watched`, the end of standard input. It is 1 after a disk
-    failure or a violated invariant. SIGUSR1 prints the stack of every thread to standard error.
+    failure or a violated invariant.
 
     Raises:
         LocalError: The node cannot start.
     """
     disable_created_metrics()  # type: ignore[no-untyped-call]  # omits a `_created` series per counter
-    faulthandler.register(signal.SIGUSR1, STDERR_DESCRIPTOR)
     gc.set_threshold(*GC_THRESHOLDS)
     sys.setswitchinterval(GIL_SWITCH_SECONDS)
     try:

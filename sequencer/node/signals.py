@@ -1,11 +1,13 @@
 """Shut a node or devnet down gracefully on SIGINT, SIGTERM or SIGHUP, and forcibly on a second signal.
 
-Outside the event loop, a signal only sets a flag. An exception raised by the handler could be swallowed by library code
-or interrupt cleanup.
+Outside the event loop, a signal sets a flag or ends the process. An exception raised by the handler could be swallowed
+by library code or interrupt cleanup.
 """
 
 from __future__ import annotations
 
+import faulthandler
+import os
 import signal
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
@@ -36,9 +38,26 @@ def defer_signals() -> Iterator[StopFlag]:
     def on_signal(number: int, frame: FrameType | None) -> None:
         stop.is_set = True
 
+    with _handle_stop_signals(on_signal):
+        yield stop
+
+
+@contextmanager
+def handle_node_signals() -> Iterator[None]:
+    """Print the stack of every thread on SIGUSR1, and exit with status 0 on a stop signal.
+
+    Exiting at once is safe, because the event loop installs its own handlers before the node opens its store.
+    """
+    faulthandler.register(signal.SIGUSR1, file=2)  # `sys.stderr` may be redirected to an object without a descriptor.
+    with _handle_stop_signals(lambda number, frame: os._exit(0)):
+        yield
+
+
+@contextmanager
+def _handle_stop_signals(on_signal: Callable[[int, FrameType | None], None]) -> Iterator[None]:
     previous = {number: signal.signal(number, on_signal) for number in list_stop_signals()}
     try:
-        yield stop
+        yield
     finally:
         for number, handler in previous.items():
             signal.signal(number, handler)

@@ -49,8 +49,12 @@ def process(home: Path) -> Iterator[subprocess.Popen[bytes]]:
         running.kill()
 
 
+def make_command(home: Path) -> list[str]:
+    return [sys.executable, "-m", "sequencer", "node", "--home", str(home), "--json"]
+
+
 def start(home: Path, command: list[str] | None = None) -> subprocess.Popen[bytes]:
-    command = command or [sys.executable, "-m", "sequencer", "node", "--home", str(home), "--json"]
+    command = command or make_command(home)
     return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
 
 
@@ -65,7 +69,7 @@ def test_stop_signal_exits_with_status_0_and_no_error_output(
 
 
 def test_node_started_with_nohup_survives_sighup_and_prints_its_stack_on_sigusr1(home: Path) -> None:
-    with start(home, ["nohup", sys.executable, "-c", PROGRAM, str(home)]) as process:
+    with start(home, ["nohup", *make_command(home)]) as process:
         assert process.stdout is not None
         assert process.stderr is not None
         assert b"http" in process.stdout.readline()
@@ -74,6 +78,22 @@ def test_node_started_with_nohup_survives_sighup_and_prints_its_stack_on_sigusr1
         assert any(b"run_process" in line for line in process.stderr)
         process.terminate()
         assert process.wait(30) == 0  # A second stop signal would give 1.
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT], ids=lambda number: number.name)
+def test_signals_during_startup_have_their_usual_effect(home: Path, number: signal.Signals) -> None:
+    os.mkfifo(pipe := home / "passphrase")  # Reading it blocks the startup.
+    with start(home, [*make_command(home), "--passphrase-file", str(pipe)]) as process, pipe.open("wb"):
+        assert process.stderr is not None
+        process.send_signal(signal.SIGUSR1)
+        assert any(b"read_passphrase" in line for line in process.stderr)
+        process.send_signal(number)
+    assert process.returncode == 0
+
+
+def test_watched_stdin_that_was_never_open_stops_the_node(home: Path) -> None:
+    with start(home, ["sh", "-c", 'exec "$@" <&-', "sh", *make_command(home), "--stop-when-stdin-closes"]) as process:
+        assert (process.communicate(timeout=60)[1], process.returncode) == (b"", 0)
 
 
 def test_closed_stdin_exits_with_status_0_and_no_error_output(process: subprocess.Popen[bytes]) -> None:

@@ -6,6 +6,7 @@ import json
 import os
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -110,3 +111,16 @@ def test_closed_stdout_exits_2_without_a_traceback() -> None:
         command = [sys.executable, "-m", "sequencer", "--help"]
         result = subprocess.run(command, stdout=stdout, stderr=subprocess.PIPE, timeout=60, check=False)
     assert (result.returncode, result.stderr) == (2, b"")
+
+
+@pytest.mark.parametrize("redirection", ["2>&-", "2</dev/null"])
+def test_unwritable_stderr_changes_neither_the_result_nor_the_exit_code(redirection: str) -> None:
+    command = ["sh", "-c", f'exec "$0" -m sequencer dance --json {redirection}', sys.executable]
+    result = subprocess.run(command, capture_output=True, timeout=60, check=False)
+    assert (result.returncode, json.loads(result.stdout)["error"]) == (2, "usage")
+
+
+def test_path_that_the_locale_cannot_encode_is_printed_escaped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PYTHONIOENCODING", "ascii")
+    command = [sys.executable, "-m", "sequencer", "init", "--home", str(tmp_path / "é"), "--validators", "a=a:21000"]
+    assert rb"\xe9" in subprocess.run(command, capture_output=True, timeout=60, check=True).stdout

@@ -78,6 +78,21 @@ def test_missing_or_unknown_validator_name_is_rejected(home: Path, text: str) ->
     assert caught.value.field == "name"
 
 
+def test_missing_keys_are_not_reported_as_a_bad_setting(home: Path) -> None:
+    (home / "keys").rename(home / "elsewhere")
+    with pytest.raises(HomeError) as caught:
+        read_config(home)
+    assert caught.value.reason == "no_keys"
+
+
+def test_init_syncs_every_file_of_a_home(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    synced: set[int] = set()
+    monkeypatch.delattr("fcntl.F_FULLFSYNC", raising=False)
+    for name in ("fsync", "fdatasync"):
+        monkeypatch.setattr(os, name, lambda descriptor: synced.add(os.fstat(descriptor).st_ino), raising=False)
+    assert [path for path in request.getfixturevalue("home").rglob("*") if path.stat().st_ino not in synced] == []
+
+
 def test_named_pipe_is_rejected_without_blocking(home: Path) -> None:
     (home / "config.toml").unlink()
     os.mkfifo(home / "config.toml")
