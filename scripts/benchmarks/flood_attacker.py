@@ -5,11 +5,12 @@ from __future__ import annotations
 import itertools
 import os
 from collections import Counter
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
+import httpx
 import trio
 
 from p2p.connection import Connection
@@ -27,6 +28,7 @@ from p2p.network import (
     ValidationResult,
 )
 from sequencer.api import methods
+from sequencer.api.encoding import to_json
 from sequencer.api.transactions import RawTransaction
 from sequencer.codec import encode
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
@@ -113,6 +115,15 @@ class Attacker:
                     self.outcomes["refused"] += 1
                 await trio.sleep(interval)
 
+    async def call(self, method: str, parameters: Mapping[str, object]) -> None:
+        """Repeat an RPC call without a pause, from a loopback address of its own (which macOS lacks by default)."""
+        transport = httpx.AsyncHTTPTransport(verify=False, local_address="127.0.0.2")
+        request = to_json({"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters})
+        async with httpx.AsyncClient(transport=transport, timeout=None) as http:
+            while True:
+                with suppress(httpx.TransportError):
+                    self.outcomes[f"HTTP {(await http.post(self.url, json=request)).status_code}"] += 1
+
     def sign_parked(self, number: int) -> bytes:
         """Sign a bundle that waits for sequence number 0, which never comes."""
         return self._sign_heavy(self.account, number % 16, 1 + number // 16)
@@ -156,6 +167,12 @@ FLOODS: dict[str, tuple[int, Callable[[Attacker], Awaitable[None]]]] = {
     "empty_packets": (12, lambda attacker: attacker.connect(attacker.send_empty_packets)),
     "unfunded_rpc": (SENDERS, lambda attacker: attacker.submit(lambda _: attacker.unfunded)),
     "forged_rpc": (SENDERS, lambda attacker: attacker.submit(lambda _: attacker.forge())),
+    "unpaced_rpc": (16, lambda attacker: attacker.call("seq_sendBundle", {"transaction": {"item": attacker.forge()}})),
+    "simulations": (
+        16,
+        lambda attacker: attacker.call("seq_simulateBundle", {"transaction": {"item": attacker.forge()}}),
+    ),
+    "block_reads": (16, lambda attacker: attacker.call("seq_getBlocks", {"from": 1})),
     "mempool_pinning": (1, lambda attacker: attacker.submit(attacker.sign_parked, 0.02)),
     "state_writes": (1, lambda attacker: attacker.submit(attacker.sign_writes, 0.05)),
     "squatting": (SQUATTERS, lambda attacker: attacker.connect(attacker.idle)),

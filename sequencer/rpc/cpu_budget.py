@@ -2,6 +2,7 @@
 
 The CPU time that a client causes is measured and becomes its debt. The budget repays all debts at a fixed total rate,
 in equal parts (max-min fairness). A client with too much debt waits, while one that uses less than its part never does.
+Busy connections and busy methods may have less debt, so they give way to other calls from the same address.
 
 A context variable holds the current `Meter`, so any code that runs for a client can call this module's functions.
 Outside a connection they neither charge nor wait.
@@ -11,19 +12,25 @@ from __future__ import annotations
 
 import time
 import types
+from collections import defaultdict
 from collections.abc import Callable, Coroutine, Generator, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar
 from weakref import WeakValueDictionary
 
 import trio
 
+from p2p.rate_limit import TokenBucket
 from sequencer.rpc.metrics import RpcMetrics
 
-BURST_SECONDS = 0.05
+BURST_SECONDS = 0.1
 """The debt that all clients together may have without waiting."""
+BUSY_SHARE = 0.1
+"""The fraction of a core above which a connection or a method is busy."""
+BUSY_MEMORY_SECONDS = 2.0
+"""Roughly how long it stays busy after the load ends."""
 TICK_SECONDS = 0.005
 MAX_DEBTORS = 64
 """Further clients share one account. Otherwise each new address would get a free call."""
@@ -31,16 +38,21 @@ _SHARED_ACCOUNT = "*"
 _T = TypeVar("_T")
 
 
+def _make_usage() -> TokenBucket:
+    return TokenBucket(BUSY_SHARE, BURST_SECONDS / 4)
+
+
 class CpuBudget:
     """Divides `share` of one core among clients."""
 
     def __init__(self, share: float, metrics: RpcMetrics) -> None:
+        self.method_usage: defaultdict[str, TokenBucket] = defaultdict(_make_usage)
         self._share = share
         self._metrics = metrics
         self._debts: dict[str, float] = {}
         self._repaid_at = trio.current_time()
-        self._queues: WeakValueDictionary[str, trio.Lock] = WeakValueDictionary()
-        self._threads: WeakValueDictionary[str, trio.Lock] = WeakValueDictionary()
+        self._queues: WeakValueDictionary[tuple[str, float], trio.Lock] = WeakValueDictionary()
+        self._threads: WeakValueDictionary[tuple[str, float], trio.Lock] = WeakValueDictionary()
 
     def charge(self, client: str, seconds: float) -> None:
         self._repay()
@@ -48,28 +60,27 @@ class CpuBudget:
         self._debts[account] = self._debts.get(account, 0) + seconds
         self._metrics.cpu_seconds.inc(seconds)
 
-    async def wait(self, client: str) -> None:
+    async def wait(self, meter: Meter) -> None:
         """Return once the client is within its budget. If it already is, this does not yield to other tasks."""
-        if not self._is_exhausted(client):
-            return
-        self._metrics.cpu_waits.inc()
-        async with self._queues.setdefault(self._get_account(client), trio.Lock()):
-            while True:
-                # Sleeping first lets the previous waiter's work be charged.
-                await trio.sleep(TICK_SECONDS * max(1, len(self._queues)))
-                if not self._is_exhausted(client):
-                    return
+        while self._is_exhausted(meter.client, max_debt := meter.max_debt):
+            self._metrics.cpu_waits.inc()
+            async with self._queues.setdefault((self._get_account(meter.client), max_debt), trio.Lock()):
+                while meter.max_debt >= max_debt:  # Otherwise the method has become busy and belongs in another queue.
+                    # Sleeping first lets the previous waiter's work, which is probably similar, be charged.
+                    await trio.sleep(max(TICK_SECONDS * len(self._queues), 2 * meter.peak_seconds))
+                    if not self._is_exhausted(meter.client, max_debt):
+                        return
 
-    def get_thread_lock(self, client: str) -> trio.Lock:
-        """Return the lock that limits a client to one worker thread."""
-        return self._threads.setdefault(client, trio.Lock())
+    def get_thread_lock(self, client: str, max_debt: float) -> trio.Lock:
+        """Return the lock that limits a client's calls of one priority to one worker thread."""
+        return self._threads.setdefault((client, max_debt), trio.Lock())
 
     def _get_account(self, client: str) -> str:
         return client if client in self._debts or len(self._debts) < MAX_DEBTORS else _SHARED_ACCOUNT
 
-    def _is_exhausted(self, client: str) -> bool:
+    def _is_exhausted(self, client: str, max_debt: float) -> bool:
         self._repay()
-        return self._debts.get(self._get_account(client), 0) * len(self._debts) > BURST_SECONDS
+        return self._debts.get(self._get_account(client), 0) * len(self._debts) > max_debt
 
     def _repay(self) -> None:
         elapsed = trio.current_time() - self._repaid_at
@@ -92,21 +103,46 @@ class Meter:
     budget: CpuBudget
     client: str
     may_wait: bool = True
+    peak_seconds: float = 0.0
+    """The largest recent charge, which decays with each further one."""
+    connection_usage: TokenBucket = field(default_factory=_make_usage)
+    method_usage: TokenBucket = field(default_factory=_make_usage)
+    """The CPU use of the connection's latest method, by all clients."""
+
+    @property
+    def max_debt(self) -> float:
+        now = trio.current_time()
+        busy = sum(usage.get_delay(now) > 0 for usage in (self.connection_usage, self.method_usage))
+        return BURST_SECONDS * 0.25**busy
+
+    def charge(self, seconds: float) -> None:
+        self.budget.charge(self.client, seconds)
+        self.peak_seconds = max(min(seconds, BURST_SECONDS), 0.99 * self.peak_seconds)
+        now = trio.current_time()
+        for usage in (self.connection_usage, self.method_usage):
+            if usage.get_delay(now) < BUSY_MEMORY_SECONDS:
+                usage.charge(seconds, now)
 
 
 CURRENT_METER: ContextVar[Meter | None] = ContextVar("meter", default=None)
 
 
+def attribute_cpu(method: str) -> None:
+    """Count the current connection's further work towards `method`, which must come from a fixed set."""
+    if meter := CURRENT_METER.get():
+        meter.method_usage = meter.budget.method_usage[method]
+
+
 def charge_cpu(seconds: float) -> None:
     """Charge the current client for CPU time."""
     if meter := CURRENT_METER.get():
-        meter.budget.charge(meter.client, seconds)
+        meter.charge(seconds)
 
 
 async def wait_for_cpu() -> None:
     """Wait until the current client is within its budget. Call this immediately before expensive work."""
     if (meter := CURRENT_METER.get()) and meter.may_wait:
-        await meter.budget.wait(meter.client)
+        await meter.budget.wait(meter)
 
 
 async def cpu_checkpoint() -> None:
@@ -159,7 +195,7 @@ async def run_metered_thread(work: Callable[[], _T], limiter: trio.CapacityLimit
         finally:
             seconds = time.thread_time() - started
 
-    async with meter.budget.get_thread_lock(meter.client) if meter and meter.may_wait else trio.Lock():
+    async with meter.budget.get_thread_lock(meter.client, meter.max_debt) if meter and meter.may_wait else trio.Lock():
         await wait_for_cpu()
         try:
             return await trio.to_thread.run_sync(measure, limiter=limiter)

@@ -12,6 +12,7 @@ from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import Method, ParamsT, ResultT
 from sequencer.errors import DecodeError, InvariantViolation, LocalError
 from sequencer.rpc.backend import HeightNotRetainedError, NotExecutedError, RpcBackend, UnavailableError
+from sequencer.rpc.cpu_budget import attribute_cpu, wait_for_cpu
 from sequencer.rpc.jsonrpc import Params
 from sequencer.rpc.limits import RpcLimits
 from sequencer.rpc.metrics import RpcMetrics
@@ -54,6 +55,8 @@ class RpcDispatcher:
         handler = self._handlers.get(method)
         if handler is None:
             raise RpcError(ErrorCode.METHOD_NOT_FOUND, f"unknown method {method[:64]!r}")
+        attribute_cpu(method)
+        await wait_for_cpu()
         call = CallContext(self._backend, self._limits, charge)
         try:
             with self._metrics.call_seconds.labels(method).time():

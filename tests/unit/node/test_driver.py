@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from unittest.mock import Mock, patch
 
 import pytest
 import trio
@@ -11,6 +12,7 @@ import trio.testing
 
 from sequencer.errors import StoreError
 from sequencer.node.driver import MAX_PENDING_SUBMISSIONS, TooManyRequests
+from sequencer.rpc.cpu_budget import CURRENT_METER
 from sequencer.store.interface import StoreEffect
 from sequencer.types.effects import (
     BanPeer,
@@ -179,6 +181,24 @@ async def test_submit_returns_the_result_and_cleans_up_after_cancellation(nurser
         await driver.submit([b"never answered"])
 
     assert driver._pending == {}
+
+
+@pytest.mark.parametrize("rejection", [None, Rejection(Reason.MALFORMED, "item")])
+async def test_client_is_charged_for_a_check_only_if_the_item_is_rejected(
+    nursery: trio.Nursery, rejection: Rejection | None
+) -> None:
+    def script(event: Event) -> list[Effect]:
+        if isinstance(event, ItemsSubmitted):
+            return [CheckItems(1, event.items)]
+        status = SubmissionStatus.REJECTED if rejection else SubmissionStatus.ACCEPTED
+        return [RespondToSubmission(1, (SubmissionResult(status, bytes(32), rejection),))]
+
+    driver = make_driver(ScriptedCore(script), GatedStore(), RecordingSink())
+    nursery.start_soon(driver.run)
+    CURRENT_METER.set(meter := Mock())
+    with patch("time.thread_time", side_effect=[1, 3]):
+        await driver.submit([b"item"])
+    meter.charge.assert_called_once_with(2 if rejection else 0)
 
 
 async def test_submission_above_the_pending_limit_is_rejected(nursery: trio.Nursery) -> None:

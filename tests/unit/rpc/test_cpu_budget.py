@@ -16,10 +16,11 @@ COST = 0.02
 
 
 async def flood(budget: CpuBudget, client: str) -> None:
+    CURRENT_METER.set(Meter(budget, client))
+    cpu_budget.attribute_cpu("expensive")
     while True:
-        await trio.lowlevel.checkpoint()
-        await budget.wait(client)
-        budget.charge(client, COST)
+        await cpu_budget.cpu_checkpoint()
+        cpu_budget.charge_cpu(COST)
 
 
 @pytest.mark.parametrize("addresses", [1, 20, 300])
@@ -33,15 +34,20 @@ async def test_total_is_the_share_for_any_number_of_addresses(
     assert 2.8 < COST * metrics.cpu_seconds.inc.call_count < 3.1 + COST * min(addresses, MAX_DEBTORS)
 
 
-async def test_light_client_never_waits_during_a_flood(nursery: trio.Nursery, autojump_clock: MockClock) -> None:
+@pytest.mark.parametrize("client", ["0", "other"])
+async def test_light_connection_never_waits_during_a_flood(
+    client: str, nursery: trio.Nursery, autojump_clock: MockClock
+) -> None:
     budget = CpuBudget(0.25, Mock())
-    for address in range(10):
-        nursery.start_soon(flood, budget, str(address))
+    for connection in range(10):
+        nursery.start_soon(flood, budget, str(connection % 2))
+    await trio.sleep(2)
+    CURRENT_METER.set(Meter(budget, client))
     for _ in range(30):
         await trio.sleep(0.1)
         with trio.testing.assert_no_checkpoints():
-            await budget.wait("light")
-        budget.charge("light", 0.002)
+            await cpu_budget.wait_for_cpu()
+        cpu_budget.charge_cpu(0.002)
 
 
 async def test_work_on_the_event_loop_and_in_threads_is_charged() -> None:
