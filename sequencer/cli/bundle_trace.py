@@ -70,7 +70,9 @@ def explain(receipt: Mapping[str, Any]) -> str:
         case _, "TIMEOUT":
             return f"{detail} gave no valid verdict by the deadline. No leg took effect."
         case _, "CONTENDED":
-            return "The bundle would have had to wait, but it sets no_wait or its payer cannot cover the deposit."
+            return "The bundle would have had to wait, but it sets no_wait or its keys are unknown."
+        case _, "DEPOSIT_UNFUNDED":
+            return "The bundle had to wait, but its payer cannot cover the deposit. Fund it with `sequencer tx pay`."
         case _, "SUSPENDED":
             return f"{detail} is suspended after missing a deadline. No leg took effect; the inclusion fee is due."
     return f"{code} {detail}"

@@ -328,15 +328,6 @@ class Bundle(WireStruct, frozen=True, dict=True):
         """The bytes of the encoded bundle and its signatures, on which the fee depends (A17)."""
         return len(encode(self)) + SIGNATURE_BYTES * len(self.signers)
 
-    @property
-    def data_bytes(self) -> int:
-        """The total length of the entries in all legs."""
-        total = 0
-        for leg in self.legs:
-            if leg.entries:
-                total += sum(map(len, leg.entries))
-        return total
-
     @cached_property
     def excess_bytes(self) -> int:
         """The size above 4 KiB, where each element that decodes to an object adds 32 bytes to the encoding (A3)."""

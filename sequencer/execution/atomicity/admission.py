@@ -12,7 +12,7 @@ from __future__ import annotations
 from sequencer.execution.atomicity import system_state
 from sequencer.execution.atomicity.decisions import BlockDecisions, OutcomeWindow
 from sequencer.execution.atomicity.key_fee import compute_deposit
-from sequencer.execution.atomicity.outcome import CONTENDED, BundleOutcome, ExecutionConfig
+from sequencer.execution.atomicity.outcome import CONTENDED, DEPOSIT_UNFUNDED, BundleOutcome, ExecutionConfig
 from sequencer.execution.atomicity.pending_item import PendingItem
 from sequencer.execution.atomicity.pending_table import PendingTable
 from sequencer.execution.messaging import deliveries
@@ -74,16 +74,16 @@ class AdmissionChecks:
             for rollup in bundle.rollups:
                 if system_state.get_suspension(self._system, rollup):
                     return BundleOutcome(Status.ABORT, f"SUSPENDED:{self._config.names[rollup]}", pays_full_fee=False)
-        return CONTENDED if item.would_wait and not self._may_wait(item, bundle, max_fee) else None
+        return self._check_wait(item, bundle, max_fee) if item.would_wait else None
 
-    def _may_wait(self, item: PendingItem, bundle: Bundle, max_fee: int) -> bool:
+    def _check_wait(self, item: PendingItem, bundle: Bundle, max_fee: int) -> BundleOutcome | None:
         # mutant: no_wait_ignored
         if bundle.no_wait and item.is_contended:
-            return False
+            return CONTENDED
         if any(each.access is None and not each.is_external for each in item.participants.values()):
-            return False
+            return CONTENDED
         balance = self._system.get_amount(system_state.make_fee_balance_key(bundle.payer))
-        return balance >= max_fee + compute_deposit(item, self._config)
+        return DEPOSIT_UNFUNDED if balance < max_fee + compute_deposit(item, self._config) else None
 
     def find_failed_dep(self, bundle: Bundle) -> Digest | None:
         """Return the first dep that is aborted or unknown, if any (A16)."""

@@ -20,7 +20,7 @@ FREE_KEYS = 8
 
 def compute_deposit(item: PendingItem, config: ExecutionConfig) -> int:
     """Return an upper bound on the key fee and the state fee (A28), which is withheld while the bundle is pending."""
-    state_deposit = 0 if item.bundle is None else compute_state_deposit(item.bundle, config.parameters)
+    state_deposit = 0 if item.bundle is None else compute_state_deposit(item.bundle, config)
     return state_deposit + _compute_fee(item, config, config.blocking_heights, config.blocking_heights)
 
 

@@ -48,11 +48,12 @@ class BundleOutcome(NamedTuple):
     status: Status
     reason: str
     pays_full_fee: bool
-    """False if contention or an unresponsive rollup caused the abort, which waives the execution fees (A17)."""
+    """False if the bundle timed out or aborted without running, which waives the execution fees (A17)."""
 
 
 COMMIT = BundleOutcome(Status.COMMIT, "", pays_full_fee=True)
 CONTENDED = BundleOutcome(Status.ABORT, "CONTENDED", pays_full_fee=False)
+DEPOSIT_UNFUNDED = BundleOutcome(Status.ABORT, "DEPOSIT_UNFUNDED", pays_full_fee=False)
 
 
 def apply_commit_rule(no_reason: str | None, failed_dep: Digest | None, is_waiting: bool) -> BundleOutcome | None:

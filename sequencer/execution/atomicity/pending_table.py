@@ -23,7 +23,7 @@ from operator import attrgetter
 from sequencer.execution.atomicity.access_index import AccessIndex
 from sequencer.execution.atomicity.key_fee import compute_deposit
 from sequencer.execution.atomicity.outcome import ExecutionConfig
-from sequencer.execution.atomicity.pending_item import Participant, PendingItem, compute_access
+from sequencer.execution.atomicity.pending_item import MULTIPLE_PARTNERS, Participant, PendingItem, compute_access
 from sequencer.execution.atomicity.pending_record import ParticipantRecord, PendingRecord
 from sequencer.execution.vm.interface import BlockContext
 from sequencer.state.state_tree import StateTree
@@ -98,8 +98,13 @@ class RollupBacklog:
         self.work -= participant.item.work
         self.excess_bytes -= participant.item.excess_bytes
 
-    def is_congested(self, parameters: Parameters) -> bool:
-        """Return whether half of the items, work, dependency edges or bytes that it may hold are taken (A25)."""
+    def is_congested(self, participant: Participant, parameters: Parameters) -> bool:
+        """Return whether capacity is too scarce to let a new item keep its whole deadline (A25)."""
+        item = participant.item
+        # Such a bundle can wait for a dead rollup while it uses up the partner share of live ones (A3).
+        evades_share = item.get_pending_dep() is not None or participant.find_partner() == MULTIPLE_PARTNERS
+        if item.is_joint and evades_share and 4 * self.joint_count >= parameters.max_joint_bundles_per_rollup:
+            return True
         slots = max(
             self.item_count,
             self.work // WORK_PER_SLOT,
@@ -202,7 +207,7 @@ class PendingTable:
                 # mutant: blocking_unbounded
                 if ancestor.item.deadline > limit and ancestor.waits_elsewhere:
                     self._shorten_deadline(ancestor.item, limit)
-            if self.rollups[rollup].is_congested(self._config.parameters) and participant.waits_elsewhere:
+            if self.rollups[rollup].is_congested(participant, self._config.parameters) and participant.waits_elsewhere:
                 item.deadline = min(item.deadline, limit)
         self.add(item)
 

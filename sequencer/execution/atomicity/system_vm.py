@@ -28,8 +28,9 @@ def pay(context: LegContext, arguments: tuple[Value, ...]) -> None:
     amount, balance = parse_amount(arguments, 1), context.get_amount(source)
     if balance < amount:
         raise Revert("INSUFFICIENT", f"a fee balance of at least {amount} after the fee", str(balance))
-    context.set(source, balance - amount)
-    context.set(target, context.get_amount(target) + amount)
+    if target != source:  # Emptying and refilling one balance would count as state growth.
+        context.set(source, balance - amount)
+        context.set(target, context.get_amount(target) + amount)
 
 
 SYSTEM_OPERATIONS: OperationTable = {PAY: pay}

@@ -160,6 +160,7 @@ def find_violated_rule(actual: ItemResult, expected: ItemResult) -> str:
         "TIMEOUT:": "A8",
         "SUSPENDED:": "A13",
         "CONTENDED": "A26",
+        "DEPOSIT_UNFUNDED": "A26",
         "SEQUENCE": "A6",
         "DELIVERED": "A19",
         "NO_PROOF": "A19",

@@ -34,7 +34,7 @@ from sequencer.types.attestation import (
     VerdictAttestation,
 )
 from sequencer.types.block import BlockHeader
-from sequencer.types.bundle import Bundle, OutputReference
+from sequencer.types.bundle import Bundle, Leg, NonceIs, OutputReference
 from sequencer.types.cross_rollup import MessageDelivery
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import CheckedItem, SignedBundle, compute_item_id
@@ -70,10 +70,12 @@ class FeeAccounts:
         )
         return fee + prices.fee_per_state_byte * _count_prepaid_bytes(bundle)
 
-    def compute_state_deposit(self, bundle: Bundle) -> int:
-        """Return the amount that is withheld from a waiting bundle for its state growth (A28)."""
-        steps = [step for leg in bundle.legs for step in (*leg.conditions, *leg.operations)]
-        return self._prices.fee_per_state_byte * (_count_bytes(bundle) - _count_data_bytes(bundle) + 320 * len(steps))
+    def compute_state_deposit(self, legs: Sequence[Leg]) -> int:
+        """Return the amount that is withheld for the state growth of a waiting bundle's embedded legs (A28)."""
+        operations = [operation for leg in legs for operation in leg.operations]
+        nonces = [condition for leg in legs for condition in leg.conditions if type(condition) is NonceIs]
+        values = b"".join(value for operation in operations for value in operation.arguments if type(value) is bytes)
+        return self._prices.fee_per_state_byte * (len(values) + 320 * (len(operations) + len(nonces)))
 
     def check_admission(self, bundle: Bundle, height: Height, held_fee: int) -> str:
         """Return the reason why the bundle is inadmissible, or an empty string (A3)."""
@@ -93,7 +95,7 @@ class FeeAccounts:
     def charge(self, bundle: Bundle, held_fee: int, reason: str, heights: int, surcharge: int) -> int:
         """Burn the fee of a bundle that was pending for `heights` blocks, refund the rest and return the fee."""
         fee = self._compute_fee(bundle, heights if bundle.decide_within else 0)
-        if reason.startswith(("TIMEOUT:", "SUSPENDED:", "CONTENDED")):
+        if reason.startswith(("TIMEOUT:", "SUSPENDED:", "CONTENDED", "DEPOSIT_UNFUNDED")):
             # The payer is not charged for an executor outage.
             fee = self._compute_inclusion_fee(bundle)
         fee += surcharge
@@ -257,7 +259,8 @@ class ReferenceInterpreter:
         rejection = rejection or self._check_room(_count_prepaid_bytes(bundle))
         self._link(entry)
         deposit = self._compute_key_fee(entry, self.blocking_heights) if _must_wait(entry) else 0
-        deposit += self.accounts.compute_state_deposit(bundle) if _must_wait(entry) else 0
+        embedded = [leg for leg in bundle.legs if leg.rollup not in self.rollups.external]
+        deposit += self.accounts.compute_state_deposit(embedded) if _must_wait(entry) else 0
         early_abort = self._find_early_abort(entry, bundle, deposit)
         if not rejection and not early_abort:
             entry.held_fee += deposit
@@ -281,8 +284,9 @@ class ReferenceInterpreter:
         for rollup in bundle.rollups:
             if rollup in self.suspended:
                 return f"SUSPENDED:{self.rollups.names[rollup]}"
-        is_funded = self.fee_balances.get(bundle.payer, 0) >= entry.held_fee + deposit
-        return "CONTENDED" if (bundle.no_wait and _is_contended(entry)) or not is_funded else ""
+        if bundle.no_wait and _is_contended(entry):
+            return "CONTENDED"
+        return "" if self.fee_balances.get(bundle.payer, 0) >= entry.held_fee + deposit else "DEPOSIT_UNFUNDED"
 
     def _append(self, entry: LogEntry) -> None:
         """Try to decide an admitted item. If it has to wait, limit the deadlines that A25 names."""
@@ -290,13 +294,17 @@ class ReferenceInterpreter:
         self._advance()
         entry.is_deferred = entry.is_undecided
         for rollup in entry.rollups if entry.is_deferred else ():
-            for holder in entry.parents[rollup] + ([entry] if self._is_congested(rollup) else []):
+            for holder in entry.parents[rollup] + ([entry] if self._is_congested(entry, rollup) else []):
                 if self._waits_elsewhere(holder, rollup):
                     holder.limit_deadline(self.height + self.blocking_heights)
 
-    def _is_congested(self, rollup: RollupId) -> bool:
-        """Return whether the items before the newest one fill half of a pending limit (A25)."""
+    def _is_congested(self, entry: LogEntry, rollup: RollupId) -> bool:
+        """Return whether the earlier items make the rollup congested for `entry`, the newest one (A25)."""
         others = [other for other in self.entries[:-1] if rollup in other.access and not other.is_resolved(rollup)]
+        partners = self.rollups.external.intersection(entry.access) - {rollup}
+        is_crowded = 4 * sum(map(is_joint, others)) >= self.parameters.max_joint_bundles_per_rollup
+        if is_crowded and is_joint(entry) and (entry.pending_deps or len(partners) > 1):
+            return True
         half = (self.parameters.max_pending_items_per_rollup + 1) // 2
         return (
             len(others) >= half
@@ -626,10 +634,6 @@ def _must_wait(entry: LogEntry) -> bool:
 
 def _is_contended(entry: LogEntry) -> bool:
     return bool(entry.pending_deps) or any(entry.parents.values())
-
-
-def _count_data_bytes(bundle: Bundle | None) -> int:
-    return 0 if bundle is None else sum(len(data) for leg in bundle.legs for data in leg.entries)
 
 
 def _count_excess_bytes(bundle: Bundle | None) -> int:

@@ -24,6 +24,7 @@ from tests.support.external_rollups import (
     write_leg,
     yes_verdict,
 )
+from tests.support.reference import ComparedHarness
 
 LIMIT = 10
 """The default blocking limit, in heights."""
@@ -163,6 +164,23 @@ def test_A25_full_backlog_admits_unrelated_transfers_and_frees_half_its_slots_wi
     assert len(chain.run_until(1 + LIMIT).decisions) == 4
 
 
+@pytest.mark.parametrize("uses_dep", [False, True])
+@pytest.mark.parametrize("count", [4, 8, 16])
+def test_A25_dead_rollup_cannot_keep_the_joint_slots_of_live_rollups(uses_dep: bool, count: int) -> None:
+    chain = ComparedHarness(make_chain(max_joint_bundles_per_rollup=16).genesis)
+    chain.run(dep := chain.bundle(write_leg(DELTA), within=256))
+    legs = [write_leg(ALPHA), write_leg(EPSILON), *([] if uses_dep else [write_leg(DELTA)])]
+    fillers = [chain.bundle(*legs, deps=(dep.id,) * uses_dep, within=256, channel=1) for _ in range(count)]
+    chain.run(*fillers, *(yes_verdict(filler, EPSILON) for filler in fillers))
+    chain.run(*(hold(chain) for _ in range(16)))
+    chain.restart()
+    chain.run_until(2 + LIMIT)
+    assert sum(chain.engine.get_deadline(filler.id) is not None for filler in fillers) == 4
+    honest = chain.bundle(write_leg(ALPHA, "a"), write_leg(EPSILON, "a"), channel=2)
+    chain.run(honest, yes_verdict(honest, EPSILON))
+    assert chain.get_reasons() == ["COMMIT"]
+
+
 def test_A26_no_wait_aborts_only_if_the_bundle_has_an_ancestor_or_an_undecided_dep() -> None:
     chain = make_chain(fee_base=5, fee_per_operation=1)
     chain.run(holder := hold(chain, "kv/hot"))
@@ -182,7 +200,7 @@ def test_A26_no_wait_aborts_only_if_the_bundle_has_an_ancestor_or_an_undecided_d
 def test_A26_bundle_whose_payer_cannot_cover_the_key_deposit_aborts() -> None:
     chain = make_chain(fee_per_key_height=FEE_BALANCE)
     holder = hold(chain, "kv/hot")
-    assert chain.engine.dry_run(holder).reason == chain.run(holder).results[0].reason == "CONTENDED"
+    assert chain.engine.dry_run(holder).reason == chain.run(holder).results[0].reason == "DEPOSIT_UNFUNDED"
 
 
 def test_A26_leg_whose_keys_cannot_be_traced_aborts_instead_of_waiting(monkeypatch: pytest.MonkeyPatch) -> None:

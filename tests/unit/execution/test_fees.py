@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from sequencer.state.journal import measure_entry
-from sequencer.types.bundle import AtLeast, Leg, Operation, OutputReference
+from sequencer.types.bundle import AtLeast, Leg, NonceIs, Operation, OutputReference
 from sequencer.types.fees import CHANNEL_BYTES, DELIVERY_BYTES, compute_fee
 from sequencer.types.parameters import Parameters
 from tests.support.execution import (
@@ -82,6 +82,34 @@ def test_A28_payer_that_cannot_afford_the_growth_aborts() -> None:
     chain = make_chain(fee_balance=50_000)
     assert run(chain, make_leg(GAMMA, set_key("kv/a", bytes(1_024))))[0] == "STATE_UNFUNDED"
     assert chain.get(GAMMA, "kv/a") is None
+
+
+def test_A28_paying_the_whole_fee_balance_to_oneself_creates_no_state() -> None:
+    chain = make_chain()
+    fee = compute_fee(chain.make_bundle(make_leg(0, Operation("pay", (ALICE, FEE_BALANCE))), sequence=1), PRICES)
+    assert run(chain, make_leg(0, Operation("pay", (ALICE, chain.engine.get_fee_balance(ALICE) - fee)))) == ("", fee)
+
+
+def test_A28_legs_on_an_external_rollup_need_no_state_deposit() -> None:
+    chain = make_chain(fee_balance=15_000)
+    bundle = chain.bundle(make_leg(DELTA, transfer(BOB, 1)))
+    chain.run(bundle, yes_verdict(bundle))
+    assert chain.get_reasons() == ["COMMIT"]
+
+
+@pytest.mark.parametrize(
+    "leg",
+    [
+        SEND,
+        make_leg(GAMMA, set_key("kv/".ljust(128, "k"), bytes(1_024))),
+        make_leg(ALPHA, conditions=(NonceIs(ALICE, 0),)),
+    ],
+)
+def test_A28_deposit_covers_the_state_fee(leg: Leg) -> None:
+    chain = ComparedHarness(replace(GENESIS, parameters=replace(PRICES, fee_per_key_height=0)))
+    bundle = chain.bundle(write_leg(DELTA), leg)
+    block = chain.run(bundle, yes_verdict(bundle))
+    assert compute_fee(bundle, PRICES) < block.decisions[0].fee <= block.results[0].fee
 
 
 def test_A28_payer_cannot_abort_a_pending_bundle_by_emptying_its_fee_balance() -> None:
