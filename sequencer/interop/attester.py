@@ -76,7 +76,7 @@ class ExecutorStatus:
     is_frozen: bool
     """Whether the executor has stopped attesting because the log contradicts its own result (A12)."""
     dispute: str | None = None
-    """Names the false certificate that caused the freeze, or else the first one found, and its signers."""
+    """Names the latest false verdict, which is the cause of any freeze, or else false roots, and the signers."""
 
 
 @dataclass(slots=True)
@@ -127,13 +127,15 @@ class Attester:
     def get_status(self) -> ExecutorStatus:
         """Return the executor's current status."""
         rollup, engine = self._identity.rollup, self._engine
+        verdicts = [each for each in engine.disputes if isinstance(each.certificate.attestation, VerdictAttestation)]
+        disputes = verdicts or engine.disputes
         return ExecutorStatus(
             rollup,
             self._identity.index,
             engine.get_resolved_height(rollup),
             engine.is_suspended(rollup),
             not self._can_attest(),
-            engine.disputes[-1 if engine.is_frozen(rollup) else 0].describe(self._genesis) if engine.disputes else None,
+            disputes[-1].describe(self._genesis) if disputes else None,
         )
 
     def _can_attest(self) -> bool:

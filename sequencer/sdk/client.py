@@ -235,6 +235,7 @@ class Client(RpcCaller):
         signers: Sequence[Account] = (),
         *,
         channel: int = 0,
+        no_wait: bool = False,
         seconds: float = DEFAULT_WAIT_SECONDS,
     ) -> VerifiedReceipt:
         """Build and sign a new transaction, then proceed like `send_and_wait`. `signers` sign in addition to the payer.
@@ -246,7 +247,8 @@ class Client(RpcCaller):
             raise LocalError(f"channel: must be in 0..{MAX_CHANNEL}, not {channel}")
         async with self._channel_locks.setdefault((payer.address, channel), trio.Lock()):
             account = await self.get_account(payer.address)
-            bundle = builder.build(payer, account.pending_sequences[channel], account.height, channel=channel)
+            sequence = account.pending_sequences[channel]
+            bundle = builder.build(payer, sequence, account.height, channel=channel, no_wait=no_wait)
             submission = _Submission(self, sign_bundle(make_unique(bundle), [payer, *signers]), seconds)
             await submission.start()
         return await submission.finish()

@@ -38,6 +38,9 @@ MAX_CHANNEL = 15
 MAX_DECIDE_WITHIN = 256
 MAX_KEY_BYTES = 128
 MAX_VALUE_BYTES = 1_024
+MAX_GROWTH_PER_STEP = 320
+"""The most that a built-in operation or nonce adds beyond its byte arguments. A message in an outbox comes closest."""
+
 PAY = "pay"
 """The system operation pay(to, amount), which transfers fee balance (A27)."""
 
@@ -203,6 +206,13 @@ class Leg(WireStruct, frozen=True, dict=True):
     def access_modes(self) -> Mapping[str, AccessMode] | None:
         """`access` as a mapping."""
         return None if self.access is None else dict(self.access)
+
+    @cached_property
+    def max_growth(self) -> int:
+        """An upper bound on the bytes that the leg adds to the state of a built-in VM (A28)."""
+        steps = len(self.operations) + sum(isinstance(condition, NonceIs) for condition in self.conditions)
+        values = sum(len(value) for each in self.operations for value in each.arguments if isinstance(value, bytes))
+        return MAX_GROWTH_PER_STEP * steps + values
 
 
 class BundleHeader(Struct, frozen=True, array_like=True, gc=False):

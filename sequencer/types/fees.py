@@ -5,7 +5,7 @@ Execution adds the fees that depend on state: those for holding keys while pendi
 
 from __future__ import annotations
 
-from sequencer.types.bundle import Bundle
+from sequencer.types.bundle import Bundle, BundleHeader
 from sequencer.types.parameters import Parameters
 
 CHANNEL_BYTES = 108
@@ -16,9 +16,10 @@ MAX_FRAMING_BYTES = 39
 """The most by which an item is longer than `Bundle.size`: its kind and the headers of two arrays and 17 signatures."""
 
 
-def compute_min_fee(item_bytes: int, parameters: Parameters) -> int:
+def compute_min_fee(header: BundleHeader, item_bytes: int, parameters: Parameters) -> int:
     """Return a lower bound on the fee of a bundle that has not been decoded, given the length of its item."""
-    return parameters.fee_base + parameters.fee_per_byte * max(item_bytes - MAX_FRAMING_BYTES, 0)
+    channel_fee = parameters.fee_per_state_byte * CHANNEL_BYTES * (header.sequence == 0)
+    return parameters.fee_base + channel_fee + parameters.fee_per_byte * max(item_bytes - MAX_FRAMING_BYTES, 0)
 
 
 def compute_prepaid_bytes(bundle: Bundle) -> int:

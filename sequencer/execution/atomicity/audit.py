@@ -18,7 +18,7 @@ from sequencer.types.proofs import decode_certificate_file, encode_certificate_f
 AUDITED_HEIGHTS = 1_024
 """The number of recent heights whose certified roots an executor can check."""
 MAX_REPEATED_DISPUTES = 16
-"""Beyond this number, a dispute is kept only if it names a new signer or freezes the rollup."""
+"""Beyond this number for one offence, a dispute is kept only if it names a new signer or freezes the rollup."""
 
 
 class Dispute(WireStruct, frozen=True, dict=True):
@@ -107,5 +107,6 @@ class Auditor:
 
     def _report(self, certificate: ExecutorCertificate, offence: str, freezes: bool) -> None:
         named = {signer for dispute in self.disputes for signer in dispute.certificate.signers}
-        if freezes or len(self.disputes) < MAX_REPEATED_DISPUTES or not named.issuperset(certificate.signers):
+        repeats = sum(dispute.offence == offence for dispute in self.disputes)
+        if freezes or repeats < MAX_REPEATED_DISPUTES or not named.issuperset(certificate.signers):
             self.disputes.append(Dispute(encode_certificate_file(certificate), offence))

@@ -9,12 +9,9 @@ from __future__ import annotations
 from sequencer.execution.atomicity.outcome import BundleOutcome, ExecutionConfig
 from sequencer.execution.atomicity.system_state import STATE_BYTES_KEY, make_fee_balance_key
 from sequencer.state.journal import Journal
-from sequencer.types.bundle import Bundle, Leg, NonceIs
+from sequencer.types.bundle import Bundle
 from sequencer.types.outcome import Status
 from sequencer.types.parameters import Parameters
-
-MAX_GROWTH_PER_STEP = 320
-"""The most that a built-in operation or nonce adds beyond its byte arguments. A message in an outbox comes closest."""
 
 STATE_FULL = BundleOutcome(Status.ABORT, "STATE_FULL", pays_full_fee=True)
 STATE_UNFUNDED = BundleOutcome(Status.ABORT, "STATE_UNFUNDED", pays_full_fee=True)
@@ -27,14 +24,8 @@ def compute_state_fee(growth: int, parameters: Parameters) -> int:
 
 def compute_state_deposit(bundle: Bundle, config: ExecutionConfig) -> int:
     """Return a bound on the state fee. Withholding it stops a payer from aborting a pending bundle by spending."""
-    growth = sum(_compute_max_growth(leg) for leg in bundle.legs if not config.is_external[leg.rollup])
+    growth = sum(leg.max_growth for leg in bundle.legs if not config.is_external[leg.rollup])
     return compute_state_fee(growth, config.parameters)
-
-
-def _compute_max_growth(leg: Leg) -> int:
-    steps = len(leg.operations) + sum(isinstance(condition, NonceIs) for condition in leg.conditions)
-    values = sum(len(value) for each in leg.operations for value in each.arguments if isinstance(value, bytes))
-    return MAX_GROWTH_PER_STEP * steps + values
 
 
 def check_growth(

@@ -173,7 +173,7 @@ class ExecutedState:
     def check_header(self, header: BundleHeader, size: int, pending_fees: int) -> Rejection | None:
         """Like `check_admission` for the next block, but with the lowest fee of an item of `size` bytes (O8)."""
         expected = max(header.sequence, self.get_sequence(header.payer, header.channel))
-        fee = pending_fees + fees.compute_min_fee(size, self._config.parameters)
+        fee = pending_fees + fees.compute_min_fee(header, size, self._config.parameters)
         return system_state.check_admission(header, self.height + 1, expected, self.get_fee_balance(header.payer), fee)
 
     def get_failures(self, bundle_id: Digest) -> tuple[LegFailure, ...]:

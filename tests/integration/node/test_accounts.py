@@ -11,7 +11,7 @@ import trio
 
 from sequencer.api.errors import ErrorCode
 from sequencer.cli.main import main
-from sequencer.sdk import Account, BundleBuilder, Client, request_funds, sign_bundle
+from sequencer.sdk import Account, BundleBuilder, Client, operation, request_funds, sign_bundle
 from sequencer.sdk.errors import DroppedError, RejectedError, ResponseError
 from sequencer.sdk.faucet import FaucetError
 from sequencer.types.item import SignedBundle
@@ -70,6 +70,18 @@ async def test_identical_concurrent_sdk_calls_each_pay(cluster: NodeCluster, cli
         for _ in range(4):
             nursery.start_soon(client.pay, cluster.accounts["alice"], ERIN.address, 5)
     assert (await client.get_state_proof("fee_balance", address=ERIN.address)).value == 20
+
+
+async def test_A26_transact_with_no_wait_aborts_behind_a_pending_bundle(nursery: trio.Nursery, tmp_path: Path) -> None:
+    cluster = NodeCluster(tmp_path, nursery, ("val0",), rollups="alpha,gamma:transfer:executors=1")
+    await cluster.start("val0")
+    alice, write = cluster.accounts["alice"], [operation("set", "kv/hot", 1)]
+    holder = BundleBuilder(cluster.genesis).add_leg("alpha", alice, write).add_leg("gamma", alice, [])
+    async with cluster.nodes["val0"].client as client:
+        signed = sign_bundle(holder.build(alice, 0, 0, decide_within=256), [alice])
+        await client.call("seq_sendTransaction", {"transaction": {"item": "0x" + signed.item_bytes.hex()}})
+        builder = BundleBuilder(cluster.genesis).add_leg("alpha", alice, write)
+        assert (await client.transact(builder, alice, no_wait=True)).reason == "CONTENDED"
 
 
 async def test_faucet_pays_competing_clients_once_each(

@@ -40,6 +40,8 @@ async def test_A24_A12_false_burn_leaves_pool_and_reserves_intact_and_is_logged(
     assert isinstance(proven, VerifiedState)
     assert proven.value == int(json.loads(capsys.readouterr().out)["rollups"]["gamma"]) == held
     await cluster.wait_for_height(receipt.decided_height + 1, "gamma-2")
+    async with cluster.nodes["gamma-2"].client as client:
+        assert receipt.bundle_id.hex() in ((await client.get_status()).alarm or "")
     await cluster.kill("gamma-2")
     alarms = [line["reason"] for line in cluster.read_log("gamma-2") if line["event"] == "alarm"]
     assert any(all(name in alarm for name in (receipt.bundle_id.hex(), *behaviours)) for alarm in alarms)

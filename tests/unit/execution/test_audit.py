@@ -64,9 +64,20 @@ def test_A12_false_roots_from_before_a_restart_are_disputed_and_true_ones_are_no
     assert_disputed(pair, forged, is_frozen=False)
 
 
+def test_A12_false_verdict_is_disputed_after_many_false_roots() -> None:
+    pair = NodePair()
+    pair.run()
+    for _ in range(MAX_REPEATED_DISPUTES):
+        pair.run(replace(pair.attest_roots(), outbox_root=ZERO_DIGEST))
+    bundle = pair.executor.bundle(make_leg(DELTA, burn(10**18)), make_leg(ALPHA, mint(10**18)))
+    pair.run(bundle, yes_verdict(bundle))
+    assert pair.executor.engine.disputes[MAX_REPEATED_DISPUTES].certificate == certify(yes_verdict(bundle))
+
+
 def test_A12_repeated_disputes_are_bounded_but_the_freezing_one_is_kept() -> None:
     pair = NodePair()
     for remaining in reversed(range(2 * MAX_REPEATED_DISPUTES)):
-        bundle = pair.executor.bundle(make_leg(DELTA, transfer(BOB, BALANCE + 1)))
-        pair.run(bundle, no_verdict(bundle) if remaining else yes_verdict(bundle))
+        amount = 10**18 if remaining else BALANCE + 1  # Only the last burn fits into the reserve.
+        bundle = pair.executor.bundle(make_leg(DELTA, burn(amount)), make_leg(ALPHA, mint(amount)))
+        pair.run(bundle, yes_verdict(bundle))
     assert len(pair.executor.engine.disputes) == MAX_REPEATED_DISPUTES + 1

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from sequencer.state.journal import measure_entry
-from sequencer.types.bundle import AtLeast, Leg, NonceIs, Operation, OutputReference
+from sequencer.types.bundle import AtLeast, BundleHeader, Leg, NonceIs, Operation, OutputReference
 from sequencer.types.fees import CHANNEL_BYTES, DELIVERY_BYTES, compute_fee
 from sequencer.types.parameters import Parameters
 from tests.support.execution import (
@@ -64,6 +64,15 @@ def test_A28_new_entries_pay_for_state_and_overwrites_only_for_their_bytes() -> 
 def test_A28_new_balance_or_channel_is_paid_for_once(to: bytes, channel: int, size: int) -> None:
     chain, leg = make_chain(), make_leg(ALPHA, transfer(to, 1))
     assert run(chain, leg, channel=channel)[1] - run(chain, leg, channel=channel)[1] == 100 * size
+
+
+def test_O8_header_check_includes_the_price_of_a_new_channel() -> None:
+    chain = make_chain(fee_balance=20_000)
+    used, new = (BundleHeader(chain.genesis.chain_id, ALICE, *place, 0, 9) for place in ((0, 1), (1, 0)))
+    assert chain.engine.check_header(used, 250, 0) is None
+    rejection = chain.engine.check_header(new, 250, 0)
+    assert rejection is not None
+    assert rejection.reason == "UNFUNDED"
 
 
 def test_A28_new_fee_balance_is_paid_for_once() -> None:
