@@ -121,6 +121,7 @@ class Attacker:
         request = to_json({"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters})
         async with httpx.AsyncClient(transport=transport, timeout=None) as http:
             while True:
+                self.outcomes["sent"] += 1
                 with suppress(httpx.TransportError):
                     self.outcomes[f"HTTP {(await http.post(self.url, json=request)).status_code}"] += 1
 

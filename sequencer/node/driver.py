@@ -22,7 +22,7 @@ from prometheus_client import CollectorRegistry, Histogram
 from sequencer.crypto.signatures import Verifier
 from sequencer.node.group_commit import DURATION_BUCKETS, GroupCommit
 from sequencer.node.inbox import Inbox
-from sequencer.rpc.cpu_budget import charge_cpu
+from sequencer.rpc.cpu_budget import Stopwatch, charge_cpu
 from sequencer.store.interface import Store
 from sequencer.types.attestation import ExecutorVote
 from sequencer.types.commitment import Commitment, CommitmentCertificate
@@ -251,9 +251,9 @@ class Driver:
     def _check_item(self, item: bytes) -> CheckedItem:
         if id(item) not in self._check_seconds:
             return check_item(item, self._rules, self._verifier)
-        started = time.thread_time()
+        stopwatch = Stopwatch()
         result = check_item(item, self._rules, self._verifier)
-        self._check_seconds[id(item)] += time.thread_time() - started
+        self._check_seconds[id(item)] += stopwatch.read()
         return result
 
     def _charge_rejected(self, items: Sequence[bytes], results: Sequence[SubmissionResult]) -> None:

@@ -34,8 +34,23 @@ BUSY_MEMORY_SECONDS = 2.0
 TICK_SECONDS = 0.005
 MAX_DEBTORS = 64
 """Further clients share one account. Otherwise each new address would get a free call."""
+MAX_SLOWDOWN = 5
 _SHARED_ACCOUNT = "*"
 _T = TypeVar("_T")
+
+
+class Stopwatch:
+    """Measures how long work occupies its thread.
+
+    On a contended host, that exceeds its CPU time and delays consensus accordingly. The result is capped at a multiple
+    of the CPU time, so that a cheap call is not blamed for a long preemption.
+    """
+
+    def __init__(self) -> None:
+        self._wall, self._cpu = time.perf_counter(), time.thread_time()
+
+    def read(self) -> float:
+        return min(MAX_SLOWDOWN * (time.thread_time() - self._cpu), time.perf_counter() - self._wall)
 
 
 def _make_usage() -> TokenBucket:
@@ -173,13 +188,13 @@ def _meter_steps(coroutine: Coroutine[Any, Any, None]) -> Generator[Any, Any, No
     # `send`, even to cancel them.
     outcome = None
     while True:
-        started = time.thread_time()
+        stopwatch = Stopwatch()
         try:
             trap = coroutine.send(outcome)
         except StopIteration:
             return
         finally:
-            charge_cpu(time.thread_time() - started)
+            charge_cpu(stopwatch.read())
         outcome = yield trap
 
 
@@ -189,11 +204,11 @@ async def run_metered_thread(work: Callable[[], _T], limiter: trio.CapacityLimit
 
     def measure() -> _T:
         nonlocal seconds
-        started = time.thread_time()
+        stopwatch = Stopwatch()
         try:
             return work()
         finally:
-            seconds = time.thread_time() - started
+            seconds = stopwatch.read()
 
     async with meter.budget.get_thread_lock(meter.client, meter.max_debt) if meter and meter.may_wait else trio.Lock():
         await wait_for_cpu()

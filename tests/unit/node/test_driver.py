@@ -196,7 +196,7 @@ async def test_client_is_charged_for_a_check_only_if_the_item_is_rejected(
     driver = make_driver(ScriptedCore(script), GatedStore(), RecordingSink())
     nursery.start_soon(driver.run)
     CURRENT_METER.set(meter := Mock())
-    with patch("time.thread_time", side_effect=[1, 3]):
+    with patch("sequencer.rpc.cpu_budget.Stopwatch.read", return_value=2):
         await driver.submit([b"item"])
     meter.charge.assert_called_once_with(2 if rejection else 0)
 

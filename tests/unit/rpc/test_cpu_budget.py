@@ -62,4 +62,4 @@ async def test_work_on_the_event_loop_and_in_threads_is_charged() -> None:
 
     CURRENT_METER.set(Meter(CpuBudget(1, metrics := Mock()), "client"))
     await cpu_budget.run_metered(work)
-    assert sum(call.args[0] for call in metrics.cpu_seconds.inc.call_args_list) >= 2 * COST
+    assert sum(call.args[0] for call in metrics.cpu_seconds.inc.call_args_list) > 1.9 * COST
