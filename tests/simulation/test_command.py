@@ -46,7 +46,7 @@ def read_options(arguments: list[str], defaults: SimulationOptions) -> Simulatio
 
 
 def test_passing_run_prints_one_json_object_with_stable_fields(capsys: pytest.CaptureFixture[str]) -> None:
-    status = main(["simulate", "--seeds", "3:4", "--faults", "none", "--json"])
+    status = main(["simulate", "--external", "never", "--seeds", "3:4", "--faults", "none", "--json"])
     lines = capsys.readouterr().out.splitlines()
     result = json.loads(lines[-1])
     assert (status, len(lines), set(result), result["seeds"]) == (ExitCode.OK, 1, FIELDS, 1)

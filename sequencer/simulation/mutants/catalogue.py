@@ -348,7 +348,7 @@ _ATOMICITY = (
 
 _WITH_EXECUTORS = SimulationOptions(external="always")
 _RESERVES = (
-    Mutant("bundle_reserve_unchecked", "A24", NEVER, killed_by=("I17",), seed=4, options=_WITH_EXECUTORS),
+    Mutant("bundle_reserve_unchecked", "A24", NEVER, killed_by=("I17",), seed=7, options=_WITH_EXECUTORS),
     Mutant("delivery_reserve_unchecked", "A24", NEVER, killed_by=("I17",), seed=3, options=_WITH_EXECUTORS),
 )
 
