@@ -115,6 +115,7 @@ class MessageRelay:
             if source not in self._external_sources or not self._is_valid(delivery):
                 continue
             share = MAX_GOSSIPED_DELIVERIES // len(self._external_sources)
+            # mutant: delivery_reserve_unchecked.2
             is_overdrawn = amounts[source, asset] + amount > self._outboxes.get_reserve(source, asset)
             if is_overdrawn or counts[source] >= min(share, self._outboxes.get_in_flight(source)):
                 self.counters.gossiped_dropped += 1

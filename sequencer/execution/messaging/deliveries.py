@@ -91,7 +91,7 @@ def check_delivery(read: SystemReader, delivery: MessageDelivery) -> Rejection |
         detail = f"rollup {message.source} has no messages in flight"
         return Rejection(Reason.DELIVERED, "item.body.message.source", detail)
     reserve = int(read(reserves.make_reserve_key(message.source, message.asset)) or 0)
-    # mutant: delivery_reserve_unchecked
+    # mutant: delivery_reserve_unchecked.1
     if message.amount > reserve:
         detail = f"exceeds the {reserve} {message.asset} that rollup {message.source} holds"
         return Rejection(Reason.RESERVE, "item.body.message.amount", detail)

@@ -349,7 +349,15 @@ _ATOMICITY = (
 _WITH_EXECUTORS = SimulationOptions(external="always")
 _RESERVES = (
     Mutant("bundle_reserve_unchecked", "A24", NEVER, killed_by=("I17",), seed=7, options=_WITH_EXECUTORS),
-    Mutant("delivery_reserve_unchecked", "A24", NEVER, killed_by=("I17",), seed=3, options=_WITH_EXECUTORS),
+    # The relay's own check would keep an overdraft out of the log, so both are removed.
+    Mutant(
+        "delivery_reserve_unchecked",
+        "A24",
+        (NEVER, Edit("$_ > $_", "False")),
+        killed_by=("I17",),
+        seed=3,
+        options=_WITH_EXECUTORS,
+    ),
 )
 
 GROUPS: dict[str, tuple[Mutant, ...]] = {
