@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import argparse
 import multiprocessing
+import signal
 import statistics
 import sys
 from collections import Counter
@@ -45,6 +46,7 @@ def main() -> int:
     parser.add_argument("--seconds", type=float, default=8, help="duration of each phase")
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # The devnet has its own session and would stay behind.
     passed = []
     with Cluster("--full-nodes", "1") as cluster:
         wallet = ChaosWallet(cluster)
