@@ -104,6 +104,11 @@ class CommitmentCertifier:
         return 0 if self.certificate is None else self.certificate.height
 
     @property
+    def checkpoint_height(self) -> Height:
+        """The greatest height that has or awaits a certificate."""
+        return self._uncertified[-1] if self._uncertified else self.certified_height
+
+    @property
     def _signing_floor(self) -> Height:
         """The height up to which votes are pointless, because every node that keeps up has a later certificate."""
         return self.certified_height - self._parameters.max_delivery_lag

@@ -65,6 +65,8 @@ class ReplicaStatistics:
     executed_height: Height
     certified_height: Height
     """The greatest height whose commitment a quorum has signed."""
+    checkpoint_height: Height
+    """The greatest height that has or awaits a certificate. Empty blocks need none while block time stands still."""
     is_halted: bool
     """Whether the node proposes only empty blocks because too many checkpoints are uncertified."""
     is_behind: bool
@@ -105,6 +107,7 @@ def collect_statistics(components: Components, submissions_rejected: int, messag
         finalized_height=components.consensus.head.height,
         executed_height=components.engine.height,
         certified_height=components.certifier.certified_height,
+        checkpoint_height=components.certifier.checkpoint_height,
         is_halted=components.certifier.is_halted,
         is_behind=components.block_sync.is_behind(components.engine.height),
         delivery_lag=components.pipeline.lag,

@@ -14,7 +14,7 @@ from sequencer.devnet.network import DevnetConfig, generate_network
 from sequencer.node.health import HealthMonitor
 
 GENESIS = generate_network(DevnetConfig(4, "alpha", 7)).genesis
-HEIGHTS = ("finalized_height", "executed_height", "certified_height")
+HEIGHTS = ("finalized_height", "executed_height", "certified_height", "checkpoint_height")
 HEALTHY = {"role": "validator", "peers": (1, 2), "is_behind": False, "is_halted": False} | dict.fromkeys(
     ("alarm", "observer_reason", "executor", "sync_state", "clock_skew_ms")
 )
@@ -57,6 +57,17 @@ async def test_problem_is_reported_and_logged_until_the_node_recovers(
     assert set(log.warning.call_args.kwargs["problems"]) == expected
     assert not await advance(range(60, 62), {})
     assert [call.args[0] for call in log.info.call_args_list] == ["healthy", "healthy"]
+
+
+async def test_blocks_that_need_no_certificate_are_healthy(nursery: trio.Nursery, autojump_clock: MockClock) -> None:
+    """After all clocks are set back, an idle chain has almost no checkpoints (E2)."""
+    state: Any = SimpleNamespace(**HEALTHY, **dict.fromkeys(HEIGHTS, 0))
+    monitor = HealthMonitor(GENESIS, 0, 10, lambda: (state, state.finalized_height), Mock())
+    nursery.start_soon(monitor.run)
+    for _ in range(30):
+        state.finalized_height += 1
+        await trio.sleep(1)
+    assert monitor.get_problems() == {}
 
 
 async def test_clock_skew_is_logged_once_per_episode(nursery: trio.Nursery, autojump_clock: MockClock) -> None:
