@@ -335,7 +335,7 @@ class CommitmentCertifier:
     def _compare(self, certificate: CommitmentCertificate) -> None:
         """Raise the alarm and stop signing if the certificate contradicts the local result (E2)."""
         own = self._local_digests.get(certificate.height)
-        if own is not None and own != certificate.digest:
+        if self.alarm is None and own not in (None, certificate.digest):
             self.alarm = f"a quorum certified a different commitment at height {certificate.height} (E2)"
             self.stop()
             self.output.effects.append(RaiseAlarm(self.alarm))

@@ -147,6 +147,13 @@ def test_E2_certificate_for_a_different_result_raises_the_alarm_and_stops_signin
     assert (len(alarms), harness.core.certificate, harness.execute(2).effects) == (1, None, [])
 
 
+def test_E2_only_the_first_divergent_height_raises_the_alarm() -> None:
+    first, second = (GROUP.commitment_certificate(height, get_digest(height, "x"), (1, 2, 3)) for height in (1, 2))
+    harness = CertifierHarness().execute(1, 2).certificate(first)
+    alarm = harness.core.alarm
+    assert (harness.certificate(second).effects, harness.core.alarm) == ([], alarm)
+
+
 def test_E2_early_certificate_is_compared_when_its_height_is_executed() -> None:
     harness = CertifierHarness().certificate(GROUP.commitment_certificate(2, get_digest(2, "x"), (1, 2, 3)))
     harness.execute(1)
