@@ -10,7 +10,6 @@ from typer import Argument, Option
 
 from sequencer.cli.common import CommandError, JsonFlag, RpcUrl, call_node
 from sequencer.cli.output import print_json, print_line, print_result
-from sequencer.execution.messaging.reserves import make_in_transit_key, make_reserve_key
 from sequencer.types.primitives import SYSTEM_NAME
 
 
@@ -71,6 +70,8 @@ def reserves(
 
     To prove an amount: sequencer proof state --rollup system --key reserve/ROLLUP_ID/ASSET --out FILE
     """
+    from sequencer.execution.messaging.reserves import make_in_transit_key, make_reserve_key
+
     in_transit = call_node(url, "seq_getState", {"rollup": SYSTEM_NAME, "key": make_in_transit_key(asset)})
     height, held = in_transit["height"], {}
     for rollup in call_node(url, "seq_rollups", {}):

@@ -34,7 +34,7 @@ class ReplicaConfig:
     is_optimistic: bool = True
     """If false, the leader proposes only batches that a quorum is known to hold (P2)."""
     is_rollback_checked: bool = True
-    """If false, the validator keeps signing when it sees that its key is used elsewhere, as a Byzantine one would (D3)."""
+    """If false, the validator keeps signing when its key is used elsewhere, as a Byzantine one would (D3)."""
     cached_check: Callable[[bytes], CheckedItem] | None = None
     """A memoized replacement for the stateless item checks, used when replaying stored blocks."""
     executor: ExecutorIdentity | None = None
