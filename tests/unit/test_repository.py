@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import re
+from collections.abc import Iterator
 from pathlib import PurePosixPath
 
 import pytest
@@ -65,12 +66,20 @@ def test_impure_code_is_detected(source: str) -> None:
     assert any(map(is_impure, ast.walk(ast.parse(source))))
 
 
-def test_tests_never_sleep() -> None:
+def walk_real_time(node: ast.AST) -> Iterator[ast.AST]:
+    """Yield the nodes outside tests that run on trio's virtual clock."""
+    if not (isinstance(node, ast.AsyncFunctionDef) and "autojump_clock" in ast.unparse(node.args)):
+        yield node
+        for child in ast.iter_child_nodes(node):
+            yield from walk_real_time(child)
+
+
+def test_tests_never_sleep_in_real_time() -> None:
     """A sleep wastes time on a fast machine and is too short on a slow one."""
     sleeps = [
         f"{path}:{node.lineno}"
         for path in get_sources("tests")
-        for node in ast.walk(ast.parse(path.read_text()))
+        for node in walk_real_time(ast.parse(path.read_text()))
         if isinstance(node, ast.Call) and ast.unparse(node.func).split(".")[-1] in ("sleep", "sleep_until")
     ]
     assert sleeps == []

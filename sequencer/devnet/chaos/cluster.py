@@ -25,8 +25,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from sequencer.node.home import change_setting
-
 MAX_READY_SECONDS = 60.0
 MAX_STOP_SECONDS = 15.0
 """The time that a process has to exit after SIGINT before it is killed."""
@@ -235,6 +233,8 @@ class Cluster:
 
     def change_setting(self, name: str, setting: str, value: object) -> None:
         """Change a setting such as `log.level` in a node's `config.toml`. It takes effect at the next start."""
+        from sequencer.node.home import change_setting  # The audits that use this module must not load node code.
+
         change_setting(self.get_home(name), setting, json.dumps(value))
 
     def _start(self) -> None:

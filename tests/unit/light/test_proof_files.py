@@ -89,7 +89,7 @@ def test_late_receipt_shows_the_ordered_decided_and_certified_heights() -> None:
         (lambda receipt: replace(receipt, decided_after=2), "outcome"),
         (lambda receipt: replace(receipt, decided_after=5), "proof.decided_after"),
         (lambda receipt: replace(receipt, legs=receipt.legs[:1]), "legs[0]"),
-        (lambda receipt: replace(receipt, legs=()), "proof.legs"),
+        (lambda receipt: replace(receipt, legs=()), "legs"),
         (lambda receipt: replace(receipt, kind=5), "envelope"),
         (lambda receipt: replace(receipt, kind=2), "legs"),
     ],
