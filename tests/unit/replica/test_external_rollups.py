@@ -206,7 +206,8 @@ def test_A13_suspension_provoked_by_a_short_deadline_is_lifted_within_a_few_bloc
     post = cluster._post
 
     def post_far(index: int, delay_ms: int, event: events.Event) -> None:
-        post(index, delay_ms + (100 if index >= EXECUTOR else 0), event)
+        is_remote = isinstance(event, events.MessageReceived if index >= EXECUTOR else events.ExecutorVotesReceived)
+        post(index, delay_ms + (100 if is_remote else 0), event)
 
     cluster._post = post_far  # type: ignore[method-assign]  # adds latency to the executors
     for index in range(3):
@@ -219,8 +220,6 @@ def test_A13_suspension_provoked_by_a_short_deadline_is_lifted_within_a_few_bloc
             assert cluster.now_ms < 10_000 * (attempt + 1)
         height = engine.height
         while engine.is_suspended(GAMMA):
-            if engine.pending:  # Each further timeout moves the suspension to its own height.
-                height = engine.height
             cluster.submit_all(cluster.chain.sign(put(ALPHA, "a"), decide_within=0))
             cluster.run(cluster.now_ms + 50)
         assert engine.height - height <= 16
