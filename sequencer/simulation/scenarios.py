@@ -216,6 +216,8 @@ def gap_below_tip(harness: ScenarioHarness) -> bool:
 
     harness.advance(1)
     harness.intercept(intercept)
+    # With its view timeout already running, the victim announces the lane before it searches the lane for work.
+    harness.submit(victim, make_item(harness, 0, channel=1))
     for sequence in range(2):
         harness.submit(owner, make_item(harness, sequence))
         harness.advance(0.3)

@@ -211,9 +211,10 @@ def test_V12_finalize_without_notarization_is_reported_despite_uncertain_finalit
 def test_V12_delayed_finalize_is_reported_despite_uncertain_finality() -> None:
     harness = make_harness(monitor_votes=True)
     receive_finalization(harness)
-    proposal = make_proposal(harness, 3, certify(harness, VoteKind.NOTARIZE, 2, A))
-    receive(harness, harness.genesis.committee.get_leader(3), proposal)
-    observe_vote(harness, 0, VoteKind.FINALIZE, 2, A)
+    view = next(view for view in range(3, FINAL_VIEW) if is_led_by_honest_peer(harness, view))
+    proposal = make_proposal(harness, view, certify(harness, VoteKind.NOTARIZE, view - 1, A))
+    receive(harness, harness.genesis.committee.get_leader(view), proposal)
+    observe_vote(harness, 0, VoteKind.FINALIZE, view - 1, A)
     assert harness.rules == ["V12", "V12"]  # It already held the notarization, and it has left the view.
 
 

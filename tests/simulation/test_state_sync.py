@@ -158,8 +158,18 @@ def test_R2_peer_with_a_forged_manifest_is_reported_and_sync_completes(harness: 
     assert harness.violations == []
 
 
-def test_R2_no_snapshot_is_installed_while_all_peers_serve_corrupt_chunks(harness: StateSyncScenario) -> None:
-    harness.fall_behind(lambda source, message: alter_chunk(message), (0, 1, 2))
+def test_R2_no_snapshot_is_installed_while_all_peers_serve_corrupt_chunks(
+    harness: StateSyncScenario, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # Declaring three of four validators faulty would break the premise of I8, so only their bans are excused.
+    report = harness.simulation.history.report
+
+    def report_unless_ban(rule: str, number: int, node: int, detail: str) -> None:
+        if not (node == LAGGING and detail.startswith("banned honest validator")):
+            report(rule, number, node, detail)
+
+    monkeypatch.setattr(harness.simulation.history, "report", report_unless_ban)
+    harness.fall_behind(lambda source, message: alter_chunk(message))
     before = harness.heights[LAGGING]
     harness.advance(25)
     assert harness.heights[LAGGING] == before

@@ -213,7 +213,14 @@ class AdversarialRun:
 
     def misbehave(self) -> None:
         """Perform one random Byzantine action."""
-        self.rng.choice((self.send_random_vote, self.equivocate, self.reveal_certificate))()
+        actions = (self.send_random_vote, self.equivocate, self.reveal_certificate, self.send_conflicting_votes)
+        self.rng.choices(actions, weights=(10, 10, 10, 1))[0]()
+
+    def send_conflicting_votes(self) -> None:
+        """Send one validator votes for two blocks in its current view, which random votes rarely do (X1, X2)."""
+        target, kind = self.rng.choice(HONEST), self.rng.choice((NOTARIZE, FINALIZE))
+        for digest in list(self.headers)[-2:]:
+            self.send(BYZANTINE, target, sign_vote(BYZANTINE, kind, self.validators[target].node.core.view, digest))
 
     def send_random_vote(self) -> None:
         """Send one validator a vote of any kind for any known block."""

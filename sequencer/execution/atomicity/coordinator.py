@@ -269,7 +269,7 @@ class Coordinator:
         attestation = certificate.attestation
         rejection = self.check_attestation(attestation)
         if rejection is None:
-            if self.runner.is_local(attestation.rollup):
+            if attestation.rollup in self._auditors and self.runner.is_local(attestation.rollup):
                 self._auditors[attestation.rollup].on_certificate(certificate)
             match attestation:
                 case VerdictAttestation():
