@@ -9,7 +9,7 @@ from __future__ import annotations
 import enum
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Annotated, TypeAlias, TypeVar
 
@@ -36,6 +36,12 @@ MIN_DECISION_HEIGHTS = 5
 """The blocks needed to decide a bundle on an external rollup under honest leaders, including one spare (A21)."""
 DATA_VM = "data"
 """The VM of a data rollup, which orders opaque entries without executing them (A22)."""
+EVM_VM = "evm"
+"""The VM of an embedded rollup that executes Ethereum transactions."""
+ANVIL_VM = "anvil"
+"""The VM of an external rollup whose executors run an Ethereum client."""
+MAX_CHAIN_ID = 2**53 - 1
+"""JavaScript tools represent chain ids as numbers."""
 
 _Name: TypeAlias = Annotated[str, Meta(pattern=NAME_PATTERN.pattern)]
 _PeerId: TypeAlias = Annotated[str, Meta(max_length=128)]
@@ -106,6 +112,8 @@ class Rollup(WireStruct, frozen=True):
     kind: RollupKind
     state: Annotated[tuple[tuple[StateKey, StoredValue], ...], Meta(max_length=MAX_GENESIS_ENTRIES)]
     executors: Annotated[tuple[GenesisExecutor, ...], Meta(max_length=MAX_EXECUTORS)] = ()
+    chain_id: Annotated[int, Meta(ge=0, le=MAX_CHAIN_ID)] = 0
+    """The EIP-155 chain id of a rollup that executes Ethereum transactions, and 0 for any other."""
 
     def validate(self) -> None:
         if self.name == SYSTEM_NAME:
@@ -114,6 +122,10 @@ class Rollup(WireStruct, frozen=True):
             raise DecodeError("executors", "must be non-empty for an external rollup and empty for an embedded one")
         if self.vm == DATA_VM and self.executors:
             raise DecodeError("executors", "must be empty for a data rollup, which has nothing to execute")
+        if bool(self.chain_id) != (self.vm in (EVM_VM, ANVIL_VM)):
+            raise DecodeError("chain_id", f"must be positive for the VMs {EVM_VM} and {ANVIL_VM}, and 0 for others")
+        if self.chain_id and bool(self.executors) != (self.vm == ANVIL_VM):
+            raise DecodeError("executors", f"must be empty for the VM {EVM_VM} and non-empty for {ANVIL_VM}")
         _check_ascending("state", [key for key, _ in self.state])
         _check_ascending("executors", [executor.name for executor in self.executors])
 
@@ -145,6 +157,8 @@ class ItemRules:
     """The shortest timeout, in blocks, of a bundle on an external rollup. It outlasts faulty leaders (A21)."""
     data_rollups: frozenset[RollupId] = frozenset()
     """The embedded rollups that accept opaque entries (A22)."""
+    evm_rollups: Mapping[int, RollupId] = field(default_factory=dict)
+    """The embedded EVM rollups by chain id."""
 
 
 class Genesis(WireStruct, frozen=True, dict=True):
@@ -169,6 +183,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
         _check_distinct("validators.public_key", validator_keys)
         _check_distinct("rollups.executors.public_key", validator_keys + executor_keys)
         _check_distinct("rollups.name", [rollup.name for rollup in self.rollups])
+        _check_distinct("rollups.chain_id", [rollup.chain_id for rollup in self.rollups if rollup.chain_id])
         _check_ascending("rollups", [rollup.id for rollup in self.rollups])
         _check_ascending("fee_balances", [address for address, _ in self.fee_balances])
         # Receivers would never accept a batch that exceeds its lane's share of memory (L3).
@@ -216,6 +231,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
             {rollup.id: rollup.executor_set for rollup in self.rollups if rollup.kind is RollupKind.EXTERNAL},
             min(MAX_DECIDE_WITHIN, self.committee.max_faulty_leader_run + MIN_DECISION_HEIGHTS),
             frozenset(rollup.id for rollup in self.rollups if rollup.vm == DATA_VM),
+            {rollup.chain_id: rollup.id for rollup in self.rollups if rollup.vm == EVM_VM},
         )
 
     @property
