@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import random
-import shutil
 import subprocess
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 
-import pytest
 import trio
 
 from p2p.network import FollowerUp, GossipArrived, NetworkConfig, PeerUp, RemotePeer
@@ -26,15 +24,13 @@ from tests.support.p2p_cluster import (
     make_config,
     run_node,
 )
+from tests.support.tools import needs_node
 from tests.support.waiting import wait_until
 
 JS_DIRECTORY = Path(__file__).parent / "js"
 JS_PEER_ID = get_peer(1, "open").peer_id
 
-pytestmark = pytest.mark.skipif(
-    shutil.which("node") is None or not (JS_DIRECTORY / "node_modules").exists(),
-    reason=f"needs Node.js 18 or later and `npm install --no-package-lock` in {JS_DIRECTORY}",
-)
+pytestmark = needs_node
 
 
 def make_full_node(*peers: RemotePeer) -> NetworkConfig:

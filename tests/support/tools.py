@@ -1,0 +1,25 @@
+"""Locate the optional tools and data that some tests need. A test skips without them, which fails in CI."""
+
+from __future__ import annotations
+
+import os
+import shutil
+
+import pytest
+
+from tests.support.repository import ROOT
+
+NODE_MODULES = ROOT / "node_modules"
+SHARED = ROOT.parent / "shared"
+"""Test data that is too large or too foreign for the repository."""
+TOOL_PATH = os.pathsep.join([*map(str, sorted(NODE_MODULES.glob("@foundry-rs/*/bin"))), os.environ.get("PATH", "")])
+"""A value for PATH that finds the Foundry programs from npm."""
+
+needs_node = pytest.mark.skipif(
+    shutil.which("node") is None or not NODE_MODULES.exists(), reason="needs Node.js and `npm install`"
+)
+needs_foundry = pytest.mark.skipif(
+    not all(shutil.which(name, path=TOOL_PATH) for name in ("anvil", "cast", "forge")),
+    reason="needs Foundry; run `npm install`",
+)
+needs_shared = pytest.mark.skipif(not (SHARED / "evm").exists(), reason="needs the Ethereum test data in ../shared/evm")
