@@ -183,6 +183,8 @@ class Lanes:
         for index, tip in enumerate(cut):
             lane = self._state.lanes[index]
             if tip.position > lane.floor.position:
+                if self.own is not None and index == self._own_index:
+                    self.own.on_finalized(lane.floor.position, tip.position)
                 lane.advance_floor(tip)
                 self._state.haves[index].prune(tip.position)
                 self.output.availability_changed = True

@@ -21,6 +21,8 @@ from sequencer.types.signing import SignatureKind, compute_signing_bytes
 
 MAX_WAITING_BYTES = 4 << 20
 """Limit on the items queued for batching. Further items stay in the mempool."""
+CONGESTED_BATCHES = 3
+"""A lane is congested if a block orders one of its batches and leaves at least this many."""
 ITEM_OVERHEAD_BYTES = 5
 """The largest msgpack framing overhead per item."""
 
@@ -66,6 +68,7 @@ class OwnLane:
         self._waiting_since_ms: int | None = None
         self.interval_ms = self._parameters.batch_interval_ms
         """The minimum time between small batches. The replica raises it while execution is slow (L1)."""
+        self._is_congested = False
         self._built_ms: int | None = None
         self._receivers: dict[ValidatorIndex, _PeerProgress] = {}
         self._dirty: dict[ValidatorIndex, None] = {}
@@ -114,6 +117,10 @@ class OwnLane:
             self._waiting_since_ms = now_ms
         return True
 
+    def on_finalized(self, previous_floor: Position, floor: Position) -> None:
+        """Notice when leaders order only one batch per block, as they do for a while after a restart (L1, L9)."""
+        self._is_congested = floor == previous_floor + 1 and self.top.position - floor >= CONGESTED_BATCHES
+
     def get_flush_time(self, floor: Position) -> int | None:
         """Return when to build the next batch, or None if the queue is empty or the window above `floor` is full.
 
@@ -126,6 +133,11 @@ class OwnLane:
             return None
         if self._built_ms is None or self._waiting_bytes >= self._parameters.batch_target_bytes:
             return self._waiting_since_ms
+        if self._is_congested:
+            return max(
+                self._waiting_since_ms,
+                self._built_ms + CONGESTED_BATCHES * max(self.interval_ms, self._parameters.pace_ms),
+            )
         blocks = -((floor - self.top.position) // self.max_advance)
         return max(self._waiting_since_ms, self._built_ms + max(1, blocks) * self.interval_ms)
 

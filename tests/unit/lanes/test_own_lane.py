@@ -134,6 +134,16 @@ def test_L1_L9_throttled_lane_waits_one_delay_per_unfinalized_batch() -> None:
     assert (node.lanes.get_timer() or 0) - node.now_ms == 3 * BATCH_MS
 
 
+def test_L1_lane_slows_down_while_blocks_order_only_one_of_several_batches() -> None:
+    node = LanesHarness().build(5).add()
+    own = node.lanes.own
+    assert own is not None
+    own.on_finalized(0, 1)
+    assert own.get_flush_time(1) == node.now_ms + 3 * max(BATCH_MS, PARAMETERS.pace_ms)
+    own.on_finalized(1, 3)
+    assert own.get_flush_time(3) == node.now_ms + BATCH_MS
+
+
 def test_L1_restart_continues_after_the_newest_signed_batch() -> None:
     before = get_batches(LanesHarness().build())[0]
     node = LanesHarness(own_top=tip(before))
