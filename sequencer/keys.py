@@ -71,7 +71,7 @@ def _encode_encrypted(seed: bytes, passphrase: bytes) -> bytes:
     """Encrypt with PyCryptodome, because `cryptography` writes PKCS#8 with only 2,048 rounds of PBKDF2."""
     from Crypto.PublicKey import ECC
 
-    pem = ECC.construct(curve="Ed25519", seed=seed).export_key(
+    pem = ECC.import_key(_encode_plain(seed)).export_key(
         format="PEM",
         passphrase=passphrase,
         protection="scryptAndAES256-CBC",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 from collections.abc import Generator
 
 import pytest
@@ -27,3 +28,8 @@ def _empty_keyring(tmp_path_factory: pytest.TempPathFactory) -> None:
 @pytest.fixture(scope="session", autouse=True)
 def _cheap_key_encryption() -> None:
     keys.SCRYPT_COST = 16  # `init` encrypts dozens of keys.
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _default_hangup() -> None:
+    signal.signal(signal.SIGHUP, signal.SIG_DFL)  # Under nohup, nodes would ignore the signal that some tests send.

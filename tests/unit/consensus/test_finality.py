@@ -156,7 +156,8 @@ def test_C4_header_lookups_per_event_do_not_grow_while_an_ancestor_is_missing(mo
         looked_up.clear()
         node.core.recheck(at(2))
         costs.append(len(looked_up))
-    assert (costs[1], node.core.is_finalized_chain_complete) == (costs[0], False)
+    assert costs[1] <= costs[0] + 1  # The node looks up one more header if it leads the next view.
+    assert not node.core.is_finalized_chain_complete
     node.core.add_headers((chain[0],), at(3))
     assert node.core.head == chain[-1]
 

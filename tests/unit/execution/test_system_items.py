@@ -15,7 +15,7 @@ from sequencer.light import verify_receipt
 from sequencer.simulation.reference import ReferenceInterpreter
 from sequencer.types.bundle import Argument, HeightWindow, Leg, NonceIs, Operation, OutputReference
 from sequencer.types.item import SYSTEM_ITEM_KIND, ItemKind
-from sequencer.types.outcome import Rejection, Status
+from sequencer.types.outcome import ItemResult, Rejection, Status
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import SYSTEM_NAMESPACE
 from sequencer.types.proofs import Receipt
@@ -109,7 +109,8 @@ def test_A27_only_a_system_item_has_a_receipt_without_legs(kind: int) -> None:
 
 def test_A27_payment_that_creates_an_account_pays_for_its_state() -> None:
     harness = EngineHarness(PRICED_GENESIS)
-    reference, results = ReferenceInterpreter(PRICED_GENESIS), []
+    reference = ReferenceInterpreter(PRICED_GENESIS)
+    results: list[ItemResult] = []
 
     def execute(leg: Leg) -> None:
         bundle = harness.make_bundle(leg)
