@@ -227,7 +227,9 @@ def _read_config_file(home: Path) -> bytes:
         problem = f"node.json belongs to an older, incompatible version; create a home with {CONFIG_FILE} elsewhere"
         raise HomeError(home, f"{problem} with `sequencer init` or `sequencer devnet`", "old_home")
     if not (home / CONFIG_FILE).exists():
-        raise HomeError(home, f"not a node home: {CONFIG_FILE} is missing; create one with `sequencer init`", "no_home")
+        inner = min((path.parent for path in home.glob(f"*/{CONFIG_FILE}")), default=None)
+        remedy = "create one with `sequencer init`" if inner is None else f"choose a home inside it, such as {inner}"
+        raise HomeError(home, f"not a node home: {CONFIG_FILE} is missing; {remedy}", "no_home")
     return _read(home / CONFIG_FILE)
 
 

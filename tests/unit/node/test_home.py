@@ -95,3 +95,8 @@ def test_genesis_with_other_parameters_is_reported_as_another_version(home: Home
     with pytest.raises(LocalError) as raised:
         read_home(home.path)
     assert raised.value.check == "genesis.format"
+
+
+def test_directory_of_homes_is_rejected_with_the_path_of_one_of_them(home: Home) -> None:
+    with pytest.raises(HomeError, match=re.escape(str(home.path))):
+        read_home(home.path.parent)
