@@ -133,6 +133,8 @@ class OwnLane:
             return None
         if self._built_ms is None or self._waiting_bytes >= self._parameters.batch_target_bytes:
             return self._waiting_since_ms
+        if self.top.position == floor and self.interval_ms == self._parameters.batch_interval_ms:
+            return self._waiting_since_ms  # As in Nagle's algorithm, items wait only while a batch is in flight.
         if self._is_congested:
             return max(
                 self._waiting_since_ms,

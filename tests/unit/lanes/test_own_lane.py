@@ -285,3 +285,11 @@ def test_L2_owner_pauses_before_its_batches_exceed_the_memory_budget_of_peers() 
     owner.lanes.on_finalized(cut, at(0))
     owner.lanes.on_delivered(cut)
     assert any(isinstance(effect, PersistBatch) for effect in owner.step().effects)
+
+
+def test_L1_next_batch_skips_the_interval_once_the_previous_one_is_finalized() -> None:
+    node = LanesHarness().add(b"a")
+    assert node.lanes.own is not None
+    assert get_batches(node.add(b"b")) == []
+    node.lanes.on_finalized(set_tip(ROOT_CUT, 0, node.lanes.own.top), at(0))
+    assert len(get_batches(node.step())) == 1
