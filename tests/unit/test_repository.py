@@ -29,6 +29,7 @@ PURE_MODULES = {
     *("__future__", "abc", "array", "base64", "binascii", "bisect", "collections", "contextlib", "copy"),
     *("dataclasses", "enum", "functools", "hashlib", "heapq", "itertools", "math", "operator", "re", "struct"),
     *("types", "typing", "msgpack", "msgspec", "nacl", "pyrsistent", "sequencer"),
+    *("coincurve", "Crypto", "eth", "greenlet"),
 }
 IMPURE_BUILTINS = {"open", "print", "input", "exec", "eval", "breakpoint", "__import__", "hash", "id"}
 """`hash` and `id` are listed because their results differ between processes."""
@@ -54,6 +55,7 @@ def is_impure(node: ast.AST) -> bool:
 
 def test_G5_core_uses_no_clock_randomness_or_io() -> None:
     core = [path for path in get_sources("sequencer") if path.relative_to(ROOT).parts[1] not in IO_PACKAGES]
+    core.remove(ROOT / "sequencer/execution/vm/evm/pyevm/__init__.py")  # It sets the recursion limit.
     assert ROOT / "sequencer/replica/replica.py" in core
     nodes = ((path, node) for path in core for node in ast.walk(ast.parse(path.read_text())))
     assert [f"{path}: {ast.unparse(node)}" for path, node in nodes if is_impure(node)] == []

@@ -21,12 +21,13 @@ from sequencer.state.journal import Journal
 from sequencer.state.state_tree import StateTree, Writes
 from sequencer.types.bundle import SEND, AccessMode, Argument, Bundle, Leg, OutputReference
 from sequencer.types.cross_rollup import CrossRollupMessage
-from sequencer.types.genesis import DATA_VM, Genesis
+from sequencer.types.genesis import DATA_VM, EVM_VM, Genesis
 from sequencer.types.primitives import Digest, RollupId
 
 OPERATION_TABLES: Mapping[str, OperationTable] = {
     "amm": {**key_value.OPERATIONS, **transfer.OPERATIONS, **amm.OPERATIONS},
     DATA_VM: {},  # Validators order the entries of a data leg and never interpret them (A22).
+    EVM_VM: {},  # It executes Ethereum transactions instead (A29).
     "key_value": key_value.OPERATIONS,
     "transfer": {**key_value.OPERATIONS, **transfer.OPERATIONS},
 }
