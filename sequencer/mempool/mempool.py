@@ -18,13 +18,14 @@ from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol, TypeAlias
 
-from sequencer.mempool.queues import ChannelQueue, TransactionQueues
+from sequencer.mempool.gas_pacing import GasPacer
+from sequencer.mempool.queues import ChannelQueue, TransactionQueues, has_predecessors
 from sequencer.mempool.ranking import compute_channel_rank
+from sequencer.mempool.replacement import check_replacement
 from sequencer.mempool.responses import MAX_PENDING_REQUESTS, PendingResponses
 from sequencer.mempool.screening import ScreenedItems
 from sequencer.mempool.tables import (
     MAX_DROPPED_TXS,
-    ChannelKey,
     DroppedTx,
     DroppedTxs,
     DropReason,
@@ -36,10 +37,21 @@ from sequencer.mempool.tables import (
 from sequencer.mempool.window import INITIAL_LIMIT, AdmissionWindow, BlockShare
 from sequencer.types.bundle import Bundle, BundleHeader
 from sequencer.types.effects import OutputQueue, PublishItems, RespondToSubmission, SubmissionResult, SubmissionStatus
-from sequencer.types.item import CheckedItem, SignedBundle, compute_item_id
+from sequencer.types.evm_bundle import EvmBundle
+from sequencer.types.item import CheckedItem, ClientItem, compute_item_id
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.parameters import Parameters
-from sequencer.types.primitives import Address, Digest, Height, Instant, TableBounds, ValidatorIndex, get_earliest
+from sequencer.types.primitives import (
+    Address,
+    ChannelKey,
+    Digest,
+    Height,
+    Instant,
+    Nonce,
+    TableBounds,
+    ValidatorIndex,
+    get_earliest,
+)
 
 LANE_RETRY_MS = 50
 """How long to wait before retrying a full lane."""
@@ -51,7 +63,7 @@ INITIAL_GOSSIP_LIMIT = 4 * INITIAL_LIMIT
 """The gossip window starts larger, because its senders have windows of their own and are slow to notice a loss."""
 MAX_FINALIZATION_TIMES = 1_024
 _OVERLOADED = Rejection(Reason.QUEUE_FULL, "item", "the node has a backlog; wait, then resend from this item onwards")
-_NO_CONSUMERS: Mapping[tuple[ChannelKey, int], Digest] = {}
+_NO_CONSUMERS: Mapping[Nonce, Digest] = {}
 AddToLane: TypeAlias = Callable[[Digest, bytes, Instant], bool]
 """Queues (item id, item bytes, now) for the next batch and returns False if the lane is full."""
 
@@ -62,7 +74,15 @@ class AccountState(Protocol):
     @property
     def height(self) -> Height: ...
 
+    @property
+    def time_ms(self) -> int: ...
+
+    @property
+    def available_gas(self) -> int: ...
+
     def get_sequence(self, payer: Address, channel: int) -> int: ...
+
+    def check_evm_bundle(self, bundle: EvmBundle, reserved: Mapping[bytes, int]) -> Rejection | None: ...
 
     def check_header(self, header: BundleHeader, size: int, pending_fees: int) -> Rejection | None: ...
 
@@ -119,7 +139,7 @@ class Mempool:
         self.client_window = AdmissionWindow()
         self.gossip_window = AdmissionWindow(INITIAL_GOSSIP_LIMIT)
         """Gossip has a separate window, so that neither source can shut out the other."""
-        self.by_bytes: dict[bytes, SignedBundle] = {}
+        self.by_bytes: dict[bytes, ClientItem] = {}
         """The transactions by their encoding. Callers must not modify it."""
         self.execution_delay_ms = 0
         """A moving average of the time from a block's finalization to the end of its execution."""
@@ -139,6 +159,8 @@ class Mempool:
         self._reservations = FeeReservations(parameters)
         self._by_time = TimerQueue()
         self._by_height = TimerQueue()
+        self._by_timestamp = TimerQueue()
+        self._pacer = GasPacer(committee_size)
         self._responses = PendingResponses()
         self.dropped = DroppedTxs()
         self.output = MempoolOutput(self._responses.ready, OutputQueue())
@@ -148,7 +170,7 @@ class Mempool:
         """Return whether the transaction is in the mempool."""
         return bundle_id in self._entries
 
-    def get(self, bundle_id: Digest) -> SignedBundle | None:
+    def get(self, bundle_id: Digest) -> ClientItem | None:
         """Return the transaction, or None if it is not in the mempool."""
         entry = self._entries.get(bundle_id)
         return None if entry is None else entry.signed
@@ -175,12 +197,10 @@ class Mempool:
 
     def check_header(self, header: BundleHeader, size: int) -> Rejection | None:
         """Return why an item of `size` bytes with this header is stale or unfunded whatever its legs are (O8)."""
-        is_stale = (
-            queue := self._channels.get((header.payer, header.channel))
-        ) and header.sequence < queue.next_sequence
-        return self._accounts.check_header(
-            header, size, 0 if is_stale else self._reservations.compute_pending_fees(header)
-        )
+        key = header.payer, header.channel
+        is_stale = (queue := self._channels.get(key)) and header.sequence < queue.next_sequence
+        pending_fees = 0 if is_stale else self._reservations.compute_pending_fees(key, header.sequence)
+        return self._accounts.check_header(header, size, pending_fees)
 
     # Events
 
@@ -219,7 +239,7 @@ class Mempool:
 
     def _admit_checked(self, checked: CheckedItem, now: Instant, waited_ms: int) -> Rejection | None:
         # mutant: valid_bundle_rejected
-        if isinstance(checked, SignedBundle):
+        if isinstance(checked, ClientItem):
             return self._admit(checked, now, waited_ms, is_gossiped=False)
         if isinstance(checked, Rejection):
             return checked
@@ -229,7 +249,7 @@ class Mempool:
         """Admit gossiped transactions, whose checks took `waited_ms`, and silently drop the invalid ones."""
         for result in checked:
             self.counters.gossip_received += 1
-            if isinstance(result, SignedBundle) and result.id not in self._entries:
+            if isinstance(result, ClientItem) and result.id not in self._entries:
                 self._admit(result, now, waited_ms, is_gossiped=True)
 
     def on_batched(self, item_ids: Sequence[Digest]) -> None:
@@ -246,12 +266,13 @@ class Mempool:
         They can then be gossiped, their successors need not wait, and a resubmission is not ordered twice.
         """
         for signed in checked:
-            if not isinstance(signed, SignedBundle) or signed.id in self._entries:
+            if not isinstance(signed, ClientItem) or signed.id in self._entries:
                 continue
-            entry, queue = self._make_entry(signed, now, is_gossiped=False), self._get_queue(signed.bundle)
-            if not self._queues.is_full_for(entry) and self._check(entry, queue) is None:
+            entry = self._make_entry(signed, now, is_gossiped=False)
+            queues = self._get_queues(entry)
+            if not self._queues.is_full_for(entry) and self._check(entry, queues) is None:
                 entry.stage = EntryStage.BATCHED
-                self._insert(entry, queue, now)
+                self._insert(entry, queues, now)
 
     def on_finalized(self, height: Height, now: Instant) -> None:
         """Record when a block became final, to distinguish the network's latency from this node's execution lag."""
@@ -263,7 +284,7 @@ class Mempool:
         own_delivered: Sequence[Digest],
         height: Height,
         now: Instant,
-        consumers: Mapping[tuple[ChannelKey, int], Digest] = _NO_CONSUMERS,
+        consumers: Mapping[Nonce, Digest] = _NO_CONSUMERS,
         over_capacity: Container[Digest] = (),
     ) -> None:
         """Drop consumed, expired and old transactions after a block, and requeue those that were ordered too early.
@@ -278,7 +299,8 @@ class Mempool:
         """
         self._executed_ms = now.mono_ms
         keys = dict.fromkeys(key for key in touched if key in self._channels)
-        consumed = [entry for key in keys for entry in self._queues.advance(key, self._accounts.get_sequence(*key))]
+        passed = (entry for key in keys for entry in self._queues.advance(key, self._accounts.get_sequence(*key)))
+        consumed = list({entry.id: entry for entry in passed}.values())
         self._report_to_windows(consumed, height, now)
         for done in consumed:
             self._drop_consumed(done, consumers)
@@ -286,17 +308,24 @@ class Mempool:
             entry = self._entries.get(item_id)
             if entry is not None and entry.stage is not EntryStage.HELD:
                 self._requeue(entry, item_id in over_capacity)
-                keys[entry.channel_key] = None
-        for entry in self._pop_due(self._by_height, height):
-            if height >= entry.signed.bundle.valid_until:
+                keys |= dict.fromkeys(entry.channels)
+        for entry in self._pop_due(self._by_height, height) + self._pop_due(self._by_timestamp, self._accounts.time_ms):
+            if self._is_expired(entry.signed, height):
                 self.counters.expired += 1
                 self._drop(entry, DropReason.EXPIRED)
-            keys[entry.channel_key] = None
+            keys |= dict.fromkeys(entry.channels)
+        if self._pacer.is_blocking:
+            self._pacer.is_blocking, keys = False, self._queues.throttled | keys
         for key in keys:
             self._promote(key, now)
             self._evict(self._queues.find_far_ahead(key))
         self._evict(self._queues.find_aged(now.mono_ms))
         self._gossip_if_left_out(bool(own_delivered), now)
+
+    def _is_expired(self, signed: ClientItem, height: Height) -> bool:
+        if isinstance(signed, EvmBundle):
+            return not signed.is_plain and self._accounts.time_ms // 1_000 > signed.terms.valid_until
+        return height >= signed.bundle.valid_until
 
     def _report_to_windows(self, consumed: Sequence[MempoolEntry], height: Height, now: Instant) -> None:
         finalized_ms = now.mono_ms
@@ -330,12 +359,12 @@ class Mempool:
         if is_overdue and self._blocks_left_out >= MIN_BLOCKS_LEFT_OUT:
             self._gossip([entry for entry in self._entries.values() if entry.is_in_backlog], now)
 
-    def _drop_consumed(self, entry: MempoolEntry, consumers: Mapping[tuple[ChannelKey, int], Digest]) -> None:
-        winner = consumers.get((entry.channel_key, entry.sequence), entry.id)
-        if winner != entry.id:
-            self._drop(entry, DropReason.REPLACED, winner)
-            return
-        if (entry.channel_key, entry.sequence) in consumers:
+    def _drop_consumed(self, entry: MempoolEntry, consumers: Mapping[Nonce, Digest]) -> None:
+        for nonce in entry.nonces:
+            if (winner := consumers.get(nonce, entry.id)) != entry.id:
+                self._drop(entry, DropReason.REPLACED, winner)
+                return
+        if entry.nonces[0] in consumers:
             self._responses.on_batched(entry.id)  # Another lane ordered it before this one batched it.
         self._remove(entry)
 
@@ -350,7 +379,8 @@ class Mempool:
 
     def _requeue(self, entry: MempoolEntry, is_over_capacity: bool) -> None:
         """Requeue a transaction that was ordered but not consumed, or drop it if it is inadmissible (A4, A6)."""
-        if is_over_capacity or self._is_inadmissible(entry):
+        is_expired = isinstance(entry.signed, EvmBundle) and self._is_expired(entry.signed, self._accounts.height)
+        if is_over_capacity or (self._is_inadmissible(entry) and not is_expired):  # Its timer drops an expired one.
             self._evict([entry])
         else:
             self.counters.requeued += 1
@@ -358,8 +388,10 @@ class Mempool:
 
     def _is_inadmissible(self, entry: MempoolEntry) -> bool:
         """Return whether the transaction would be rejected even as its payer's next one."""
-        height = self._accounts.height + 1
-        return self._accounts.check_admission(entry.signed.bundle, height, entry.sequence, 0) is not None
+        if isinstance(entry.signed, EvmBundle):
+            return self._accounts.check_evm_bundle(entry.signed, {}) is not None
+        bundle = entry.signed.bundle
+        return self._accounts.check_admission(bundle, self._accounts.height + 1, bundle.sequence, 0) is not None
 
     def on_timer(self, now: Instant) -> None:
         """Time out waiting requests, retry the lane, and include or gossip the transactions that are due."""
@@ -367,7 +399,7 @@ class Mempool:
         while self._lane_queue and now.mono_ms >= self._lane_retry_ms:
             self._promote(self._lane_queue.popitem(last=False)[0], now)
         due = self._pop_due(self._by_time, now.mono_ms)
-        keys = dict.fromkeys(entry.channel_key for entry in due)
+        keys = dict.fromkeys(key for entry in due for key in entry.channels)
         for key in keys:
             self._promote(key, now)
         if self._add_to_lane is None:
@@ -390,68 +422,75 @@ class Mempool:
 
     # Internals
 
-    def _admit(self, signed: SignedBundle, now: Instant, waited_ms: int, is_gossiped: bool) -> Rejection | None:
+    def _admit(self, signed: ClientItem, now: Instant, waited_ms: int, is_gossiped: bool) -> Rejection | None:
         if signed.id in self._entries:
             if not is_gossiped:
                 self._expedite(self._entries[signed.id], now)
             return None
-        entry, queue = self._make_entry(signed, now, is_gossiped), self._get_queue(signed.bundle)
-        rejection = self._check(entry, queue) or self._make_room(entry, queue)
+        entry = self._make_entry(signed, now, is_gossiped)
+        queues = self._get_queues(entry)
+        rejection = self._check(entry, queues) or check_replacement(entry, queues) or self._make_room(entry, queues)
         if rejection is None:
             self.counters.admitted += 1
-            self._insert(entry, queue, now)
+            self._insert(entry, queues, now)
             entry.ready_ms = now.mono_ms - waited_ms  # The queue for checks is part of the latency.
         return rejection
 
-    def _get_queue(self, bundle: Bundle) -> ChannelQueue:
-        """Return the queue of the bundle's channel, or an empty one that `_insert` will register."""
-        queue = self._channels.get((bundle.payer, bundle.channel))
-        if queue is None:
-            expected = self._accounts.get_sequence(bundle.payer, bundle.channel)
-            queue = ChannelQueue(expected, expected, expected)
-        return queue
+    def _get_queues(self, entry: MempoolEntry) -> dict[ChannelKey, ChannelQueue]:
+        """Return the queues of the entry's channels. Missing ones are created, and `_insert` will register them."""
+        queues = {}
+        for key in entry.channels:
+            if (queue := self._channels.get(key)) is None:
+                expected = self._accounts.get_sequence(*key)
+                queue = ChannelQueue(expected, expected, expected)
+            queues[key] = queue
+        return queues
 
-    def _insert(self, entry: MempoolEntry, queue: ChannelQueue, now: Instant) -> None:
+    def _insert(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue], now: Instant) -> None:
         self.by_bytes[entry.signed.item_bytes] = entry.signed
         self.dropped.discard(entry.id)
-        for conflict in self._queues.add(entry, queue, now.mono_ms):
+        for conflict in self._queues.add(entry, queues, now.mono_ms):
             if conflict.stage is EntryStage.HELD:  # The newer transaction replaces one not yet in the lane (A18).
                 self._drop(conflict, DropReason.REPLACED, entry.id)
         self._schedule(entry)
-        self._reservations.update(entry.channel_key, entry.sequence, entry.signed.bundle)
-        self._promote(entry.channel_key, now)
+        for nonce in entry.nonces:
+            self._reservations.update(nonce, entry.signed)
+        self._promote(entry.nonces[0][0], now)
 
     def _expedite(self, entry: MempoolEntry, now: Instant) -> None:
         """Cancel the rank delay and gossip backoff of a known transaction that a client has submitted again."""
         entry.include_ms = min(entry.include_ms, now.mono_ms)
-        self._promote(entry.channel_key, now)
+        self._promote(entry.nonces[0][0], now)
         if self._add_to_lane is None and entry.gossip_ms is not None:
             entry.is_gossiped = False
             entry.gossip_ms = min(entry.gossip_ms, now.mono_ms + self._parameters.gossip_delay_ms)
             self._add_timer(self._by_time, entry.gossip_ms, entry)
 
-    def _check(self, entry: MempoolEntry, queue: ChannelQueue) -> Rejection | None:
+    def _check(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> Rejection | None:
         """Return why the bundle cannot be queued or would be inadmissible after its predecessors, or None (A3)."""
-        bundle, height = entry.signed.bundle, self._accounts.height + 1
-        if bundle.sequence < queue.next_sequence:
-            return self._accounts.check_admission(bundle, height, queue.next_sequence, 0)
-        if rejection := self._queues.check_limits(entry, queue):
+        is_stale = any(first < queues[key].next_sequence for key, first in entry.channels.items())
+        if not is_stale and (rejection := self._queues.check_limits(entry, queues)):
             return rejection
-        pending_fees = self._reservations.compute_pending_fees(bundle)
-        return self._accounts.check_admission(bundle, height, bundle.sequence, pending_fees)
+        channels = () if is_stale else entry.channels.items()
+        reserved = {key[0]: self._reservations.compute_pending_fees(key, first) for key, first in channels}
+        if isinstance(entry.signed, EvmBundle):
+            return self._accounts.check_evm_bundle(entry.signed, reserved)
+        bundle, height = entry.signed.bundle, self._accounts.height + 1
+        expected = max(bundle.sequence, queues[bundle.payer, bundle.channel].next_sequence)
+        return self._accounts.check_admission(bundle, height, expected, reserved.get(bundle.payer, 0))
 
-    def _make_room(self, entry: MempoolEntry, queue: ChannelQueue) -> Rejection | None:
+    def _make_room(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> Rejection | None:
         """Evict parked transactions until a ready one fits, or return a rejection (O8)."""
         while self._queues.is_full_for(entry):
-            if entry.sequence > queue.first_unready or not (parked := self._queues.find_evictable(entry.channel_key)):
+            if not has_predecessors(entry, queues) or not (parked := self._queues.find_evictable(entry.nonces[0][0])):
                 return Rejection(Reason.QUEUE_FULL, "item", "the mempool is full; retry later")
             self._evict([parked])
         return None
 
-    def _make_entry(self, signed: SignedBundle, now: Instant, is_gossiped: bool) -> MempoolEntry:
+    def _make_entry(self, signed: ClientItem, now: Instant, is_gossiped: bool) -> MempoolEntry:
         delay_ms = 0
         if is_gossiped and self._own_index is not None:
-            rank = compute_channel_rank(signed.bundle, self._own_index, self._committee_size)
+            rank = compute_channel_rank(signed.nonces[0][0], self._own_index, self._committee_size)
             delay_ms = rank * self._parameters.rank_delay_ms
         gossip_ms = None
         if self._is_gossip_enabled and (not is_gossiped or self._add_to_lane is None):
@@ -459,13 +498,17 @@ class Mempool:
             gossip_ms = now.mono_ms + (0 if is_urgent else self._parameters.gossip_delay_ms)
         include_ms = now.mono_ms + delay_ms
         window = self.gossip_window if is_gossiped else self.client_window
-        return MempoolEntry(signed, window, now.mono_ms, is_gossiped, include_ms, gossip_ms)
+        pacer = self._pacer if isinstance(signed, EvmBundle) else None
+        return MempoolEntry(signed, window, now.mono_ms, is_gossiped, include_ms, gossip_ms, pacer)
 
     def _schedule(self, entry: MempoolEntry) -> None:
         """Set timers for the entry's validity window, rank delay and gossip."""
-        self._add_timer(self._by_height, entry.signed.bundle.valid_until, entry)
-        if entry.signed.bundle.valid_from > self._accounts.height + 1:
-            self._add_timer(self._by_height, entry.signed.bundle.valid_from - 1, entry)
+        if not isinstance(entry.signed, EvmBundle):
+            self._add_timer(self._by_height, entry.signed.bundle.valid_until, entry)
+        elif not entry.signed.is_plain:
+            self._add_timer(self._by_timestamp, (entry.signed.terms.valid_until + 1) * 1_000, entry)
+        if entry.valid_from > self._accounts.height + 1:
+            self._add_timer(self._by_height, entry.valid_from - 1, entry)
         if entry.include_ms > entry.admitted_ms:
             self._add_timer(self._by_time, entry.include_ms, entry)
         if entry.gossip_ms is not None and self._add_to_lane is None:
@@ -480,27 +523,37 @@ class Mempool:
 
     def _promote(self, key: ChannelKey, now: Instant) -> None:
         """Pass a channel's transactions to the lane in sequence order, until one is missing or has to wait (A6)."""
-        queue = self._channels.get(key)
-        if queue is None:
-            return
-        self._queues.unpark(key, now.mono_ms)
+        keys = [key]
+        while keys:
+            if (key := keys.pop()) in self._channels:
+                keys += self._queues.unpark(key, lambda: self._accounts.available_gas, now.mono_ms)
+                keys += self._add_ready_to_lane(key, now)
+
+    def _add_ready_to_lane(self, key: ChannelKey, now: Instant) -> list[ChannelKey]:
+        """Return the other channels of the transactions that were added, whose successors may now follow."""
+        queue, others = self._channels[key], list[ChannelKey]()
         while queue.first_held < queue.first_unready:
             for entry in queue.slots[queue.first_held]:
-                if entry.stage is EntryStage.HELD and not self._try_add_to_lane(entry, now):
-                    return
+                if entry.stage is EntryStage.HELD:
+                    if not self._try_add_to_lane(key, entry, now):
+                        return others
+                    others += [other for other in entry.channels if other != key]
             queue.first_held += 1
+        return others
 
-    def _try_add_to_lane(self, entry: MempoolEntry, now: Instant) -> bool:
-        is_open = self._accounts.height + 1 >= entry.signed.bundle.valid_from
+    def _try_add_to_lane(self, key: ChannelKey, entry: MempoolEntry, now: Instant) -> bool:
+        is_open = self._accounts.height + 1 >= entry.valid_from
         if self._add_to_lane is None or now.mono_ms < entry.include_ms or not is_open:
             return False
+        if any(self._channels[other].first_held < first for other, first in entry.channels.items()):
+            return False
         if now.mono_ms < self._lane_retry_ms:
-            self._lane_queue[entry.channel_key] = None
+            self._lane_queue[key] = None
             return False
         if not self._add_to_lane(entry.id, entry.signed.item_bytes, now):
             self._lane_retry_ms = now.mono_ms + LANE_RETRY_MS
-            self._lane_queue[entry.channel_key] = None
-            self._lane_queue.move_to_end(entry.channel_key, last=False)
+            self._lane_queue[key] = None
+            self._lane_queue.move_to_end(key, last=False)
             return False
         entry.stage = EntryStage.IN_LANE
         if entry.is_gossiped:
@@ -550,7 +603,7 @@ class Mempool:
 
     def _remove(self, entry: MempoolEntry) -> None:
         del self.by_bytes[entry.signed.item_bytes]
-        others = self._queues.remove(entry)
-        self._reservations.update(entry.channel_key, entry.sequence, others[-1].signed.bundle if others else None)
-        if entry.channel_key not in self._channels:
-            self._lane_queue.pop(entry.channel_key, None)
+        for nonce, newest in self._queues.remove(entry):
+            self._reservations.update(nonce, None if newest is None else newest.signed)
+            if nonce[0] not in self._channels:
+                self._lane_queue.pop(nonce[0], None)

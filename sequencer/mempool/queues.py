@@ -1,21 +1,21 @@
 """The mempool's transactions, queued by sequence number (nonce) and limited by decoded size (A6, O6, O8).
 
 A channel is one series of sequence numbers. Its *ready* transactions have all their predecessors and count towards an
-admission window. The rest are *parked*. This module uses only the channel, sequence number, payer and sizes of entries,
-so it does not depend on the format of transactions.
+admission window. The rest are *parked*. A transaction that uses nonces of several channels is in all their queues, and
+advances only when it can do so in each of them.
 """
 
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import count, takewhile
 
-from sequencer.mempool.tables import ChannelKey, EntryStage, MempoolEntry
+from sequencer.mempool.tables import EntryStage, MempoolEntry
 from sequencer.mempool.window import PayerTotals
 from sequencer.types.outcome import Reason, Rejection
-from sequencer.types.primitives import Digest, TableBounds
+from sequencer.types.primitives import ChannelKey, Digest, Nonce, TableBounds
 
 MAX_ENTRIES = 20_000
 MAX_BYTES = 64 << 20
@@ -27,6 +27,8 @@ MAX_AGE_MS = 120_000
 """A transaction that is parked, or that validators ignore, is evicted at this age."""
 MAX_SUCCESSORS = 16
 """How far a sequence number may be ahead of the first one that is not ready."""
+MAX_EVM_SUCCESSORS = 64
+"""The same for Ethereum transactions, counted from the first missing nonce. It equals geth's default."""
 MAX_TXS_PER_SEQUENCE = 2
 """Limit per sequence number, enough for a transaction and its cancellation. Only one of them pays a fee (A18)."""
 
@@ -50,6 +52,15 @@ class ChannelQueue:
         return next(sequence for sequence in count(self.first_unready) if sequence not in self.slots)
 
 
+def has_predecessors(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> bool:
+    """Return whether all earlier transactions of the entry's channels are ready."""
+    return all(sequence <= queues[key].first_unready for key, sequence in entry.channels.items())
+
+
+def _get_max_successors(entry: MempoolEntry) -> int:
+    return MAX_EVM_SUCCESSORS if entry.gas else MAX_SUCCESSORS
+
+
 class TransactionQueues:
     """The queues of all channels. The `find_*` methods select transactions for the caller to remove."""
 
@@ -58,7 +69,7 @@ class TransactionQueues:
         """In order of admission."""
         self.channels: dict[ChannelKey, ChannelQueue] = {}
         self.throttled: dict[ChannelKey, None] = {}
-        """Channels whose next parked transaction waits only for the admission window."""
+        """Channels whose next parked transaction waits only for the admission window or for gas, in service order."""
         self._gapped: OrderedDict[ChannelKey, None] = OrderedDict()
         """Channels that may have parked transactions, oldest first. No other channel has any."""
         self._bytes = PayerTotals()
@@ -67,20 +78,25 @@ class TransactionQueues:
         """Return the size and bound of every table (I11)."""
         return {"mempool_entries": (len(self.entries), MAX_ENTRIES), "mempool_bytes": (self._bytes.total, MAX_BYTES)}
 
-    def check_limits(self, entry: MempoolEntry, queue: ChannelQueue) -> Rejection | None:
-        """Return a rejection if a new entry exceeds a limit of its channel or payer."""
-        if entry.sequence - queue.first_unready > MAX_SUCCESSORS:
-            detail = f"is more than {MAX_SUCCESSORS} ahead of the awaited number {queue.first_unready}; send that first"
-            return Rejection(Reason.QUEUE_FULL, "item.body.sequence", detail)
-        conflicts = queue.slots.get(entry.sequence)
-        if conflicts and sum(conflict.stage is not EntryStage.HELD for conflict in conflicts) >= MAX_TXS_PER_SEQUENCE:
-            detail = f"is already used by {MAX_TXS_PER_SEQUENCE} pending transactions; wait for one to execute"
-            return Rejection(Reason.QUEUE_FULL, "item.body.sequence", detail)
-        limit = MAX_BYTES_TO_PARK if entry.sequence > queue.first_unready else MAX_BYTES_PER_PAYER
+    def check_limits(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> Rejection | None:
+        """Return a rejection if a new entry exceeds a limit of its payer or of one of its channels."""
+        limit = MAX_BYTES_PER_PAYER
+        for key, sequence in entry.nonces:
+            queue = queues[key]
+            # The gas budget parks Ethereum transactions routinely, and their clients do not retry.
+            awaited = queue.first_missing if entry.gas else queue.first_unready
+            if sequence - awaited > _get_max_successors(entry):
+                ahead = f"is more than {_get_max_successors(entry)} ahead of the awaited number {awaited}"
+                return Rejection(Reason.QUEUE_FULL, "item.body.sequence", f"{ahead}; send that first")
+            conflicts = queue.slots.get(sequence)
+            if conflicts and sum(each.stage is not EntryStage.HELD for each in conflicts) >= MAX_TXS_PER_SEQUENCE:
+                detail = f"is already used by {MAX_TXS_PER_SEQUENCE} pending transactions; wait for one to execute"
+                return Rejection(Reason.QUEUE_FULL, "item.body.sequence", detail)
+            if entry.channels[key] > queue.first_unready:
+                limit = MAX_BYTES_TO_PARK
         if self._bytes.by_payer.get(entry.payer, 0) + entry.size > limit:
-            detail = (
-                f"has reached {limit >> 20} MiB of pending transactions; wait, then send number {queue.first_unready}"
-            )
+            awaited = queues[entry.nonces[0][0]].first_unready
+            detail = f"has reached {limit >> 20} MiB of pending transactions; wait, then send number {awaited}"
             return Rejection(Reason.QUEUE_FULL, "item.body.payer", detail)
         return None
 
@@ -88,69 +104,103 @@ class TransactionQueues:
         """Return whether a new entry exceeds a limit of the whole mempool."""
         return len(self.entries) >= MAX_ENTRIES or self._bytes.total + entry.size > MAX_BYTES
 
-    def add(self, entry: MempoolEntry, queue: ChannelQueue, now_ms: int) -> list[MempoolEntry]:
-        """Add an entry to its channel's queue, and return the older ones with the same sequence number."""
-        self.channels[entry.channel_key] = queue
+    def add(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue], now_ms: int) -> list[MempoolEntry]:
+        """Add an entry to the queues of its channels, and return the older ones that use one of its nonces."""
+        self.channels.update(queues)
         self.entries[entry.id] = entry
         self._bytes.add(entry.payer, entry.size)
-        slot = queue.slots.setdefault(entry.sequence, [])
-        slot.append(entry)
-        if entry.sequence > queue.first_unready:
-            self._gapped[entry.channel_key] = None
+        conflicts: dict[Digest, MempoolEntry] = {}
+        for key, sequence in entry.nonces:
+            slot = queues[key].slots.setdefault(sequence, [])
+            for conflict in slot:
+                conflicts[conflict.id] = conflict
+            slot.append(entry)
+        if (entry.stage is EntryStage.HELD and entry.gas) or not has_predecessors(entry, queues):
+            self._park(entry)
         else:
-            queue.first_held = min(queue.first_held, entry.sequence)
+            self._rewind(entry)
             entry.enter_backlog(now_ms)
-        return slot[:-1]
+        return list(conflicts.values())
 
-    def remove(self, entry: MempoolEntry) -> Sequence[MempoolEntry]:
-        """Remove an entry, and return the remaining ones with the same sequence number."""
-        key, queue = entry.channel_key, self.channels[entry.channel_key]
+    def remove(self, entry: MempoolEntry) -> list[tuple[Nonce, MempoolEntry | None]]:
+        """Remove an entry, and return each of its nonces with the newest remaining entry that uses it."""
         del self.entries[entry.id]
         self._bytes.add(entry.payer, -entry.size)
         entry.leave_backlog()
-        slot = queue.slots[entry.sequence]
-        slot.remove(entry)
-        if not slot:
-            del queue.slots[entry.sequence]
-            if queue.next_sequence <= entry.sequence < queue.first_unready:
-                self._open_gap(key, entry.sequence)
-        if not queue.slots:
-            del self.channels[key]
-            self._gapped.pop(key, None)
-            self.throttled.pop(key, None)
-        return slot
+        remaining, gaps = [], []
+        for key, sequence in entry.nonces:
+            queue = self.channels[key]
+            slot = queue.slots[sequence]
+            slot.remove(entry)
+            remaining.append(((key, sequence), slot[-1] if slot else None))
+            if not slot:
+                del queue.slots[sequence]
+                if queue.next_sequence <= sequence < queue.first_unready:
+                    gaps.append((key, sequence))
+        self._open_gaps(gaps)
+        for key in entry.channels:
+            if not self.channels[key].slots:
+                del self.channels[key]
+                self._gapped.pop(key, None)
+                self.throttled.pop(key, None)
+        return remaining
 
-    def _open_gap(self, key: ChannelKey, missing: int) -> None:
-        """Park the successors of a removed transaction. Those in the lane stay in the backlog until ordered."""
-        queue = self.channels[key]
-        self._gapped[key] = None
-        for sequence in range(missing + 1, queue.first_unready):
-            for entry in queue.slots[sequence]:
-                if entry.stage is EntryStage.HELD:
-                    entry.leave_backlog()
-        queue.first_unready, queue.first_held = missing, min(queue.first_held, missing)
+    def _rewind(self, entry: MempoolEntry) -> None:
+        for key, sequence in entry.channels.items():
+            self.channels[key].first_held = min(self.channels[key].first_held, sequence)
 
-    def unpark(self, key: ChannelKey, now_ms: int) -> None:
-        """Make a channel's transactions ready, until one is missing or does not fit its admission window."""
-        queue = self.channels[key]
-        self.throttled.pop(key, None)
+    def _park(self, entry: MempoolEntry) -> None:
+        """Keep an entry and its successors out of the backlog until `unpark` has checked it."""
+        entry.leave_backlog()
+        self._open_gaps(list(entry.channels.items()))
+
+    def _open_gaps(self, gaps: list[Nonce]) -> None:
+        """Park the transactions from these nonces onwards. Those in the lane stay in the backlog until ordered."""
+        while gaps:
+            key, first = gaps.pop()
+            queue = self.channels[key]
+            self._gapped[key] = None
+            parked = range(max(first, queue.next_sequence), queue.first_unready)
+            if parked:
+                queue.first_unready, queue.first_held = parked.start, min(queue.first_held, parked.start)
+            for sequence in parked:
+                for entry in queue.slots.get(sequence, ()):
+                    if entry.stage is EntryStage.HELD:
+                        entry.leave_backlog()
+                        gaps += entry.channels.items()
+
+    def unpark(self, key: ChannelKey, available_gas: Callable[[], int], now_ms: int) -> list[ChannelKey]:
+        """Make a channel's transactions ready, until one is missing or has to wait for capacity or another channel.
+
+        Returns the other channels of the transactions that became ready.
+        """
+        queue, others = self.channels[key], list[ChannelKey]()
+        start = queue.first_unready
         while slot := queue.slots.get(queue.first_unready):
             newest = slot[-1]
-            if newest.stage is EntryStage.HELD and not (newest.is_in_backlog or newest.window.admits(newest.payer)):
-                self.throttled[key] = None
-                return
+            if newest.stage is EntryStage.HELD and not newest.is_in_backlog:
+                if not has_predecessors(newest, self.channels):
+                    break
+                if not newest.window.admits(newest.payer) or (
+                    newest.pacer and not newest.pacer.admits(available_gas())
+                ):
+                    if queue.first_unready > start:
+                        self.throttled.pop(key, None)  # The other throttled channels get the next turn.
+                    self.throttled[key] = None
+                    return others
+                others += [other for other in newest.channels if other != key]
             for entry in slot:
                 entry.enter_backlog(now_ms)
             queue.first_unready += 1
+        self.throttled.pop(key, None)
+        return others
 
     def requeue(self, entry: MempoolEntry) -> None:
         """Take back a transaction that the lane has ordered without effect."""
-        queue = self.channels[entry.channel_key]
         entry.stage = EntryStage.HELD
-        queue.first_held = min(queue.first_held, entry.sequence)
-        if entry.sequence > queue.first_unready:
-            self._gapped[entry.channel_key] = None
-            entry.leave_backlog()
+        self._rewind(entry)
+        if entry.gas or not has_predecessors(entry, self.channels):
+            self._park(entry)
 
     def advance(self, key: ChannelKey, expected: int) -> list[MempoolEntry]:
         """Move a channel's cursors up to the executed state, and return the transactions that they have passed."""
@@ -168,8 +218,11 @@ class TransactionQueues:
         queue = self.channels.get(key)
         if queue is None or key in self.throttled or len(queue.slots) == queue.first_unready - queue.next_sequence:
             return []
-        slots = (slot for sequence, slot in queue.slots.items() if sequence > queue.first_unready + MAX_SUCCESSORS)
-        return [entry for slot in slots for entry in slot if entry.stage is EntryStage.HELD]
+        missing = queue.first_missing
+        held = (
+            (number, each) for number, slot in queue.slots.items() for each in slot if each.stage is EntryStage.HELD
+        )
+        return list({each.id: each for number, each in held if number > missing + _get_max_successors(each)}.values())
 
     def find_aged(self, now_ms: int) -> list[MempoolEntry]:
         """Return the transactions that have reached `MAX_AGE_MS` and are not on their way into a block."""
@@ -183,8 +236,8 @@ class TransactionQueues:
         while self._gapped:
             key = next(iter(self._gapped))
             queue = self.channels[key]
-            entry = queue.slots[max(queue.slots)][-1]
-            if entry.stage is EntryStage.HELD and entry.sequence > queue.first_unready:
+            entry = queue.slots[last := max(queue.slots)][-1]
+            if entry.stage is EntryStage.HELD and last >= queue.first_unready + (not entry.gas):
                 return entry
             del self._gapped[key]
         return None

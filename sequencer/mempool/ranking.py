@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from sequencer.crypto.hashing import Tag, hash_tagged
-from sequencer.types.bundle import Bundle
-from sequencer.types.primitives import Digest, ValidatorIndex
+from sequencer.types.primitives import ChannelKey, Digest, ValidatorIndex
 
 
-def compute_channel_rank(bundle: Bundle, own_index: ValidatorIndex, size: int) -> int:
-    """Return this validator's rank for a bundle. A channel has one ranking, so that one lane carries it in order."""
-    return compute_rank(hash_tagged(Tag.RANK, bundle.payer, bytes([bundle.channel])), own_index, size)
+def compute_channel_rank(key: ChannelKey, own_index: ValidatorIndex, size: int) -> int:
+    """Return this validator's rank for a channel, whose transactions one lane should carry in order."""
+    return compute_rank(hash_tagged(Tag.RANK, key[0], bytes([key[1]])), own_index, size)
 
 
 def compute_rank(bundle_id: Digest, own_index: ValidatorIndex, size: int) -> int:

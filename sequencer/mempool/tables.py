@@ -1,6 +1,7 @@
 """The data structures of `Mempool`: its entries, timers, fee reservations and recently dropped transactions.
 
-A transaction is a signed bundle. It uses one sequence number (nonce) in one of its payer's independent channels.
+A transaction is a signed bundle. It uses one sequence number (nonce) in one of its payer's independent channels. A
+bundle of Ethereum transactions uses one per leg, and each sender counts as a payer with a single channel.
 
 A lane is the chain of batches through which a validator submits transactions for ordering.
 """
@@ -12,21 +13,20 @@ import heapq
 from collections import OrderedDict
 from collections.abc import Container
 from dataclasses import dataclass, field
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
+from sequencer.mempool.gas_pacing import GasPacer
 from sequencer.mempool.window import AdmissionWindow, compute_weight
-from sequencer.types.bundle import Bundle, BundleHeader
+from sequencer.types.evm_bundle import EvmBundle
 from sequencer.types.fees import compute_max_fee
-from sequencer.types.item import SignedBundle
+from sequencer.types.item import ClientItem
 from sequencer.types.parameters import Parameters
-from sequencer.types.primitives import Address, Digest, Height
+from sequencer.types.primitives import Address, ChannelKey, Digest, Height, Nonce
 
 _MIN_SWEEP_SIZE = 1_024
 """A timer queue smaller than this is not worth sweeping."""
 MAX_DROPPED_TXS = 20_000
 """Limit on records of dropped transactions. The oldest is evicted first."""
-ChannelKey: TypeAlias = tuple[Address, int]
-"""A payer's public key and one of its channels."""
 
 
 class EntryStage(enum.Enum):
@@ -44,7 +44,7 @@ class EntryStage(enum.Enum):
 class MempoolEntry:
     """A transaction in the mempool. Times are monotonic milliseconds."""
 
-    signed: SignedBundle
+    signed: ClientItem
     window: AdmissionWindow
     """The window of the source from which it arrived."""
     admitted_ms: int
@@ -54,6 +54,8 @@ class MempoolEntry:
     """The earliest time at which it may enter the lane."""
     gossip_ms: int | None
     """The earliest time to gossip it, or None for never. A node without a lane also rechecks admission then."""
+    pacer: GasPacer | None = None
+    """Set for Ethereum transactions, which enter the backlog only while there is gas for them."""
     stage: EntryStage = EntryStage.HELD
     is_inadmissible: bool = False
     """Whether it failed the last such recheck."""
@@ -62,31 +64,36 @@ class MempoolEntry:
     ready_ms: int = 0
     """When it entered that backlog."""
     id: Digest = field(init=False)
-    channel_key: ChannelKey = field(init=False)
-    sequence: int = field(init=False)
+    nonces: tuple[Nonce, ...] = field(init=False)
+    channels: dict[ChannelKey, int] = field(init=False)
+    """The first of those nonces in each channel. Any others follow it without a gap."""
+    gas: int = field(init=False)
+    valid_from: Height = field(init=False)
     payer: Address = field(init=False)
     size: int = field(init=False)
     """The estimated memory use in bytes."""
     weight: int = field(init=False)
 
     def __post_init__(self) -> None:
-        bundle = self.signed.bundle
-        self.id, self.channel_key, self.sequence = bundle.id, (bundle.payer, bundle.channel), bundle.sequence
-        self.payer, self.size, self.weight = (
-            bundle.payer,
-            self.signed.decoded_bytes,
-            compute_weight(self.signed.item_bytes),
-        )
+        signed = self.signed
+        self.id, self.nonces, self.size = signed.id, signed.nonces, signed.decoded_bytes
+        self.channels, self.payer = dict(reversed(self.nonces)), self.nonces[0][0][0]
+        self.gas, self.valid_from = (signed.gas, 0) if isinstance(signed, EvmBundle) else (0, signed.bundle.valid_from)
+        self.weight = compute_weight(signed.item_bytes)
 
     def enter_backlog(self, now_ms: int) -> None:
         if not self.is_in_backlog:
             self.is_in_backlog, self.ready_ms = True, now_ms
             self.window.add_backlog(self.payer, self.weight)
+            if self.pacer is not None:
+                self.pacer.in_flight += self.gas
 
     def leave_backlog(self) -> None:
         if self.is_in_backlog:
             self.is_in_backlog = False
             self.window.add_backlog(self.payer, -self.weight)
+            if self.pacer is not None:
+                self.pacer.in_flight -= self.gas
 
 
 class FeeReservations:
@@ -102,12 +109,13 @@ class FeeReservations:
         """An upper bound on each channel's reserved sequence numbers."""
         self._totals: dict[Address, int] = {}
 
-    def update(self, channel_key: ChannelKey, sequence: int, newest: Bundle | None) -> None:
+    def update(self, nonce: Nonce, newest: ClientItem | None) -> None:
         """Reserve the fee of the newest bundle at a sequence number, or release the reservation if it is None."""
+        channel_key, sequence = nonce
         fees = self._by_sequence.setdefault(channel_key, {})
         total = self._totals.pop(channel_key[0], 0) - fees.pop(sequence, 0)
         if newest is not None:
-            fees[sequence] = compute_max_fee(newest, self._parameters) + newest.value
+            fees[sequence] = self._compute_max_cost(newest, nonce)
             total += fees[sequence]
             self._highest[channel_key] = max(sequence, self._highest.get(channel_key, 0))
         if total:
@@ -115,12 +123,17 @@ class FeeReservations:
         if not fees:
             del self._by_sequence[channel_key], self._highest[channel_key]
 
-    def compute_pending_fees(self, bundle: Bundle | BundleHeader) -> int:
+    def _compute_max_cost(self, signed: ClientItem, nonce: Nonce) -> int:
+        if isinstance(signed, EvmBundle):
+            return signed.get_max_cost(signed.get_transaction(nonce))
+        return compute_max_fee(signed.bundle, self._parameters) + signed.bundle.value
+
+    def compute_pending_fees(self, key: ChannelKey, first: int) -> int:
         """Return the payer's reserved fees for earlier sequence numbers of this channel and for all other channels."""
-        key, total = (bundle.payer, bundle.channel), self._totals.get(bundle.payer, 0)
-        if bundle.sequence > self._highest.get(key, -1):
+        total = self._totals.get(key[0], 0)
+        if first > self._highest.get(key, -1):
             return total
-        fees, later = self._by_sequence[key], range(bundle.sequence, self._highest[key] + 1)
+        fees, later = self._by_sequence[key], range(first, self._highest[key] + 1)
         return total - sum(fees.get(sequence, 0) for sequence in later)
 
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from sequencer.mempool.mempool import Mempool
 from sequencer.mempool.screening import ScreenedItems
 from sequencer.types.bundle import Bundle, BundleHeader, Leg, Operation
 from sequencer.types.effects import RespondToSubmission, SubmissionResult
+from sequencer.types.evm_bundle import EvmBundle
 from sequencer.types.item import CheckedItem, SignedBundle
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.parameters import Parameters
@@ -45,6 +47,11 @@ class FakeAccounts:
     fee_balances: dict[Address, int] = field(default_factory=dict)
     unfunded: set[Digest] = field(default_factory=set)
     """Ids of bundles to reject as unfunded regardless of the balance."""
+    time_ms: int = 0
+    available_gas: int = 0
+
+    def check_evm_bundle(self, bundle: EvmBundle, reserved: Mapping[bytes, int]) -> Rejection | None:
+        raise NotImplementedError("tests of Ethereum transactions use a real engine")
 
     def get_sequence(self, payer: Address, channel: int) -> int:
         return self.sequences.get((payer, channel), 0)

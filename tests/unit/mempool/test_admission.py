@@ -12,6 +12,7 @@ from sequencer.mempool.responses import MAX_PENDING_REQUESTS, MAX_WAIT_MS
 from sequencer.mempool.tables import DroppedTx, DropReason, FeeReservations
 from sequencer.types.bundle import Bundle
 from sequencer.types.effects import SubmissionStatus
+from sequencer.types.item import SignedBundle
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.primitives import Address
 from tests.support.committee import PARAMETERS, make_payer
@@ -285,9 +286,10 @@ def test_A17_incremental_fee_reservations_match_a_full_recount(seed: int) -> Non
             del held[slot]
         else:
             held[slot] = bundle
-        reservations.update((bundle.payer, bundle.channel), bundle.sequence, held.get(slot))
+        nonce = (bundle.payer, bundle.channel), bundle.sequence
+        reservations.update(nonce, SignedBundle(held[slot], ()) if slot in held else None)
         before = [other for key, other in held.items() if key[0] != bundle.channel or key[1] < bundle.sequence]
-        assert reservations.compute_pending_fees(bundle) == sum(map(compute_cost, before))
+        assert reservations.compute_pending_fees(*nonce) == sum(map(compute_cost, before))
 
 
 def compute_cost(bundle: Bundle) -> int:

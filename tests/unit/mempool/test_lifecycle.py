@@ -18,7 +18,7 @@ RANK_MS = PARAMETERS.rank_delay_ms
 def find_ranked(rank: int, payer: bytes = ALICE) -> SignedBundle:
     """Return a bundle for which validator 0 has this rank."""
     candidates = (make_bundle(0, payer, channel) for channel in range(16))
-    return next(bundle for bundle in candidates if compute_channel_rank(bundle.bundle, 0, 4) == rank)
+    return next(bundle for bundle in candidates if compute_channel_rank(bundle.nonces[0][0], 0, 4) == rank)
 
 
 # Execution

@@ -127,7 +127,7 @@ def test_O6_backlog_drains_after_random_gaps_replacements_and_expiries(seed: int
                 consumed.append(signed)
         pool.execute(*consumed, own=own)
     assert (pool.mempool.client_window.backlog, pool.mempool.gossip_window.backlog) == (0, 0)
-    assert all(signed.bundle.sequence > expected[signed.bundle.payer] for signed in pool.mempool.by_bytes.values())
+    assert all(number > expected[key[0]] for signed in pool.mempool.by_bytes.values() for key, number in signed.nonces)
 
 
 @pytest.mark.parametrize(("check_ms", "certificate_ms"), [(0, 0), (2_000, 0), (0, 2_000)])
