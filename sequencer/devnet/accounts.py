@@ -10,10 +10,12 @@ from collections.abc import Callable, Mapping, Sequence
 
 from sequencer.api.results import DevAccount
 from sequencer.crypto.signatures import Ed25519Signer
+from sequencer.devnet.evm_genesis import make_evm_state
 from sequencer.execution.vm.builtin.amm import make_reserve_key
 from sequencer.execution.vm.builtin.interpreter import get_operations
 from sequencer.execution.vm.builtin.transfer import make_balance_key
 from sequencer.sdk.faucet import FAUCET_ACCOUNT
+from sequencer.types.genesis import EVM_VM
 from sequencer.types.primitives import Address, StateValue
 
 USER_ACCOUNTS = ("alice", "bob", "carol", "dave")
@@ -57,6 +59,8 @@ def make_rollup_state(
     vm: str, accounts: Sequence[DevAccount], unnamed: Sequence[Address] = ()
 ) -> tuple[tuple[str, StateValue], ...]:
     """Return a rollup's initial state, sorted by key. Raise `LocalError` if the VM is unknown."""
+    if vm == EVM_VM:
+        return tuple(sorted(make_evm_state().items()))
     operations = get_operations(vm)
     state: dict[str, StateValue] = {}
     if "transfer" in operations:

@@ -10,6 +10,7 @@ import secrets
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from typing import Any
 
 from sequencer.api.results import DevAccount
 from sequencer.crypto.signatures import SCHEME, Ed25519Signer
@@ -127,7 +128,7 @@ def _make_rollups(
             )
         kind = RollupKind.EXTERNAL if members else RollupKind.EMBEDDED
         state = make_rollup_state(config.vm, accounts, funded)
-        rollups.append(Rollup(number, config.name, config.vm, kind, state, members))
+        rollups.append(Rollup(number, config.name, config.vm, kind, state, members, config.chain_id))
     return tuple(rollups)
 
 
@@ -142,4 +143,5 @@ def _scale_timing(validators: int) -> Parameters:
         "have_interval_ms",
         "fetch_retry_ms",
     )
-    return replace(defaults, **{name: int(getattr(defaults, name) * scale) for name in names})
+    scaled: dict[str, Any] = {name: int(getattr(defaults, name) * scale) for name in names}
+    return replace(defaults, **scaled)

@@ -13,7 +13,7 @@ from sequencer.errors import VerificationError
 from sequencer.light.chain import VerifiedBlock, decode_file, describe_block, root_mismatch, verify_chain
 from sequencer.types.commitment import Commitment
 from sequencer.types.genesis import Genesis
-from sequencer.types.item import ItemKind
+from sequencer.types.item import KINDS_WITH_LEGS
 from sequencer.types.leaves import encode_envelope_leaf, encode_leg_leaf
 from sequencer.types.outcome import Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
@@ -52,6 +52,8 @@ class VerifiedReceipt(VerifiedBlock):
     """The rollup of each leg. For a delivery, the destination and the source."""
     leg_positions: tuple[int, ...]
     """The index of each leg in its rollup's list for the block at `height`."""
+    leg_digests: tuple[Digest, ...]
+    """For Ethereum transactions, their hashes."""
 
 
 def verify_inclusion(data: bytes, genesis: Genesis, verifier: Verifier) -> VerifiedInclusion:
@@ -86,12 +88,13 @@ def verify_receipt(data: bytes, genesis: Genesis, verifier: Verifier) -> Verifie
         decided_height=decided.height,
         rollups=tuple(leg.inclusion.namespace for leg in receipt.legs),
         leg_positions=tuple(leg.inclusion.leaf_path.index for leg in receipt.legs),
+        leg_digests=tuple(leg.leg_digest for leg in receipt.legs),
     )
 
 
 def _verify_positions(proof: InclusionProof | Receipt, item_id: Digest, commitment: Commitment) -> None:
     """Check the envelope and legs against the batch root. Leg leaves hold the leg count, so none can be omitted."""
-    if (proof.kind in (ItemKind.BUNDLE, ItemKind.DELIVER)) != bool(proof.legs):
+    if (proof.kind in KINDS_WITH_LEGS) != bool(proof.legs):
         raise VerificationError("legs: must be present for a bundle or delivery, and absent otherwise", check="legs")
     if proof.envelope.namespace != SYSTEM_NAMESPACE:
         raise VerificationError("envelope: must be in namespace 0", check="envelope.namespace")

@@ -61,7 +61,7 @@ def add_in_memory_details(trace: BundleTrace, replica: Replica) -> BundleTrace:
     pending = replica.engine.get_pending(trace.bundle_id)
     return dataclasses.replace(
         trace,
-        bundle=trace.bundle if held is None else held.bundle,
+        bundle=held.bundle if isinstance(held, SignedBundle) else trace.bundle,
         dropped=replica.get_dropped(trace.bundle_id) if held is None else None,
         deadline=None if pending is None else pending.deadline,
         waits=replica.engine.get_waits(trace.bundle_id),

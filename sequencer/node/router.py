@@ -44,7 +44,7 @@ from sequencer.types.events import (
     PeerDisconnected,
 )
 from sequencer.types.genesis import Genesis
-from sequencer.types.item import SignedBundle
+from sequencer.types.item import ClientItem
 from sequencer.types.peer_messages import (
     Channel,
     PeerMessage,
@@ -176,7 +176,7 @@ class MessageRouter:
         if checked:
             self.counters["gossip_items_received"] += len(checked)
             self._inbox.put_nowait(ItemsGossiped(tuple(checked), checked))
-        return any(isinstance(item, SignedBundle) for item in checked.values())
+        return any(isinstance(item, ClientItem) for item in checked.values())
 
     async def _receive_votes(self, data: bytes) -> bool:
         """Queue an envelope's executor votes, and return whether one is new."""

@@ -195,8 +195,7 @@ class NodeBackend:
             if dropped is None or dropped.replaced_by is None or dropped.replaced_by in replaced:
                 return False
             item_id = dropped.replaced_by
-        bundle = held.bundle
-        return not replaced or bundle.sequence < self._replica.get_pending_sequence(bundle.payer, bundle.channel)
+        return not replaced or all(number < self._replica.get_pending_sequence(*key) for key, number in held.nonces)
 
     async def _look_up(
         self, item_id: Digest, read: Callable[..., _Stored | None], *arguments: object

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.lanes.spam import ItemClass
@@ -20,15 +19,12 @@ from sequencer.ordering.delivery import DeliveryQueue
 from sequencer.replica.item_checks import CheckedBatch, ItemChecks
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.executed import ExecutedBlock
-from sequencer.types.item import INVALID_ITEM_KIND, SYSTEM_ITEM_KIND, CheckedItem, ItemKind, SignedBundle, get_work
+from sequencer.types.item import INVALID_ITEM_KIND, SYSTEM_ITEM_KIND, CheckedItem, ClientItem, ItemKind, get_work
 from sequencer.types.leaves import get_envelope_kind
 from sequencer.types.outcome import ItemResult, Reason, Status
-from sequencer.types.primitives import Address, Digest, Instant, ValidatorIndex
+from sequencer.types.primitives import Digest, Instant, Nonce, ValidatorIndex
 
-SequenceKey: TypeAlias = tuple[tuple[Address, int], int]
-"""((payer, channel), sequence number)."""
-
-_UNRELAYED_KINDS = (INVALID_ITEM_KIND, ItemKind.BUNDLE, SYSTEM_ITEM_KIND)
+_UNRELAYED_KINDS = (INVALID_ITEM_KIND, ItemKind.BUNDLE, ItemKind.EVM_BUNDLE, SYSTEM_ITEM_KIND)
 _DUPLICATE_REASONS = (Reason.DUPLICATE.value, Reason.STALE.value, Reason.DELIVERED.value, Reason.RESERVE.value)
 _CAPACITY_REASONS = (Reason.PENDING_FULL.value, Reason.OUTBOX_FULL.value)
 
@@ -53,12 +49,13 @@ def _classify(result: ItemResult, kind: int) -> ItemClass:
     return ItemClass.DUPLICATE if is_relayed and result.reason in _DUPLICATE_REASONS else ItemClass.REJECTED
 
 
-def map_consumed_sequences(items: Sequence[CheckedItem], executed: ExecutedBlock) -> dict[SequenceKey, Digest]:
+def map_consumed_sequences(items: Sequence[CheckedItem], executed: ExecutedBlock) -> dict[Nonce, Digest]:
     """Map each sequence number that the block consumed to the id of the bundle that consumed it (A6)."""
     return {
-        ((checked.bundle.payer, checked.bundle.channel), checked.bundle.sequence): result.item_id
+        nonce: result.item_id
         for checked, result in zip(items, executed.results, strict=True)
-        if isinstance(checked, SignedBundle) and result.status is not Status.INADMISSIBLE
+        if isinstance(checked, ClientItem) and result.status is not Status.INADMISSIBLE
+        for nonce in checked.nonces
     }
 
 

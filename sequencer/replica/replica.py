@@ -31,7 +31,7 @@ from sequencer.types.batch import Batch
 from sequencer.types.block import Proposal
 from sequencer.types.commitment import CommitmentCertificate, CommitmentVote
 from sequencer.types.evidence import Evidence, SignedDigest
-from sequencer.types.item import SignedBundle
+from sequencer.types.item import ClientItem
 from sequencer.types.peer_messages import (
     PROTOCOL_VERSION,
     Batches,
@@ -184,7 +184,7 @@ class Replica:
         """Return whether a gossiped item is worth decoding, judging by its header alone (O8)."""
         return self._components.screen.is_wanted(item, self._mempool.gossip_window)
 
-    def get_held(self, bundle_id: Digest) -> SignedBundle | None:
+    def get_held(self, bundle_id: Digest) -> ClientItem | None:
         """Return the bundle if it is in the mempool."""
         return self._mempool.get(bundle_id)
 

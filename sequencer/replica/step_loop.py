@@ -21,7 +21,7 @@ from sequencer.replica.components import Components
 from sequencer.replica.pipeline import FinishedBlock, classify_items, find_capacity_rejections, map_consumed_sequences
 from sequencer.sync.state_sync import SnapshotNeed
 from sequencer.types import effects as out
-from sequencer.types.item import SignedBundle
+from sequencer.types.item import ClientItem
 from sequencer.types.primitives import Height, Instant, ValidatorIndex, get_earliest
 from sequencer.types.vote import Vote, VoteKind
 
@@ -196,10 +196,11 @@ class StepLoop:
             for batch, checks in zip(done.block.batches, done.checked, strict=True)
             if batch.header.lane == self._components.config.index
             for _, checked in checks
-            if isinstance(checked, SignedBundle)
+            if isinstance(checked, ClientItem)
         ]
-        bundles = [checked.bundle for checked in items if isinstance(checked, SignedBundle)]
-        touched = dict.fromkeys((bundle.payer, bundle.channel) for bundle in bundles)
+        touched = dict.fromkeys(
+            key for checked in items if isinstance(checked, ClientItem) for key, _ in checked.nonces
+        )
         consumers, over_capacity = map_consumed_sequences(items, done.executed), find_capacity_rejections(done.executed)
         self._components.mempool.on_executed(
             touched, own, self._components.engine.height, now, consumers, over_capacity

@@ -29,6 +29,7 @@ from sequencer.codec import (
     split_chunks,
 )
 from sequencer.errors import DecodeError
+from sequencer.ethereum.block import EvmBlock
 from sequencer.types.batch import Batch
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.commitment import Commitment, CommitmentCertificate
@@ -223,6 +224,7 @@ class _StoredExecution(WireStruct, frozen=True):
     namespaces: _Array[tuple[RollupId, _Array[_Array[_Leaf]]]]
     exec_entries: _Array[ExecutionEntry]
     decisions: _Array[_Array[Decision]]
+    evm_blocks: _Array[EvmBlock]
 
 
 def encode_executed_block(block: ExecutedBlock) -> bytes:
@@ -236,6 +238,7 @@ def encode_executed_block(block: ExecutedBlock) -> bytes:
         tuple((entry.namespace, split_chunks(entry.leaves)) for entry in block.namespaces),
         block.exec_entries,
         split_chunks(block.decisions),
+        block.evm_blocks,
     )
     return encode(stored)
 
@@ -252,6 +255,7 @@ def decode_executed_block(body: bytes) -> ExecutedBlock:
         tuple(NamespaceList(namespace, join_chunks(leaves)) for namespace, leaves in stored.namespaces),
         stored.exec_entries,
         join_chunks(stored.decisions),
+        stored.evm_blocks,
     )
 
 

@@ -41,6 +41,9 @@ def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
     if rejection := check_chain_and_window(bundle, rules.chain_id):
         return rejection
     for index, leg in enumerate(bundle.legs):
+        if leg.rollup in rules.evm_rollups.values():
+            detail = f"rollup {leg.rollup} is an EVM rollup; send it Ethereum transactions with seq_sendRawBundle"
+            return Rejection(Reason.UNKNOWN_ROLLUP, f"item.body.legs[{index}].rollup", detail)
         if leg.entries and leg.rollup not in rules.data_rollups:
             detail = f"rollup {leg.rollup} is not a data rollup; publish to a rollup whose VM is 'data'"
             return Rejection(Reason.UNKNOWN_ROLLUP, f"item.body.legs[{index}].entries", detail)

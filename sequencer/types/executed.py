@@ -14,6 +14,7 @@ from typing import Annotated, NamedTuple
 from msgspec import Meta
 
 from sequencer.codec import U32, U64
+from sequencer.ethereum.block import EvmBlock
 from sequencer.types.attestation import Verdict
 from sequencer.types.block import BlockHeader
 from sequencer.types.commitment import Commitment
@@ -85,3 +86,5 @@ class ExecutedBlock:
     """The leaves under the exec root, sorted by namespace."""
     decisions: tuple[Decision, ...] = ()
     """The details of `outcomes`, in the order in which they were decided."""
+    evm_blocks: tuple[EvmBlock, ...] = ()
+    """The blocks that embedded EVM rollups sealed, sorted by rollup. Each hash is its rollup's receipt root (A33)."""

@@ -1,7 +1,8 @@
 """Decoding and stateless validation of items, the entries of the ordered log (A1, A3, A4).
 
-An item is encoded as [kind, body, signatures]. It is a client's bundle, a certificate from an external rollup's
-executors, or the delivery of a cross-rollup message. The mempool and the execution engine both rely on `check_item`.
+An item is encoded as [kind, body, signatures]. It is a client's bundle of operations or of Ethereum transactions, a
+certificate from an external rollup's executors, or the delivery of a cross-rollup message.
+The mempool and the execution engine both rely on `check_item`.
 Its result depends only on the bytes and the genesis, so all nodes agree on it and it can run in a worker thread.
 
 Executors are dedicated nodes that run an external rollup in place of the validators.
@@ -31,10 +32,11 @@ from sequencer.types.attestation import (
 from sequencer.types.bundle import Bundle, BundleHeader
 from sequencer.types.bundle_checks import check_bundle
 from sequencer.types.cross_rollup import DELIVER_KIND, MessageDelivery
+from sequencer.types.evm_bundle import EVM_BUNDLE_KIND, EvmBundle, check_evm_item
 from sequencer.types.genesis import ItemRules
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.parameters import MAX_ITEM_BYTES, MAX_LEGS
-from sequencer.types.primitives import Digest, Signature
+from sequencer.types.primitives import Digest, Nonce, Signature
 from sequencer.types.signing import decode_signers
 
 
@@ -46,8 +48,13 @@ class ItemKind(enum.IntEnum):
     HEARTBEAT = AttestationKind.HEARTBEAT
     ROOT = AttestationKind.ROOT
     DELIVER = DELIVER_KIND
+    EVM_BUNDLE = EVM_BUNDLE_KIND
 
 
+KINDS_WITH_LEGS = (ItemKind.BUNDLE, ItemKind.DELIVER, ItemKind.EVM_BUNDLE)
+"""The kinds that have leg leaves and an outcome."""
+GAS_PER_WORK = 1_000
+"""Executing this much gas takes about as long as a built-in transfer."""
 INVALID_ITEM_KIND = 0
 """The kind under which a block lists an item that fails the stateless checks."""
 SYSTEM_ITEM_KIND = 6
@@ -73,6 +80,11 @@ class SignedBundle(WireStruct, frozen=True, dict=True, tag=ItemKind.BUNDLE.value
     def id(self) -> Digest:
         """The bundle id, which does not cover the signatures."""
         return self.bundle.id
+
+    @property
+    def nonces(self) -> tuple[Nonce, ...]:
+        """The sequence number that the bundle consumes."""
+        return (((self.bundle.payer, self.bundle.channel), self.bundle.sequence),)
 
     @cached_property
     def decoded_bytes(self) -> int:
@@ -135,7 +147,9 @@ class _DeliveryItem(WireStruct, frozen=True, tag=DELIVER_KIND, tag_field="kind")
     signatures: tuple[()]
 
 
-CheckedItem: TypeAlias = SignedBundle | ExecutorCertificate | MessageDelivery | Rejection
+ClientItem: TypeAlias = SignedBundle | EvmBundle
+"""An item that clients submit and mempools hold."""
+CheckedItem: TypeAlias = ClientItem | ExecutorCertificate | MessageDelivery | Rejection
 """A decoded item that passed the stateless checks, or the reason why it failed."""
 
 
@@ -148,6 +162,8 @@ def get_item_kind(checked: CheckedItem) -> int:
             return attestation.KIND
         case MessageDelivery():
             return ItemKind.DELIVER
+        case EvmBundle():
+            return ItemKind.EVM_BUNDLE
         case Rejection():
             return INVALID_ITEM_KIND
 
@@ -155,7 +171,7 @@ def get_item_kind(checked: CheckedItem) -> int:
 def compute_item_id(item: bytes, checked: CheckedItem) -> Digest:
     """Return the id of the bundle or message. Any other item is identified by the hash of its bytes."""
     match checked:
-        case SignedBundle():
+        case SignedBundle() | EvmBundle():
             return checked.id
         case MessageDelivery(message):
             return message.id
@@ -165,12 +181,14 @@ def compute_item_id(item: bytes, checked: CheckedItem) -> Digest:
 
 def get_work(checked: CheckedItem) -> int:
     """Return the estimated cost of executing the item, where a simple transfer costs 1."""
-    return checked.bundle.work if isinstance(checked, SignedBundle) else 1
+    if isinstance(checked, SignedBundle):
+        return checked.bundle.work
+    return checked.gas // GAS_PER_WORK if isinstance(checked, EvmBundle) else 1
 
 
 def estimate_decoded_bytes(item: bytes, checked: CheckedItem) -> int:
     """Return an upper estimate of the memory that an item occupies together with the result of its checks."""
-    if isinstance(checked, SignedBundle):
+    if isinstance(checked, ClientItem):
         return checked.decoded_bytes
     return _ITEM_OVERHEAD_BYTES + len(item) * (1 if isinstance(checked, Rejection) else 32)
 
@@ -190,6 +208,8 @@ def check_item(item: bytes, rules: ItemRules, verifier: Verifier) -> CheckedItem
             signed = decode(item, SignedBundle, "item")
             vars(signed)["item_bytes"] = item  # Fill the cache: the input is the canonical encoding.
             return check_bundle(signed.bundle, rules) or _check_signatures(signed, verifier) or signed
+        if kind == ItemKind.EVM_BUNDLE:
+            return check_evm_item(item, rules)
         if kind == ItemKind.DELIVER:
             delivery = decode(item, _DeliveryItem, "item").body
             return _check_delivery(delivery, rules) or delivery

@@ -18,6 +18,8 @@ MAX_ITEM_BYTES = 65_536
 MAX_BATCH_ITEMS = 4_096
 MAX_LEGS = 16
 """Limit on the legs of one bundle."""
+MAX_ITEM_GAS = 8_000_000
+"""Limit on the sum of the gas limits of one Ethereum transaction or bundle (A34)."""
 MAX_COMMITTEE_SIZE = 128
 MAX_LANES_MEMORY_BYTES = 64 << 20
 """LANE_MEM: the memory budget for pushed batches. Lanes share it equally (L3)."""
@@ -111,6 +113,17 @@ class Parameters(WireStruct, frozen=True):
     """How long a bundle may stay pending once it blocks an item. The minimum timeout applies if it is longer (A25)."""
     fee_per_key_height: U64 = 1_000
     """The fee per key that a slow bundle holds and per height (A25)."""
+    evm_gas_per_second: Annotated[int, Meta(ge=1, le=10**9)] = 2_000_000
+    """The gas that all embedded EVM rollups together may spend per second of block time (A34)."""
+    evm_gas_burst: Annotated[int, Meta(ge=1, le=10**9)] = 8_000_000
+    """The gas that they can save up while they are idle (A34)."""
+    evm_slow_precompiles: bool = False
+    """Enables the precompiles 0x08 to 0x0a and unbounded MODEXP. One call can then stall a node for seconds (A34)."""
+
+    @property
+    def evm_block_gas_limit(self) -> int:
+        """The most gas that a block can use, since its last item may overdraw the budget (A34)."""
+        return self.evm_gas_burst + MAX_ITEM_GAS
 
     def validate(self) -> None:
         if self.pace_ms > 2 * self.view_timeout_base_ms:

@@ -27,7 +27,7 @@ from sequencer.types.primitives import Digest, Epoch, Height, Position, Validato
 from sequencer.types.snapshot import SNAPSHOT_CHUNK_BYTES, SnapshotManifest
 from sequencer.types.vote import Certificate, Vote
 
-PROTOCOL_VERSION = 4
+PROTOCOL_VERSION = 5
 MAX_MESSAGE_BYTES = 4 << 20
 MAX_VOTES_MESSAGE_BYTES = 1 << 20
 MAX_FIXED_SIZE_MESSAGE_BYTES = 256

@@ -36,6 +36,11 @@ SYSTEM_NAMESPACE: RollupId = 0
 SYSTEM_NAME = "system"
 """The name of that namespace in the API and in abort reasons. No rollup may use it."""
 
+ChannelKey: TypeAlias = tuple[bytes, int]
+"""A payer and one of its channels, which are independent series of sequence numbers."""
+Nonce: TypeAlias = tuple[ChannelKey, int]
+"""A channel and a sequence number. Only one item can consume it (A6)."""
+
 StateValue: TypeAlias = int | bytes
 """A positive 64-bit amount or 1..1024 bytes. Writing zero or empty bytes deletes the key."""
 

@@ -22,7 +22,7 @@ from sequencer.types.attestation import Attestation, ExecutorBitmap, ExecutorCer
 from sequencer.types.bundle import MAX_DECIDE_WITHIN
 from sequencer.types.commitment import CertifiedChain
 from sequencer.types.cross_rollup import CrossRollupMessage
-from sequencer.types.item import INVALID_ITEM_KIND, SYSTEM_ITEM_KIND
+from sequencer.types.item import INVALID_ITEM_KIND, ItemKind
 from sequencer.types.leaves import ExecutionEntry, MerklePath, encode_namespace_entry
 from sequencer.types.outcome import OutcomeLeaf
 from sequencer.types.parameters import MAX_LEGS
@@ -41,7 +41,7 @@ MAX_LEAF_BYTES = 128
 MAX_DECIDED_AFTER = MAX_DECIDE_WITHIN
 """Every item is decided within this many blocks, even if it waits for earlier items (A21)."""
 
-_EnvelopeKind: TypeAlias = Annotated[int, Meta(ge=INVALID_ITEM_KIND, le=SYSTEM_ITEM_KIND)]
+_EnvelopeKind: TypeAlias = Annotated[int, Meta(ge=INVALID_ITEM_KIND, le=ItemKind.EVM_BUNDLE.value)]
 _Leaf: TypeAlias = Annotated[bytes, Meta(max_length=MAX_LEAF_BYTES)]
 
 

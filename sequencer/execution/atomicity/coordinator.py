@@ -26,6 +26,7 @@ from sequencer.execution.atomicity.admission import AdmissionChecks
 from sequencer.execution.atomicity.audit import Auditor
 from sequencer.execution.atomicity.decisions import BlockDecisions, DecidedItem, OutcomeWindow
 from sequencer.execution.atomicity.dry_run import DryRunResult, dry_run_bundle
+from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.execution.atomicity.key_fee import compute_deposit, compute_key_fee
 from sequencer.execution.atomicity.outcome import (
     COMMIT,
@@ -45,6 +46,7 @@ from sequencer.execution.atomicity.system_vm import SystemVM
 from sequencer.execution.atomicity.verdicts import collect_verdicts
 from sequencer.execution.messaging import deliveries, reserves
 from sequencer.execution.vm.evaluation import Evaluation
+from sequencer.execution.vm.evm.execution import Sliced
 from sequencer.execution.vm.interface import VM, BlockContext, Outputs
 from sequencer.state.journal import Journal, measure_entry
 from sequencer.types import fees
@@ -57,9 +59,10 @@ from sequencer.types.attestation import (
 )
 from sequencer.types.bundle import Bundle
 from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
+from sequencer.types.evm_bundle import EvmBundle
 from sequencer.types.item import CheckedItem, SignedBundle, compute_item_id
 from sequencer.types.leaves import ExecutionEntry
-from sequencer.types.outcome import ItemResult, Rejection, Status
+from sequencer.types.outcome import ItemResult, Reason, Rejection, Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Height, RollupId
 
 
@@ -91,6 +94,7 @@ class Coordinator:
         self._decisions = BlockDecisions()
         self._admission = AdmissionChecks(self._config, block, self._system, self._table, self._window, self._decisions)
         self.runner.begin({**vms, SYSTEM_NAMESPACE: SystemVM(system)})
+        self.evm = EvmRunner(self._config, block, system, vms)
 
     def resume(self) -> None:
         """Recompute the verdicts of pending bundles after a restore, because snapshots do not store them."""
@@ -100,10 +104,15 @@ class Coordinator:
                 if run is not None:
                     run.revert()
 
-    def apply(self, index: int, item_bytes: bytes, checked: CheckedItem) -> ItemResult:
-        """Apply the block's item at `index` and queue any pending items that it affects."""
+    def apply(self, index: int, item_bytes: bytes, checked: CheckedItem) -> ItemResult | Sliced[ItemResult]:
+        """Apply the block's item at `index` and queue any pending items that it affects.
+
+        Ethereum transactions return a computation instead, which must finish before any other call or flush.
+        """
         if isinstance(checked, SignedBundle):
             return self._apply_bundle(index, checked.bundle)
+        if isinstance(checked, EvmBundle):
+            return self._apply_evm_bundle(index, checked)
         item_id = compute_item_id(item_bytes, checked)
         if isinstance(checked, ExecutorCertificate):
             rejection = self._apply_certificate(checked)
@@ -185,6 +194,15 @@ class Coordinator:
             return ItemResult(index, bundle.id, Status.PENDING, "", item.held_fee)
         fee = self._decide(item, bundle, outcome, run)
         return ItemResult(index, bundle.id, outcome.status, outcome.reason, fee)
+
+    def _apply_evm_bundle(self, index: int, bundle: EvmBundle) -> Sliced[ItemResult]:
+        rejection = self.evm.check(bundle)
+        if rejection is not None or self.evm.available_gas <= 0:
+            reason = Reason.GAS_FULL if rejection is None else rejection.reason
+            return ItemResult(index, bundle.id, Status.INADMISSIBLE, reason.value, 0)
+        outcome, failure, _, _ = yield from self.evm.apply(bundle)
+        self._decisions.add_evm_bundle(bundle, (self._block.height, index), outcome, failure)
+        return ItemResult(index, bundle.id, outcome.status, outcome.reason, 0)
 
     def _apply_independent(self, index: int, bundle: Bundle) -> ItemResult:
         """Decide a bundle that cannot wait for anything. This fast path avoids building a `PendingItem`."""

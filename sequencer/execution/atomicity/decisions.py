@@ -17,12 +17,18 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from sequencer.execution.atomicity.outcome import BundleOutcome, make_embedded_verdicts, make_verdicts
+from sequencer.execution.atomicity.outcome import (
+    BundleOutcome,
+    make_embedded_verdicts,
+    make_unanimous_verdicts,
+    make_verdicts,
+)
 from sequencer.execution.atomicity.pending_item import PendingItem
 from sequencer.execution.vm.evaluation import Evaluation
 from sequencer.execution.vm.interface import LegFailure, Outputs
 from sequencer.types.bundle import Bundle
 from sequencer.types.commitment import Commitment
+from sequencer.types.evm_bundle import EvmBundle
 from sequencer.types.executed import Decision
 from sequencer.types.outcome import OutcomeLeaf, Status
 from sequencer.types.primitives import Digest, Height, RollupId
@@ -39,7 +45,7 @@ class DecidedItem(Struct, frozen=True, gc=False):
     """A decision together with the data needed for receipts and explanations."""
 
     bundle: Bundle | None
-    """None for a delivery."""
+    """None for a delivery and for Ethereum transactions."""
     decision: Decision
     outputs: Sequence[Outputs | None]
     """Indexed by leg, with None for legs that this node does not execute. Empty unless the bundle committed."""
@@ -81,13 +87,26 @@ class BlockDecisions:
         self, bundle: Bundle, position: tuple[Height, int], outcome: BundleOutcome, fee: int, evaluation: Evaluation
     ) -> None:
         """Record a bundle that the coordinator decided on its fast path, without a `PendingItem`."""
-        verdicts = make_embedded_verdicts(bundle, evaluation)
+        verdicts = make_embedded_verdicts(bundle.rollups, evaluation)
         decision = Decision(bundle.id, *position, outcome.status, outcome.reason, fee, verdicts)
         self._statuses[bundle.id] = outcome.status
         if outcome.status is Status.COMMIT:
             self.decided.append(DecidedItem(bundle, decision, evaluation.outputs, (), ()))
         else:
             self.decided.append(DecidedItem(bundle, decision, (), evaluation.get_failures(), ()))
+
+    def add_evm_bundle(
+        self, bundle: EvmBundle, position: tuple[Height, int], outcome: BundleOutcome, failure: LegFailure | None
+    ) -> None:
+        """Record a bundle of Ethereum transactions. It stops at the first failure, so other rollups give no verdict."""
+        rollups = tuple(sorted(set(bundle.rollups)))
+        if failure is None:
+            verdicts = make_unanimous_verdicts(rollups)
+        else:
+            verdicts = make_embedded_verdicts(rollups, Evaluation([], {failure.rollup: failure}, set(rollups)))
+        self._statuses[bundle.id] = outcome.status
+        decision = Decision(bundle.id, *position, outcome.status, outcome.reason, 0, verdicts)
+        self.decided.append(DecidedItem(None, decision, (), () if failure is None else (failure,), ()))
 
 
 class DecidedHeight(NamedTuple):

@@ -11,7 +11,7 @@ new bundles on it abort, after its executors miss a deadline.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import NamedTuple
@@ -20,7 +20,6 @@ from sequencer.execution.atomicity.pending_item import Participant, PendingItem
 from sequencer.execution.vm.evaluation import Evaluation
 from sequencer.execution.vm.interface import VMFactory
 from sequencer.types.attestation import Verdict
-from sequencer.types.bundle import Bundle
 from sequencer.types.executed import RollupVerdict, VerdictSource
 from sequencer.types.outcome import Status
 from sequencer.types.parameters import Parameters
@@ -40,6 +39,8 @@ class ExecutionConfig:
     """The number of heights that executors must have had to respond before a timeout suspends their rollup (A13)."""
     blocking_heights: int
     """The number of heights for which a pending bundle may delay another item (A25)."""
+    evm_rollups: Collection[RollupId] = ()
+    """The embedded EVM rollups."""
 
 
 class BundleOutcome(NamedTuple):
@@ -118,11 +119,11 @@ def _make_verdict(participant: Participant) -> RollupVerdict:
     return RollupVerdict(participant.rollup, participant.verdict, participant.reason, source)
 
 
-def make_embedded_verdicts(bundle: Bundle, evaluation: Evaluation) -> tuple[RollupVerdict, ...]:
+def make_embedded_verdicts(rollups: tuple[RollupId, ...], evaluation: Evaluation) -> tuple[RollupVerdict, ...]:
     """Return the verdicts of a bundle that touches only embedded rollups."""
     if not evaluation.failures:
-        return make_unanimous_verdicts(bundle.rollups)
-    return tuple([_make_embedded_verdict(rollup, evaluation) for rollup in bundle.rollups])
+        return make_unanimous_verdicts(rollups)
+    return tuple([_make_embedded_verdict(rollup, evaluation) for rollup in rollups])
 
 
 @lru_cache(maxsize=1_024)

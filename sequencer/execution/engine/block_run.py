@@ -14,11 +14,12 @@ from collections.abc import Mapping, Sequence
 from sequencer.execution.atomicity.coordinator import Coordinator
 from sequencer.execution.engine.commitments import BlockLeaves
 from sequencer.execution.messaging.outbox import OutboxTracker
+from sequencer.execution.vm.evm.execution import GAS_PER_SLICE, Sliced
 from sequencer.execution.vm.interface import VM, BlockContext
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import StateTree
 from sequencer.types.block import BlockHeader
-from sequencer.types.item import CheckedItem, get_work
+from sequencer.types.item import GAS_PER_WORK, CheckedItem, get_work
 from sequencer.types.outcome import ItemResult
 from sequencer.types.primitives import SYSTEM_NAMESPACE, RollupId
 
@@ -28,6 +29,8 @@ WRITES_PER_WORK = 8
 """The number of written keys that a step hashes per unit of its budget."""
 OUTCOMES_PER_WORK = 16
 """The number of outcomes that a step hashes per unit of its budget."""
+WORK_PER_SLICE = GAS_PER_SLICE // GAS_PER_WORK
+"""The work of one slice of an item that can pause."""
 
 
 class BlockRun:
@@ -53,6 +56,8 @@ class BlockRun:
         self.vms = vms
         self._system = Journal(states[SYSTEM_NAMESPACE])
         self._context = BlockContext(header.height, header.time_ms)
+        self._paused: Sliced[ItemResult] | None = None
+        """The next item, if it has started. A flush would invalidate its checkpoints."""
         self._unflushed_work = 0
         self._due_flushes: list[RollupId] = []
         """The namespaces whose writes must be hashed before execution continues."""
@@ -94,7 +99,8 @@ class BlockRun:
         else:
             work, self._is_executed = 0, True
         self._unflushed_work += work
-        if self._unflushed_work >= WORK_PER_FLUSH or (self._is_executed and self._unflushed_work):
+        is_flush_due = self._unflushed_work >= WORK_PER_FLUSH or (self._is_executed and self._unflushed_work)
+        if is_flush_due and self._paused is None:
             self.leaves.flush(self._coordinator.decided)
             self._unflushed_work, self._due_flushes = 0, [SYSTEM_NAMESPACE, *self.vms]
         return work
@@ -104,10 +110,20 @@ class BlockRun:
         work = 0
         for index in range(len(self.results), len(self._items)):
             item, checked = self._items[index]
-            result = self._coordinator.apply(index, item, checked)
+            result = self._paused or self._coordinator.apply(index, item, checked)
+            if isinstance(result, ItemResult):
+                work += get_work(checked)
+            else:
+                self._paused = result
+                try:
+                    while work < max_work:
+                        work += WORK_PER_SLICE
+                        next(self._paused)
+                    break
+                except StopIteration as finished:
+                    result, self._paused, max_work = finished.value, None, 0  # Lets the caller flush between items.
             self.results.append(result)
             self.leaves.add(checked, result.item_id)
-            work += get_work(checked)
             if work >= max_work or self._coordinator.has_queued_items:
                 break
         return work

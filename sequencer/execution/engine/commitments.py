@@ -27,9 +27,10 @@ from sequencer.state.state_tree import StateTree
 from sequencer.types.block import BlockHeader
 from sequencer.types.commitment import Commitment
 from sequencer.types.cross_rollup import MessageDelivery
+from sequencer.types.evm_bundle import EvmBundle
 from sequencer.types.executed import ExecutedBlock, NamespaceList
 from sequencer.types.genesis import Genesis
-from sequencer.types.item import CheckedItem, ItemKind, SignedBundle, get_item_kind
+from sequencer.types.item import KINDS_WITH_LEGS, CheckedItem, SignedBundle, get_item_kind
 from sequencer.types.leaves import (
     ExecutionEntry,
     encode_envelope_leaf,
@@ -62,6 +63,9 @@ class BlockLeaves:
             legs = checked.bundle.legs
             for index, leg in enumerate(legs):
                 namespaces[leg.rollup].append(encode_leg_leaf(item_id, index, len(legs), leg.digest))
+        elif isinstance(checked, EvmBundle):
+            for index, (rollup, transaction) in enumerate(zip(checked.rollups, checked.transactions, strict=True)):
+                namespaces[rollup].append(encode_leg_leaf(item_id, index, len(checked.rollups), transaction.hash))
         elif isinstance(checked, MessageDelivery):
             for rollup, leaf in checked.leg_leaves:
                 namespaces[rollup].append(leaf)
@@ -147,7 +151,13 @@ def matches_commitment(block: ExecutedBlock) -> bool:
         and commitment.exec_root == compute_exec_root(block.exec_entries)
         and decided == [(leaf.bundle_id, leaf.status, leaf.reason) for leaf in block.outcomes]
         and _results_match_decisions(block)
+        and _evm_blocks_match_entries(block)
     )
+
+
+def _evm_blocks_match_entries(block: ExecutedBlock) -> bool:
+    roots = {entry.namespace: entry.receipt_root for entry in block.exec_entries}
+    return all(roots.get(sealed.rollup) == sealed.hash for sealed in block.evm_blocks)
 
 
 def _results_match_decisions(block: ExecutedBlock) -> bool:
@@ -157,7 +167,7 @@ def _results_match_decisions(block: ExecutedBlock) -> bool:
     decisions = {each.ordered_index: each for each in block.decisions if each.ordered_height == block.header.height}
     for index, (result, envelope) in enumerate(zip(block.results, envelopes, strict=True)):
         if (decision := decisions.get(index)) is None:
-            has_outcome = get_envelope_kind(envelope) in (ItemKind.BUNDLE, ItemKind.DELIVER)
+            has_outcome = get_envelope_kind(envelope) in KINDS_WITH_LEGS
             is_valid = not has_outcome or result.status in (Status.PENDING, Status.INADMISSIBLE)
         else:
             expected = (decision.status, decision.reason, decision.fee)

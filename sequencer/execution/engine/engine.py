@@ -19,6 +19,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from sequencer.errors import LocalError
+from sequencer.ethereum.block import EvmBlock
 from sequencer.execution.atomicity import system_state
 from sequencer.execution.atomicity.audit import Auditor, AuditRecord, Dispute
 from sequencer.execution.atomicity.coordinator import Coordinator
@@ -39,8 +40,9 @@ from sequencer.execution.engine.snapshot import EngineSnapshot, ExternalSnapshot
 from sequencer.execution.messaging.outbox import OutboxTracker
 from sequencer.execution.messaging.reserves import make_genesis_reserves
 from sequencer.execution.vm.builtin.assets import verify_genesis_assets
-from sequencer.execution.vm.builtin.interpreter import make_builtin_factories
+from sequencer.execution.vm.evm.vm import seal_genesis
 from sequencer.execution.vm.interface import VM, BlockContext, VMFactory
+from sequencer.execution.vm.registry import make_vm_factories
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import StateTree, build_tree
 from sequencer.types.attestation import Attestation
@@ -61,14 +63,15 @@ NO_ROLLUPS: frozenset[RollupId] = frozenset()
 
 
 def make_execution_config(genesis: Genesis, vm_factories: Mapping[RollupId, VMFactory] | None) -> ExecutionConfig:
-    """Read the execution settings from the genesis. Without `vm_factories`, the built-in VMs are used."""
+    """Read the execution settings from the genesis. Without `vm_factories`, it names the VMs too."""
     return ExecutionConfig(
         {rollup.id: rollup.kind is RollupKind.EXTERNAL for rollup in genesis.rollups},
         {SYSTEM_NAMESPACE: SYSTEM_NAME} | {rollup.id: rollup.name for rollup in genesis.rollups},
-        vm_factories or make_builtin_factories(genesis),
+        vm_factories or make_vm_factories(genesis),
         genesis.parameters,
         genesis.item_rules.min_decide_within,
         genesis.blocking_heights,
+        tuple(genesis.item_rules.evm_rollups.values()),
     )
 
 
@@ -77,6 +80,8 @@ def make_genesis_states(genesis: Genesis) -> Mapping[RollupId, StateTree]:
     verify_genesis_assets(genesis)
     states = {SYSTEM_NAMESPACE: build_tree(system_state.make_genesis_entries(genesis) + make_genesis_reserves(genesis))}
     states.update((rollup.id, build_tree(rollup.state)) for rollup in genesis.rollups)
+    for rollup in genesis.item_rules.evm_rollups.values():
+        states[rollup] = seal_genesis(states[rollup], genesis.get_rollup(rollup), genesis)
     return states
 
 
@@ -106,7 +111,7 @@ class ExecutionEngine(ExecutedState):
         Args:
             genesis: The network definition.
             external_rollups: The external rollups that this node executes.
-            vm_factories: A VM for every rollup. The default is the built-in VMs that the genesis names.
+            vm_factories: A VM for every rollup. The default is the VMs that the genesis names.
 
         Raises:
             LocalError: The genesis has invalid balances or an unknown VM, or a listed rollup is not external.
@@ -251,7 +256,10 @@ class ExecutionEngine(ExecutedState):
             raise LocalError(f"height {run.header.height} has items that were not applied")
         run.end()
         outcomes = run.leaves.get_outcomes()
-        version = self._make_version(run)
+        sealed = {rollup: vm.sealed for rollup, vm in self._coordinator.evm.vms.items() if vm.sealed is not None}
+        version = self._make_version(run, sealed)
+        for rollup in sealed:
+            self.evm_histories[rollup].append(version.states[rollup])
         for rollup, entry in version.local_entries.items():
             self._auditors[rollup].on_executed(run.header.height, entry)
         is_checkpoint = is_checkpoint_block(
@@ -263,15 +271,25 @@ class ExecutionEngine(ExecutedState):
         namespaces, results = run.leaves.get_namespaces(), tuple(run.results)
         decisions = tuple([each.decision for each in decided])
         return ExecutedBlock(
-            run.header, version.commitment, is_checkpoint, results, outcomes, namespaces, version.entries, decisions
+            run.header,
+            version.commitment,
+            is_checkpoint,
+            results,
+            outcomes,
+            namespaces,
+            version.entries,
+            decisions,
+            tuple(sealed.values()),
         )
 
-    def _make_version(self, run: BlockRun) -> StateVersion:
+    def _make_version(self, run: BlockRun, sealed: Mapping[RollupId, EvmBlock]) -> StateVersion:
         """Compute the block's roots. A frozen rollup's state is dropped so that it is never served (A12)."""
         coordinator, states = self._coordinator, run.states
         for rollup in coordinator.runner.frozen:
             states.pop(rollup, None)
         computed = {namespace: self._make_entry(run, namespace) for namespace in sorted(states)}
+        for rollup, block in sealed.items():
+            computed[rollup] = computed[rollup]._replace(receipt_root=block.hash)
         # All nodes must compute the same exec_root, so even an executor uses its rollup's certified entry.
         committed = {**computed, **coordinator.certified_entries}
         entries = tuple([committed[namespace] for namespace in sorted(committed)])

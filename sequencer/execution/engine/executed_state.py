@@ -11,21 +11,26 @@ roots that result from executing a block.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import islice
 
-from sequencer.execution.atomicity import system_state
+from sequencer.ethereum.state import read_account
+from sequencer.execution.atomicity import gas_budget, system_state
 from sequencer.execution.atomicity.decisions import MAX_REPORTED_WAITS, DecidedHeight, DecidedItem, OutcomeWindow
+from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_record import PendingRecord
+from sequencer.execution.engine.evm_history import EvmHistory
 from sequencer.execution.engine.explanations import AncestorWait, ExplanationTable
 from sequencer.execution.engine.history import StateListing, StateReading, StateVersion, VersionHistory
-from sequencer.execution.vm.interface import LegFailure
+from sequencer.execution.vm.interface import BlockContext, LegFailure
+from sequencer.state.journal import Journal
 from sequencer.state.state_tree import StateTree
 from sequencer.types import fees
 from sequencer.types.block import BlockHeader
 from sequencer.types.bundle import Bundle, BundleHeader
 from sequencer.types.commitment import Commitment
+from sequencer.types.evm_bundle import EVM_ACCOUNT_BYTES, EvmBundle, split_evm_account
 from sequencer.types.leaves import ExecutionEntry
 from sequencer.types.outcome import Rejection, Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId, StateValue
@@ -50,6 +55,8 @@ class ExecutedState:
         for height in decided:
             self._window.append(height)
         self._explanations = ExplanationTable()
+        self.evm_histories = {rollup: EvmHistory(version.states[rollup]) for rollup in config.evm_rollups}
+        """The recent states of each embedded EVM rollup."""
 
     def _advance(self, version: StateVersion, decided_height: DecidedHeight, decided: Sequence[DecidedItem]) -> None:
         """Publish the next height."""
@@ -68,6 +75,11 @@ class ExecutedState:
     def height(self) -> Height:
         """The latest executed height."""
         return self._latest.header.height
+
+    @property
+    def time_ms(self) -> int:
+        """The timestamp of the latest executed block."""
+        return self._latest.header.time_ms
 
     @property
     def commitment(self) -> Commitment:
@@ -150,7 +162,10 @@ class ExecutedState:
         return self._window.get_status(item_id)
 
     def get_sequence(self, payer: Address, channel: int) -> int:
-        """Return the next sequence number of a payer's channel (A6)."""
+        """Return the next sequence number of a payer's channel (A6), or the nonce of an EVM account."""
+        if len(payer) == EVM_ACCOUNT_BYTES:
+            rollup, address = split_evm_account(payer)
+            return read_account(self._latest.states[rollup], address).nonce
         return self._get_system_amount(system_state.make_sequence_key(payer, channel))
 
     def get_fee_balance(self, payer: Address) -> int:
@@ -175,6 +190,22 @@ class ExecutedState:
         expected = max(header.sequence, self.get_sequence(header.payer, header.channel))
         fee = pending_fees + fees.compute_min_fee(header, size, self._config.parameters)
         return system_state.check_admission(header, self.height + 1, expected, self.get_fee_balance(header.payer), fee)
+
+    def make_evm_runner(self) -> EvmRunner:
+        """Return a runner on a hypothetical next block. Nothing that it applies affects the engine."""
+        vms = {rollup: self._config.vm_factories[rollup](self.get_state(rollup)) for rollup in self._config.evm_rollups}
+        return EvmRunner(
+            self._config, BlockContext(self.height + 1, self.time_ms + 1), Journal(self._latest.system), vms
+        )
+
+    def check_evm_bundle(self, bundle: EvmBundle, reserved: Mapping[bytes, int]) -> Rejection | None:
+        """Check Ethereum transactions for the mempool, as `EvmRunner.check` describes."""
+        return self.make_evm_runner().check(bundle, reserved)
+
+    @property
+    def available_gas(self) -> int:
+        """The rest of the EVM rollups' gas budget after the latest block (A34)."""
+        return gas_budget.get_available_gas(self._get_system_amount, self.time_ms, self._config.parameters)
 
     def get_failures(self, bundle_id: Digest) -> tuple[LegFailure, ...]:
         """Return the leg failures of a recently aborted bundle."""

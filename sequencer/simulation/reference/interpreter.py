@@ -225,6 +225,7 @@ class ReferenceInterpreter:
             return self._apply_bundle(block, index, checked.bundle)
         if isinstance(checked, MessageDelivery):
             return self._deliver(block, index, checked)
+        assert isinstance(checked, ExecutorCertificate), "the reference interpreter has no EVM"
         rejection = self._apply_certificate(checked)
         self._advance()
         return ItemResult(index, item_id, Status.INADMISSIBLE if rejection else Status.COMMIT, rejection, 0)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Any
 
 import pytest
 
@@ -37,7 +38,7 @@ TWENTY_KEYS = ("hot", *(f"key{number}" for number in range(19)))
 def make_chain(**parameters: int) -> ExternalHarness:
     """Return a chain that charges nothing but the key fee."""
     free = {name: 0 for name in EXTERNAL_GENESIS.parameters.__struct_fields__ if name.startswith("fee_")}
-    changes = {**free, "fee_per_key_height": KEY_FEE, **parameters}
+    changes: dict[str, Any] = {**free, "fee_per_key_height": KEY_FEE, **parameters}
     return ExternalHarness(replace(EXTERNAL_GENESIS, parameters=replace(EXTERNAL_GENESIS.parameters, **changes)))
 
 

@@ -71,9 +71,9 @@ def test_A22_data_rollup_cannot_have_executors() -> None:
 def test_A17_mempool_reserves_the_byte_fee_that_execution_charges(chain: DataHarness) -> None:
     bundle = chain.bundle(data_leg(bytes(60), bytes(30)), data_leg(bytes(10), rollup=NEWS))
     reservations = FeeReservations(DATA_GENESIS.parameters)
-    reservations.update((ALICE, 0), 0, bundle)
+    reservations.update(((ALICE, 0), 0), SignedBundle(bundle, ()))
     fee = chain.run(bundle).results[0].fee
-    assert reservations.compute_pending_fees(chain.bundle(data_leg())) == fee == 1_000 + 3 * bundle.size
+    assert reservations.compute_pending_fees((ALICE, 0), 1) == fee == 1_000 + 3 * bundle.size
 
 
 def test_A17_timeout_and_suspension_still_charge_for_the_bytes(chain: DataHarness) -> None:

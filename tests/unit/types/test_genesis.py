@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import fields, replace
+from typing import Any
 
 import pytest
+from msgspec import structs
 
 from sequencer.codec import decode_untyped, encode
 from sequencer.crypto.signatures import Ed25519Signer
@@ -36,7 +38,7 @@ def change_executors(*executors: GenesisExecutor, **changes: object) -> Genesis:
     return replace(GENESIS, rollups=(ALPHA, replace(BETA, executors=executors, **changes)))  # type: ignore[arg-type] # any field
 
 
-def change_parameters(**changes: int) -> Genesis:
+def change_parameters(**changes: Any) -> Genesis:
     return replace(GENESIS, parameters=replace(GENESIS.parameters, **changes))
 
 
@@ -191,7 +193,7 @@ def test_lookup_of_an_unknown_rollup_raises() -> None:
 @pytest.mark.parametrize(
     "change", [{"max_batch_bytes": (1 << 20) + 1}, {"max_justification_certificates": 65}, {"max_lane_advance": 17}]
 )
-def test_parameter_above_the_decoder_limit_is_rejected(change: dict[str, int]) -> None:
+def test_parameter_above_the_decoder_limit_is_rejected(change: dict[str, Any]) -> None:
     """Honest validators would otherwise ban each other for undecodable messages."""
     with pytest.raises(DecodeError):
         replace(Parameters(), **change).verify()
@@ -200,7 +202,7 @@ def test_parameter_above_the_decoder_limit_is_rejected(change: dict[str, int]) -
 @pytest.mark.parametrize("name", [field.name for field in fields(Parameters) if not field.name.startswith("fee_")])
 def test_every_parameter_except_fees_has_an_upper_bound(name: str) -> None:
     with raises(DecodeError, f"parameters.{name}"):
-        replace(Parameters(), **{name: 2**40}).verify()
+        structs.replace(Parameters(), **{name: 2**40}).verify()
 
 
 def test_L3_batch_limit_above_a_lanes_memory_share_is_rejected() -> None:

@@ -1,0 +1,43 @@
+"""The initial state of a generated network's EVM rollups, which resembles that of anvil."""
+
+from __future__ import annotations
+
+import hashlib
+import hmac
+from functools import cache
+
+from coincurve import PrivateKey
+
+from sequencer.ethereum.state import list_account_entries
+from sequencer.ethereum.transaction import get_address
+
+MNEMONIC = "test test test test test test test test test test test junk"
+"""The public mnemonic of anvil and Hardhat."""
+ACCOUNT_COUNT = 10
+ACCOUNT_BALANCE = 10_000 * 10**18
+CREATE2_DEPLOYER = bytes.fromhex("4e59b44847b379578588920ca78fbf26c0b4956c")
+CREATE2_DEPLOYER_CODE = bytes.fromhex(
+    "7f" + "ff" * 31 + "e03601600081602082378035828234f58015156039578182fd5b8082525050506014600cf3"
+)
+"""The deterministic deployment proxy. Foundry expects exactly this code at that address."""
+_HARDENED = 1 << 31
+
+
+@cache
+def derive_key(index: int) -> bytes:
+    """Return the private key of the mnemonic at the path m/44'/60'/0'/0/index (BIP-32, BIP-39)."""
+    node = hmac.digest(b"Bitcoin seed", hashlib.pbkdf2_hmac("sha512", MNEMONIC.encode(), b"mnemonic", 2_048), "sha512")
+    key, chain_code = PrivateKey(node[:32]), node[32:]
+    for child in (44 + _HARDENED, 60 + _HARDENED, _HARDENED, 0, index):
+        parent = b"\0" + key.secret if child >= _HARDENED else key.public_key.format()
+        node = hmac.digest(chain_code, parent + child.to_bytes(4), "sha512")
+        key, chain_code = key.add(node[:32]), node[32:]
+    return key.secret
+
+
+def make_evm_state() -> dict[str, bytes]:
+    """Return the entries of the funded accounts and the preinstalled contracts."""
+    state = dict(list_account_entries(CREATE2_DEPLOYER, code=CREATE2_DEPLOYER_CODE))
+    for index in range(ACCOUNT_COUNT):
+        state.update(list_account_entries(get_address(derive_key(index)), ACCOUNT_BALANCE))
+    return state

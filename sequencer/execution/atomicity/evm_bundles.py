@@ -1,0 +1,201 @@
+"""Admit, run and decide bundles of Ethereum transactions (A31, A32).
+
+Such a bundle touches only embedded EVM rollups, on which nothing ever waits, so it is decided at its position. It runs
+in slices. Its writes are tentative until the last slice, and no journal may be flushed before then.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from sequencer.ethereum.block import MAX_REVERT_DATA_BYTES, IncludedTransaction
+from sequencer.ethereum.revert import describe_revert
+from sequencer.ethereum.state import EMPTY_CODE_HASH, read_account, read_storage
+from sequencer.ethereum.transaction import Transaction
+from sequencer.execution.atomicity import gas_budget
+from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome, ExecutionConfig, apply_commit_rule
+from sequencer.execution.atomicity.state_growth import STATE_FULL
+from sequencer.execution.atomicity.system_state import STATE_BYTES_KEY
+from sequencer.execution.vm.evm.execution import REVERTED, Execution, Sliced
+from sequencer.execution.vm.evm.mailbox import Mailbox
+from sequencer.execution.vm.evm.vm import EvmVM
+from sequencer.execution.vm.interface import VM, BlockContext, LegFailure
+from sequencer.state.journal import Journal
+from sequencer.types.evm_bundle import EvmBundle, EvmCondition, EvmConditionKind
+from sequencer.types.outcome import Reason, Rejection
+from sequencer.types.primitives import RollupId
+
+
+class EvmResult(NamedTuple):
+    """The result of an admitted bundle."""
+
+    outcome: BundleOutcome
+    failure: LegFailure | None
+    executions: tuple[Execution, ...]
+    """One for each leg that ran, even if the bundle then reverted it."""
+    receipts: tuple[IncludedTransaction, ...]
+    """One for each leg."""
+
+
+class EvmRunner:
+    """Applies bundles to the VMs and the system state of one block, which may be a scratch block."""
+
+    def __init__(
+        self, config: ExecutionConfig, block: BlockContext, system: Journal, vms: Mapping[RollupId, VM]
+    ) -> None:
+        self.config = config
+        self.block = block
+        self.system = system
+        self.vms = {rollup: vm for rollup, vm in vms.items() if isinstance(vm, EvmVM)}
+
+    def check(self, bundle: EvmBundle, reserved: Mapping[bytes, int] | None = None) -> Rejection | None:
+        """Return why the bundle is inadmissible, apart from the gas budget. A rejection costs nothing (A31).
+
+        A mempool passes `reserved`, the wei that each sender needs for its earlier transactions. Nonces may then be
+        ahead of the state.
+        """
+        timestamp, valid_until = self.block.time_ms // 1_000, bundle.terms.valid_until
+        if not bundle.is_plain and timestamp > valid_until:
+            detail = f"bundle expired: validUntil {valid_until}, block timestamp {timestamp}"
+            return Rejection(Reason.EXPIRED, "item.body.valid_until", detail)
+        costs: dict[bytes, int] = {}
+        for index, (rollup, transaction) in enumerate(zip(bundle.rollups, bundle.transactions, strict=True)):
+            path, (payer, _) = f"item.transactions[{index}]", bundle.nonces[index][0]
+            account = read_account(self.vms[rollup].state, transaction.sender)
+            if payer not in costs:  # The stateless checks cover the nonces of a sender's later legs.
+                nonces = f"next nonce {account.nonce}, tx nonce {transaction.nonce}"
+                if transaction.nonce < account.nonce:
+                    return Rejection(Reason.SEQUENCE_USED, path, f"nonce too low: {nonces}")
+                if transaction.nonce > account.nonce and reserved is None:
+                    return Rejection(Reason.SEQUENCE_GAP, path, f"nonce too high: {nonces}")
+                if account.code_hash != EMPTY_CODE_HASH:
+                    return Rejection(Reason.BAD_SIGNATURE, path, "sender not an eoa")
+                costs[payer] = reserved.get(payer, 0) if reserved else 0
+            costs[payer] += bundle.get_max_cost(transaction)
+            if account.balance < costs[payer]:
+                return Rejection(Reason.UNFUNDED, path, _describe_funds(transaction, account.balance, costs[payer]))
+        if bundle.is_plain and (failure := self._check_conditions(bundle)):
+            detail = f"conditional rejected: expected {failure.expected}, found {failure.actual}"
+            return Rejection(Reason.CONDITION_FAILED, f"item.body.{failure.path}", detail)
+        return None
+
+    @property
+    def available_gas(self) -> int:
+        """The rest of the gas budget. Bundles are admitted while it is positive (A34)."""
+        return gas_budget.get_available_gas(self.system.get_amount, self.block.time_ms, self.config.parameters)
+
+    def apply(self, bundle: EvmBundle) -> Sliced[EvmResult]:
+        """Run an admitted bundle. If it aborts, every leg consumes its nonce and pays, and nothing else changes."""
+        checkpoints = {self.vms[rollup]: self.vms[rollup].checkpoint() for rollup in bundle.rollups}
+        executions: list[Execution] = []
+        failure = self._check_conditions(bundle) or (yield from self._run_legs(bundle, executions))
+        outcome = self._find_outcome(failure, checkpoints)
+        spent = [each.gas_spent for each in executions]
+        spent += [each.intrinsic_gas for each in bundle.transactions[len(executions) :]]
+        if outcome is not COMMIT:
+            for vm, checkpoint in checkpoints.items():
+                vm.revert(checkpoint)
+            for rollup, transaction, gas in zip(bundle.rollups, bundle.transactions, spent, strict=True):
+                self.vms[rollup].charge(transaction, gas)
+        if growth := _measure_growth(checkpoints):
+            self.system.add(STATE_BYTES_KEY, growth)
+        gas_budget.spend_gas(self.system, sum(spent), self.block.time_ms, self.config.parameters)
+        receipts = []
+        for index, transaction in enumerate(bundle.transactions):
+            execution = executions[index] if index < len(executions) else None
+            receipts.append(_make_receipt(bundle, transaction, execution, outcome is COMMIT, spent[index]))
+            yield from self.vms[bundle.rollups[index]].include(receipts[-1])
+        return EvmResult(outcome, failure, tuple(executions), tuple(receipts))
+
+    def _run_legs(self, bundle: EvmBundle, executions: list[Execution]) -> Sliced[LegFailure | None]:
+        mailbox = Mailbox()
+        for index, (rollup, transaction) in enumerate(zip(bundle.rollups, bundle.transactions, strict=True)):
+            if index:
+                yield
+            vm, path = self.vms[rollup], f"legs[{index}]"
+            balance = read_account(vm.state, transaction.sender).balance
+            if balance < (cost := transaction.gas * transaction.max_fee_per_gas + transaction.value):
+                return LegFailure(rollup, "INSUFFICIENT", path, "success", _describe_funds(transaction, balance, cost))
+            environment, messages = vm.get_environment(self.block), mailbox.make_transient_storage()
+            execution = yield from vm.execute_transaction(transaction, environment, messages)
+            executions.append(execution)
+            if execution.error == REVERTED:
+                return LegFailure(rollup, "REVERT", path, "success", _describe_output(execution.output))
+            if execution.error is not None:
+                return LegFailure(rollup, "HALT", path, "success", execution.error)
+            if problem := mailbox.apply_logs(index, execution.logs):
+                return LegFailure(rollup, problem[0], path, "success", problem[1])
+        for leg, _ in mailbox.open.values():
+            return LegFailure(
+                bundle.rollups[leg], "UNTAKEN_MESSAGE", f"legs[{leg}]", "a later leg takes it", "none did"
+            )
+        return None
+
+    def _find_outcome(self, failure: LegFailure | None, checkpoints: Mapping[EvmVM, int]) -> BundleOutcome:
+        no_reason = None if failure is None else f"{self.config.names[failure.rollup]}:{failure.reason}"
+        outcome, growth = apply_commit_rule(no_reason, None, is_waiting=False) or COMMIT, _measure_growth(checkpoints)
+        is_full = (
+            growth > 0 and self.system.get_amount(STATE_BYTES_KEY) + growth > self.config.parameters.max_state_bytes
+        )
+        return STATE_FULL if outcome is COMMIT and is_full else outcome
+
+    def _check_conditions(self, bundle: EvmBundle) -> LegFailure | None:
+        for index, condition in enumerate(bundle.terms.conditions):
+            vm = next(vm for vm in self.vms.values() if vm.rollup.chain_id == condition.chain_id)
+            actual, value = self._read_condition(vm, condition), int.from_bytes(condition.value)
+            if condition.kind in (EvmConditionKind.MIN_BLOCK_NUMBER, EvmConditionKind.MIN_TIMESTAMP):
+                holds = actual >= value
+            elif condition.kind in (EvmConditionKind.MAX_BLOCK_NUMBER, EvmConditionKind.MAX_TIMESTAMP):
+                holds = actual <= value
+            else:
+                holds = actual == value
+            if not holds:
+                expected = f"{condition.kind.name.lower().replace('_', ' ')} {value:#x}"
+                return LegFailure(vm.rollup.id, "CONDITION", f"conditions[{index}]", expected, f"{actual:#x}")
+        return None
+
+    def _read_condition(self, vm: EvmVM, condition: EvmCondition) -> int:
+        match condition.kind:
+            case EvmConditionKind.MIN_BLOCK_NUMBER | EvmConditionKind.MAX_BLOCK_NUMBER:
+                return vm.get_environment(self.block).number
+            case EvmConditionKind.MIN_TIMESTAMP | EvmConditionKind.MAX_TIMESTAMP:
+                return vm.get_environment(self.block).timestamp
+            case EvmConditionKind.STORAGE:
+                return read_storage(vm.state, condition.address, int.from_bytes(condition.slot))
+            case EvmConditionKind.BALANCE:
+                return read_account(vm.state, condition.address).balance
+            case EvmConditionKind.NONCE:
+                return read_account(vm.state, condition.address).nonce
+            case EvmConditionKind.CODE_HASH:
+                return int.from_bytes(read_account(vm.state, condition.address).code_hash)
+
+
+def _measure_growth(checkpoints: Mapping[EvmVM, int]) -> int:
+    return sum(vm.get_growth_since(checkpoint) for vm, checkpoint in checkpoints.items())
+
+
+def _make_receipt(
+    bundle: EvmBundle, transaction: Transaction, execution: Execution | None, is_committed: bool, gas_spent: int
+) -> IncludedTransaction:
+    if is_committed and execution is not None:
+        gas, logs, revert_data = execution.gas_used, execution.logs, b""
+    else:
+        has_reverted = execution is not None and execution.error == REVERTED
+        gas, logs, revert_data = (
+            gas_spent,
+            (),
+            execution.output[:MAX_REVERT_DATA_BYTES] if execution and has_reverted else b"",
+        )
+    return IncludedTransaction(transaction.raw, transaction.sender, bundle.id, is_committed, gas, logs, revert_data)
+
+
+def _describe_funds(transaction: Transaction, balance: int, cost: int) -> str:
+    return (
+        f"insufficient funds for gas * price + value: address 0x{transaction.sender.hex()} have {balance} want {cost}"
+    )
+
+
+def _describe_output(output: bytes) -> str:
+    description = describe_revert(output)
+    return f"{description}: custom error 0x{output[:132].hex()}" if description == REVERTED and output else description

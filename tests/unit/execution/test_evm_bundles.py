@@ -1,0 +1,281 @@
+"""Ethereum transactions and bundles in the execution engine."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from msgspec import structs
+
+from sequencer.crypto.signatures import verify_ed25519
+from sequencer.devnet.evm_genesis import ACCOUNT_BALANCE
+from sequencer.ethereum.block import BASE_FEE, COINBASE
+from sequencer.ethereum.hashing import keccak
+from sequencer.ethereum.state import read_head
+from sequencer.ethereum.transaction import decode_transaction
+from sequencer.execution.atomicity.system_state import STATE_BYTES_KEY
+from sequencer.execution.engine.commitments import matches_commitment
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.proofs import build_receipt
+from sequencer.light.receipts import verify_receipt
+from sequencer.store.encoding import decode_executed_block, encode_executed_block
+from sequencer.types.evm_bundle import EvmCondition, EvmConditionKind, encode_evm_item
+from sequencer.types.executed import ExecutedBlock
+from sequencer.types.outcome import Reason, Rejection, Status
+from tests.support.evm import (
+    ALICE,
+    BOB,
+    CAROL,
+    CHAIN_A,
+    CHAIN_B,
+    FOREVER,
+    ROLLUPS,
+    EvmHarness,
+    encode_plain,
+    make_evm_genesis,
+    sign,
+)
+from tests.support.execution import make_child, make_leg, sign_certificate
+
+COUNTER, REVERTER, LOOP = (number.to_bytes(20) for number in (0x100, 0x200, 0x300))
+CONTRACTS = {
+    COUNTER: bytes.fromhex("5f546001015f555f5fa0"),  # Increments slot 0 and emits a log.
+    REVERTER: bytes.fromhex("602a5f5260205ffd"),  # Reverts with the word 42.
+    LOOP: bytes.fromhex("5b5f56"),
+}
+
+
+def make_harness(**parameters: Any) -> EvmHarness:
+    return EvmHarness(make_evm_genesis(CONTRACTS, **parameters))
+
+
+@pytest.fixture
+def harness() -> EvmHarness:
+    return make_harness()
+
+
+def get_results(block: ExecutedBlock) -> list[tuple[Status, str]]:
+    return [(result.status, result.reason) for result in block.results]
+
+
+def get_entries(harness: EvmHarness, chain_id: int) -> set[tuple[str, object]]:
+    """Return a rollup's state without the entries that every sealed block changes."""
+    entries = harness.engine.get_state(ROLLUPS[chain_id]).get_entries()
+    return {(key, value) for key, value in entries if not key.startswith("h")}
+
+
+def get_rejection(harness: EvmHarness, item: bytes) -> Reason:
+    checked = harness.check_item(item)
+    assert isinstance(checked, Rejection)
+    return checked.reason
+
+
+def test_A32_plain_transaction_moves_ether_burns_the_base_fee_and_has_its_hash_as_id(harness: EvmHarness) -> None:
+    transaction = harness.make(value=5, max_fee_per_gas=3 * BASE_FEE, max_priority_fee_per_gas=7)
+    (result,) = harness.run(encode_plain(transaction)).results
+    assert (result.status, result.item_id) == (Status.COMMIT, sign(transaction).hash)
+    assert harness.get_account(CHAIN_A, ALICE)[:2] == (1, ACCOUNT_BALANCE - 5 - 21_000 * (BASE_FEE + 7))
+    assert harness.get_account(CHAIN_A, BOB).balance == ACCOUNT_BALANCE + 5
+    assert harness.get_account(CHAIN_A, COINBASE).balance == 21_000 * 7
+
+
+def test_A32_bundle_commits_on_both_chains(harness: EvmHarness) -> None:
+    block = harness.run(harness.encode_bundle(harness.make(to=COUNTER), harness.make(CHAIN_B, BOB, to=COUNTER)))
+    assert get_results(block) == [(Status.COMMIT, "")]
+    assert [harness.get_storage(chain_id, COUNTER) for chain_id in ROLLUPS] == [1, 1]
+    assert [len(sealed.transactions[0].logs) for sealed in block.evm_blocks] == [1, 1]
+
+
+def test_A32_aborted_bundle_changes_only_its_senders_nonces_and_gas(harness: EvmHarness) -> None:
+    before = {chain_id: get_entries(harness, chain_id) for chain_id in ROLLUPS}
+    legs = harness.make(to=COUNTER, value=9), harness.make(CHAIN_B, BOB, to=REVERTER), harness.make(to=COUNTER)
+    item = harness.encode_bundle(*legs)
+    block = harness.run(item)
+    assert get_results(block) == [(Status.ABORT, "NO:evm-b:REVERT@legs[1]")]
+    for chain_id, sender, sealed in zip(ROLLUPS, (ALICE, BOB), block.evm_blocks, strict=True):
+        assert {key for key, _ in before[chain_id] ^ get_entries(harness, chain_id)} == {f"a/{sender.hex()}"}
+        cost = BASE_FEE * sealed.header.gas_used
+        assert harness.get_account(chain_id, sender)[:2] == (len(sealed.transactions), ACCOUNT_BALANCE - cost)
+        assert not any(included.is_success or included.logs for included in sealed.transactions)
+    ran, skipped = block.evm_blocks[0].transactions
+    assert ran.gas_used > 45_000
+    assert skipped.gas_used == 25_300
+    assert block.evm_blocks[1].transactions[0].revert_data == (42).to_bytes(32)
+    assert get_results(harness.run(item)) == [(Status.INADMISSIBLE, "SEQUENCE_USED")]
+
+
+def test_A32_leg_may_spend_ether_from_an_earlier_leg_and_aborts_without_it(harness: EvmHarness) -> None:
+    amount = ACCOUNT_BALANCE * 3 // 2
+    unfunded = harness.encode_bundle(harness.make(value=1), harness.make(sender=BOB, to=CAROL, value=amount))
+    funded = harness.encode_bundle(
+        harness.make(value=ACCOUNT_BALANCE * 3 // 4), harness.make(sender=BOB, to=CAROL, value=amount)
+    )
+    expected = [(Status.ABORT, "NO:evm-a:INSUFFICIENT@legs[1]"), (Status.COMMIT, "")]
+    assert get_results(harness.run(unfunded, funded)) == expected
+
+
+def test_A30_lifted_reordered_spliced_and_wrapped_legs_are_refused(harness: EvmHarness) -> None:
+    first, second = harness.bind(harness.make(), harness.make(CHAIN_B, BOB))
+    other_first, other_second = harness.bind(harness.make(nonce=0), harness.make(CHAIN_B, BOB, nonce=0, value=1))
+    plain = sign(harness.make(sender=CAROL)).raw
+    condition = EvmCondition(CHAIN_A, EvmConditionKind.MAX_TIMESTAMP, bytes(32))
+    for item in (
+        encode_evm_item([first]),
+        encode_evm_item([first, second]),
+        encode_evm_item([first], FOREVER),
+        encode_evm_item([second, first], FOREVER),
+        encode_evm_item([first, other_second], FOREVER),
+        encode_evm_item([other_first, second], FOREVER),
+        encode_evm_item([first, second, plain], FOREVER),
+        encode_evm_item([plain], FOREVER),
+        encode_evm_item([first, second], FOREVER + 1),
+        encode_evm_item([first, second], FOREVER, [condition]),
+    ):
+        assert get_rejection(harness, item) is Reason.BAD_BINDING
+    item = encode_evm_item([first, second], FOREVER)
+    assert get_rejection(EvmHarness(replace(harness.genesis, name="other")), item) is Reason.BAD_BINDING
+    assert get_results(harness.run(item, item)) == [(Status.COMMIT, ""), (Status.INADMISSIBLE, "SEQUENCE_USED")]
+
+
+@pytest.mark.parametrize(
+    ("fields", "reason"),
+    [
+        ({"chain_id": 1}, Reason.WRONG_CHAIN),
+        ({"chain_id": None, "type": 0}, Reason.WRONG_CHAIN),
+        ({"gas": 20_999}, Reason.MALFORMED),
+        ({"gas": 8_000_001}, Reason.OVERSIZE),
+        ({"max_fee_per_gas": BASE_FEE - 1}, Reason.UNDERPRICED),
+        ({"max_priority_fee_per_gas": BASE_FEE + 1}, Reason.MALFORMED),
+        ({"to": b"", "data": bytes(49_153), "gas": 10**6}, Reason.MALFORMED),
+        ({"nonce": 1}, Reason.SEQUENCE_GAP),
+        ({"value": ACCOUNT_BALANCE}, Reason.UNFUNDED),
+    ],
+)
+def test_A29_A31_invalid_transaction_changes_nothing(harness: EvmHarness, fields: Any, reason: Reason) -> None:
+    before = harness.engine.get_state(ROLLUPS[CHAIN_A]).root
+    block = harness.run(encode_plain(structs.replace(harness.make(), **fields)))
+    assert get_results(block) == [(Status.INADMISSIBLE, reason.value)]
+    assert (harness.engine.get_state(ROLLUPS[CHAIN_A]).root, block.evm_blocks) == (before, ())
+
+
+def test_A29_bundle_of_operations_cannot_address_an_evm_rollup(harness: EvmHarness) -> None:
+    assert get_results(harness.execute(harness.make_bundle(make_leg(ROLLUPS[CHAIN_A])))) == [
+        (Status.INADMISSIBLE, "UNKNOWN_ROLLUP")
+    ]
+
+
+def test_A31_bundle_is_inadmissible_after_its_last_second(harness: EvmHarness) -> None:
+    now = harness.engine.time_ms // 1_000
+    items = [harness.encode_bundle(harness.make(nonce=0), valid_until=second) for second in (now - 1, now)]
+    assert get_results(harness.run(*items)) == [(Status.INADMISSIBLE, "EXPIRED"), (Status.COMMIT, "")]
+
+
+@pytest.mark.parametrize(
+    ("kind", "true_value", "false_value"),
+    [
+        (EvmConditionKind.MIN_BLOCK_NUMBER, 1, 9),
+        (EvmConditionKind.MAX_BLOCK_NUMBER, 1, 0),
+        (EvmConditionKind.MIN_TIMESTAMP, 1_000, 1_001),
+        (EvmConditionKind.MAX_TIMESTAMP, 1_000, 999),
+        (EvmConditionKind.STORAGE, 0, 1),
+        (EvmConditionKind.BALANCE, 0, 1),
+        (EvmConditionKind.NONCE, 1, 0),
+        (EvmConditionKind.CODE_HASH, int.from_bytes(keccak(CONTRACTS[COUNTER])), 0),
+    ],
+)
+def test_A31_false_condition_is_free_if_unsigned_and_aborts_if_signed(
+    harness: EvmHarness, kind: EvmConditionKind, true_value: int, false_value: int
+) -> None:
+    true, false = (EvmCondition(CHAIN_B, kind, value.to_bytes(32), COUNTER) for value in (true_value, false_value))
+    block = harness.run(
+        encode_plain(harness.make(nonce=0), [true, false]),
+        encode_plain(harness.make(), [true]),
+        harness.encode_bundle(harness.make(), conditions=[true, false]),
+        harness.encode_bundle(harness.make(), conditions=[true]),
+    )
+    assert get_results(block) == [
+        (Status.INADMISSIBLE, "CONDITION_FAILED"),
+        (Status.COMMIT, ""),
+        (Status.ABORT, "NO:evm-b:CONDITION@conditions[1]"),
+        (Status.COMMIT, ""),
+    ]
+
+
+@pytest.mark.parametrize(("to", "status"), [(COUNTER, Status.COMMIT), (REVERTER, Status.ABORT)])
+def test_A32_receipt_proves_the_outcome_and_the_transaction_hashes(
+    harness: EvmHarness, to: bytes, status: Status
+) -> None:
+    raws = harness.bind(harness.make(), harness.make(CHAIN_B, to=to))
+    block = harness.run(encode_evm_item(raws, FOREVER))
+    certificate = sign_certificate(block.commitment, genesis=harness.genesis)
+    receipt = build_receipt(block, (), certificate, block.results[0].item_id)
+    verified = verify_receipt(receipt, harness.genesis, verify_ed25519)
+    assert (verified.status, verified.rollups) == (status, tuple(ROLLUPS.values()))
+    assert verified.leg_digests == tuple(decode_transaction(raw).hash for raw in raws)
+
+
+def test_A33_rollup_seals_a_block_per_height_with_transactions_and_after_two_idle_seconds(harness: EvmHarness) -> None:
+    genesis_hash = read_head(harness.engine.get_state(ROLLUPS[CHAIN_A])).hash
+    blocks = [harness.run(encode_plain(harness.make())), harness.run(step_ms=1_900), harness.run(step_ms=100)]
+    assert [[each.header.number for each in block.evm_blocks] for block in blocks] == [[1], [], [2, 1]]
+    assert blocks[0].evm_blocks[0].header.parent_hash == genesis_hash
+    assert blocks[2].evm_blocks[0].header.parent_hash == blocks[0].evm_blocks[0].hash
+    history = harness.engine.evm_histories[ROLLUPS[CHAIN_A]]
+    assert [read_head(state).number for number in range(-1, 4) if (state := history.get(number))] == [0, 1, 2]
+
+
+def test_A33_stored_block_matches_its_commitment_unless_its_header_is_altered(harness: EvmHarness) -> None:
+    block = harness.run(encode_plain(harness.make(to=COUNTER)))
+    assert decode_executed_block(encode_executed_block(block)) == block
+    assert matches_commitment(block)
+    (sealed,) = block.evm_blocks
+    altered = replace(sealed, encoded_header=sealed.header._replace(gas_used=1).to_bytes())
+    assert not matches_commitment(replace(block, evm_blocks=(altered,)))
+
+
+def test_A33_result_depends_neither_on_the_step_size_nor_on_a_restore() -> None:
+    commitments = set()
+    for step_work in (1, 64, 10**6):
+        harness = make_harness()
+        for _ in range(2):
+            harness.run(
+                *(encode_plain(harness.make(to=COUNTER)) for _ in range(20)),
+                harness.encode_bundle(harness.make(to=COUNTER), harness.make(CHAIN_B, to=LOOP, gas=600_000)),
+                step_work=step_work,
+            )
+            if step_work == 64:
+                engine = harness.engine
+                harness.engine = ExecutionEngine.restore(harness.genesis, engine.take_snapshot(), engine.header)
+        assert harness.get_storage(CHAIN_A, COUNTER) == 40
+        commitments.add(harness.engine.commitment)
+    assert len(commitments) == 1
+
+
+def test_A34_long_transaction_runs_in_many_steps_and_is_invisible_until_it_ends(harness: EvmHarness) -> None:
+    item = encode_plain(harness.make(to=LOOP, gas=1_021_000))
+    harness.engine.begin(make_child(harness.engine.header), [(item, harness.check_item(item))])
+    steps = 0
+    while not harness.engine.step(1):
+        steps += 1
+        assert harness.get_account(CHAIN_A, ALICE).nonce == 0
+    assert steps >= 49
+    assert get_results(harness.engine.finish()) == [(Status.ABORT, "NO:evm-a:HALT@legs[0]")]
+
+
+def test_A34_items_are_inadmissible_until_the_shared_gas_budget_has_refilled() -> None:
+    harness = make_harness(evm_gas_burst=30_000, evm_gas_per_second=10_000)
+    first, second, third = (encode_plain(harness.make(chain_id)) for chain_id in (CHAIN_A, CHAIN_B, CHAIN_A))
+    assert [reason for _, reason in get_results(harness.run(first, second, third))] == ["", "", "GAS_FULL"]
+    assert harness.engine.available_gas == -12_000
+    assert get_results(harness.run(third, step_ms=1_200)) == [(Status.INADMISSIBLE, "GAS_FULL")]
+    assert get_results(harness.run(third, step_ms=1)) == [(Status.COMMIT, "")]
+
+
+def test_A28_A32_transaction_that_would_overfill_the_state_aborts(harness: EvmHarness) -> None:
+    harness.run(encode_plain(harness.make(to=COUNTER)))
+    size = harness.engine.get_system_value(STATE_BYTES_KEY)
+    harness = make_harness(max_state_bytes=size)
+    block = harness.run(*(encode_plain(harness.make(chain_id, to=COUNTER)) for chain_id in (CHAIN_A, CHAIN_B, CHAIN_A)))
+    assert [reason for _, reason in get_results(block)] == ["", "STATE_FULL", ""]
+    assert harness.engine.get_system_value(STATE_BYTES_KEY) == size
