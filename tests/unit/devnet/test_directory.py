@@ -34,7 +34,7 @@ CONFIG = DevnetConfig(2, "alpha", 1)
         (["--rollups", "alpha,gamma:executors=3", "--misbehave", "gamma-3=false-attestations"], "--misbehave gamma-3"),
         (["--rollups", "alpha,gamma:executors=3", "--misbehave", "gamma-0=honest"], "NAME=BEHAVIOUR"),
         (["--rollups", "alpha,gamma:executors=3", "--disable-lane", "gamma-0"], "--disable-lane gamma-0"),
-        (["--rollups", "alpha:evm"], "'evm'"),
+        (["--rollups", "alpha:wasm"], "'wasm'"),
         (["--validators", "0"], "--validators"),
         (["--disable-lane", "val9"], "--disable-lane val9"),
         (["--retain", "0"], "--retain"),

@@ -34,7 +34,7 @@ def test_different_seed_or_parameters_change_the_chain_id(other: DevnetConfig) -
 def test_genesis_funds_every_account_and_pool() -> None:
     spec = generate_network(CONFIG)
     genesis = Genesis.from_bytes(spec.genesis.to_bytes())
-    alpha, beta, gamma = (dict(rollup.state) for rollup in genesis.rollups)
+    alpha, beta, gamma = (dict(rollup.state) for rollup in genesis.rollups[:3])
     fee_balances = dict(genesis.fee_balances)
     for account in spec.accounts:
         assert fee_balances[account.address] > 0
@@ -137,8 +137,8 @@ def test_rollup_name_too_long_for_executor_names_is_rejected() -> None:
 
 
 def test_unknown_vm_is_rejected() -> None:
-    with pytest.raises(LocalError, match="'evm'"):
-        generate_network(replace(CONFIG, rollups="a:evm"))
+    with pytest.raises(LocalError, match="'wasm'"):
+        generate_network(replace(CONFIG, rollups="a:wasm"))
 
 
 @pytest.mark.parametrize("count", [0, 33])

@@ -8,7 +8,7 @@ import re
 from sequencer.api.errors import ErrorCode
 from sequencer.execution.vm.builtin.interpreter import OPERATION_TABLES
 from sequencer.types.outcome import Reason
-from tests.support.repository import get_sources
+from tests.support.repository import ROOT, get_sources
 from tests.unit.specs.markdown import Section, get_section, read_document, read_tables, split_sections, strip_code
 
 ATOMICITY = read_document("specs/atomicity.md")
@@ -40,6 +40,12 @@ def test_revert_codes_in_atomicity_match_the_code() -> None:
     raised = {code for path in get_sources("sequencer/execution") for code in find_raised_codes(path.read_text())}
     documented = read_codes(get_section(ATOMICITY, "Conditions")) | read_codes(get_section(ATOMICITY, "Built-in VMs"))
     assert documented == raised
+
+
+def test_failure_codes_of_ethereum_transactions_match_the_code() -> None:
+    paths = [ROOT / "sequencer/execution" / name for name in ("atomicity/evm_bundles.py", "vm/evm/mailbox.py")]
+    raised = {code for path in paths for code in re.findall(r'"([A-Z_]{4,})"', path.read_text())}
+    assert read_codes(get_section(read_document("specs/evm.md"), "A32 · Commit and abort")) == raised
 
 
 def test_scanner_finds_a_new_revert_code() -> None:
