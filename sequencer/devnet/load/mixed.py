@@ -1,4 +1,4 @@
-"""`sequencer load`: mixed traffic for all rollups of a running devnet, followed by an atomicity check.
+"""`sequencer load`: mixed traffic for the built-in rollups of a running devnet, then an atomicity check.
 
 Every leg of a bundle writes a marker, a state key that no other leg writes. Reading the markers afterwards checks
 atomicity independently of the reported outcomes.
@@ -87,7 +87,10 @@ class MixedTraffic:
             raise LocalError(f"--bundles: expected a fraction between 0 and 1, got {bundle_share:g}")
         if not sequences or HOT_ACCOUNT not in accounts:
             raise LocalError("the node does not serve load test accounts; start a network with `sequencer devnet`")
-        self._stateful = [rollup for rollup in genesis.rollups if rollup.vm != DATA_VM]
+        self._rollups = [rollup for rollup in genesis.rollups if not rollup.chain_id]
+        if not self._rollups:
+            raise LocalError("the network has only Ethereum rollups; use `sequencer bench --workload erc20`")
+        self._stateful = [rollup for rollup in self._rollups if rollup.vm != DATA_VM]
         if bundle_share and not self._stateful:
             raise LocalError("--bundles: the network has only data rollups; pass --bundles 0")
         self._genesis, self._height, self._bundle_share = genesis, height, bundle_share
@@ -124,8 +127,8 @@ class MixedTraffic:
         return LoadTx.from_signed(number, sign_bundle(bundle, [payer, self._hot]), expected=expected)
 
     def _add_plain(self, builder: BundleBuilder, number: int, payer: Account) -> None:
-        turn, index = divmod(number, len(self._genesis.rollups))
-        rollup = self._genesis.rollups[index]
+        turn, index = divmod(number, len(self._rollups))
+        rollup = self._rollups[index]
         if rollup.vm == DATA_VM:
             builder.add_data(rollup.name, payer, [f"load {number}".encode()])
         elif "swap" in get_operations(rollup.vm):
