@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib
 import inspect
+import json
 
 import pytest
 from msgspec import structs
@@ -98,7 +99,7 @@ def read_field_tables(document: str) -> dict[str, list[str]]:
 def read_parameters(text: str) -> list[tuple[str, int]]:
     """Return name and default of every parameter, in the order of the table."""
     (rows,) = read_tables(get_section(text, "Parameters"))
-    return [(strip_code(row[1]), int(row[2])) for row in rows]
+    return [(strip_code(row[1]), json.loads(row[2])) for row in rows]
 
 
 DEFAULTS = [(field.name, field.default) for field in structs.fields(Parameters)]
