@@ -8,18 +8,15 @@ from functools import cache
 
 from coincurve import PrivateKey
 
+from sequencer.contracts import CREATE2_DEPLOYER, CREATE2_DEPLOYER_CODE, load_contract
 from sequencer.ethereum.state import list_account_entries
 from sequencer.ethereum.transaction import get_address
+from sequencer.execution.vm.evm.mailbox import MAILBOX_ADDRESS
 
 MNEMONIC = "test test test test test test test test test test test junk"
 """The public mnemonic of anvil and Hardhat."""
 ACCOUNT_COUNT = 10
 ACCOUNT_BALANCE = 10_000 * 10**18
-CREATE2_DEPLOYER = bytes.fromhex("4e59b44847b379578588920ca78fbf26c0b4956c")
-CREATE2_DEPLOYER_CODE = bytes.fromhex(
-    "7f" + "ff" * 31 + "e03601600081602082378035828234f58015156039578182fd5b8082525050506014600cf3"
-)
-"""The deterministic deployment proxy. Foundry expects exactly this code at that address."""
 _HARDENED = 1 << 31
 
 
@@ -38,6 +35,7 @@ def derive_key(index: int) -> bytes:
 def make_evm_state() -> dict[str, bytes]:
     """Return the entries of the funded accounts and the preinstalled contracts."""
     state = dict(list_account_entries(CREATE2_DEPLOYER, code=CREATE2_DEPLOYER_CODE))
+    state.update(list_account_entries(MAILBOX_ADDRESS, code=load_contract("Mailbox").deployed_bytecode))
     for index in range(ACCOUNT_COUNT):
         state.update(list_account_entries(get_address(derive_key(index)), ACCOUNT_BALANCE))
     return state

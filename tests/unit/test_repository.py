@@ -15,6 +15,7 @@ IO_PACKAGES = {
     "__main__.py",
     "api",
     "cli",
+    "contracts",
     "devnet",
     "examples",
     "keys.py",

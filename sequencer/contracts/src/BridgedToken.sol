@@ -1,0 +1,44 @@
+// SPDX-License-Identifier: Apache-2.0
+pragma solidity ^0.8.24;
+
+import {MAILBOX} from "./IMailbox.sol";
+import {Token} from "./Token.sol";
+
+/// @notice An ERC-20 token that moves between rollups within a bundle: one leg calls `bridge`, and a later one `claim`.
+/// It has no owner, and its supply summed over all chains never changes once the home chain has the token.
+/// @dev The token trusts the contract at its own address on the other chains. After CREATE, an equal address would only
+/// prove the same deployer and nonce, and that deployer could put any code there and mint at will. The constructor
+/// therefore insists on the CREATE2 deployer, which makes the address a hash of this code and the constructor's
+/// arguments. That argument holds only on chains that have the genuine deployer and mailbox, so the arguments list them.
+contract BridgedToken is Token {
+    address private constant CREATE2_DEPLOYER = 0x4e59b44847b379578588920cA78FbF26c0B4956C;
+
+    mapping(uint256 => bool) public isKnownChain;
+
+    /// @param chainIds All chains of the token. The first is its home chain, on which `holder` receives the supply.
+    constructor(string memory name_, string memory symbol_, address holder, uint256 supply, uint256[] memory chainIds)
+        Token(name_, symbol_, holder, block.chainid == chainIds[0] ? supply : 0)
+    {
+        require(msg.sender == CREATE2_DEPLOYER, "BridgedToken: deploy with CREATE2");
+        for (uint256 i = 0; i < chainIds.length; i++) {
+            isKnownChain[chainIds[i]] = true;
+        }
+        require(isKnownChain[block.chainid], "BridgedToken: unknown chain");
+    }
+
+    /// @notice Burns the caller's tokens for `to` on the chain `chainId`. The bundle aborts unless they are claimed.
+    /// @param value The amount, or type(uint256).max for the whole balance, such as the output of an earlier swap.
+    function bridge(uint256 chainId, address to, uint256 value) external {
+        require(isKnownChain[chainId], "BridgedToken: unknown chain");
+        if (value == type(uint256).max) value = balanceOf[msg.sender];
+        _burn(msg.sender, value);
+        MAILBOX.send(chainId, address(this), bytes32(uint256(uint160(to))), abi.encode(value));
+    }
+
+    /// @notice Mints the tokens that an earlier leg on the chain `chainId` burned for `to`. Anyone may call it.
+    function claim(uint256 chainId, address to) external returns (uint256 value) {
+        require(isKnownChain[chainId], "BridgedToken: unknown chain");
+        value = abi.decode(MAILBOX.take(chainId, address(this), bytes32(uint256(uint160(to)))), (uint256));
+        _mint(to, value);
+    }
+}
