@@ -125,12 +125,12 @@ class Client(RpcCaller):
         self._genesis = genesis
         return genesis
 
-    async def call(self, method: str, parameters: Params) -> Any:
+    async def call(self, method: str, parameters: Params, path: str = "") -> Any:
         """Try each node once and return the first response. A call may reach several nodes, which is harmless."""
         failure = UnreachableError("no endpoint")
         for _ in self.endpoints:
             try:
-                return await self.endpoint.call(method, parameters)
+                return await self.endpoint.call(method, parameters, path)
             except UnreachableError as error:
                 failure = error
                 self.switch_endpoint()

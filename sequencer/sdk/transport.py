@@ -35,7 +35,7 @@ MAX_CONNECTIONS = 16
 MAX_RESPONSE_BYTES = 64 << 20
 """The default limit on a response body. It is far above a node's page size, because a block is never split."""
 
-Params: TypeAlias = Mapping[str, object] | Struct
+Params: TypeAlias = Mapping[str, object] | Struct | list[Any]
 _MessageT = TypeVar("_MessageT", BlockMessage, SubmitResponse)
 _ERROR_PREFIX = encode(ErrorMessage(b""))[:2]
 _NO_TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -114,8 +114,8 @@ class RpcCaller(trio.abc.AsyncResource):
     """Base class of `Endpoint` and `Client`. Use either with `async with`, which closes its connections."""
 
     @abstractmethod
-    async def call(self, method: str, parameters: Params) -> Any:
-        """Call a method by name and return its result as plain JSON values.
+    async def call(self, method: str, parameters: Params, path: str = "") -> Any:
+        """Call a method by name and return its result as plain JSON values. `path` is relative to the node's URL.
 
         Raises:
             ResponseError: The node returned a JSON-RPC error.
@@ -196,11 +196,11 @@ class Endpoint(RpcCaller):
         with trio.CancelScope(shield=True):
             await self._http.aclose()
 
-    async def call(self, method: str, parameters: Params) -> Any:
+    async def call(self, method: str, parameters: Params, path: str = "") -> Any:
         self._next_id += 1
         request = {"jsonrpc": "2.0", "id": self._next_id, "method": method, "params": parameters}
         try:
-            status, body = await self._post(encode_json(request).encode())
+            status, body = await self._post(encode_json(request).encode(), path)
         except (httpx.ConnectError, httpx.ConnectTimeout, httpx.InvalidURL) as error:
             raise UnreachableError(f"{self.url}: {_describe(error)}", check="connect") from None
         except (httpx.HTTPError, ValueError, RecursionError) as error:
@@ -237,9 +237,9 @@ class Endpoint(RpcCaller):
         except (OSError, ValueError, httpx.InvalidURL, DisconnectedError, trio.TooSlowError) as error:
             raise UnreachableError(f"{self.url}: {_describe(error)}", check="connect") from None
 
-    async def _post(self, body: bytes) -> tuple[int, bytearray]:
+    async def _post(self, body: bytes, path: str) -> tuple[int, bytearray]:
         """Return the status and the body, which is never decompressed because that would bypass the size limit."""
-        request = self._http.build_request("POST", self._make_url(), content=body)
+        request = self._http.build_request("POST", self._make_url(path), content=body)
         request.stream = _Body(body)
         data = bytearray()
         async with aclosing(await self._http.send(request, stream=True)) as response:
@@ -268,5 +268,7 @@ def _make_error(url: str, response: Mapping[str, object], status: int | None = N
         prefix = f"HTTP {status} {httpx.codes.get_reason_phrase(status)}; " if status else ""
         return UnreachableError(f"{url}: {prefix}the response is not JSON-RPC")
     data = error.get("data")
+    if isinstance(data, str):  # Ethereum's methods return the revert data like this.
+        data = {"data": data}
     error_type = RejectedError if error["code"] == ErrorCode.REJECTED else ResponseError
     return error_type(error["code"], str(error.get("message")), data if isinstance(data, dict) else {})

@@ -167,7 +167,7 @@ async def test_one_node_cannot_end_a_wait_with_a_false_status(
 ) -> None:
     signed = sign_payment(cluster, 1)
 
-    async def lie(method: str, parameters: object) -> object:
+    async def lie(method: str, parameters: object, path: str = "") -> object:
         unproven = {"failures": [], "is_final": False, "legs": None, "proof": None}
         return {"id": "0x" + signed.id.hex(), "status": "replaced", **unproven}
 

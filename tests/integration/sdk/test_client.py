@@ -204,7 +204,7 @@ async def test_overload_until_the_deadline_is_a_rejection_unless_a_response_was_
     class OverloadedEndpoint(Endpoint):
         calls = 0
 
-        async def call(self, method: str, parameters: Params) -> None:
+        async def call(self, method: str, parameters: Params, path: str = "") -> None:
             self.calls += 1
             if is_first_response_lost and self.calls == 1:
                 raise UnreachableError("reset")

@@ -25,7 +25,7 @@ class FixedProofClient(Client):
         super().__init__("http://unused", EXTERNAL_GENESIS if b"ssq-certificate" in proof else GENESIS)
         self._proof = proof
 
-    async def call(self, method: str, parameters: Params) -> Any:
+    async def call(self, method: str, parameters: Params, path: str = "") -> Any:
         return {"proof": to_hex(self._proof)}
 
 

@@ -1,0 +1,384 @@
+"""A client for embedded EVM rollups, which sends Ethereum transactions and atomic bundles of them.
+
+Example:
+    async with EvmClient("http://127.0.0.1:8600") as client:
+        data = encode_call("transfer(address,uint256)", recipient, 5)
+        outcome = await client.send_bundle([Call("evm-a", token, data, key=key), Call("evm-b", token, data, key=key)])
+
+Addresses are 20 bytes, keys are 32 bytes, and amounts are in wei. Whether a bundle committed is verified against the
+genesis. Call results, logs, gas and revert reasons are the node's report.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import KW_ONLY, dataclass, field
+from typing import Any, Self
+
+import trio
+from msgspec import Struct
+
+from sequencer.api.encoding import from_json, to_hex
+from sequencer.contracts import CREATE2_DEPLOYER, compute_create2_address
+from sequencer.crypto.signatures import verify_ed25519
+from sequencer.errors import DecodeError, LocalError, VerificationError
+from sequencer.ethereum.binding import add_marker, compute_binding
+from sequencer.ethereum.block import BASE_FEE
+from sequencer.ethereum.transaction import ADDRESS_BYTES, Transaction, get_address, sign_transaction
+from sequencer.light import VerifiedReceipt, verify_receipt
+from sequencer.sdk.abi import decode_result, encode_call
+from sequencer.sdk.client import DEFAULT_WAIT_SECONDS, Client
+from sequencer.sdk.errors import ClientError, NotFinalError, ResponseError
+from sequencer.types.evm_bundle import compute_evm_bundle_id, hash_conditions
+from sequencer.types.genesis import EVM_VM, Genesis, Rollup
+from sequencer.types.outcome import Status
+from sequencer.types.primitives import Digest, Height
+
+DEFAULT_VALID_SECONDS = 120
+_REVERT_CODE = 3
+
+
+@dataclass(frozen=True, slots=True)
+class Call:
+    """An unsigned transaction, which may be a leg of a bundle. The client fills in the fields that are None."""
+
+    rollup: str | int
+    """The rollup's name or EIP-155 chain id."""
+    to: bytes
+    """Empty for a contract creation."""
+    data: bytes = b""
+    _: KW_ONLY
+    key: bytes | None = field(default=None, repr=False)
+    """The sender's private key. A read or a simulation without one comes from the zero address."""
+    value: int = 0
+    gas: int | None = None
+    nonce: int | None = None
+    max_fee_per_gas: int = BASE_FEE
+    max_priority_fee_per_gas: int = 0
+    """A tip buys no priority. It is only needed to replace a pending transaction."""
+
+    @property
+    def sender(self) -> bytes:
+        return bytes(ADDRESS_BYTES) if self.key is None else get_address(self.key)
+
+
+@dataclass(frozen=True, slots=True)
+class SignedItem:
+    """A signed bundle or plain transaction."""
+
+    transactions: tuple[Transaction, ...]
+    valid_until: int = 0
+    """The last block timestamp, in seconds, at which a bundle may execute. It is 0 for a plain transaction."""
+
+    @property
+    def hashes(self) -> tuple[bytes, ...]:
+        return tuple(transaction.hash for transaction in self.transactions)
+
+    @property
+    def id(self) -> Digest:
+        """The bundle hash, or the hash of a plain transaction."""
+        return compute_evm_bundle_id(self.hashes) if self.valid_until else self.hashes[0]
+
+
+@dataclass(frozen=True, slots=True)
+class LegResult:
+    """What a node reports about one executed or simulated transaction."""
+
+    chain_id: int
+    gas_used: int
+    error: str | None
+    """Why this leg failed, such as "execution reverted: insufficient output"."""
+    output: bytes
+    """The revert data. A simulation also has the return data of a successful leg."""
+    gas_estimate: int
+    """In a simulation, a gas limit that suffices for the signed leg."""
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """The result of a bundle or plain transaction, or of its simulation."""
+
+    is_committed: bool
+    reason: str
+    """The abort reason, such as `evm-b:REVERT`."""
+    legs: tuple[LegResult, ...]
+    item: SignedItem | None = None
+    height: Height | None = None
+    """The sequencer's block height. Like `item`, it is None for a simulation."""
+
+    @property
+    def error(self) -> str | None:
+        """The failed leg with its decoded revert reason, or else the abort reason. None after a commit."""
+        errors = (
+            f"leg {index} on chain {leg.chain_id}: {leg.error}" for index, leg in enumerate(self.legs) if leg.error
+        )
+        return None if self.is_committed else next(errors, self.reason)
+
+    def require_commit(self) -> Self:
+        """Return this outcome, or raise `RevertedError` if it is an abort."""
+        if self.is_committed:
+            return self
+        subject = "the simulation" if self.item is None else to_hex(self.item.id)
+        data = next((leg.output for leg in self.legs if leg.error), b"")
+        raise RevertedError(f"{subject} aborted: {self.error}", data, self)
+
+
+class RevertedError(ClientError):
+    """A call, transaction or bundle failed. Nothing was sent unless `outcome.item` is set."""
+
+    reason = "reverted"
+
+    def __init__(self, message: str, revert_data: bytes, outcome: Outcome | None = None) -> None:
+        super().__init__(message)
+        self.revert_data = revert_data
+        self.outcome = outcome
+
+
+class _LegReport(Struct, rename="camel"):
+    chain_id: str
+    gas_used: str | None = None
+    gas_estimate: str | None = None
+    error: str | None = None
+    output: str | None = None
+    revert_data: str | None = None
+
+    def to_result(self) -> LegResult:
+        output = _read_data(self.revert_data or self.output or "0x")
+        gas_used, gas_estimate = _read_quantity(self.gas_used or "0x0"), _read_quantity(self.gas_estimate or "0x0")
+        return LegResult(_read_quantity(self.chain_id), gas_used, self.error, output, gas_estimate)
+
+
+class _BundleReport(Struct):
+    status: str
+    legs: list[_LegReport]
+    reason: str | None = None
+
+
+class EvmClient(trio.abc.AsyncResource):
+    """A client for all embedded EVM rollups of a network. Use it with `async with`."""
+
+    def __init__(self, urls: str | Sequence[str], genesis: Genesis | None = None) -> None:
+        """Take the root URLs of one or more nodes. Without a `genesis`, the client trusts that of the first node."""
+        self.client = Client(urls, genesis)
+        self._has_genesis = genesis is not None
+        self._nonce_lock = trio.Lock()
+
+    async def __aenter__(self) -> Self:
+        try:
+            if not self._has_genesis:
+                await self.client.fetch_genesis()
+        except BaseException:
+            await self.aclose()
+            raise
+        return self
+
+    async def aclose(self) -> None:
+        await self.client.aclose()
+
+    def get_rollup(self, rollup: str | int) -> Rollup:
+        """Return the embedded EVM rollup with this name or chain id, or raise `LocalError`."""
+        rollups = [each for each in self.client.genesis.rollups if each.vm == EVM_VM]
+        for each in rollups:
+            if rollup in (each.name, each.chain_id):
+                return each
+        known = ", ".join(f"{each.name} ({each.chain_id})" for each in rollups) or "none"
+        raise LocalError(f"{rollup!r} is not an embedded EVM rollup; this network has {known}")
+
+    async def request(self, rollup: str | int, method: str, *parameters: object) -> Any:
+        """Call a JSON-RPC method on a rollup's endpoint. Bytes are sent as hex. A revert raises `RevertedError`."""
+        try:
+            return await self.client.call(method, list(parameters), f"evm/{self.get_rollup(rollup).name}")
+        except ResponseError as error:
+            if error.code != _REVERT_CODE:
+                raise
+            raise RevertedError(error.message, _read_data(error.data.get("data", "0x"))) from None
+
+    async def get_balance(self, rollup: str | int, address: bytes) -> int:
+        """Return an account's latest balance."""
+        return _read_quantity(await self.request(rollup, "eth_getBalance", address, "latest"))
+
+    async def get_nonce(self, rollup: str | int, address: bytes) -> int:
+        """Return the nonce that follows an account's pending transactions."""
+        return _read_quantity(await self.request(rollup, "eth_getTransactionCount", address, "pending"))
+
+    async def call(self, call: Call) -> bytes:
+        """Run a call on the latest state without sending it, and return its output."""
+        return _read_data(await self.request(call.rollup, "eth_call", self._make_call_object(call), "latest"))
+
+    async def read(self, rollup: str | int, to: bytes, signature: str, *arguments: object) -> Any:
+        """Call a function by a signature such as `balanceOf(address)(uint256)`, and decode its result."""
+        return decode_result(signature, await self.call(Call(rollup, to, encode_call(signature, *arguments))))
+
+    async def simulate(self, calls: Sequence[Call]) -> Outcome:
+        """Run the calls as one bundle on the latest state without sending them."""
+        if not calls:
+            raise LocalError("a bundle needs at least one call")
+        bundle = {"txs": [self._make_call_object(call) for call in calls]}
+        report = from_json(await self.request(calls[0].rollup, "seq_simulateRawBundle", bundle), _BundleReport)
+        if len(report.legs) != len(calls):
+            raise DecodeError("$.legs", f"must have {len(calls)} elements, not {len(report.legs)}")
+        return Outcome(report.status == "committed", report.reason or "", tuple(map(_LegReport.to_result, report.legs)))
+
+    async def sign_transaction(self, call: Call) -> SignedItem:
+        """Sign a plain transaction. If its gas must be estimated and it reverts, raise `RevertedError`."""
+        gas = call.gas
+        if gas is None:
+            gas = _read_quantity(await self.request(call.rollup, "eth_estimateGas", self._make_call_object(call)))
+        (transaction,) = await self._complete([call], [gas])
+        return SignedItem((sign_transaction(transaction, _require_key(call)),))
+
+    async def sign_bundle(self, calls: Sequence[Call], *, valid_until: int | None = None) -> SignedItem:
+        """Bind the calls to each other and sign them (A30).
+
+        Args:
+            calls: The legs in order. Unless each has a gas limit, the bundle is simulated first.
+            valid_until: The last block timestamp, in seconds. The default is two minutes after the latest block.
+
+        Raises:
+            RevertedError: The simulation aborted.
+        """
+        limits = [call.gas for call in calls if call.gas is not None]
+        if not calls or len(limits) < len(calls):
+            legs = (await self.simulate(calls)).require_commit().legs
+            limits = [leg.gas_estimate if call.gas is None else call.gas for call, leg in zip(calls, legs, strict=True)]
+        if valid_until is None:
+            block = await self.request(calls[0].rollup, "eth_getBlockByNumber", "latest", False)
+            valid_until = _read_quantity(from_json(block, dict[str, Any]).get("timestamp")) + DEFAULT_VALID_SECONDS
+        transactions = await self._complete(calls, limits)
+        keys = [_require_key(call) for call in calls]
+        return bind_and_sign(self.client.genesis.chain_id, transactions, keys, valid_until)
+
+    async def submit(self, item: SignedItem) -> None:
+        """Hand an item to a node without waiting for its outcome. Raise `ResponseError` if the node refuses it."""
+        chain_id, raws = item.transactions[0].chain_id or 0, [transaction.raw for transaction in item.transactions]
+        try:
+            if item.valid_until:
+                await self.request(chain_id, "seq_sendRawBundle", {"txs": raws, "validUntil": hex(item.valid_until)})
+            else:
+                await self.request(chain_id, "eth_sendRawTransaction", raws[0])
+        except ResponseError as error:
+            if not error.message.startswith("already known"):  # A call that failed over may arrive twice.
+                raise
+
+    async def wait(self, item: SignedItem, seconds: float = DEFAULT_WAIT_SECONDS) -> Outcome:
+        """Return the verified outcome of a submitted item, which may be an abort.
+
+        Raises:
+            DroppedError: The item was replaced, expired or evicted.
+            NotFinalError: The item is not final after `seconds`.
+        """
+        receipt = await self.client.wait_for_final(item.id, seconds)
+        _check_covers(receipt, item.hashes)
+        report = await self.request(item.transactions[0].chain_id or 0, "seq_getRawBundle", item.id)
+        legs = () if report is None else tuple(map(_LegReport.to_result, from_json(report, _BundleReport).legs))
+        return Outcome(receipt.status is Status.COMMIT, receipt.reason, legs, item, receipt.height)
+
+    async def transact(self, call: Call, *, seconds: float = DEFAULT_WAIT_SECONDS) -> Outcome:
+        """Sign and send a plain transaction, and wait for it. Raise `RevertedError` if it fails."""
+        async with self._nonce_lock:
+            await self.submit(item := await self.sign_transaction(call))
+        return (await self.wait(item, seconds)).require_commit()
+
+    async def send_bundle(
+        self, calls: Sequence[Call], *, valid_until: int | None = None, seconds: float = DEFAULT_WAIT_SECONDS
+    ) -> Outcome:
+        """Sign and send a bundle, and wait for it. Raise `RevertedError` if it or its simulation aborts."""
+        async with self._nonce_lock:
+            await self.submit(item := await self.sign_bundle(calls, valid_until=valid_until))
+        return (await self.wait(item, seconds)).require_commit()
+
+    async def deploy(self, rollup: str | int, initcode: bytes, *, key: bytes, salt: bytes | None = None) -> bytes:
+        """Create a contract and return its address. With a 32-byte `salt`, the address is the same on every rollup."""
+        if salt is not None:
+            address = compute_create2_address(salt, initcode)
+            await self.transact(Call(rollup, CREATE2_DEPLOYER, salt + initcode, key=key))
+            return address
+        item = (await self.transact(Call(rollup, b"", initcode, key=key))).item
+        assert item is not None
+        return item.transactions[0].created_address or b""
+
+    async def fetch_proof(self, item: SignedItem) -> bytes:
+        """Return a decided item's receipt file, after checking it with `verify_proof`."""
+        proof = (await self.client.get_receipt(item.id)).proof
+        if proof is None:
+            raise NotFinalError(item.id, "has no proof yet; wait for its outcome first")
+        verify_proof(proof, self.client.genesis, item.hashes)
+        return proof
+
+    def _make_call_object(self, call: Call) -> Mapping[str, object]:
+        numbers = {"chainId": self.get_rollup(call.rollup).chain_id, "value": call.value, "gas": call.gas}
+        quantities = {name: hex(number) for name, number in numbers.items() if number is not None}
+        return {"from": call.sender, "input": call.data, **quantities} | ({"to": call.to} if call.to else {})
+
+    async def _complete(self, calls: Sequence[Call], limits: Sequence[int]) -> list[Transaction]:
+        """Return unsigned transactions in which each sender's nonces are consecutive."""
+        transactions: list[Transaction] = []
+        following: dict[tuple[int, bytes], int] = {}
+        for call, gas in zip(calls, limits, strict=True):
+            chain_id, sender = self.get_rollup(call.rollup).chain_id, call.sender
+            nonce = following.get((chain_id, sender)) if call.nonce is None else call.nonce
+            if nonce is None:
+                nonce = await self.get_nonce(chain_id, sender)
+            following[chain_id, sender] = nonce + 1
+            transactions.append(
+                Transaction(
+                    chain_id=chain_id,
+                    sender=sender,
+                    nonce=nonce,
+                    max_priority_fee_per_gas=call.max_priority_fee_per_gas,
+                    max_fee_per_gas=call.max_fee_per_gas,
+                    gas=gas,
+                    to=call.to,
+                    value=call.value,
+                    data=call.data,
+                )
+            )
+        return transactions
+
+
+def bind_and_sign(
+    network_id: Digest, transactions: Sequence[Transaction], keys: Sequence[bytes], valid_until: int
+) -> SignedItem:
+    """Sign complete transactions as one bundle without a node. `keys` has the key of each transaction's `sender`."""
+    if not 0 < valid_until < 2**64:
+        raise LocalError(f"valid_until: expected a positive timestamp in seconds, got {valid_until}")
+    binding = compute_binding(network_id, valid_until, hash_conditions(()), transactions)
+    legs = zip(transactions, keys, strict=True)
+    return SignedItem(tuple(sign_transaction(add_marker(leg, binding), key) for leg, key in legs), valid_until)
+
+
+def verify_proof(proof: bytes, genesis: Genesis, transaction_hashes: Sequence[bytes]) -> VerifiedReceipt:
+    """Verify offline that a receipt file proves the outcome of exactly these transactions, in this order.
+
+    Raises:
+        VerificationError: The proof is invalid or covers other transactions.
+    """
+    receipt = verify_receipt(proof, genesis, verify_ed25519)
+    _check_covers(receipt, transaction_hashes)
+    return receipt
+
+
+def _check_covers(receipt: VerifiedReceipt, hashes: Sequence[bytes]) -> None:
+    if receipt.leg_digests != tuple(hashes):
+        covered = ", ".join(map(to_hex, receipt.leg_digests))
+        raise VerificationError(f"receipt: covers other transactions: {covered}", check="receipt.legs")
+
+
+def _require_key(call: Call) -> bytes:
+    if call.key is None:
+        raise LocalError(f"the call on {call.rollup} has no key; pass Call(..., key=PRIVATE_KEY) to sign it")
+    return call.key
+
+
+def _read_quantity(value: Any) -> int:
+    try:
+        return int(value, 16)
+    except (TypeError, ValueError):
+        raise DecodeError("$", "must be a hex quantity") from None
+
+
+def _read_data(value: Any) -> bytes:
+    try:
+        return bytes.fromhex(value.removeprefix("0x"))
+    except (AttributeError, ValueError):
+        raise DecodeError("$", "must be hex data") from None
