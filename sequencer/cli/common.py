@@ -40,6 +40,7 @@ Rollups = Annotated[
         metavar="LIST",
         help="Comma-separated NAME[:VM][:executors=N] entries (default alpha,beta,gamma). "
         "VM is transfer, amm, key_value or data (opaque entries that are ordered but not executed). "
+        "It can also be the name of an installed plug-in. "
         "With executors=N, N dedicated nodes execute the rollup instead of the validators.",
     ),
 ]
@@ -50,6 +51,14 @@ Allocations = Annotated[
         metavar="ACCOUNT[,...]",
         help="Fund an address or key in the genesis: ACCOUNT[,fees=N][,ROLLUP/ASSET=N]... "
         "Without amounts, it gets the same balances as alice. Repeatable.",
+    ),
+]
+StateFiles = Annotated[
+    list[str] | None,
+    Option(
+        "--genesis-state",
+        metavar="ROLLUP=FILE",
+        help="Add the entries of a JSON object to a rollup's initial state. Repeatable.",
     ),
 ]
 BundleId = Annotated[str, typer.Argument(metavar="ID", help="Transaction or bundle id (0x...).")]

@@ -21,6 +21,7 @@ from sequencer.cli.common import (
     Retain,
     RetainBytes,
     Rollups,
+    StateFiles,
     find_cause,
     get_reason,
     run_guarded,
@@ -40,6 +41,7 @@ def devnet(
     validators: Annotated[int | None, Option(metavar="N", help="Number of validators (default 4).")] = None,
     rollups: Rollups = None,
     alloc: Allocations = None,
+    genesis_state: StateFiles = None,
     full_nodes: Annotated[int, Option(metavar="N", help="Number of non-voting full nodes.")] = 0,
     home: Annotated[Path | None, Option(metavar="DIR", help="Store the network here, or resume it.")] = None,
     port: Annotated[int | None, Option(metavar="N", help="First RPC port (default 8600); 0 picks free ports.")] = None,
@@ -64,7 +66,7 @@ def devnet(
     """Start a local network with funded accounts.
 
     Each node runs in its own process until you press Ctrl-C. Without --home, all data is deleted on exit. A resumed
-    network cannot change its --validators, --rollups, --alloc or --seed.
+    network cannot change its --validators, --rollups, --alloc, --genesis-state or --seed.
     """
     allocations = tuple(map(resolve_allocation, alloc or ()))
     started_at = time.monotonic()
@@ -78,12 +80,14 @@ def devnet(
         from sequencer.devnet.rollups import DEFAULT_ROLLUPS
         from sequencer.devnet.supervisor import Supervisor
         from sequencer.node.process import preload
+        from sequencer.plugins import load_node_vms
 
         config = DevnetConfig(
             DEFAULT_VALIDATORS if validators is None else validators,
             DEFAULT_ROLLUPS if rollups is None else rollups,
             seed,
             allocations=allocations,
+            state_files=tuple(genesis_state or ()),
         )
         options = RunOptions(
             port=port,
@@ -98,12 +102,14 @@ def devnet(
         )
         is_resumed = is_devnet(directory)
         if is_resumed:
-            check_genesis_options(directory, validators, rollups, seed, allocations)
+            check_genesis_options(directory, validators, rollups, seed, allocations, config.state_files)
         key_source = "resumed" if is_resumed else "random keys" if seed is None else f"seed {seed}"
         reporter = JsonReporter() if as_json else TextReporter(key_source)
 
         def start() -> None:
             homes = resume(directory, options) if is_resumed else create(directory, config, options)
+            genesis = homes[0].genesis
+            load_node_vms(genesis, genesis.item_rules.executor_sets)  # Report a bad plug-in once, not for each node.
             preload()  # Import libp2p before forking, so that the children share the cost.
             if not stop.is_set:
                 children = [fork_node(entry.config.name, entry.path, _run_child) for entry in homes]

@@ -9,12 +9,14 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 
 from sequencer.api.results import DevAccount
+from sequencer.codec import convert
 from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.devnet.evm_genesis import make_evm_state
-from sequencer.execution.vm.builtin.amm import make_reserve_key
-from sequencer.execution.vm.builtin.interpreter import get_operations
+from sequencer.execution.vm.builtin.amm import make_reserve_key, swap
 from sequencer.execution.vm.builtin.transfer import make_balance_key
+from sequencer.plugins import load_vm, report_plugin_errors
 from sequencer.sdk.faucet import FAUCET_ACCOUNT
+from sequencer.types.bundle import StoredValue, validate_key
 from sequencer.types.genesis import EVM_VM
 from sequencer.types.primitives import Address, StateValue
 
@@ -61,13 +63,19 @@ def make_rollup_state(
     """Return a rollup's initial state, sorted by key. Raise `LocalError` if the VM is unknown."""
     if vm == EVM_VM:
         return tuple(sorted(make_evm_state().items()))
-    operations = get_operations(vm)
+    definition = load_vm(vm)
+    operations = definition.operations
     state: dict[str, StateValue] = {}
-    if "transfer" in operations:
+    if definition.describe().has_balances:
         state.update(_make_balances(accounts))
         state.update((make_balance_key(LOAD_ASSET, address), LOAD_BALANCE) for address in unnamed)
-    if "swap" in operations:
+    if operations.get("swap") is swap:
         state.update(_make_pools())
+    if definition.genesis is not None:
+        with report_plugin_errors(vm):
+            entries = definition.genesis({account.name: account.address for account in accounts})
+            for key, value in entries.items():
+                state[validate_key(key, f"genesis key {key!r}")] = value and convert(value, StoredValue, key)
     return tuple(sorted(state.items()))
 
 

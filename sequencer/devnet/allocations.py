@@ -15,8 +15,8 @@ from sequencer.codec import U64_MAX
 from sequencer.devnet.accounts import ASSETS, USER_BALANCE, USER_FEE_BALANCE
 from sequencer.errors import LocalError
 from sequencer.execution.vm.builtin.assets import sum_assets
-from sequencer.execution.vm.builtin.interpreter import get_operations
 from sequencer.execution.vm.builtin.transfer import make_balance_key
+from sequencer.execution.vm.registry import has_balances
 from sequencer.types.genesis import Genesis, Rollup
 
 _AMOUNT = re.compile(r"(?:fees|(?P<rollup>[^/]+)/(?P<asset>[A-Za-z0-9]{1,16}))=(?P<amount>[1-9][0-9]{0,19})")
@@ -24,7 +24,7 @@ _AMOUNT = re.compile(r"(?:fees|(?P<rollup>[^/]+)/(?P<asset>[A-Za-z0-9]{1,16}))=(
 
 def allocate(genesis: Genesis, entries: Sequence[str]) -> Genesis:
     """Add the entries' amounts to the genesis. Raise `LocalError` for an invalid amount or an excessive supply."""
-    ledgers = [rollup.name for rollup in genesis.rollups if "transfer" in get_operations(rollup.vm)]
+    ledgers = [rollup.name for rollup in genesis.rollups if has_balances(rollup)]
     fees = Counter(dict(genesis.fee_balances))
     credits: defaultdict[str, Counter[str]] = defaultdict(Counter)
     for entry in entries:

@@ -109,7 +109,12 @@ def write_network(
 
 
 def check_genesis_options(
-    directory: Path, validators: int | None, rollups: str | None, seed: int | None, allocations: tuple[str, ...] = ()
+    directory: Path,
+    validators: int | None,
+    rollups: str | None,
+    seed: int | None,
+    allocations: tuple[str, ...] = (),
+    state_files: tuple[str, ...] = (),
 ) -> None:
     """Raise `DevnetError` if an option is set and differs from the value that the devnet was created with."""
     _read_homes(directory, "val")  # An incompatible home is the more useful error.
@@ -122,6 +127,7 @@ def check_genesis_options(
         ("--validators", config.validators, validators in (None, config.validators)),
         ("--rollups", config.rollups, rollups is None or parse_rollups(rollups) == parse_rollups(config.rollups)),
         ("--alloc", " --alloc ".join(config.allocations) or None, allocations in ((), config.allocations)),
+        ("--genesis-state", " ".join(config.state_files) or None, state_files in ((), config.state_files)),
         ("--seed", config.seed, seed in (None, config.seed)),
     ):
         if not matches:

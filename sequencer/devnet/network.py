@@ -18,8 +18,12 @@ from sequencer.devnet.accounts import make_accounts, make_fee_balances, make_rol
 from sequencer.devnet.allocations import allocate
 from sequencer.devnet.executors import ExecutorConfig, ExecutorSpec, generate_executors, make_default_executors
 from sequencer.devnet.rollups import parse_rollups
+from sequencer.devnet.state_files import read_state_files
 from sequencer.errors import LocalError
+from sequencer.execution.vm.builtin.assets import verify_genesis_assets
+from sequencer.execution.vm.registry import BUILTIN_VMS
 from sequencer.node.home import VALIDATOR_HOSTS, NodeKeys, compute_peer_ids
+from sequencer.plugins import load_vm
 from sequencer.types.genesis import Genesis, GenesisValidator, Rollup, RollupKind
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Address
@@ -42,6 +46,8 @@ class DevnetConfig:
     name: str = "devnet"
     allocations: tuple[str, ...] = ()
     """The `--alloc` entries, each starting with a hex address."""
+    state_files: tuple[str, ...] = ()
+    """The `--genesis-state` entries."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,13 +89,14 @@ def generate_network(
         time_ms=SEEDED_GENESIS_TIME_MS if config.seed is not None else time.time_ns() // 1_000_000,
         scheme=SCHEME,
         validators=tuple(map(_make_validator, names, keys)),
-        rollups=_make_rollups(config.rollups, accounts, funded, executors),
+        rollups=_make_rollups(config, accounts, funded, executors),
         fee_balances=make_fee_balances(accounts, funded),
         parameters=_scale_timing(config.validators),
     )
     if config.allocations:
         genesis = allocate(genesis, config.allocations)
     genesis.verify()
+    verify_genesis_assets(genesis)
     return NetworkSpec(genesis, keys, accounts, executors)
 
 
@@ -114,9 +121,10 @@ def _make_validator(name: str, keys: NodeKeys) -> GenesisValidator:
 
 
 def _make_rollups(
-    text: str, accounts: Sequence[DevAccount], funded: Sequence[Address], executors: Sequence[ExecutorSpec]
+    network: DevnetConfig, accounts: Sequence[DevAccount], funded: Sequence[Address], executors: Sequence[ExecutorSpec]
 ) -> tuple[Rollup, ...]:
-    configs = parse_rollups(text)
+    configs = parse_rollups(network.rollups)
+    overrides = read_state_files(network.state_files, [config.name for config in configs])
     if unknown := {executor.config.rollup for executor in executors} - {config.name for config in configs}:
         raise LocalError(f"--executors: unknown rollup {min(unknown)!r}; add it to --rollups")
     rollups = []
@@ -127,8 +135,10 @@ def _make_rollups(
                 f"--executors: rollup {config.name!r} needs {config.executors} executors, got {len(members)}"
             )
         kind = RollupKind.EXTERNAL if members else RollupKind.EMBEDDED
-        state = make_rollup_state(config.vm, accounts, funded)
-        rollups.append(Rollup(number, config.name, config.vm, kind, state, members, config.chain_id))
+        entries = dict(make_rollup_state(config.vm, accounts, funded)) | overrides[config.name]
+        state = tuple(sorted((key, value) for key, value in entries.items() if value))
+        plugin = None if config.vm in BUILTIN_VMS else load_vm(config.vm).describe()
+        rollups.append(Rollup(number, config.name, config.vm, kind, state, members, config.chain_id, plugin))
     return tuple(rollups)
 
 

@@ -51,6 +51,7 @@ from sequencer.node.publisher import Publisher
 from sequencer.node.router import MessageRouter
 from sequencer.node.rpc_backend import NodeBackend
 from sequencer.node.verdict_gossip import VerdictGossip
+from sequencer.plugins import load_node_vms
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
 from sequencer.replica.snapshot_schedule import SnapshotLimits
@@ -164,6 +165,7 @@ def make_verdict_gossip(home: Home, network: Network) -> VerdictGossip:
 async def _load_replica(home: Home, index: int | None, store: NodeStore) -> Replica:
     """Recover the replica from the store. Blocks are replayed in a thread so that signals can still stop the node."""
     snapshot_bytes = min(SnapshotLimits().max_bytes, home.config.storage.retain_bytes // MIN_SNAPSHOTS_PER_RETENTION)
+    executor = find_executor_identity(home)
     config = ReplicaConfig(
         home.genesis,
         index,
@@ -171,9 +173,10 @@ async def _load_replica(home: Home, index: int | None, store: NodeStore) -> Repl
         verify_ed25519,
         home.config.validator.lane,
         home.config.p2p.gossip,
-        executor=find_executor_identity(home),
+        executor=executor,
         snapshot_limits=SnapshotLimits(max_bytes=snapshot_bytes),
         local_retain_heights=home.config.storage.retain_heights,
+        vms=load_node_vms(home.genesis, () if executor is None else (executor.rollup,)),
     )
     return await run_abandonable(lambda: Replica(config, store.load()))
 

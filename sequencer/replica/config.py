@@ -5,10 +5,12 @@ Executors are dedicated nodes that run an external rollup in place of the valida
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from sequencer.crypto.signatures import Signer, Verifier
+from sequencer.execution.vm.definition import VMDefinition
+from sequencer.execution.vm.registry import BUILTIN_VMS
 from sequencer.interop.attester import ExecutorIdentity
 from sequencer.replica.snapshot_schedule import SnapshotLimits
 from sequencer.types.genesis import Genesis
@@ -42,6 +44,8 @@ class ReplicaConfig:
     snapshot_limits: SnapshotLimits = field(default_factory=SnapshotLimits)
     local_retain_heights: int | None = None
     """The operator's choice of retention, which replaces the genesis parameter (L7)."""
+    vms: Mapping[str, VMDefinition] = field(default_factory=lambda: BUILTIN_VMS)
+    """The VM definitions by name, including the plug-ins of the rollups that this node executes."""
 
     @property
     def retain_heights(self) -> int:

@@ -9,10 +9,13 @@ A commitment holds the Merkle roots that result from executing a block. HELLO is
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Mapping
 
 from sequencer.errors import StoreError
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.snapshot_verification import verify_snapshot
+from sequencer.execution.vm.definition import VMDefinition
+from sequencer.execution.vm.registry import BUILTIN_VMS
 from sequencer.sync.state_sync import FetchedSnapshot
 from sequencer.types.effects import InstallSnapshot
 from sequencer.types.events import (
@@ -53,14 +56,16 @@ class SnapshotInstaller:
         """Whether an installation is in progress."""
         return self.engine is not None
 
-    def begin(self, fetched: FetchedSnapshot, genesis: Genesis) -> InstallSnapshot:
+    def begin(
+        self, fetched: FetchedSnapshot, genesis: Genesis, vms: Mapping[str, VMDefinition] = BUILTIN_VMS
+    ) -> InstallSnapshot:
         """Verify the snapshot and return the effect that installs it.
 
         Raises:
             StoreError: The snapshot does not match the certified commitment or is not canonically encoded.
         """
         verify_snapshot(fetched.data, fetched.manifest.commitment)
-        engine = ExecutionEngine.restore(genesis, fetched.data, fetched.manifest.header)
+        engine = ExecutionEngine.restore(genesis, fetched.data, fetched.manifest.header, vms=vms)
         # Accepting a non-canonical encoding would make the peers that offer the canonical one look faulty.
         if engine.take_snapshot() != fetched.data:
             raise StoreError(f"snapshot of height {fetched.manifest.height}: the encoding is not canonical")

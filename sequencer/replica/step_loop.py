@@ -122,7 +122,7 @@ class StepLoop:
                 components.state_sync.on_unneeded(now)
                 continue
             try:
-                effects.append(components.installer.begin(fetched, components.config.genesis))
+                effects.append(components.installer.begin(fetched, components.config.genesis, components.config.vms))
             except StoreError as error:
                 components.state_sync.on_invalid(fetched, str(error), now)
         effects.extend(components.state_sync.output.bans.drain())

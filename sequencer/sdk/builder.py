@@ -14,13 +14,15 @@ from sequencer.api.encoding import from_json
 from sequencer.api.erc7796 import ConditionalOptions
 from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.errors import LocalError
-from sequencer.execution.vm.builtin.interpreter import OPERATION_TABLES
-from sequencer.execution.vm.builtin.tracing import trace_access
+from sequencer.execution.vm.registry import make_vm_factory
+from sequencer.plugins import load_rollup_vm
+from sequencer.state.state_tree import StateTree
 from sequencer.types.bundle import (
     MAX_ACCESS_KEYS_PER_LEG,
     MAX_CONDITIONS_PER_LEG,
     MAX_ENTRIES_PER_LEG,
     PAY,
+    AccessMode,
     AccessSet,
     Argument,
     Bundle,
@@ -182,20 +184,37 @@ class BundleBuilder:
 def declare_access(bundle: Bundle, genesis: Genesis) -> Bundle:
     """Fill in the missing access sets of a bundle that touches an external rollup, by simulating its legs (A7).
 
-    Any other bundle is returned unchanged, because nodes derive its keys themselves. Legs on a VM that is not built in
-    are also left as they are. Raise `LocalError` if a leg uses too many keys.
+    Any other bundle is returned unchanged, because nodes derive its keys themselves. A leg on an external rollup
+    stays undeclared, and so claims the whole rollup, if its plug-in is not installed or cannot predict its keys.
+
+    Raises:
+        LocalError: A leg uses too many keys, or the keys of a leg on an embedded rollup cannot be derived.
     """
     if genesis.item_rules.executor_sets.keys().isdisjoint(bundle.rollups):
         return bundle
-    tables = {rollup.id: OPERATION_TABLES.get(rollup.vm) for rollup in genesis.rollups}
     legs = list(bundle.legs)
     for index, leg in enumerate(legs):
-        if leg.access is None and (operations := tables.get(leg.rollup)) is not None:
-            access = trace_access(leg, operations)
+        if leg.access is None and (access := _trace_access(leg, index, genesis)) is not None:
             if len(access) > MAX_ACCESS_KEYS_PER_LEG:
                 raise LocalError(f"legs[{index}]: uses more than {MAX_ACCESS_KEYS_PER_LEG} keys; split the leg")
             legs[index] = replace(leg, access=tuple(sorted(access.items())))
     return replace(bundle, legs=tuple(legs))
+
+
+def _trace_access(leg: Leg, index: int, genesis: Genesis) -> Mapping[str, AccessMode] | None:
+    rollup = next((rollup for rollup in genesis.rollups if rollup.id == leg.rollup), None)
+    if rollup is None or rollup.chain_id:
+        return None  # The stateless checks reject the leg with a better explanation.
+    try:
+        definition = load_rollup_vm(rollup)
+    except LocalError:
+        if rollup.kind is RollupKind.EXTERNAL:
+            return None
+        raise
+    access = make_vm_factory(definition, rollup, genesis)(StateTree()).trace_access(leg)
+    if access is None and rollup.kind is RollupKind.EMBEDDED:
+        raise LocalError(f"legs[{index}].access: the VM {rollup.vm!r} cannot predict this leg's keys; declare them")
+    return access
 
 
 def make_unique(bundle: Bundle) -> Bundle:

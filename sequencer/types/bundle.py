@@ -58,6 +58,11 @@ Identifier: TypeAlias = Annotated[str, Meta(pattern=_NAME.pattern)]
 """The name of an operation or of one of its outputs."""
 
 
+def is_valid_key(value: object) -> bool:
+    """Return whether `value` is a valid `StateKey`."""
+    return type(value) is str and _KEY.match(value) is not None
+
+
 def validate_key(value: object, path: str) -> str:
     """Return `value` if it is a valid `StateKey`, or raise `DecodeError` at `path`."""
     if type(value) is not str or not _KEY.match(value):

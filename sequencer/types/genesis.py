@@ -102,18 +102,28 @@ class RollupKind(str, enum.Enum):
     """Only the rollup's own executors execute it. Other nodes rely on their attestations."""
 
 
+class Plugin(WireStruct, frozen=True):
+    """What every node must know about a VM that is not built in, even if it does not execute that VM (A40)."""
+
+    version: Annotated[str, Meta(pattern=r"\A[A-Za-z0-9.+_-]{1,32}\Z")]
+    has_balances: bool
+    """Whether the VM has the built-in transfer operations, so that it can receive messages (A19)."""
+
+
 class Rollup(WireStruct, frozen=True):
     """A rollup's configuration and initial state."""
 
     id: Annotated[int, Meta(ge=1, le=U32_MAX)]
     name: _Name
     vm: Annotated[str, Meta(max_length=32)]
-    """The name of a registered VM, such as "transfer" or "amm"."""
+    """The name of a built-in or installed VM, such as "transfer" or "amm"."""
     kind: RollupKind
     state: Annotated[tuple[tuple[StateKey, StoredValue], ...], Meta(max_length=MAX_GENESIS_ENTRIES)]
     executors: Annotated[tuple[GenesisExecutor, ...], Meta(max_length=MAX_EXECUTORS)] = ()
     chain_id: Annotated[int, Meta(ge=0, le=MAX_CHAIN_ID)] = 0
     """The EIP-155 chain id of a rollup that executes Ethereum transactions, and 0 for any other."""
+    plugin: Plugin | None = None
+    """None if the VM is built in."""
 
     def validate(self) -> None:
         if self.name == SYSTEM_NAME:

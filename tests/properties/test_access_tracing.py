@@ -7,8 +7,8 @@ from itertools import product
 
 import pytest
 
-from sequencer.execution.vm.builtin.interpreter import OPERATION_TABLES, make_builtin_factories
 from sequencer.execution.vm.interface import BlockContext, LegFailure
+from sequencer.execution.vm.registry import BUILTIN_VMS, make_vm_factories
 from sequencer.simulation.reference.access import read_access
 from sequencer.simulation.reference.legs import RollupTable
 from sequencer.state.state_tree import build_tree
@@ -18,9 +18,9 @@ from tests.support.execution import BETA, BOB, GENESIS, EngineHarness, make_leg
 VALUES: tuple[Argument, ...] = (0, 1, OutputReference(0, "out"), "USD", "ETH", "kv/x", BOB)
 
 
-@pytest.mark.parametrize("name", OPERATION_TABLES["amm"])
+@pytest.mark.parametrize("name", BUILTIN_VMS["amm"].operations)
 def test_A7_declaring_the_traced_keys_never_changes_a_result(name: str) -> None:
-    vm = make_builtin_factories(GENESIS)[BETA](build_tree(GENESIS.get_rollup(BETA).state))
+    vm = make_vm_factories(GENESIS)[BETA](build_tree(GENESIS.get_rollup(BETA).state))
     chain, rollups, successes = EngineHarness(), RollupTable.from_genesis(GENESIS), 0
     for arguments in (each for count in range(5) for each in product(VALUES, repeat=count)):
         leg = make_leg(BETA, Operation(name, arguments))

@@ -20,6 +20,7 @@ IO_PACKAGES = {
     "examples",
     "keys.py",
     "node",
+    "plugins.py",
     "rpc",
     "sdk",
     "simulation",

@@ -19,8 +19,8 @@ from sequencer.devnet.load.generator import LoadGenerator, Phase, ProgressCallba
 from sequencer.devnet.load.tracker import LoadReport
 from sequencer.devnet.load.traffic import VALID_HEIGHTS, LoadTx
 from sequencer.errors import LocalError
-from sequencer.execution.vm.builtin.interpreter import get_operations
 from sequencer.execution.vm.builtin.transfer import make_balance_key
+from sequencer.plugins import find_operations
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError, UnreachableError
@@ -131,10 +131,10 @@ class MixedTraffic:
         rollup = self._rollups[index]
         if rollup.vm == DATA_VM:
             builder.add_data(rollup.name, payer, [f"load {number}".encode()])
-        elif "swap" in get_operations(rollup.vm):
+        elif "swap" in find_operations(rollup):
             pair = (LOAD_ASSET, OTHER_ASSET) if turn % 2 else (OTHER_ASSET, LOAD_ASSET)
             builder.add_leg(rollup.name, payer, [operation("swap", *pair, SWAP_AMOUNT, 1)])
-        elif "transfer" in get_operations(rollup.vm):
+        elif "transfer" in find_operations(rollup):
             recipient, _, _ = self._channels[(number + 1) % len(self._channels)]
             builder.add_leg(rollup.name, payer, [operation("transfer", LOAD_ASSET, recipient.address, 1)])
         else:
@@ -147,12 +147,12 @@ class MixedTraffic:
         rollups = self._stateful
         count = min(len(rollups), 2 + unique[0] % (MAX_ROLLUPS_PER_BUNDLE - 1))
         chosen = [rollups[(unique[0] // 2 + step) % len(rollups)] for step in range(max(2, count))]
-        chosen.sort(key=lambda rollup: "transfer" not in get_operations(rollup.vm))
+        chosen.sort(key=lambda rollup: "transfer" not in find_operations(rollup))
         return [_make_marker(rollup, bytes([leg]) + unique[1:]) for leg, rollup in enumerate(chosen)]
 
 
 def _make_marker(rollup: Rollup, address: bytes) -> LegMarker:
-    if "transfer" in get_operations(rollup.vm):
+    if "transfer" in find_operations(rollup):
         key = make_balance_key(LOAD_ASSET, address)
         return LegMarker(rollup.name, key, operation("transfer", LOAD_ASSET, address, 1))
     key = f"kv/load/{address.hex()}"

@@ -41,6 +41,8 @@ class ExecutionConfig:
     """The number of heights for which a pending bundle may delay another item (A25)."""
     evm_rollups: Collection[RollupId] = ()
     """The embedded EVM rollups."""
+    plugin_rollups: Collection[RollupId] = ()
+    """The rollups whose VMs are not built in."""
 
 
 class BundleOutcome(NamedTuple):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from sequencer.execution.atomicity.outcome import BundleOutcome, ExecutionConfig
 from sequencer.execution.atomicity.system_state import STATE_BYTES_KEY, make_fee_balance_key
+from sequencer.execution.vm.plugin import compute_max_growth
 from sequencer.state.journal import Journal
 from sequencer.types.bundle import Bundle
 from sequencer.types.outcome import Status
@@ -24,7 +25,11 @@ def compute_state_fee(growth: int, parameters: Parameters) -> int:
 
 def compute_state_deposit(bundle: Bundle, config: ExecutionConfig) -> int:
     """Return a bound on the state fee. Withholding it stops a payer from aborting a pending bundle by spending."""
-    growth = sum(leg.max_growth for leg in bundle.legs if not config.is_external[leg.rollup])
+    growth = sum(
+        compute_max_growth(leg) if leg.rollup in config.plugin_rollups else leg.max_growth
+        for leg in bundle.legs
+        if not config.is_external[leg.rollup]
+    )
     return compute_state_fee(growth, config.parameters)
 
 

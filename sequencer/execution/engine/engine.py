@@ -40,9 +40,10 @@ from sequencer.execution.engine.snapshot import EngineSnapshot, ExternalSnapshot
 from sequencer.execution.messaging.outbox import OutboxTracker
 from sequencer.execution.messaging.reserves import make_genesis_reserves
 from sequencer.execution.vm.builtin.assets import verify_genesis_assets
+from sequencer.execution.vm.definition import VMDefinition
 from sequencer.execution.vm.evm.vm import seal_genesis
-from sequencer.execution.vm.interface import VM, BlockContext, VMFactory
-from sequencer.execution.vm.registry import make_vm_factories
+from sequencer.execution.vm.interface import VM, BlockContext
+from sequencer.execution.vm.registry import BUILTIN_VMS, make_vm_factories
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import StateTree, build_tree
 from sequencer.types.attestation import Attestation
@@ -62,16 +63,19 @@ MAX_DRY_RUN_BACKLOG = 2_048
 NO_ROLLUPS: frozenset[RollupId] = frozenset()
 
 
-def make_execution_config(genesis: Genesis, vm_factories: Mapping[RollupId, VMFactory] | None) -> ExecutionConfig:
-    """Read the execution settings from the genesis. Without `vm_factories`, it names the VMs too."""
+def make_execution_config(
+    genesis: Genesis, external_rollups: Collection[RollupId], vms: Mapping[str, VMDefinition]
+) -> ExecutionConfig:
+    """Read the execution settings from the genesis, and prepare the VMs of the rollups that this node executes."""
     return ExecutionConfig(
         {rollup.id: rollup.kind is RollupKind.EXTERNAL for rollup in genesis.rollups},
         {SYSTEM_NAMESPACE: SYSTEM_NAME} | {rollup.id: rollup.name for rollup in genesis.rollups},
-        vm_factories or make_vm_factories(genesis),
+        make_vm_factories(genesis, external_rollups, vms),
         genesis.parameters,
         genesis.item_rules.min_decide_within,
         genesis.blocking_heights,
         tuple(genesis.item_rules.evm_rollups.values()),
+        frozenset(rollup.id for rollup in genesis.rollups if rollup.plugin is not None),
     )
 
 
@@ -104,19 +108,19 @@ class ExecutionEngine(ExecutedState):
         self,
         genesis: Genesis,
         external_rollups: frozenset[RollupId] = NO_ROLLUPS,
-        vm_factories: Mapping[RollupId, VMFactory] | None = None,
+        vms: Mapping[str, VMDefinition] = BUILTIN_VMS,
     ) -> None:
         """Start at height 0.
 
         Args:
             genesis: The network definition.
             external_rollups: The external rollups that this node executes.
-            vm_factories: A VM for every rollup. The default is the VMs that the genesis names.
+            vms: The VM definitions by name. They must cover the rollups that this node executes.
 
         Raises:
             LocalError: The genesis has invalid balances or an unknown VM, or a listed rollup is not external.
         """
-        config = make_execution_config(genesis, vm_factories)
+        config = make_execution_config(genesis, external_rollups, vms)
         states = make_genesis_states(genesis)
         entries = make_genesis_execution_entries(states)
         commitment = make_genesis_commitment(genesis, entries)
@@ -133,7 +137,7 @@ class ExecutionEngine(ExecutedState):
         snapshot: bytes,
         header: BlockHeader,
         external_rollups: frozenset[RollupId] = NO_ROLLUPS,
-        vm_factories: Mapping[RollupId, VMFactory] | None = None,
+        vms: Mapping[str, VMDefinition] = BUILTIN_VMS,
     ) -> ExecutionEngine:
         """Resume from the snapshot taken after `header`. An external rollup whose state it lacks is frozen.
 
@@ -149,7 +153,12 @@ class ExecutionEngine(ExecutedState):
         version = StateVersion(header, decoded.decided[-1].commitment, entries, states, decoded.pending, {})
         engine = cls.__new__(cls)
         engine._set_up(
-            genesis, make_execution_config(genesis, vm_factories), version, decoded.decided, external_rollups, audits
+            genesis,
+            make_execution_config(genesis, external_rollups, vms),
+            version,
+            decoded.decided,
+            external_rollups,
+            audits,
         )
         return engine
 

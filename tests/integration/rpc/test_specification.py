@@ -17,7 +17,7 @@ import trio
 from sequencer.api import methods
 from sequencer.api.encoding import from_json, to_json
 from sequencer.api.errors import ErrorCode
-from sequencer.execution.vm.builtin.interpreter import OPERATION_TABLES
+from sequencer.execution.vm.registry import BUILTIN_VMS
 from sequencer.rpc.limits import RpcLimits
 from sequencer.rpc.methods import HANDLERS
 from tests.integration.rpc.conftest import RunningServer
@@ -59,8 +59,8 @@ def test_every_declared_method_has_a_handler_and_a_json_schema() -> None:
 
 def test_documented_operations_match_the_vms() -> None:
     (table,) = read_tables(get_section(DOCUMENT, "Operations"))
-    for vm, operations in OPERATION_TABLES.items():
-        assert {strip_code(row[1]) for row in table if vm in row[0]} == operations.keys()
+    for vm, definition in BUILTIN_VMS.items():
+        assert {strip_code(row[1]) for row in table if vm in row[0]} == definition.operations.keys()
 
 
 def test_documented_error_codes_match_the_enum() -> None:

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.errors import LocalError
 from sequencer.execution.vm.builtin.amm import compute_amount_out
 from sequencer.execution.vm.builtin.context import LegContext, LegOrigin, Revert, Value
-from sequencer.execution.vm.builtin.interpreter import OPERATION_TABLES, get_operations
+from sequencer.execution.vm.registry import BUILTIN_VMS
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import build_tree
 from sequencer.types.primitives import StateValue
@@ -22,7 +21,7 @@ def make_context(*entries: tuple[str, StateValue]) -> LegContext:
 
 
 def run(vm: str, operation: str, context: LegContext, *arguments: Value) -> None:
-    OPERATION_TABLES[vm][operation](context, arguments)
+    BUILTIN_VMS[vm].operations[operation](context, arguments)
 
 
 def get_code(vm: str, operation: str, context: LegContext, *arguments: Value) -> str:
@@ -31,13 +30,8 @@ def get_code(vm: str, operation: str, context: LegContext, *arguments: Value) ->
     return caught.value.code
 
 
-def test_unknown_vm_error_lists_the_known_names() -> None:
-    with pytest.raises(LocalError, match="amm, data, key_value, transfer"):
-        get_operations("evm")
-
-
 def test_every_executing_vm_has_the_key_value_operations() -> None:
-    assert all({"set", "delete", "add"} <= set(vm) for name, vm in OPERATION_TABLES.items() if name != "data")
+    assert all({"set", "delete", "add"} <= set(vm.operations) for vm in BUILTIN_VMS.values() if vm.operations)
 
 
 def test_transfer_moves_and_exports_the_amount() -> None:

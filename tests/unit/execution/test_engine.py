@@ -16,8 +16,10 @@ from sequencer.execution.engine.block_run import OUTCOMES_PER_WORK, WORK_PER_FLU
 from sequencer.execution.engine.commitments import compute_namespace_entries, compute_outcome_root
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.history import PROOF_HEIGHTS
-from sequencer.execution.vm.builtin.interpreter import BuiltinVM, make_builtin_factories
+from sequencer.execution.vm.builtin.interpreter import BuiltinVM
+from sequencer.execution.vm.definition import VMDefinition
 from sequencer.execution.vm.interface import BlockContext, Outputs
+from sequencer.execution.vm.registry import BUILTIN_VMS
 from sequencer.state.state_proof import KeyProof
 from sequencer.types.bundle import Bundle
 from sequencer.types.leaves import encode_envelope_leaf, encode_leg_leaf
@@ -275,16 +277,13 @@ class CustomVM(BuiltinVM):
 
 
 def test_A8_custom_vm_commits_aborts_and_restores_together_with_builtin_ones() -> None:
-    factories = make_builtin_factories(GENESIS)
-    factories[GAMMA] = partial(CustomVM, {}, ())
+    vms = {**BUILTIN_VMS, "key_value": VMDefinition(make_factory=lambda rollup, genesis: partial(CustomVM, {}, ()))}
     harness = EngineHarness()
-    harness.engine = ExecutionEngine(GENESIS, vm_factories=factories)
+    harness.engine = ExecutionEngine(GENESIS, vms=vms)
     committed = harness.make_bundle(make_leg(GAMMA), LEG)
     aborted = harness.make_bundle(make_leg(GAMMA), make_leg(ALPHA, transfer(BOB, 2**63)))
     block = harness.execute(committed, aborted)
     assert (harness.get(GAMMA, "last_bundle"), harness.get(GAMMA, "sealed")) == (committed.id, 1)
-    harness.engine = ExecutionEngine.restore(
-        GENESIS, harness.engine.take_snapshot(), block.header, vm_factories=factories
-    )
+    harness.engine = ExecutionEngine.restore(GENESIS, harness.engine.take_snapshot(), block.header, vms=vms)
     harness.execute()
     assert (harness.get(GAMMA, "last_bundle"), harness.get(GAMMA, "sealed")) == (committed.id, 2)

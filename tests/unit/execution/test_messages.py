@@ -34,7 +34,7 @@ from sequencer.execution.vm.builtin.context import (
     Value,
     make_outbox_key,
 )
-from sequencer.execution.vm.builtin.interpreter import OPERATION_TABLES, make_builtin_factories
+from sequencer.execution.vm.registry import BUILTIN_VMS, make_vm_factories
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import build_tree
 from sequencer.types.bundle import Operation
@@ -47,7 +47,7 @@ from tests.support.execution import ALICE, ALPHA, BALANCE, BETA, BOB, GAMMA, GEN
 USD_ALICE, USD_BOB = f"balance/USD/{ALICE.hex()}", f"balance/USD/{BOB.hex()}"
 U64 = 2**64 - 1
 BUNDLE_ID = bytes(range(32))
-VM_FACTORIES = make_builtin_factories(GENESIS)
+VM_FACTORIES = make_vm_factories(GENESIS)
 
 
 def make_context(*entries: tuple[str, StateValue]) -> LegContext:
@@ -55,7 +55,7 @@ def make_context(*entries: tuple[str, StateValue]) -> LegContext:
 
 
 def send(context: LegContext, *arguments: Value) -> None:
-    OPERATION_TABLES["transfer"]["send"](context, arguments)
+    BUILTIN_VMS["transfer"].operations["send"](context, arguments)
 
 
 def make_message(number: int = 0, amount: int = 7) -> CrossRollupMessage:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from sequencer.execution.vm.builtin import amm, conditions, context, interpreter, key_value, transfer
-from sequencer.execution.vm.builtin.interpreter import OPERATION_TABLES
+from sequencer.execution.vm.registry import BUILTIN_VMS
 from sequencer.types.outcome import Reason
 from tests.support.repository import ROOT
 from tests.unit.specs.markdown import get_section, read_document, read_tables, strip_code
@@ -33,7 +33,7 @@ def test_operations_match_the_built_in_vms() -> None:
     own = {"key_value": (key_value,), "transfer": (transfer,), "amm": (amm,), "data": ()}
     operations = {name: [name for module in modules for name in module.OPERATIONS] for name, modules in own.items()}
     assert documented == {(name, operation) for name, names in operations.items() for operation in names}
-    assert set(own) == set(OPERATION_TABLES)
+    assert set(own) == {name for name, vm in BUILTIN_VMS.items() if vm.make_factory is None}
 
 
 def test_revert_codes_match_the_code() -> None:

@@ -6,7 +6,7 @@ import ast
 import re
 
 from sequencer.api.errors import ErrorCode
-from sequencer.execution.vm.builtin.interpreter import OPERATION_TABLES
+from sequencer.execution.vm.registry import BUILTIN_VMS
 from sequencer.types.outcome import Reason
 from tests.support.repository import ROOT, get_sources
 from tests.unit.specs.markdown import Section, get_section, read_document, read_tables, split_sections, strip_code
@@ -55,7 +55,7 @@ def test_scanner_finds_a_new_revert_code() -> None:
 def test_operations_in_atomicity_match_the_code() -> None:
     (rows, _) = read_tables(next(s for s in split_sections(ATOMICITY) if s.title == "Built-in VMs"))
     documented = {strip_code(row[1]) for row in rows}
-    assert documented == {operation for operations in OPERATION_TABLES.values() for operation in operations}
+    assert documented == {operation for vm in BUILTIN_VMS.values() for operation in vm.operations}
 
 
 def test_error_codes_in_rpc_match_the_code() -> None:

@@ -1,4 +1,4 @@
-"""The environment in which the operations of a built-in VM run.
+"""The environment in which the operations of a VM run.
 
 `LegContext` gives an operation access to its rollup's state and enforces the leg's access set, the list of keys that
 the leg declared in advance (A7). The `parse_*` functions validate arguments. All failures raise `Revert`.
@@ -12,6 +12,7 @@ from typing import TypeAlias, TypeVar
 from msgspec import Struct, field
 
 from sequencer.codec import U64_MAX
+from sequencer.execution.vm.interface import BlockContext
 from sequencer.state.journal import Journal
 from sequencer.types.bundle import AccessMode
 from sequencer.types.cross_rollup import CrossRollupMessage
@@ -25,6 +26,8 @@ OUTBOX_PREFIX = "outbox/"
 MAX_SENDS_PER_LEG = 16
 ADDRESS_BYTES = 32
 MAX_ASSET_LENGTH = 16
+NO_BLOCK = BlockContext(0, 0)
+"""Stands for the block when the keys of a leg are traced."""
 
 _T = TypeVar("_T", int, str, bytes)
 
@@ -65,6 +68,8 @@ class LegContext(Struct):
     access: Mapping[str, AccessMode] | None
     """The declared keys, or None if the leg may access every key."""
     origin: LegOrigin
+    block: BlockContext = NO_BLOCK
+    """The height and time of the block that contains the bundle (A10)."""
     operation_index: int = 0
     send_count: int = 0
     outputs: dict[str, int] = field(default_factory=dict)
@@ -83,6 +88,11 @@ class LegContext(Struct):
         if isinstance(value, bytes):
             raise Revert("NOT_AN_AMOUNT", f"{key} holds an amount", "bytes")
         return value or 0
+
+    def get_bytes(self, key: str) -> bytes:
+        """Return a key's bytes, which are empty if it is absent or holds an amount."""
+        value = self.get(key)
+        return value if isinstance(value, bytes) else b""
 
     def set(self, key: str, value: StateValue | None) -> None:
         """Write a key. Revert with ACCESS unless it is declared for writing, or with OVERFLOW above the u64 range."""
@@ -104,7 +114,8 @@ class LegContext(Struct):
         self.journal.set(make_outbox_key(message.id), message.to_bytes())
 
 
-OperationTable: TypeAlias = Mapping[str, Callable[[LegContext, tuple[Value, ...]], None]]
+OperationFunction: TypeAlias = Callable[[LegContext, tuple[Value, ...]], None]
+OperationTable: TypeAlias = Mapping[str, OperationFunction]
 """Operations by name. An operation may raise only `Revert`.
 
 Access tracing needs two more properties. An operation's keys must not depend on stored values or integer arguments. A

@@ -7,44 +7,19 @@ checks a leg's conditions, runs its operations in order and stops at the first o
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from functools import partial
 from typing import Any
 
 from sequencer.codec import U64_MAX
-from sequencer.errors import LocalError
-from sequencer.execution.vm.builtin import amm, key_value, transfer
+from sequencer.execution.vm.builtin import transfer
 from sequencer.execution.vm.builtin.conditions import check_condition
 from sequencer.execution.vm.builtin.context import LegContext, LegOrigin, OperationTable, Revert, Value, make_outbox_key
 from sequencer.execution.vm.builtin.tracing import trace_access
-from sequencer.execution.vm.interface import BlockContext, LegFailure, Outputs, VMFactory
+from sequencer.execution.vm.interface import BlockContext, LegFailure, Outputs
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import StateTree, Writes
-from sequencer.types.bundle import SEND, AccessMode, Argument, Bundle, Leg, OutputReference
+from sequencer.types.bundle import AccessMode, Argument, Bundle, Leg, OutputReference
 from sequencer.types.cross_rollup import CrossRollupMessage
-from sequencer.types.genesis import DATA_VM, EVM_VM, Genesis
 from sequencer.types.primitives import Digest, RollupId
-
-OPERATION_TABLES: Mapping[str, OperationTable] = {
-    "amm": {**key_value.OPERATIONS, **transfer.OPERATIONS, **amm.OPERATIONS},
-    DATA_VM: {},  # Validators order the entries of a data leg and never interpret them (A22).
-    EVM_VM: {},  # It executes Ethereum transactions instead (A29).
-    "key_value": key_value.OPERATIONS,
-    "transfer": {**key_value.OPERATIONS, **transfer.OPERATIONS},
-}
-
-
-def get_operations(name: str) -> OperationTable:
-    """Return the operations of a built-in VM, or raise `LocalError` if the name is unknown."""
-    if name not in OPERATION_TABLES:
-        raise LocalError(f"unknown VM {name!r}; choose one of {', '.join(sorted(OPERATION_TABLES))}")
-    return OPERATION_TABLES[name]
-
-
-def make_builtin_factories(genesis: Genesis) -> dict[RollupId, VMFactory]:
-    """Return a VM factory for every rollup, or raise `LocalError` if the genesis names an unknown VM."""
-    tables = {rollup.id: get_operations(rollup.vm) for rollup in genesis.rollups}
-    destinations = frozenset(rollup for rollup, table in tables.items() if SEND in table)
-    return {rollup: partial(BuiltinVM, table, destinations) for rollup, table in tables.items()}
 
 
 class BuiltinVM:
@@ -62,7 +37,7 @@ class BuiltinVM:
         leg = bundle.legs[index]
         origin = LegOrigin(leg.rollup, bundle.id, index, self._destinations)
         # mutant: access_undeclared
-        context = LegContext(self._journal, leg.signer, leg.access_modes, origin)
+        context = LegContext(self._journal, leg.signer, self._get_access(leg), origin, block)
         for step, condition in enumerate(leg.conditions):
             try:
                 check_condition(condition, context, block)
@@ -79,6 +54,10 @@ class BuiltinVM:
         except Revert as revert:
             return _make_failure(origin, f"operations[{context.operation_index}]", revert)
         return context.outputs
+
+    def _get_access(self, leg: Leg) -> Mapping[str, AccessMode] | None:
+        """Return the keys to which the leg is confined, or None if it may use any."""
+        return leg.access_modes
 
     def trace_access(self, leg: Leg) -> Mapping[str, AccessMode] | None:
         return trace_access(leg, self._operations)

@@ -14,7 +14,6 @@ from msgspec import field
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.execution.vm.builtin.conditions import check_condition
 from sequencer.execution.vm.builtin.context import LegContext, LegOrigin, OperationTable, Revert
-from sequencer.execution.vm.interface import BlockContext
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import StateTree
 from sequencer.types.bundle import AccessMode, Leg, OutputReference
@@ -49,7 +48,7 @@ def trace_access(leg: Leg, operations: OperationTable) -> dict[str, AccessMode]:
     context = _TracingContext(Journal(StateTree()), leg.signer, None, LegOrigin(leg.rollup, ZERO_DIGEST, 0, ()))
     for condition in leg.conditions:
         with suppress(Revert):
-            check_condition(condition, context, BlockContext(0, 0))
+            check_condition(condition, context, context.block)
     for operation in leg.operations:
         if operation.name in operations:
             arguments = [PLACEHOLDER if isinstance(each, OutputReference) else each for each in operation.arguments]

@@ -30,11 +30,11 @@ EMPTY_BLOCK_SECONDS = 2
 LOGS_PER_SLICE = 128
 
 
-def make_evm_factory(rollup: Rollup, parameters: Parameters) -> VMFactory:
+def make_evm_factory(rollup: Rollup, genesis: Genesis) -> VMFactory:
     """Load the interpreter and return the factory of a rollup's VM."""
     from sequencer.execution.vm.evm.pyevm.interpreter import execute_transaction
 
-    return partial(EvmVM, rollup, parameters, execute_transaction)
+    return partial(EvmVM, rollup, genesis.parameters, execute_transaction)
 
 
 def seal_genesis(state: StateTree, rollup: Rollup, genesis: Genesis) -> StateTree:
