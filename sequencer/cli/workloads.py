@@ -27,6 +27,7 @@ def example(
     """Run an example against a devnet.
 
     \b
+    arbitrage      Swaps on two EVM chains, sent separately and as a bundle
     swap           An atomic swap across two rollups, then one that aborts
     guard          A payment with a condition that spans two rollups
     message        An asynchronous transfer to another rollup
@@ -78,10 +79,12 @@ def load(
 
 def bench(
     workload: Annotated[
-        Literal["transfer", "bundle", "data"], Option(help="Transfers, two-leg bundles or 512-byte data entries.")
+        Literal["transfer", "bundle", "data", "erc20"],
+        Option(help="Transfers, two-leg bundles, 512-byte data entries or ERC-20 transfers."),
     ] = "transfer",
     rate: Annotated[
-        float | None, Option(metavar="N", help="Transactions per second (default 500), or entries (default 5,000).")
+        float | None,
+        Option(metavar="N", help="Transactions or entries per second (default 500; data 5,000; erc20 200)."),
     ] = None,
     seconds: Annotated[float, Option(metavar="N", help="Duration of the run, or of each step of a sweep.")] = 10,
     accounts: Annotated[int, Option(metavar="N", help="Number of accounts that send and receive.")] = 10_000,

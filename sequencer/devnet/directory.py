@@ -33,7 +33,6 @@ from sequencer.node.config import NodeConfig, P2pConfig
 from sequencer.node.config_file import override
 from sequencer.node.home import Home, get_p2p_addresses, read_home, write_config, write_home
 from sequencer.types.genesis import Genesis
-from sequencer.types.primitives import Address
 
 CONFIG_FILE = "devnet.json"
 GENESIS_FILE = "genesis.bin"
@@ -69,13 +68,14 @@ def is_devnet(directory: Path) -> bool:
 
 
 def create(
-    directory: Path, config: DevnetConfig, options: RunOptions, funded: Sequence[Address] = ()
+    directory: Path, config: DevnetConfig, options: RunOptions, network: NetworkSpec | None = None
 ) -> tuple[Home, ...]:
     """Create a devnet and return the homes of its validators, executors and full nodes, in that order.
 
-    `devnet.json` is written last, so that an incomplete directory is never resumed.
+    The `network` is generated from `config` unless it is given. `devnet.json` is written last, so that an
+    incomplete directory is never resumed.
     """
-    network = generate_network(config, funded=funded)
+    network = network or generate_network(config)
     configs = make_configs(network)
     count = len(configs)
     configs += _make_full_node_configs(name_full_nodes(options.full_nodes), configs)

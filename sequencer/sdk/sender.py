@@ -20,7 +20,7 @@ from sequencer.sdk.errors import ClientError, UnreachableError
 from sequencer.sdk.finality import FinalBlock
 from sequencer.sdk.send_queue import Completion, NodeQueue, SendQueue
 from sequencer.sdk.transport import RESPONSE_TIMEOUT_SECONDS, Backoff, Connection, Endpoint
-from sequencer.types.item import SignedBundle
+from sequencer.types.item import ClientItem
 from sequencer.types.primitives import Address, Digest, Height
 
 KEEP_ALIVE_SECONDS = 5.0
@@ -125,22 +125,24 @@ class Sender:
     def is_full(self) -> bool:
         return len(self._queue) >= self._max_transactions or self._queue.size_bytes >= self._max_bytes
 
-    async def send(self, signed: SignedBundle, tag: object = None) -> None:
+    async def send(self, signed: ClientItem, tag: object = None) -> None:
         """Like `send_nowait`, but wait while the queue is full."""
         await trio.lowlevel.checkpoint()
         while self.is_full:
             await self._completed.park()
         self.send_nowait(signed, tag)
 
-    def send_nowait(self, signed: SignedBundle, tag: object = None) -> None:
+    def send_nowait(self, signed: ClientItem, tag: object = None) -> None:
         """Queue a transaction. Its `Completion` will carry `tag`.
+
+        The channel of an `EvmBundle` consists of the nonces of its first leg's sender on that leg's rollup.
 
         Raises:
             trio.WouldBlock: The queue is full.
             LocalError: The transaction is oversized or already open, or the sender is closed.
         """
-        bundle = signed.bundle
-        self.send_raw_nowait(signed.item_bytes, signed.id, bundle.payer, bundle.channel, bundle.sequence, tag)
+        (payer, channel), sequence = signed.nonces[0]
+        self.send_raw_nowait(signed.item_bytes, signed.id, payer, channel, sequence, tag)
 
     def send_raw_nowait(
         self, item: bytes, item_id: Digest, payer: Address, channel: int, sequence: int, tag: object = None

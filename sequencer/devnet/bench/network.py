@@ -18,7 +18,8 @@ import psutil
 import trio
 
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
-from sequencer.devnet.bench.workloads import WORKLOADS, BenchTraffic
+from sequencer.devnet.bench.bare_vm import BareVm
+from sequencer.devnet.bench.workloads import WORKLOADS
 from sequencer.devnet.directory import RunOptions, create
 from sequencer.devnet.load.generator import LoadGenerator, Phase, ProgressCallback
 from sequencer.devnet.load.tracker import LoadReport
@@ -26,16 +27,15 @@ from sequencer.devnet.network import DevnetConfig
 from sequencer.devnet.process import NodeProcess, fork_node, require_running, stop_nodes, wait_until_ready
 from sequencer.devnet.temporary import temporary_directory
 from sequencer.errors import LocalError
-from sequencer.sdk.builder import Account
 from sequencer.sdk.client import Client
 from sequencer.types.genesis import Genesis
 
 DEFAULT_ACCOUNTS = 10_000
-MAX_ACCOUNTS = 100_000
 ACCEPT_SECONDS = 2.0
 """How long the SDK retries a transaction that overloaded validators reject."""
 SAMPLE_SECONDS = 0.25
 VERIFICATIONS_PER_SAMPLE = 12
+BARE_TRANSACTIONS_PER_SAMPLE = 6
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +49,8 @@ class BenchReport:
     verify_samples_us: Sequence[float]
     rss_mb: float
     """The greatest resident memory sampled from any validator."""
+    bare_vm_us: float | None = None
+    """The CPU time per transaction of the EVM without a node, if the workload consists of Ethereum transactions."""
 
     @property
     def verify_us(self) -> float:
@@ -64,7 +66,7 @@ class BenchReport:
     def to_json(self) -> dict[str, object]:
         """Return the result of a run with one phase."""
         final = self.load.final
-        return {
+        result = {
             **self.load.to_json(),
             "cpu_us_per_tx": round(1e6 * self.cpu_seconds / final, 1) if final else None,
             "verify_us": self.verify_us,
@@ -73,6 +75,11 @@ class BenchReport:
             "client_cpu_us_per_tx": round(1e6 * self.client_cpu_seconds / final, 1) if final else None,
             "rss_mb": self.rss_mb,
         }
+        if self.bare_vm_us is not None and self.cpu_seconds:
+            result["per_cpu_s"] = round(final / self.cpu_seconds, 1)
+            result["bare_vm_per_cpu_s"] = round(1e6 / self.bare_vm_us, 1)
+            result["bare_vm_ratio"] = round(final / self.cpu_seconds * self.bare_vm_us / 1e6, 2)
+        return result
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,6 +89,7 @@ class BenchNetwork:
     genesis: Genesis
     nodes: list[NodeProcess]
     generator: LoadGenerator
+    bare_vm: BareVm | None = None
 
     def run(self, *phases: Phase, on_second: ProgressCallback = None) -> BenchReport:
         """Sign the transactions, send them and wait for their outcomes."""
@@ -105,10 +113,12 @@ class BenchNetwork:
         rss_mb, verify_us = [], []
 
         async def sample() -> None:
-            # A shared machine's speed varies from second to second, so V must cover the same period as the CPU time.
+            # A shared machine's speed varies from second to second, so baselines must cover the period of the run.
             while True:
                 rss_mb.append(self.read_rss_mb())
                 verify_us.append(measure_verify_us(VERIFICATIONS_PER_SAMPLE))
+                if self.bare_vm:
+                    self.bare_vm.execute(BARE_TRANSACTIONS_PER_SAMPLE)
                 await trio.sleep(SAMPLE_SECONDS)
 
         async with Client([node.rpc for node in self.nodes], self.genesis) as client, trio.open_nursery() as nursery:
@@ -117,7 +127,8 @@ class BenchNetwork:
             reports = await self.generator.run(client, phases, on_second)
             cpu, client_cpu = self.read_cpu_seconds() - cpu, time.process_time() - client_cpu
             nursery.cancel_scope.cancel()
-        return BenchReport(reports, cpu, client_cpu, verify_us, max(rss_mb))
+        bare_vm_us = self.bare_vm.pop_us_per_transaction() if self.bare_vm else None
+        return BenchReport(reports, cpu, client_cpu, verify_us, max(rss_mb), bare_vm_us)
 
 
 @contextmanager
@@ -125,18 +136,20 @@ def bench_network(
     workload: str = "transfer", accounts: int = DEFAULT_ACCOUNTS, validators: int = 4
 ) -> Iterator[BenchNetwork]:
     """Start a fully connected network in a temporary directory, and remove it on exit. Use outside `trio.run`."""
-    if not 2 <= accounts <= MAX_ACCOUNTS:
-        raise LocalError(f"--accounts: expected 2..{MAX_ACCOUNTS}, got {accounts}")
-    signers = [Account(secrets.token_bytes(32)) for _ in range(accounts)]
-    config = DevnetConfig(validators, WORKLOADS[workload].rollups, seed=None)
+    chosen = WORKLOADS[workload]
+    if not 2 <= accounts <= chosen.max_accounts:
+        raise LocalError(f"--accounts: expected 2..{chosen.max_accounts}, got {accounts}")
+    config = DevnetConfig(validators, chosen.rollups, seed=None)
+    network, traffic = chosen.prepare(config, [secrets.token_bytes(32) for _ in range(accounts)])
     options = RunOptions(port=0, durability="fsync", is_gossip_enabled=True, disabled_lanes=(), allowed_peer_ids=())
     with temporary_directory() as directory:
-        homes = create(directory, config, options, [signer.address for signer in signers])
-        genesis = homes[0].genesis
+        homes = create(directory, config, options, network)
+        genesis = network.genesis
         nodes = [fork_node(home.config.name, home.path, exec_node) for home in homes]
         try:
+            bare_vm = BareVm(genesis, traffic) if genesis.item_rules.evm_rollups else None
             trio.run(wait_until_ready, nodes, validators - 1)
-            yield BenchNetwork(genesis, nodes, LoadGenerator(BenchTraffic(genesis, signers), ACCEPT_SECONDS))
+            yield BenchNetwork(genesis, nodes, LoadGenerator(traffic, ACCEPT_SECONDS), bare_vm)
         finally:
             trio.run(stop_nodes, nodes)
 

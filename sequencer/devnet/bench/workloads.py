@@ -3,16 +3,25 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from sequencer.devnet.accounts import LOAD_ASSET
-from sequencer.devnet.load.traffic import VALID_HEIGHTS, LoadTx
+from sequencer.devnet.bench import erc20
+from sequencer.devnet.load.traffic import VALID_HEIGHTS, LoadTx, Traffic
+from sequencer.devnet.network import DevnetConfig, NetworkSpec, generate_network
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.types.genesis import DATA_VM, Genesis
 
+MAX_ACCOUNTS = 100_000
 ENTRY_BYTES = 512
 MAX_ENTRIES_PER_TX = 120
+
+
+def _prepare_builtin(config: DevnetConfig, keys: Sequence[bytes]) -> tuple[NetworkSpec, Traffic]:
+    accounts = [Account(key) for key in keys]
+    network = generate_network(config, funded=[account.address for account in accounts])
+    return network, BenchTraffic(network.genesis, accounts)
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,12 +31,16 @@ class Workload:
     rollups: str
     unit: str
     default_rate: float
+    prepare: Callable[[DevnetConfig, Sequence[bytes]], tuple[NetworkSpec, Traffic]] = _prepare_builtin
+    """Returns a network that funds the accounts with these private keys, and their transactions."""
+    max_accounts: int = MAX_ACCOUNTS
 
 
 WORKLOADS = {
     "transfer": Workload("alpha:transfer", "Transfers", 500),
     "bundle": Workload("alpha:transfer,beta:transfer", "Two-leg bundles", 500),
     "data": Workload("alpha:data", "512-byte entries", 5_000),
+    "erc20": Workload("evm-a:evm", "ERC-20 transfers", 200, erc20.prepare, erc20.MAX_ACCOUNTS),
 }
 
 

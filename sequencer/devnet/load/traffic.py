@@ -7,7 +7,7 @@ from typing import Protocol
 
 from msgspec import Struct
 
-from sequencer.types.item import SignedBundle
+from sequencer.types.item import ClientItem
 from sequencer.types.outcome import Status
 from sequencer.types.primitives import Address, Digest
 
@@ -33,11 +33,9 @@ class LoadTx(Struct, frozen=True, gc=False):
     expected: Status
 
     @classmethod
-    def from_signed(
-        cls, number: int, signed: SignedBundle, weight: int = 1, expected: Status = Status.COMMIT
-    ) -> LoadTx:
-        body = signed.bundle
-        return cls(number, signed.item_bytes, signed.id, body.payer, body.channel, body.sequence, weight, expected)
+    def from_signed(cls, number: int, signed: ClientItem, weight: int = 1, expected: Status = Status.COMMIT) -> LoadTx:
+        (payer, channel), sequence = signed.nonces[0]
+        return cls(number, signed.item_bytes, signed.id, payer, channel, sequence, weight, expected)
 
 
 class Traffic(Protocol):

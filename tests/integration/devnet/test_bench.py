@@ -17,7 +17,7 @@ from sequencer.devnet.load.mixed import wait_for_height
 from sequencer.sdk.client import Client
 
 
-@pytest.mark.parametrize(("workload", "rate"), [("transfer", 20), ("bundle", 20), ("data", 1_001)])
+@pytest.mark.parametrize(("workload", "rate"), [("transfer", 20), ("bundle", 20), ("data", 1_001), ("erc20", 20)])
 def test_bench_accounts_for_every_transaction_and_removes_its_data(workload: str, rate: int, tmp_path: Path) -> None:
     arguments = f"bench --workload {workload} --rate {rate} --seconds 1 --accounts 8 --validators 1 --json".split()
     environment = {**os.environ, "TMPDIR": str(tmp_path)}
@@ -27,6 +27,7 @@ def test_bench_accounts_for_every_transaction_and_removes_its_data(workload: str
     assert (result["unknown"], result["duplicates_pct"]) == (0, 0)
     assert result["final_per_s"] <= result["final"]
     assert all(result[name] > 0 for name in ("final", "p50_ms", "p99_ms", "cpu_us_per_tx", "verify_us", "rss_mb"))
+    assert (result.get("bare_vm_ratio", 0) > 0) == (workload == "erc20")
     assert list(tmp_path.iterdir()) == []
 
 

@@ -8,13 +8,17 @@ from xml.etree import ElementTree
 import pytest
 
 from sequencer.crypto.signatures import verify_ed25519
+from sequencer.devnet.bench import erc20
+from sequencer.devnet.bench.bare_vm import BLOCK_TRANSACTIONS, BareVm
 from sequencer.devnet.bench.chart import HEIGHT, WIDTH, draw_chart
-from sequencer.devnet.bench.network import MAX_ACCOUNTS, BenchReport
+from sequencer.devnet.bench.network import BenchReport
 from sequencer.devnet.bench.sweep import find_peak, run_sweep
-from sequencer.devnet.bench.workloads import WORKLOADS, BenchTraffic
+from sequencer.devnet.bench.workloads import MAX_ACCOUNTS, WORKLOADS, BenchTraffic
 from sequencer.devnet.load.generator import Phase
 from sequencer.devnet.load.tracker import LoadReport
 from sequencer.devnet.network import DevnetConfig, generate_network
+from sequencer.ethereum.state import read_account, read_head, read_storage
+from sequencer.ethereum.transaction import get_address
 from sequencer.sdk.builder import Account
 from sequencer.types.bundle import Bundle
 from sequencer.types.genesis import Genesis
@@ -60,6 +64,18 @@ def test_genesis_with_the_most_accounts_is_valid() -> None:
     assert len(Genesis.from_bytes(genesis.to_bytes()).fee_balances) > MAX_ACCOUNTS
 
 
+def test_bare_vm_moves_tokens_between_the_accounts_and_seals_blocks() -> None:
+    keys = [bytes([number]) * 32 for number in range(1, 8)]
+    network, traffic = erc20.prepare(DevnetConfig(1, WORKLOADS["erc20"].rollups, 1), keys)
+    vm, addresses = BareVm(network.genesis, traffic), [get_address(key) for key in keys]
+    vm.execute(BLOCK_TRANSACTIONS + 5)
+    state = vm.seal()
+    assert (read_head(state).number, {read_account(state, address).nonce for address in addresses}) == (2, {15})
+    balances = [read_storage(state, erc20.TOKEN_ADDRESS, erc20.get_balance_slot(address)) for address in addresses]
+    assert sum(balances) == len(keys) * erc20.BALANCE
+    assert min(balances) < erc20.BALANCE
+
+
 def measure_queue(phase: Phase) -> BenchReport:
     """Model a network that rejects nothing and queues the load above its capacity."""
     in_time = round(min(phase.rate, CAPACITY) * phase.seconds)
@@ -85,6 +101,11 @@ def test_sweep_ends_without_a_peak_when_transactions_are_lost() -> None:
 def test_cost_is_cpu_time_per_final_transaction() -> None:
     result = BenchReport([LoadReport(9_000, 1, sent=9_000, final=5_000)], 1, 0, [40, 60], 100).to_json()
     assert (result["cpu_us_per_tx"], result["cpu_v_per_tx"]) == (200, 4)
+
+
+def test_bare_vm_ratio_compares_transactions_per_cpu_second() -> None:
+    result = BenchReport([LoadReport(600, 1, sent=600, final=600)], 2, 0, [50], 100, bare_vm_us=2_000).to_json()
+    assert (result["per_cpu_s"], result["bare_vm_per_cpu_s"], result["bare_vm_ratio"]) == (300, 500, 0.6)
 
 
 def test_chart_shows_the_peak_and_both_percentiles_of_every_step() -> None:
