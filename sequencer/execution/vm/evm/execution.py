@@ -59,7 +59,8 @@ class Interpreter(Protocol):
         """Apply a transaction, including its nonce and fees, to the journal, which must not be flushed meanwhile.
 
         The caller has checked the intrinsic gas and that the sender can pay. `transient` is the initial content of the
-        transient storage.
+        transient storage. All slices must run in one thread. The caller may abandon the generator, and must then
+        revert or discard the journal.
         """
 
 

@@ -3,10 +3,13 @@
 py-evm is no longer released. Nothing else imports it, so another engine would replace only this package.
 """
 
+import logging
 import sys
 
-# py_ecc, which py-evm imports, raises the limit to 100,000. That many frames can overflow the C stack.
-_previous_limit = sys.getrecursionlimit()
+logging.getLogger("eth").setLevel(logging.WARNING)  # Otherwise a verbose root logger would record every gas charge.
+
 import eth  # noqa: E402, F401
 
-sys.setrecursionlimit(max(_previous_limit, 12_288))  # The EVM nests 1,024 calls, each of which takes several frames.
+# The EVM nests 1,024 calls, each of which takes several frames. py_ecc, which py-evm imports, has raised the limit to
+# 100,000, and that many frames can overflow the C stack.
+sys.setrecursionlimit(12_288)

@@ -13,9 +13,15 @@ from eth.vm.forks.cancun.transaction_context import CancunTransactionContext
 from eth.vm.message import Message
 from greenlet import getcurrent, greenlet
 
-from sequencer.ethereum.block import Log
 from sequencer.ethereum.transaction import Transaction
-from sequencer.execution.vm.evm.execution import REVERTED, Environment, Execution, Sliced, TransientStorage
+from sequencer.execution.vm.evm.execution import (
+    GAS_PER_SLICE,
+    REVERTED,
+    Environment,
+    Execution,
+    Sliced,
+    TransientStorage,
+)
 from sequencer.execution.vm.evm.pyevm.computation import Computation
 from sequencer.execution.vm.evm.pyevm.precompiles import PrecompileDisabled
 from sequencer.execution.vm.evm.pyevm.state import TransactionState
@@ -67,15 +73,10 @@ def _apply(state: Any, transaction: Transaction) -> Execution:
     state.delta_balance(transaction.sender, (transaction.gas - used) * price)
     if price > environment.base_fee:
         state.delta_balance(environment.coinbase, used * (price - environment.base_fee))
-    for address in computation.get_accounts_for_deletion():
+    for address in dict.fromkeys(state.destroyed):
         state.delete_account(address)
-    if computation.is_error:
-        return Execution(_ERRORS.get(type(computation.error), "exceptional halt"), computation.output, spent, used, ())
-    logs = [
-        Log(address, tuple([topic.to_bytes(32) for topic in topics]), data)
-        for _, address, topics, data in computation._log_entries
-    ]
-    return Execution(None, computation.output, spent, used, tuple(logs))
+    error = _ERRORS.get(type(computation.error), "exceptional halt") if computation.is_error else None
+    return Execution(error, computation.output, spent, used, tuple(state.logs))
 
 
 def _call(state: Any, transaction: Transaction, price: int) -> Any:
@@ -93,6 +94,7 @@ def _call(state: Any, transaction: Transaction, price: int) -> Any:
         state.mark_address_warm(address)
         for key in keys:
             state.mark_storage_warm(address, int.from_bytes(key))
+    state.next_pause = message.gas - GAS_PER_SLICE
     context = CancunTransactionContext(gas_price=price, origin=transaction.sender)
     if created is None:
         return Computation.apply_message(state, message, context)

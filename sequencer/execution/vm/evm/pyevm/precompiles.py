@@ -5,13 +5,20 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from coincurve import PublicKey
+from Crypto.Hash import RIPEMD160
 from eth.exceptions import VMError
 from eth.vm.forks.berlin.computation import _compute_modexp_gas_fee_eip_2565
 from eth.vm.forks.cancun.computation import CancunComputation
 
+from sequencer.ethereum.hashing import keccak
+from sequencer.execution.vm.evm.execution import GAS_PER_SLICE
+
 MAX_MODEXP_OPERAND_BYTES = 512
 MAX_MODEXP_EXPONENT_BYTES = 32
-_MODEXP, _PAIRING, _BLAKE2, _POINT_EVALUATION = (number.to_bytes(20) for number in (5, 8, 9, 10))
+_ECRECOVER, _RIPEMD160, _MODEXP, _ECMUL, _PAIRING, _BLAKE2, _POINT_EVALUATION = (
+    number.to_bytes(20) for number in (1, 3, 5, 7, 8, 9, 10)
+)
 
 
 class PrecompileDisabled(VMError):
@@ -20,6 +27,31 @@ class PrecompileDisabled(VMError):
 
 def _read(data: bytes, start: int, length: int) -> int:
     return int.from_bytes(data[start : start + length].ljust(length, b"\0"))
+
+
+def _ecrecover(computation: Any) -> None:
+    """Replace py-evm's version, whose implementation depends on an environment variable."""
+    computation.consume_gas(3_000, "ECRECOVER")
+    data = computation.msg.data_as_bytes[:128].ljust(128, b"\0")
+    if (v := _read(data, 32, 32)) in (27, 28):
+        try:
+            key = PublicKey.from_signature_and_message(data[64:] + bytes((v - 27,)), data[:32], None)
+        except ValueError:
+            return
+        computation.output = bytes(12) + keccak(key.format(compressed=False)[1:])[12:]
+
+
+def _ripemd160(computation: Any) -> None:
+    """Replace py-evm's version, which raises an error if the machine's OpenSSL lacks this hash."""
+    data = computation.msg.data_as_bytes
+    computation.consume_gas(600 + 120 * ((len(data) + 31) // 32), "RIPEMD160")
+    computation.output = bytes(12) + RIPEMD160.new(data).digest()
+
+
+def _ecmul(computation: Any) -> None:
+    """End the slice after each multiplication, which takes far longer than its gas suggests."""
+    CancunComputation.get_precompiles()[_ECMUL](computation)
+    computation.state.next_pause += GAS_PER_SLICE
 
 
 def _modexp(computation: Any) -> None:
@@ -43,7 +75,13 @@ def _fail(computation: Any) -> None:
     raise PrecompileDisabled
 
 
-ALL_PRECOMPILES: dict[bytes, Callable[[Any], object]] = {**CancunComputation.get_precompiles(), _MODEXP: _modexp}
+ALL_PRECOMPILES: dict[bytes, Callable[[Any], object]] = {
+    **CancunComputation.get_precompiles(),
+    _ECRECOVER: _ecrecover,
+    _RIPEMD160: _ripemd160,
+    _MODEXP: _modexp,
+    _ECMUL: _ecmul,
+}
 BOUNDED_PRECOMPILES = {
     **ALL_PRECOMPILES,
     _MODEXP: _bounded_modexp,

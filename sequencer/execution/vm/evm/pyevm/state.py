@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable
+from collections.abc import Callable
 from typing import Any
 
 from eth.vm.execution_context import ExecutionContext
 from eth.vm.forks.cancun.state import CancunState
 
 from sequencer.ethereum import state as layout
+from sequencer.ethereum.block import Log
 from sequencer.ethereum.hashing import keccak
 from sequencer.ethereum.rlp import encode_integer
 from sequencer.execution.vm.evm.execution import Environment, TransientStorage
@@ -16,13 +17,16 @@ from sequencer.state.journal import Journal
 
 
 class Scratch:
-    """The warm addresses, warm slots and transient storage, which a failed call reverts together with the state."""
+    """The warm addresses, warm slots and transient storage, which a failed call reverts together with the state.
+
+    Keys are bytes, whose hashes Python randomizes. A contract could choose integer slots whose hashes all collide.
+    """
 
     def __init__(self) -> None:
-        self.values: dict[Hashable, Any] = {}
-        self.undo: list[tuple[Hashable, Any]] = []
+        self.values: dict[bytes, Any] = {}
+        self.undo: list[tuple[bytes, Any]] = []
 
-    def set(self, key: Hashable, value: object) -> None:
+    def set(self, key: bytes, value: object) -> None:
         if (previous := self.values.get(key)) != value:
             self.undo.append((key, previous))
             self.values[key] = value
@@ -38,7 +42,7 @@ class Accounts:
     def __init__(self, journal: Journal) -> None:
         self.journal = journal
         self.scratch = Scratch()
-        self._original: dict[bytes, dict[int, int]] = {}
+        self._original: dict[bytes, dict[bytes, int]] = {}
         """The values of written slots at the start of the transaction, on which the price of SSTORE depends."""
         self._codes = {layout.EMPTY_CODE_HASH: b""}
 
@@ -79,23 +83,22 @@ class Accounts:
             self.journal.set(key, chunk)
 
     def get_storage(self, address: bytes, slot: int, from_journal: bool = True) -> int:
-        if not from_journal and slot in self._original.get(address, ()):
-            return self._original[address][slot]
+        if not from_journal and (key := slot.to_bytes(32)) in self._original.get(address, ()):
+            return self._original[address][key]
         return layout.read_storage(self.journal, address, slot)
 
     def set_storage(self, address: bytes, slot: int, value: int) -> None:
-        original = self._original.setdefault(address, {})
-        if slot not in original:
-            original[slot] = self.get_storage(address, slot)
-        self.journal.set(layout.make_storage_key(address, slot), encode_integer(value))
+        if (previous := self.get_storage(address, slot)) != value:
+            self._original.setdefault(address, {}).setdefault(slot.to_bytes(32), previous)
+            self.journal.set(layout.make_storage_key(address, slot), encode_integer(value))
 
     def delete_storage(self, address: bytes) -> None:
-        """Clear the slots that this transaction wrote. A contract that may be destroyed has no others (EIP-6780)."""
-        for slot in self._original.get(address, ()):
-            self.set_storage(address, slot, 0)
+        """Do nothing. CREATE2 calls this for an address without code or nonce, which has no storage."""
 
     def delete_account(self, address: bytes) -> None:
-        self.delete_storage(address)
+        """Delete a contract. This transaction created it (EIP-6780), so it has only the slots written since."""
+        for slot in self._original.pop(address, ()):
+            self.journal.set(layout.make_storage_key(address, int.from_bytes(slot)), None)
         self._write(address, layout.EMPTY_ACCOUNT)
 
     def account_exists(self, address: bytes) -> bool:
@@ -117,10 +120,10 @@ class Accounts:
         self.scratch.set(address, True)
 
     def is_storage_warm(self, address: bytes, slot: int) -> bool:
-        return bool(self.scratch.values.get((address, slot)))
+        return bool(self.scratch.values.get(address + slot.to_bytes(32)))
 
     def mark_storage_warm(self, address: bytes, slot: int) -> None:
-        self.scratch.set((address, slot), True)
+        self.scratch.set(address + slot.to_bytes(32), True)
 
 
 class TransactionState(CancunState):
@@ -134,7 +137,13 @@ class TransactionState(CancunState):
         self._initial_transient = transient
         self.environment = environment
         self.pause = pause
-        self.gas_since_pause = 0
+        self.next_pause = 0
+        """The transaction pauses once all its frames together have at most this much gas left."""
+        self.logs: list[Log] = []
+        self.destroyed: list[bytes] = []
+        """The contracts to delete at the end of the transaction."""
+        self.instructions: dict[bytes, bytes] = {}
+        """The jump analysis of each code that has jumped."""
         self.execution_context = ExecutionContext(
             coinbase=environment.coinbase,
             timestamp=environment.timestamp,
@@ -148,22 +157,24 @@ class TransactionState(CancunState):
             excess_blob_gas=environment.excess_blob_gas,
         )
 
-    def snapshot(self) -> tuple[int, int]:
-        return self.accounts.journal.checkpoint(), len(self.accounts.scratch.undo)
+    def snapshot(self) -> tuple[int, ...]:
+        return self.accounts.journal.checkpoint(), len(self.accounts.scratch.undo), len(self.logs), len(self.destroyed)
 
-    def revert(self, snapshot: tuple[int, int]) -> None:
-        self.accounts.journal.revert(snapshot[0])
-        self.accounts.scratch.revert(snapshot[1])
+    def revert(self, snapshot: tuple[int, ...]) -> None:
+        writes, scratch, logs, destroyed = snapshot
+        self.accounts.journal.revert(writes)
+        self.accounts.scratch.revert(scratch)
+        del self.logs[logs:], self.destroyed[destroyed:]
 
-    def commit(self, snapshot: tuple[int, int]) -> None:
+    def commit(self, snapshot: tuple[int, ...]) -> None:
         """Do nothing, because a bundle that aborts later must still be able to revert these writes."""
 
     def get_transient_storage(self, address: bytes, slot: int) -> bytes:
-        value: bytes | None = self.accounts.scratch.values.get((address, slot, None))
+        value: bytes | None = self.accounts.scratch.values.get(b"t" + address + slot.to_bytes(32))
         return self._initial_transient.get((address, slot), b"") if value is None else value
 
     def set_transient_storage(self, address: bytes, slot: int, value: bytes) -> None:
-        self.accounts.scratch.set((address, slot, None), value)
+        self.accounts.scratch.set(b"t" + address + slot.to_bytes(32), value)
 
     def get_ancestor_hash(self, block_number: int) -> bytes:
         is_recent = 0 < self.environment.number - block_number <= layout.BLOCK_HASHES

@@ -1,0 +1,86 @@
+"""Measure the gas per CPU second and the longest slice of hostile EVM programs.
+
+    uv run python -m scripts.benchmarks.hostile_bytecode [--gas N] [PROGRAM ...]
+
+The execution engine runs one block per program, with the smallest step budget, so each step is one slice. The steps
+include garbage collection, hashing the state and sealing the block. `full_block` consists of ether transfers.
+"""
+
+from __future__ import annotations
+
+import argparse
+import gc
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from time import thread_time
+from typing import NamedTuple
+
+from scripts.benchmarks.coordinator_throughput import GENESIS
+from scripts.benchmarks.harness import VERIFY, make_child
+from scripts.benchmarks.hostile_programs import PROGRAMS, TARGET
+from sequencer.devnet.evm_genesis import derive_key, make_evm_state
+from sequencer.ethereum.block import BASE_FEE, EvmBlock
+from sequencer.ethereum.state import list_account_entries
+from sequencer.ethereum.transaction import Transaction, sign_transaction
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.node.process import GC_THRESHOLDS
+from sequencer.types.evm_bundle import encode_evm_item
+from sequencer.types.genesis import EVM_VM, Rollup, RollupKind
+from sequencer.types.item import check_item
+from sequencer.types.parameters import MAX_ITEM_GAS
+
+CHAIN_ID = 901
+TRANSFER_GAS = 21_000
+
+
+class Measurement(NamedTuple):
+    """An executed block and the CPU seconds of each of its steps."""
+
+    block: EvmBlock
+    slices: list[float]
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
+    parser.add_argument("programs", nargs="*", metavar="PROGRAM", default=[*PROGRAMS, "full_block"])
+    parser.add_argument("--gas", type=int, default=MAX_ITEM_GAS)
+    options = parser.parse_args()
+    if unknown := set(options.programs) - {*PROGRAMS, "full_block"}:
+        parser.error(f"unknown program {min(unknown)}; choose from {', '.join(PROGRAMS)} and full_block")
+    gc.set_threshold(*GC_THRESHOLDS)
+    print(f"{'program':30} {'gas':>9} {'Mgas/CPU s':>10} {'slices':>6} {'longest ms':>10}")
+    for name in options.programs:
+        if name in PROGRAMS:
+            block, slices = measure(PROGRAMS[name].contracts, [options.gas])
+        else:
+            block, slices = measure({}, [TRANSFER_GAS] * (options.gas // TRANSFER_GAS))
+        gas = block.header.gas_used
+        print(f"{name:30} {gas:9} {gas / sum(slices) / 1e6:10.2f} {len(slices):6} {1e3 * max(slices):10.1f}")
+
+
+def measure(contracts: Mapping[bytes, bytes], gas_limits: Sequence[int]) -> Measurement:
+    """Execute a block with one call to `TARGET` per gas limit."""
+    state = make_evm_state()
+    for address, code in contracts.items():
+        state.update(list_account_entries(address, code=code))
+    rollup = Rollup(1, "evm", EVM_VM, RollupKind.EMBEDDED, tuple(sorted(state.items())), chain_id=CHAIN_ID)
+    genesis, key, to = replace(GENESIS, rollups=(rollup,)), derive_key(0), TARGET.to_bytes(20)
+    items = []
+    for nonce, gas in enumerate(gas_limits):
+        transaction = Transaction(chain_id=CHAIN_ID, nonce=nonce, max_fee_per_gas=BASE_FEE, gas=gas, to=to)
+        item = encode_evm_item([sign_transaction(transaction, key).raw])
+        items.append((item, check_item(item, genesis.item_rules, VERIFY)))
+    engine = ExecutionEngine(genesis)
+    engine.begin(make_child(engine.header), items)
+    slices, is_done = [], False
+    while not is_done:
+        start = thread_time()
+        is_done = engine.step(1)
+        slices.append(thread_time() - start)
+    start = thread_time()
+    (block,) = engine.finish().evm_blocks
+    return Measurement(block, [*slices, thread_time() - start])
+
+
+if __name__ == "__main__":
+    main()

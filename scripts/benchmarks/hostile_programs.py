@@ -1,0 +1,113 @@
+"""EVM programs that cost a node as much time or memory per gas as possible, and a small assembler for them."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+# fmt: off
+OPCODES = {
+    "STOP": 0x00, "ADD": 0x01, "MUL": 0x02, "EXP": 0x0A, "LT": 0x10, "KECCAK256": 0x20, "ADDRESS": 0x30,
+    "CALLDATALOAD": 0x35, "CODESIZE": 0x38, "CODECOPY": 0x39, "BLOCKHASH": 0x40,
+    "SELFBALANCE": 0x47, "POP": 0x50, "MLOAD": 0x51, "MSTORE": 0x52, "SLOAD": 0x54, "SSTORE": 0x55, "JUMP": 0x56,
+    "JUMPI": 0x57, "GAS": 0x5A, "JUMPDEST": 0x5B, "TLOAD": 0x5C, "TSTORE": 0x5D, "MCOPY": 0x5E, "DUP1": 0x80,
+    "LOG0": 0xA0, "LOG4": 0xA4, "CREATE": 0xF0, "CALL": 0xF1, "RETURN": 0xF3, "DELEGATECALL": 0xF4, "CREATE2": 0xF5,
+    "STATICCALL": 0xFA, "REVERT": 0xFD, "INVALID": 0xFE, "SELFDESTRUCT": 0xFF,
+}
+# fmt: on
+MAX_WORD = 2**256 - 1
+MAX_CODE_BYTES = 24_576
+TARGET, HELPER = 0xC0DE0000, 0xC0DE0001
+"""The addresses of a program and of its first helper contract."""
+LARGE = 1_000_000
+"""Memory of this many bytes costs 2 million gas."""
+
+
+def push(value: int) -> bytes:
+    size = (value.bit_length() + 7) // 8
+    return bytes((0x5F + size,)) + value.to_bytes(size)
+
+
+def op(name: str, *arguments: int | bytes) -> bytes:
+    """Return the code of `name(arguments)` as in Yul. An argument is a constant, or code that pushes one value."""
+    return b"".join(push(each) if isinstance(each, int) else each for each in arguments[::-1]) + bytes((OPCODES[name],))
+
+
+GAS = op("GAS")
+
+
+def repeat(body: bytes, setup: bytes = b"", reserve: int = 100_000) -> bytes:
+    """Return code that runs `setup` and then repeats `body` until less than `reserve` gas is left."""
+    return setup + op("JUMPDEST") + body + op("JUMPI", len(setup), op("LT", reserve, GAS))
+
+
+def call(address: int | bytes, input_bytes: int = 0, gas: int | bytes = GAS) -> bytes:
+    return op("POP", op("CALL", gas, address, 0, 0, input_bytes, 0, 0))
+
+
+def store(*words: int) -> bytes:
+    return b"".join(op("MSTORE", 32 * index, word) for index, word in enumerate(words))
+
+
+def store_code(code: bytes) -> bytes:
+    """Return code that writes `code` to the start of memory."""
+    return store(*(int.from_bytes(code[start : start + 32].ljust(32, b"\0")) for start in range(0, len(code), 32)))
+
+
+class Program(NamedTuple):
+    """Code that succeeds after it has spent most of a transaction's gas."""
+
+    code: bytes
+    helpers: tuple[bytes, ...] = ()
+
+    @property
+    def contracts(self) -> dict[bytes, bytes]:
+        return {address.to_bytes(20): code for address, code in enumerate((self.code, *self.helpers), TARGET)}
+
+
+def _create_repeatedly(name: str, initcode: bytes, size: int = 0, change: bytes = b"") -> Program:
+    salt = (0,) if name == "CREATE2" else ()
+    return Program(repeat(change + op("POP", op(name, 0, 0, size or len(initcode), *salt)), store_code(initcode)))
+
+
+_JUMP_ONCE = op("JUMP", 3) + op("JUMPDEST") + op("STOP")
+_LARGE_CONTRACTS = tuple((_JUMP_ONCE + number.to_bytes(2)).ljust(MAX_CODE_BYTES, b"\0") for number in range(300))
+_COLLIDING_SLOT = op("MUL", GAS, 2**61 - 1)  # Python hashes integers modulo this prime.
+_SIGNATURE_R = 0x79BE667EF9DCBBAC55A06295CE870B07029BFCDB2DCE28D959F2815B16F81798
+_RECURSE = op("JUMPI", 64, op("LT", GAS, 5_000_000)) + call(op("ADDRESS")) + op("STOP")
+
+PROGRAMS = {
+    "jumps": Program(repeat(op("JUMPDEST") * 1_000)),
+    "exponentiation": Program(repeat(op("POP", op("EXP", MAX_WORD, MAX_WORD)))),
+    "unpaid_exponentiation": Program(repeat(call(HELPER, gas=20)), (op("EXP", MAX_WORD, MAX_WORD),)),
+    "small_hashes": Program(repeat(op("POP", op("KECCAK256", 0, 0)) * 100)),
+    "large_hashes": Program(repeat(op("POP", op("KECCAK256", 0, LARGE)), reserve=200_000)),
+    "large_copies": Program(repeat(op("MCOPY", 1, 0, LARGE))),
+    "memory_expansion": Program(repeat(call(HELPER)), (op("MLOAD", 100_000),)),
+    "large_call_input": Program(repeat(call(HELPER, LARGE)), (op("STOP"),)),
+    "large_input_of_failing_calls": Program(repeat(call(HELPER, LARGE, gas=2)), (op("POP"),)),
+    "own_balance": Program(repeat(op("POP", op("SELFBALANCE")) * 100)),
+    "block_hashes": Program(repeat(op("POP", op("BLOCKHASH", 0)) * 100)),
+    "calls_to_large_contracts": Program(
+        repeat(b"".join(call(HELPER + number) for number in range(len(_LARGE_CONTRACTS))), reserve=900_000),
+        _LARGE_CONTRACTS,
+    ),
+    "fresh_initcode": _create_repeatedly("CREATE", _JUMP_ONCE, 2 * MAX_CODE_BYTES, op("MSTORE", 32, GAS)),
+    "selfdestructs": _create_repeatedly("CREATE", op("SELFDESTRUCT", 0)),
+    "reverted_creations": _create_repeatedly("CREATE2", op("SSTORE", GAS, 1) + op("REVERT", 0, 0)),
+    "new_slots": Program(repeat(op("SSTORE", GAS, 1))),
+    "colliding_slots": Program(repeat(op("POP", op("SLOAD", _COLLIDING_SLOT)))),
+    "colliding_transient_slots": Program(repeat(op("TSTORE", _COLLIDING_SLOT, 1))),
+    "reverted_writes": Program(call(HELPER), (repeat(op("SSTORE", 0, GAS) * 10) + op("REVERT", 0, 0),)),
+    "reverted_transient_writes": Program(call(HELPER), (repeat(op("TSTORE", GAS, 1) * 10) + op("REVERT", 0, 0),)),
+    "logs": Program(repeat(op("LOG0", 0, 0) * 100)),
+    "logs_with_topics": Program(repeat(op("LOG4", 0, 0, GAS, GAS, GAS, GAS))),
+    "logs_in_a_deep_call": Program(repeat(op("LOG0", 0, 0) * 10, _RECURSE.ljust(64, b"\0"))),
+    "nested_calls": Program(repeat(call(HELPER)), (call(op("ADDRESS")),)),
+    "ecrecover": Program(repeat(call(1, 128), store(1, 27, _SIGNATURE_R, 1))),
+    "sha256": Program(repeat(call(2, LARGE), reserve=500_000)),
+    "ripemd160": Program(repeat(call(3, 100_000), reserve=500_000)),
+    "small_modexp": Program(repeat(call(5, 192), store(8, 32, 8, *[MAX_WORD - 2] * 3))),
+    "large_modexp": Program(repeat(call(5, 1_152), store(512, 32, 512, *range(3**161, 3**161 + 33)), 500_000)),
+    "ecadd": Program(repeat(call(6, 128), store(1, 2, 1, 2))),
+    "ecmul": Program(repeat(call(7, 96), store(1, 2, MAX_WORD))),
+}
