@@ -1,0 +1,162 @@
+"""Run Ethereum's state tests for Cancun on the VM of the EVM rollups.
+
+    uv run python scripts/state_tests.py PATH [--match TEXT]
+
+PATH is a file or a directory. A `.json` file has the format of `GeneralStateTests` in ethereum/tests. A `.jsonl.xz`
+file has one test per line, with its `name`, `env`, `pre`, and the Cancun entries of `post` as `cases`.
+
+Each transaction passes through the node's decoder, admission check and VM, with all precompiles enabled. The limits
+that only the sequencer has do not apply. The script then compares the Patricia root of the state and the hash of the
+logs. Tests that need blob transactions, or an empty account in the initial state, fail.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import lzma
+import sys
+from collections import defaultdict
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, TypeAlias
+
+from sequencer.ethereum import rlp
+from sequencer.ethereum import state as layout
+from sequencer.ethereum.block import Log
+from sequencer.ethereum.hashing import keccak
+from sequencer.ethereum.transaction import InvalidTransactionError, Transaction, decode_transaction
+from sequencer.ethereum.trie import compute_trie_root
+from sequencer.execution.atomicity.evm_bundles import EvmRunner
+from sequencer.execution.atomicity.outcome import ExecutionConfig
+from sequencer.execution.vm.evm.execution import Environment, run_to_end
+from sequencer.execution.vm.evm.vm import EvmVM, make_evm_factory
+from sequencer.execution.vm.interface import BlockContext
+from sequencer.state.journal import Journal
+from sequencer.state.state_tree import StateTree, build_tree
+from sequencer.types.evm_bundle import EvmBundle, EvmTerms
+from sequencer.types.genesis import EVM_VM, Rollup, RollupKind
+from sequencer.types.parameters import Parameters
+
+Json: TypeAlias = dict[str, Any]
+ROLLUP = Rollup(1, "mainnet", EVM_VM, RollupKind.EMBEDDED, (), chain_id=1)
+CONFIG = ExecutionConfig({}, {}, {}, Parameters(), 0, 0)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
+    parser.add_argument("path", type=Path)
+    parser.add_argument("--match", default="", help="run only the tests whose name contains this text")
+    options = parser.parse_args()
+    if not options.path.exists():
+        parser.error(f"path: {options.path} does not exist")
+    passed = failed = 0
+    for test in (test for test in load_tests(options.path) if options.match in test["name"]):
+        for index, problem in enumerate(run_test(test)):
+            passed, failed = passed + (problem is None), failed + (problem is not None)
+            if problem:
+                print(f"{test['name']}[{index}]: {problem}")
+    if not passed + failed:
+        parser.error(f"path: {options.path} has no matching Cancun case in a .json or .jsonl.xz file")
+    print(f"{passed} passed, {failed} failed")
+    return int(failed > 0)
+
+
+def load_tests(path: Path) -> Iterator[Json]:
+    """Yield the tests in a file, or in all files below a directory."""
+    for file in sorted(path.rglob("*")) if path.is_dir() else [path]:
+        if file.name.endswith(".jsonl.xz"):
+            with lzma.open(file) as lines:
+                yield from map(json.loads, lines)
+        elif file.suffix == ".json":
+            for name, test in json.loads(file.read_bytes()).items():
+                if "post" in test:
+                    yield {**test, "name": name, "cases": test["post"].get("Cancun", [])}
+
+
+def run_test(test: Json) -> Iterator[str | None]:
+    """Yield what is wrong with each case, or None if it passes."""
+    environment = _parse_environment(test["env"])
+    state = _build_state(test["pre"], environment.number)
+    for case in test["cases"]:
+        vm = make_evm_factory(ROLLUP, CONFIG.parameters)(state)
+        assert isinstance(vm, EvmVM)
+        logs: tuple[Log, ...] = ()
+        try:
+            transaction = _admit(_parse_hex(case["txbytes"]), vm, environment)
+        except InvalidTransactionError as error:
+            problem = None if "expectException" in case else f"rejected: {error}"
+        else:
+            problem = f"admitted despite {case['expectException']}" if "expectException" in case else None
+            logs = run_to_end(vm.execute_transaction(transaction, environment, {})).logs
+        assert isinstance(vm.state, Journal)
+        root, logs_hash = _compute_patricia_root(state.update(vm.state.writes)), keccak(rlp.encode(logs))
+        for field, actual in (("hash", root), ("logs", logs_hash)):
+            if actual != _parse_hex(case[field]):
+                problem = problem or f"{field}: expected {case[field]}, got 0x{actual.hex()}"
+        yield problem
+
+
+def _admit(raw: bytes, vm: EvmVM, environment: Environment) -> Transaction:
+    transaction = decode_transaction(raw)
+    # The node's stateless checks compare these three fields with its own chain ids and constants.
+    if transaction.chain_id not in (None, environment.chain_id):
+        raise InvalidTransactionError("invalid chain id")
+    if transaction.gas > environment.gas_limit:
+        raise InvalidTransactionError("exceeds block gas limit")
+    if transaction.max_fee_per_gas < environment.base_fee:
+        raise InvalidTransactionError("max fee per gas less than block base fee")
+    runner = EvmRunner(CONFIG, BlockContext(0, 0), Journal(StateTree()), {ROLLUP.id: vm})
+    if rejection := runner.check(EvmBundle((transaction,), (ROLLUP.id,), EvmTerms())):
+        raise InvalidTransactionError(rejection.detail)
+    return transaction
+
+
+def _parse_hex(text: str) -> bytes:
+    return bytes.fromhex(text.removeprefix("0x"))
+
+
+def _parse_environment(env: Json) -> Environment:
+    return Environment(
+        chain_id=ROLLUP.chain_id,
+        number=int(env["currentNumber"], 16),
+        timestamp=int(env["currentTimestamp"], 16),
+        gas_limit=int(env["currentGasLimit"], 16),
+        has_slow_precompiles=True,
+        base_fee=int(env["currentBaseFee"], 16),
+        coinbase=_parse_hex(env["currentCoinbase"]),
+        prev_randao=int(env["currentRandom"], 16).to_bytes(32),
+        excess_blob_gas=int(env.get("currentExcessBlobGas", "0"), 16),
+    )
+
+
+def _build_state(accounts: Json, number: int) -> StateTree:
+    ancestors = range(max(0, number - layout.BLOCK_HASHES), number)
+    entries = {layout.make_block_hash_key(each): keccak(str(each).encode()) for each in ancestors}
+    for text, fields in accounts.items():
+        address, code = _parse_hex(text), _parse_hex(fields["code"])
+        account = layout.Account(int(fields["nonce"], 16), int(fields["balance"], 16), keccak(code))
+        entries[layout.make_account_key(address)] = account.to_bytes()
+        entries.update(layout.list_code_entries(account.code_hash, code))
+        for slot, value in fields["storage"].items():
+            entries[layout.make_storage_key(address, int(slot, 16))] = rlp.encode_integer(int(value, 16))
+    return build_tree(entry for entry in entries.items() if entry[1])
+
+
+def _compute_patricia_root(state: StateTree) -> bytes:
+    storage: dict[bytes, list[tuple[bytes, bytes]]] = defaultdict(list)
+    for key, value in state.get_entries():
+        kind, *parts = key.split("/")
+        if kind in ("a", "s"):
+            slots = storage[bytes.fromhex(parts[0])]
+            if kind == "s":
+                slots.append((keccak(bytes.fromhex(parts[1])), rlp.encode(value)))
+    accounts = []
+    for address, slots in storage.items():
+        nonce, balance, code_hash = layout.read_account(state, address)
+        accounts.append((keccak(address), rlp.encode((nonce, balance, compute_trie_root(slots), code_hash))))
+    return compute_trie_root(accounts)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
