@@ -38,8 +38,9 @@ Rollups = Annotated[
     str | None,
     Option(
         metavar="LIST",
-        help="Comma-separated NAME[:VM][:executors=N] entries (default alpha,beta,gamma). "
-        "VM is transfer, amm, key_value or data (opaque entries that are ordered but not executed). "
+        help="Comma-separated NAME[:VM][:executors=N][:chain_id=N] entries "
+        "(default alpha,beta,gamma,evm-a:evm,evm-b:evm). "
+        "VM is evm, transfer, amm, key_value or data (opaque entries that are ordered but not executed). "
         "It can also be the name of an installed plug-in. "
         "With executors=N, N dedicated nodes execute the rollup instead of the validators.",
     ),
@@ -50,7 +51,17 @@ Allocations = Annotated[
         "--alloc",
         metavar="ACCOUNT[,...]",
         help="Fund an address or key in the genesis: ACCOUNT[,fees=N][,ROLLUP/ASSET=N]... "
-        "Without amounts, it gets the same balances as alice. Repeatable.",
+        "Without amounts, it gets the same balances as alice. "
+        "An Ethereum address takes ADDRESS[,ROLLUP/wei=N]..., by default 10,000 ether on each EVM rollup. Repeatable.",
+    ),
+]
+GenesisParameters = Annotated[
+    list[str] | None,
+    Option(
+        "--param",
+        metavar="NAME=VALUE",
+        help="Set a protocol parameter in the genesis, such as evm_gas_per_second=2000000, evm_gas_burst=8000000 or "
+        "evm_slow_precompiles=true. Repeatable.",
     ),
 ]
 StateFiles = Annotated[

@@ -88,9 +88,16 @@ def resolve_address(account: str, passphrase: bytes | None = None) -> bytes:
     return bytes.fromhex(account[2:])
 
 
+def is_ethereum_address(text: str) -> bool:
+    """Return whether the text is 0x and 40 hex digits."""
+    return re.fullmatch(r"0x[0-9a-fA-F]{40}", text) is not None
+
+
 def resolve_allocation(entry: str) -> str:
     """Replace the account at the start of an `--alloc` value with its address."""
     account, comma, amounts = entry.partition(",")
+    if is_ethereum_address(account):
+        return entry
     try:
         return f"0x{resolve_address(account).hex()}{comma}{amounts}"
     except CommandError as error:

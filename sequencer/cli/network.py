@@ -15,6 +15,7 @@ from typer import Exit, Option
 from p2p.lazy_imports import defer_imports
 from sequencer.cli.common import (
     Allocations,
+    GenesisParameters,
     JsonFlag,
     NodeHome,
     PassphraseFile,
@@ -42,6 +43,7 @@ def devnet(
     rollups: Rollups = None,
     alloc: Allocations = None,
     genesis_state: StateFiles = None,
+    param: GenesisParameters = None,
     full_nodes: Annotated[int, Option(metavar="N", help="Number of non-voting full nodes.")] = 0,
     home: Annotated[Path | None, Option(metavar="DIR", help="Store the network here, or resume it.")] = None,
     port: Annotated[int | None, Option(metavar="N", help="First RPC port (default 8600); 0 picks free ports.")] = None,
@@ -66,7 +68,7 @@ def devnet(
     """Start a local network with funded accounts.
 
     Each node runs in its own process until you press Ctrl-C. Without --home, all data is deleted on exit. A resumed
-    network cannot change its --validators, --rollups, --alloc, --genesis-state or --seed.
+    network cannot change its --validators, --rollups, --alloc, --genesis-state, --param or --seed.
     """
     allocations = tuple(map(resolve_allocation, alloc or ()))
     started_at = time.monotonic()
@@ -88,6 +90,7 @@ def devnet(
             seed,
             allocations=allocations,
             state_files=tuple(genesis_state or ()),
+            parameters=tuple(param or ()),
         )
         options = RunOptions(
             port=port,
@@ -102,7 +105,9 @@ def devnet(
         )
         is_resumed = is_devnet(directory)
         if is_resumed:
-            check_genesis_options(directory, validators, rollups, seed, allocations, config.state_files)
+            check_genesis_options(
+                directory, validators, rollups, seed, allocations, config.state_files, config.parameters
+            )
         key_source = "resumed" if is_resumed else "random keys" if seed is None else f"seed {seed}"
         reporter = JsonReporter() if as_json else TextReporter(key_source)
 

@@ -17,7 +17,9 @@ from sequencer import __version__
 from sequencer.cli.output import print_json, print_line, print_result
 from sequencer.devnet.accounts import USER_ACCOUNTS, USER_BALANCE
 from sequencer.devnet.blocks import BlockLog, BlockSummary
+from sequencer.devnet.evm_genesis import ACCOUNT_BALANCE, MNEMONIC, derive_key
 from sequencer.devnet.supervisor import Totals
+from sequencer.ethereum.transaction import get_address
 
 MAX_VALIDATORS_SHOWN = 8
 VMS_WITH_BALANCES = ("transfer", "amm")
@@ -77,7 +79,7 @@ def _make_banner_sections(ready: Mapping[str, Any]) -> Iterator[tuple[str, Mappi
         "Logs": f"{directory}/*/node.log",
     }
     yield "Network", network
-    yield "Rollups", {rollup["name"]: f"{rollup['vm']} VM, {rollup['kind']}" for rollup in ready["rollups"]}
+    yield "Rollups", {rollup["name"]: _describe_rollup(rollup) for rollup in ready["rollups"]}
     count = len(ready["validators"])
     validators = _describe_nodes(ready["validators"][:MAX_VALIDATORS_SHOWN])
     if count > MAX_VALIDATORS_SHOWN:
@@ -87,7 +89,16 @@ def _make_banner_sections(ready: Mapping[str, Any]) -> Iterator[tuple[str, Mappi
     yield "Full nodes", _describe_nodes(ready["full_nodes"])
     users = {account["name"]: account["address"] for account in ready["accounts"] if account["name"] in USER_ACCOUNTS}
     yield f"Accounts ({USER_BALANCE:,} of each asset; never use these keys for real funds)", users
+    if any("eth_rpc" in rollup for rollup in ready["rollups"]):
+        key = derive_key(0)
+        ethereum = {"Address": "0x" + get_address(key).hex(), "Private key": "0x" + key.hex(), "Mnemonic": MNEMONIC}
+        yield f"Ethereum account (the first of anvil's ten, each with {ACCOUNT_BALANCE // 10**18:,} ether)", ethereum
     yield "Try in another terminal", dict(suggest_commands(ready))
+
+
+def _describe_rollup(rollup: Mapping[str, Any]) -> str:
+    endpoint = f", chain id {rollup['chain_id']}, {rollup['eth_rpc']}" if "eth_rpc" in rollup else ""
+    return f"{rollup['vm']} VM, {rollup['kind']}{endpoint}"
 
 
 def _describe_nodes(nodes: Sequence[Mapping[str, Any]]) -> dict[str, str]:
@@ -99,6 +110,8 @@ def suggest_commands(ready: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     program = "uv run sequencer" if "UV" in os.environ else "sequencer"
     embedded = {rollup["name"]: rollup["vm"] for rollup in ready["rollups"] if rollup["kind"] == "embedded"}
     external_vms = [rollup["vm"] for rollup in ready["rollups"] if rollup["kind"] == "external"]
+    for url in [rollup["eth_rpc"] for rollup in ready["rollups"] if "eth_rpc" in rollup][:1]:
+        yield f"cast block --rpc-url {url}", "Use any Ethereum tool; --private-key takes the key above"
     if embedded.get("alpha") in VMS_WITH_BALANCES and embedded.get("beta") in VMS_WITH_BALANCES:
         yield f"{program} example swap", "Swap assets atomically across two rollups"
     if embedded.get("beta") == "amm" and any(vm in VMS_WITH_BALANCES for vm in external_vms):

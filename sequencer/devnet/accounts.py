@@ -58,11 +58,11 @@ def make_fee_balances(
 
 
 def make_rollup_state(
-    vm: str, accounts: Sequence[DevAccount], unnamed: Sequence[Address] = ()
+    vm: str, accounts: Sequence[DevAccount], unnamed: Sequence[Address] = (), has_public_keys: bool = True
 ) -> tuple[tuple[str, StateValue], ...]:
     """Return a rollup's initial state, sorted by key. Raise `LocalError` if the VM is unknown."""
     if vm == EVM_VM:
-        return tuple(sorted(make_evm_state().items()))
+        return tuple(sorted(make_evm_state(has_public_keys).items()))
     definition = load_vm(vm)
     operations = definition.operations
     state: dict[str, StateValue] = {}

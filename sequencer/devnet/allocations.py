@@ -1,6 +1,7 @@
 """Apply the `--alloc` option, which funds arbitrary addresses in a new genesis.
 
 An entry is `ADDRESS[,fees=N][,ROLLUP/ASSET=N]...`. An address without amounts gets the balances of a devnet user.
+An Ethereum address takes `ROLLUP/wei=N` instead, and by default gets 10,000 ether on each embedded EVM rollup.
 """
 
 from __future__ import annotations
@@ -13,13 +14,18 @@ from msgspec.structs import replace
 
 from sequencer.codec import U64_MAX
 from sequencer.devnet.accounts import ASSETS, USER_BALANCE, USER_FEE_BALANCE
+from sequencer.devnet.evm_genesis import ACCOUNT_BALANCE
 from sequencer.errors import LocalError
+from sequencer.ethereum.state import make_account_key, read_account
+from sequencer.ethereum.transaction import ADDRESS_BYTES
 from sequencer.execution.vm.builtin.assets import sum_assets
 from sequencer.execution.vm.builtin.transfer import make_balance_key
 from sequencer.execution.vm.registry import has_balances
-from sequencer.types.genesis import Genesis, Rollup
+from sequencer.types.genesis import EVM_VM, Genesis, Rollup
 
 _AMOUNT = re.compile(r"(?:fees|(?P<rollup>[^/]+)/(?P<asset>[A-Za-z0-9]{1,16}))=(?P<amount>[1-9][0-9]{0,19})")
+_WEI = re.compile(r"(?P<rollup>[^/]+)/wei=(?P<amount>[1-9][0-9]{0,47})")
+"""The limit of 48 digits keeps the sum of all balances far below 256 bits."""
 
 
 def allocate(genesis: Genesis, entries: Sequence[str]) -> Genesis:
@@ -30,6 +36,9 @@ def allocate(genesis: Genesis, entries: Sequence[str]) -> Genesis:
     for entry in entries:
         account, *amounts = entry.split(",")
         address = bytes.fromhex(account.removeprefix("0x"))
+        if len(address) == ADDRESS_BYTES:
+            genesis = _allocate_ether(genesis, address, amounts)
+            continue
         for text in amounts or _list_defaults(ledgers):
             match = _AMOUNT.fullmatch(text)
             if match is None:
@@ -48,6 +57,25 @@ def allocate(genesis: Genesis, entries: Sequence[str]) -> Genesis:
         if supply > U64_MAX:
             raise LocalError(f"--alloc: the total supply of {name} exceeds 64 bits; allocate {supply - U64_MAX} less")
     return replace(genesis, rollups=rollups, fee_balances=tuple(sorted(fees.items())))
+
+
+def _allocate_ether(genesis: Genesis, address: bytes, amounts: Sequence[str]) -> Genesis:
+    states = {rollup.name: dict(rollup.state) for rollup in genesis.rollups if rollup.vm == EVM_VM}
+    if not states:
+        raise LocalError(f"--alloc 0x{address.hex()}: an Ethereum address needs a rollup NAME:evm in --rollups")
+    for text in amounts or [f"{name}/wei={ACCOUNT_BALANCE}" for name in states]:
+        match = _WEI.fullmatch(text)
+        if match is None or match["rollup"] not in states:
+            expected = f"ROLLUP/wei=N with N in 1..10^48-1 and ROLLUP one of {', '.join(states)}"
+            raise LocalError(f"--alloc {text!r}: expected {expected}")
+        state = states[match["rollup"]]
+        account = read_account(state, address)
+        state[make_account_key(address)] = account._replace(balance=account.balance + int(match["amount"])).to_bytes()
+    rollups = [
+        replace(rollup, state=tuple(sorted(states[rollup.name].items()))) if rollup.name in states else rollup
+        for rollup in genesis.rollups
+    ]
+    return replace(genesis, rollups=tuple(rollups))
 
 
 def _list_defaults(ledgers: Sequence[str]) -> Iterator[str]:

@@ -115,6 +115,7 @@ def check_genesis_options(
     seed: int | None,
     allocations: tuple[str, ...] = (),
     state_files: tuple[str, ...] = (),
+    parameters: tuple[str, ...] = (),
 ) -> None:
     """Raise `DevnetError` if an option is set and differs from the value that the devnet was created with."""
     _read_homes(directory, "val")  # An incompatible home is the more useful error.
@@ -128,6 +129,7 @@ def check_genesis_options(
         ("--rollups", config.rollups, rollups is None or parse_rollups(rollups) == parse_rollups(config.rollups)),
         ("--alloc", " --alloc ".join(config.allocations) or None, allocations in ((), config.allocations)),
         ("--genesis-state", " ".join(config.state_files) or None, state_files in ((), config.state_files)),
+        ("--param", " --param ".join(config.parameters) or None, parameters in ((), config.parameters)),
         ("--seed", config.seed, seed in (None, config.seed)),
     ):
         if not matches:

@@ -17,6 +17,7 @@ MNEMONIC = "test test test test test test test test test test test junk"
 """The public mnemonic of anvil and Hardhat."""
 ACCOUNT_COUNT = 10
 ACCOUNT_BALANCE = 10_000 * 10**18
+FAUCET_INDEX = ACCOUNT_COUNT - 1
 _HARDENED = 1 << 31
 
 
@@ -32,10 +33,10 @@ def derive_key(index: int) -> bytes:
     return key.secret
 
 
-def make_evm_state() -> dict[str, bytes]:
-    """Return the entries of the funded accounts and the preinstalled contracts."""
+def make_evm_state(has_public_keys: bool = True) -> dict[str, bytes]:
+    """Return the entries of the preinstalled contracts and, if requested, of the mnemonic's funded accounts."""
     state = dict(list_account_entries(CREATE2_DEPLOYER, code=CREATE2_DEPLOYER_CODE))
     state.update(list_account_entries(MAILBOX_ADDRESS, code=load_contract("Mailbox").deployed_bytecode))
-    for index in range(ACCOUNT_COUNT):
+    for index in range(ACCOUNT_COUNT if has_public_keys else 0):
         state.update(list_account_entries(get_address(derive_key(index)), ACCOUNT_BALANCE))
     return state

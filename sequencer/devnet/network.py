@@ -17,6 +17,7 @@ from sequencer.crypto.signatures import SCHEME, Ed25519Signer
 from sequencer.devnet.accounts import make_accounts, make_fee_balances, make_rollup_state
 from sequencer.devnet.allocations import allocate
 from sequencer.devnet.executors import ExecutorConfig, ExecutorSpec, generate_executors, make_default_executors
+from sequencer.devnet.parameters import override_parameters
 from sequencer.devnet.rollups import parse_rollups
 from sequencer.devnet.state_files import read_state_files
 from sequencer.errors import LocalError
@@ -48,6 +49,10 @@ class DevnetConfig:
     """The `--alloc` entries, each starting with a hex address."""
     state_files: tuple[str, ...] = ()
     """The `--genesis-state` entries."""
+    parameters: tuple[str, ...] = ()
+    """The `--param` entries, each `NAME=VALUE`."""
+    has_public_keys: bool = True
+    """Whether EVM rollups fund anvil's accounts, whose keys everyone knows."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +96,7 @@ def generate_network(
         validators=tuple(map(_make_validator, names, keys)),
         rollups=_make_rollups(config, accounts, funded, executors),
         fee_balances=make_fee_balances(accounts, funded),
-        parameters=_scale_timing(config.validators),
+        parameters=override_parameters(_scale_timing(config.validators), config.parameters),
     )
     if config.allocations:
         genesis = allocate(genesis, config.allocations)
@@ -135,7 +140,7 @@ def _make_rollups(
                 f"--executors: rollup {config.name!r} needs {config.executors} executors, got {len(members)}"
             )
         kind = RollupKind.EXTERNAL if members else RollupKind.EMBEDDED
-        entries = dict(make_rollup_state(config.vm, accounts, funded)) | overrides[config.name]
+        entries = dict(make_rollup_state(config.vm, accounts, funded, network.has_public_keys)) | overrides[config.name]
         state = tuple(sorted((key, value) for key, value in entries.items() if value))
         plugin = None if config.vm in BUILTIN_VMS else load_vm(config.vm).describe()
         rollups.append(Rollup(number, config.name, config.vm, kind, state, members, config.chain_id, plugin))

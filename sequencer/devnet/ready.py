@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from sequencer.devnet.process import NodeProcess
     from sequencer.node.home import Home
+    from sequencer.types.genesis import Rollup
 
 
 def make_ready(directory: Path, homes: Sequence[Home], children: Sequence[NodeProcess]) -> dict[str, object]:
@@ -30,7 +31,7 @@ def make_ready(directory: Path, homes: Sequence[Home], children: Sequence[NodePr
         "rpc": children[0].rpc,
         "chain_id": "0x" + genesis.chain_id.hex(),
         "genesis": str(directory / GENESIS_FILE),
-        "rollups": [{"name": r.name, "vm": r.vm, "kind": r.kind.value} for r in genesis.rollups],
+        "rollups": [_describe_rollup(rollup, children[0].rpc) for rollup in genesis.rollups],
         "validators": [node for home, node in nodes if home.keys.consensus is not None],
         "executors": [
             {**node, "rollup": home.config.executor.rollup} for home, node in nodes if home.config.executor.rollup
@@ -45,6 +46,11 @@ def make_ready(directory: Path, homes: Sequence[Home], children: Sequence[NodePr
             for account in homes[0].accounts or ()
         ],
     }
+
+
+def _describe_rollup(rollup: Rollup, rpc: str) -> dict[str, object]:
+    ethereum = {"chain_id": rollup.chain_id, "eth_rpc": f"{rpc}/evm/{rollup.name}"} if rollup.chain_id else {}
+    return {"name": rollup.name, "vm": rollup.vm, "kind": rollup.kind.value, **ethereum}
 
 
 def _describe(home: Home, child: NodeProcess) -> dict[str, object]:

@@ -9,6 +9,10 @@ from pathlib import Path
 import pytest
 
 from sequencer.cli.main import main
+from sequencer.devnet.evm_genesis import derive_key
+from sequencer.ethereum.state import read_account
+from sequencer.ethereum.transaction import get_address
+from sequencer.execution.vm.evm.mailbox import MAILBOX_ADDRESS
 from sequencer.keys import read_key
 from sequencer.sdk import Account
 from sequencer.types.genesis import Genesis
@@ -63,3 +67,20 @@ def test_invalid_allocation_creates_nothing(tmp_path: Path, suffix: str, capsys:
     assert init(tmp_path / "net", "0x" + "ab" * 32 + suffix) == 2
     assert "--alloc" in capsys.readouterr().err
     assert not (tmp_path / "net").exists()
+
+
+def test_init_gives_ether_only_to_allocated_addresses(tmp_path: Path) -> None:
+    first, second = bytes([1]) * 20, bytes([2]) * 20
+    assert init(tmp_path / "net", f"0x{first.hex()},evm-b/wei={10**30},evm-b/wei=1", f"0x{second.hex()}") == 0
+    genesis = Genesis.from_bytes((tmp_path / "net" / "genesis.bin").read_bytes())
+    for name, expected in (("evm-a", 0), ("evm-b", 10**30 + 1)):
+        state = dict(genesis.get_rollup_by_name(name).state)
+        balances = [read_account(state, each).balance for each in (first, second, get_address(derive_key(0)))]
+        assert balances == [expected, 10**22, 0]
+        assert read_account(state, MAILBOX_ADDRESS).nonce == 1
+
+
+@pytest.mark.parametrize("suffix", [",fees=1", ",alpha/wei=1", ",evm-a/gold=1", f",evm-a/wei={2**256}"])
+def test_invalid_ether_allocation_is_refused(tmp_path: Path, suffix: str, capsys: pytest.CaptureFixture[str]) -> None:
+    assert init(tmp_path / "net", "0x" + "ab" * 20 + suffix) == 2
+    assert "--alloc" in capsys.readouterr().err

@@ -124,3 +124,11 @@ def test_banner_suggests_only_commands_that_the_rollups_support() -> None:
     assert ["example external_swap" in text for text in (embedded, external, neither)] == [False, True, False]
     assert ["bundle trace" in text for text in (embedded, external, neither)] == [False, True, True]
     assert ["kill -STOP 300" in text for text in (embedded, external, neither)] == [False, True, True]
+
+
+def test_banner_shows_the_endpoint_and_first_key_of_an_evm_rollup(capsys: pytest.CaptureFixture[str]) -> None:
+    rollup = {"name": "evm-a", "vm": "evm", "kind": "embedded", "chain_id": 901, "eth_rpc": "http://node/evm/evm-a"}
+    TextReporter("seed 42").on_ready({**READY, "rollups": [rollup]}, 1)
+    banner = capsys.readouterr().out
+    assert "chain id 901, http://node/evm/evm-a" in banner
+    assert "0xac0974bec39a17e36ba4a6b4d238ff944bacb478cbed5efcae784d7bf4f2ff80" in banner
