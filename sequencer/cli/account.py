@@ -6,7 +6,9 @@ from typing import TYPE_CHECKING, Annotated
 
 from typer import Argument, Option
 
-from sequencer.cli.common import JsonFlag, PassphraseFile, RpcUrl
+from sequencer.cli.common import JsonFlag, PassphraseFile, RpcUrl, reject_options
+from sequencer.cli.evm import fetch_ether_balances, request_ether
+from sequencer.cli.keyring import is_ethereum_address
 from sequencer.cli.output import print_result
 
 if TYPE_CHECKING:
@@ -23,7 +25,11 @@ def balance(
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Show an account's fee balance."""
+    """Show an account's fee balance, or the wei of an Ethereum address on each EVM rollup."""
+    if is_ethereum_address(account):
+        reject_options("cannot be used with an Ethereum address", asset=asset)
+        print_result({"address": account, **fetch_ether_balances(url, bytes.fromhex(account[2:]))}, as_json)
+        return
     from sequencer.api import methods
     from sequencer.cli.wallet import run_with_wallet
     from sequencer.execution.vm.builtin.transfer import make_balance_key
@@ -47,7 +53,10 @@ def faucet(
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Give an account a fee balance and assets on a devnet."""
+    """Give an account a fee balance and assets on a devnet, or an Ethereum address 100 ether on each EVM rollup."""
+    if is_ethereum_address(account):
+        print_result({"address": account, **request_ether(url, bytes.fromhex(account[2:]))}, as_json)
+        return
     from sequencer.cli.wallet import run_with_wallet
     from sequencer.sdk.faucet import ASSET_AMOUNT, request_funds
 

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import re
+from fractions import Fraction
 from functools import lru_cache
 from itertools import accumulate
 from typing import Any, NamedTuple
 
-from eth_abi.abi import decode, encode, is_encodable_type
+from eth_abi.abi import decode, encode, is_encodable, is_encodable_type
 from eth_abi.exceptions import ABITypeError, DecodingError, EncodingError, ParseError
 from eth_abi.grammar import normalize, parse
 
 from sequencer.errors import LocalError
 from sequencer.ethereum.hashing import keccak
+
+_UNITS = {None: 1, "wei": 1, "gwei": 10**9, "ether": 10**18}
 
 
 class Signature(NamedTuple):
@@ -73,3 +76,50 @@ def decode_result(signature: str, data: bytes) -> Any:
         message = f"{signature}: cannot decode the result of {len(data)} bytes; check the address and the output types"
         raise LocalError(message) from None
     return values[0] if len(values) == 1 else values
+
+
+def parse_argument(kind: str, text: str) -> Any:
+    """Convert text to a value of an ABI type as cast does, or raise `LocalError`.
+
+    Integers may be hex or have a unit (`1.5ether`). Arrays are written `[1,2]` and tuples `(1,true)`. Strings inside
+    those cannot contain commas or brackets.
+    """
+    try:
+        return _parse_value(parse(kind), text)
+    except ValueError:
+        raise LocalError(f"{text!r} is not a valid {kind}") from None
+
+
+def _parse_value(kind: Any, text: str) -> object:
+    if kind.is_array:
+        return [_parse_value(kind.item_type, part) for part in _split_list(text, "[]")]
+    if hasattr(kind, "components"):
+        return [_parse_value(*pair) for pair in zip(kind.components, _split_list(text, "()"), strict=True)]
+    if kind.base == "string":
+        return text
+    if kind.base == "bool":
+        return bool(("false", "true").index(text))
+    if kind.base in ("address", "bytes"):
+        data = bytes.fromhex(text.removeprefix("0x"))
+        # eth-abi would pad a short bytesN, which hides a typing mistake.
+        if len(data) != (20 if kind.base == "address" else kind.sub or len(data)):
+            raise ValueError(text)
+        return data
+    match = re.fullmatch(r"(-?[0-9.]+(?:e[0-9]{1,2})?) ?(wei|gwei|ether)?", text)
+    number = Fraction(match[1]) * _UNITS[match[2]] if match else Fraction(int(text, 0))
+    if number.denominator != 1 or not is_encodable(kind.to_type_str(), int(number)):
+        raise ValueError(text)
+    return int(number)
+
+
+def _split_list(text: str, brackets: str) -> list[str]:
+    if text[:1] + text[-1:] != brackets:
+        raise ValueError(text)
+    parts, depth = [""], 0
+    for character in text[1:-1]:
+        depth += (character in "[(") - (character in "])")
+        if character == "," and not depth:
+            parts.append("")
+        else:
+            parts[-1] += character
+    return [part.strip().strip('"') for part in parts] if text[1:-1].strip() else []

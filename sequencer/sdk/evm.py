@@ -175,13 +175,17 @@ class EvmClient(trio.abc.AsyncResource):
     async def aclose(self) -> None:
         await self.client.aclose()
 
+    @property
+    def rollups(self) -> list[Rollup]:
+        """The network's embedded EVM rollups."""
+        return [rollup for rollup in self.client.genesis.rollups if rollup.vm == EVM_VM]
+
     def get_rollup(self, rollup: str | int) -> Rollup:
         """Return the embedded EVM rollup with this name or chain id, or raise `LocalError`."""
-        rollups = [each for each in self.client.genesis.rollups if each.vm == EVM_VM]
-        for each in rollups:
+        for each in self.rollups:
             if rollup in (each.name, each.chain_id):
                 return each
-        known = ", ".join(f"{each.name} ({each.chain_id})" for each in rollups) or "none"
+        known = ", ".join(f"{each.name} ({each.chain_id})" for each in self.rollups) or "none"
         raise LocalError(f"{rollup!r} is not an embedded EVM rollup; this network has {known}")
 
     async def request(self, rollup: str | int, method: str, *parameters: object) -> Any:
