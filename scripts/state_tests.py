@@ -30,7 +30,8 @@ from sequencer.ethereum.trie import compute_trie_root
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.vm.evm.execution import Environment, run_to_end
-from sequencer.execution.vm.evm.vm import EvmVM, make_evm_factory
+from sequencer.execution.vm.evm.pyevm.interpreter import execute_transaction
+from sequencer.execution.vm.evm.vm import EvmVM
 from sequencer.execution.vm.interface import BlockContext
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import StateTree, build_tree
@@ -79,8 +80,7 @@ def run_test(test: Json) -> Iterator[str | None]:
     environment = _parse_environment(test["env"])
     state = _build_state(test["pre"], environment.number)
     for case in test["cases"]:
-        vm = make_evm_factory(ROLLUP, CONFIG.parameters)(state)
-        assert isinstance(vm, EvmVM)
+        vm = EvmVM(ROLLUP, CONFIG.parameters, execute_transaction, state)
         logs: tuple[Log, ...] = ()
         try:
             transaction = _admit(_parse_hex(case["txbytes"]), vm, environment)
