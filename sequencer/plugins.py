@@ -13,7 +13,6 @@ from importlib.metadata import EntryPoints, entry_points
 from sequencer.codec import convert
 from sequencer.errors import LocalError
 from sequencer.execution.vm.builtin import transfer
-from sequencer.execution.vm.builtin.context import OperationTable
 from sequencer.execution.vm.definition import VMDefinition
 from sequencer.execution.vm.registry import BUILTIN_VMS, check_version, list_executed, make_vm_factory
 from sequencer.state.state_tree import StateTree
@@ -75,12 +74,13 @@ def load_node_vms(genesis: Genesis, external_rollups: Collection[RollupId] = ())
     return vms
 
 
-def find_operations(rollup: Rollup) -> OperationTable:
-    """Return the rollup's operations, or none if its VM is unavailable in this environment."""
+def find_standard_operations(rollup: Rollup) -> set[str]:
+    """Return the built-in operations that the rollup offers, or none if its VM is unavailable in this environment."""
     try:
-        return load_rollup_vm(rollup).operations
+        operations = load_rollup_vm(rollup).operations
     except LocalError:
-        return {}
+        return set()
+    return {name for name, function in BUILTIN_VMS["amm"].operations.items() if operations.get(name) is function}
 
 
 @contextmanager

@@ -20,7 +20,7 @@ from sequencer.api.results import StateResponse
 from sequencer.errors import LocalError
 from sequencer.execution.vm.builtin.transfer import make_balance_key
 from sequencer.light import VerifiedReceipt
-from sequencer.plugins import find_operations
+from sequencer.plugins import find_standard_operations
 from sequencer.sdk.builder import Account, BundleBuilder, sign_bundle
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError
@@ -77,7 +77,7 @@ class ExampleSession:
         """Return a rollup that supports the operation, preferring embedded ones, or raise `LocalError`."""
         for rollup in sorted(self.client.genesis.rollups, key=lambda rollup: rollup.kind is RollupKind.EXTERNAL):
             is_wanted = kind in (None, rollup.kind) and rollup.name not in exclude
-            if is_wanted and operation in find_operations(rollup):
+            if is_wanted and operation in find_standard_operations(rollup):
                 return rollup.name
         needed = (
             f"{'another' if exclude else 'one'} {kind.value + ' ' if kind else ''}rollup that supports {operation!r}"

@@ -20,7 +20,7 @@ from sequencer.devnet.load.tracker import LoadReport
 from sequencer.devnet.load.traffic import VALID_HEIGHTS, LoadTx
 from sequencer.errors import LocalError
 from sequencer.execution.vm.builtin.transfer import make_balance_key
-from sequencer.plugins import find_operations
+from sequencer.plugins import find_standard_operations
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError, UnreachableError
@@ -87,9 +87,14 @@ class MixedTraffic:
             raise LocalError(f"--bundles: expected a fraction between 0 and 1, got {bundle_share:g}")
         if not sequences or HOT_ACCOUNT not in accounts:
             raise LocalError("the node does not serve load test accounts; start a network with `sequencer devnet`")
-        self._rollups = [rollup for rollup in genesis.rollups if not rollup.chain_id]
+        self._rollups = [
+            rollup for rollup in genesis.rollups if rollup.vm == DATA_VM or "set" in find_standard_operations(rollup)
+        ]
         if not self._rollups:
-            raise LocalError("the network has only Ethereum rollups; use `sequencer bench --workload erc20`")
+            raise LocalError(
+                "no rollup has the built-in operations; for EVM rollups, use `sequencer bench --workload erc20`"
+            )
+        self._operations = {rollup.id: find_standard_operations(rollup) for rollup in self._rollups}
         self._stateful = [rollup for rollup in self._rollups if rollup.vm != DATA_VM]
         if bundle_share and not self._stateful:
             raise LocalError("--bundles: the network has only data rollups; pass --bundles 0")
@@ -131,10 +136,10 @@ class MixedTraffic:
         rollup = self._rollups[index]
         if rollup.vm == DATA_VM:
             builder.add_data(rollup.name, payer, [f"load {number}".encode()])
-        elif "swap" in find_operations(rollup):
+        elif "swap" in self._operations[rollup.id]:
             pair = (LOAD_ASSET, OTHER_ASSET) if turn % 2 else (OTHER_ASSET, LOAD_ASSET)
             builder.add_leg(rollup.name, payer, [operation("swap", *pair, SWAP_AMOUNT, 1)])
-        elif "transfer" in find_operations(rollup):
+        elif "transfer" in self._operations[rollup.id]:
             recipient, _, _ = self._channels[(number + 1) % len(self._channels)]
             builder.add_leg(rollup.name, payer, [operation("transfer", LOAD_ASSET, recipient.address, 1)])
         else:
@@ -147,12 +152,15 @@ class MixedTraffic:
         rollups = self._stateful
         count = min(len(rollups), 2 + unique[0] % (MAX_ROLLUPS_PER_BUNDLE - 1))
         chosen = [rollups[(unique[0] // 2 + step) % len(rollups)] for step in range(max(2, count))]
-        chosen.sort(key=lambda rollup: "transfer" not in find_operations(rollup))
-        return [_make_marker(rollup, bytes([leg]) + unique[1:]) for leg, rollup in enumerate(chosen)]
+        chosen.sort(key=lambda rollup: "transfer" not in self._operations[rollup.id])
+        return [
+            _make_marker(rollup, self._operations[rollup.id], bytes([leg]) + unique[1:])
+            for leg, rollup in enumerate(chosen)
+        ]
 
 
-def _make_marker(rollup: Rollup, address: bytes) -> LegMarker:
-    if "transfer" in find_operations(rollup):
+def _make_marker(rollup: Rollup, operations: set[str], address: bytes) -> LegMarker:
+    if "transfer" in operations:
         key = make_balance_key(LOAD_ASSET, address)
         return LegMarker(rollup.name, key, operation("transfer", LOAD_ASSET, address, 1))
     key = f"kv/load/{address.hex()}"

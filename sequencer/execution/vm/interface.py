@@ -88,7 +88,11 @@ class VM(Protocol):
         """Replay writes from `get_writes_since`, so that speculation can reuse the result of an earlier run."""
 
     def end_block(self, block: BlockContext) -> None:
-        """Do any work that follows a block's last item, such as sealing a rollup block."""
+        """Do any work that follows a block's last item, such as sealing a rollup block.
+
+        This must not fail. It must not write a key that legs can read, because a pending bundle runs again when it
+        commits and must get the same result (A11).
+        """
 
     def flush(self) -> Writes:
         """Merge the buffered writes into the state tree and return them. They can no longer be reverted."""

@@ -1,0 +1,63 @@
+"""The example of docs/guides/custom-vm.md, installed as an entry point and run on a devnet."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.support.devnet import DevnetProcess, start_devnet
+from tests.support.plugins import EXAMPLE, install_example
+from tests.support.repository import ROOT
+
+
+@pytest.fixture(scope="module")
+def directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return tmp_path_factory.mktemp("custom-vm")
+
+
+@pytest.fixture(scope="module")
+def devnet(directory: Path) -> Iterator[DevnetProcess]:
+    install_example(directory / "site")
+    options = ("--validators", "1", "--rollups", "alpha,mine:counter,far:counter:executors=1")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PYTHONPATH", str(directory / "site"))
+        with start_devnet(directory, *options, "--home", str(directory / "net")) as process:
+            patch.undo()
+            yield process
+
+
+def test_guide_shows_the_example_verbatim() -> None:
+    assert (EXAMPLE / "counter_vm.py").read_text() in (ROOT / "docs/guides/custom-vm.md").read_text()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("rollup", ["mine", "far"])
+def test_bundle_across_a_plugin_and_a_builtin_rollup_commits_or_aborts_as_a_whole(
+    devnet: DevnetProcess, directory: Path, rollup: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url = devnet.ready["executors"][0]["rpc"]
+    draft, proof = directory / "bundle.json", directory / f"{rollup}.proof"
+    draft.write_text((EXAMPLE / "bundle.json").read_text().replace('"mine"', f'"{rollup}"'))
+
+    def run(*arguments: object) -> dict[str, object]:
+        return devnet.run_json(*map(str, arguments), "--rpc", url)
+
+    def read() -> tuple[int, int]:
+        counter = devnet.call(url, "seq_getState", rollup=rollup, key="counter/visits")["value"]
+        return int(counter), int(str(run("balance", "bob", "--rollup", "alpha", "--asset", "gold")["alpha/gold"]))
+
+    counter, gold = read()
+    assert counter == 100
+    assert run("bundle", "simulate", draft)["predicted_status"] == "commit"
+    assert run("bundle", "send", draft)["status"] == "committed"
+    assert read() == (700, gold + 7)
+
+    # From here on, the client does not have the plug-in.
+    monkeypatch.delitem(devnet.environment, "PYTHONPATH")
+    aborted = run("bundle", "send", draft)
+    assert (aborted["status"], aborted["reason"]) == ("aborted", f"NO:{rollup}:LIMIT_REACHED@legs[0].operations[0]")
+    assert read() == (700, gold + 7)
+    run("proof", "state", "--rollup", rollup, "--key", "counter/visits", "--out", proof)
+    assert devnet.run("verify", str(proof), "--genesis", str(directory / "net/genesis.bin")).returncode == 0
