@@ -29,7 +29,7 @@ class BareVm:
     def __init__(self, genesis: Genesis, traffic: Traffic) -> None:
         (rollup,) = genesis.rollups
         self._traffic = traffic
-        self._factory = make_evm_factory(rollup, genesis.parameters)
+        self._factory = make_evm_factory(rollup, genesis)
         self._block = BlockContext(1, genesis.time_ms)
         self._open_block(seal_genesis(build_tree(rollup.state), rollup, genesis))
         self._executed = self._measured = self._cpu_ns = 0

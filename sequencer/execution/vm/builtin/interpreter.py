@@ -36,7 +36,6 @@ class BuiltinVM:
     ) -> Outputs | LegFailure:
         leg = bundle.legs[index]
         origin = LegOrigin(leg.rollup, bundle.id, index, self._destinations)
-        # mutant: access_undeclared
         context = LegContext(self._journal, leg.signer, self._get_access(leg), origin, block)
         for step, condition in enumerate(leg.conditions):
             try:
@@ -57,6 +56,7 @@ class BuiltinVM:
 
     def _get_access(self, leg: Leg) -> Mapping[str, AccessMode] | None:
         """Return the keys to which the leg is confined, or None if it may use any."""
+        # mutant: access_undeclared
         return leg.access_modes
 
     def trace_access(self, leg: Leg) -> Mapping[str, AccessMode] | None:
