@@ -13,11 +13,7 @@ class GasPacer:
         self._committee_size = committee_size
         self.in_flight = 0
         """The sum of the gas limits in the backlog."""
-        self.is_blocking = False
-        """Whether a transaction has had to wait since the latest block."""
 
     def admits(self, available_gas: int) -> bool:
         """Return whether another transaction may enter the backlog. It may exceed the share, so large ones fit too."""
-        is_admitted = self.in_flight * self._committee_size < available_gas
-        self.is_blocking |= not is_admitted
-        return is_admitted
+        return self.in_flight * self._committee_size < available_gas

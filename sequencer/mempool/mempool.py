@@ -314,8 +314,10 @@ class Mempool:
                 self.counters.expired += 1
                 self._drop(entry, DropReason.EXPIRED)
             keys |= dict.fromkeys(entry.channels)
-        if self._pacer.is_blocking:
-            self._pacer.is_blocking, keys = False, self._queues.throttled | keys
+        for key in list(self._queues.awaiting_gas):
+            if not self._pacer.admits(self._accounts.available_gas):
+                break
+            self._promote(key, now)
         for key in keys:
             self._promote(key, now)
             self._evict(self._queues.find_far_ahead(key))

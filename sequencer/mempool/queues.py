@@ -57,6 +57,11 @@ def has_predecessors(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQue
     return all(sequence <= queues[key].first_unready for key, sequence in entry.channels.items())
 
 
+def _extends_queue(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> bool:
+    """Return whether the entry comes after all pending transactions of a sender that has some."""
+    return any(first > max(queues[key].slots, default=first) for key, first in entry.channels.items())
+
+
 def _get_max_successors(entry: MempoolEntry) -> int:
     return MAX_EVM_SUCCESSORS if entry.gas else MAX_SUCCESSORS
 
@@ -69,7 +74,9 @@ class TransactionQueues:
         """In order of admission."""
         self.channels: dict[ChannelKey, ChannelQueue] = {}
         self.throttled: dict[ChannelKey, None] = {}
-        """Channels whose next parked transaction waits only for the admission window or for gas, in service order."""
+        """Channels whose next parked transaction waits only for the admission window, in service order."""
+        self.awaiting_gas: dict[ChannelKey, None] = {}
+        """Channels whose next parked transaction waits for the gas budget, in service order."""
         self._gapped: OrderedDict[ChannelKey, None] = OrderedDict()
         """Channels that may have parked transactions, oldest first. No other channel has any."""
         self._bytes = PayerTotals()
@@ -98,11 +105,18 @@ class TransactionQueues:
             awaited = queues[entry.nonces[0][0]].first_unready
             detail = f"has reached {limit >> 20} MiB of pending transactions; wait, then send number {awaited}"
             return Rejection(Reason.QUEUE_FULL, "item.body.payer", detail)
+        if (
+            entry.gas
+            and self.awaiting_gas
+            and self.is_full_for(entry, 1 / 4 if _extends_queue(entry, queues) else 1 / 2)
+        ):
+            # Waiting for gas does not close the admission window, so nothing else would slow these clients down.
+            return Rejection(Reason.QUEUE_FULL, "item", "too many transactions wait for gas; retry later")
         return None
 
-    def is_full_for(self, entry: MempoolEntry) -> bool:
-        """Return whether a new entry exceeds a limit of the whole mempool."""
-        return len(self.entries) >= MAX_ENTRIES or self._bytes.total + entry.size > MAX_BYTES
+    def is_full_for(self, entry: MempoolEntry, share: float = 1) -> bool:
+        """Return whether a new entry exceeds this share of a limit of the whole mempool."""
+        return len(self.entries) >= share * MAX_ENTRIES or self._bytes.total + entry.size > share * MAX_BYTES
 
     def add(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue], now_ms: int) -> list[MempoolEntry]:
         """Add an entry to the queues of its channels, and return the older ones that use one of its nonces."""
@@ -142,8 +156,15 @@ class TransactionQueues:
             if not self.channels[key].slots:
                 del self.channels[key]
                 self._gapped.pop(key, None)
-                self.throttled.pop(key, None)
+                self._stop_waiting(key)
         return remaining
+
+    def _stop_waiting(self, key: ChannelKey) -> None:
+        self.throttled.pop(key, None)
+        self.awaiting_gas.pop(key, None)
+
+    def _waits_for_capacity(self, key: ChannelKey) -> bool:
+        return key in self.awaiting_gas or key in self.throttled
 
     def _rewind(self, entry: MempoolEntry) -> None:
         for key, sequence in entry.channels.items():
@@ -181,18 +202,18 @@ class TransactionQueues:
             if newest.stage is EntryStage.HELD and not newest.is_in_backlog:
                 if not has_predecessors(newest, self.channels):
                     break
-                if not newest.window.admits(newest.payer) or (
-                    newest.pacer and not newest.pacer.admits(available_gas())
-                ):
-                    if queue.first_unready > start:
-                        self.throttled.pop(key, None)  # The other throttled channels get the next turn.
-                    self.throttled[key] = None
+                lacks_gas = newest.pacer is not None and not newest.pacer.admits(available_gas())
+                if lacks_gas or not newest.window.admits(newest.payer):
+                    waiting = self.awaiting_gas if lacks_gas else self.throttled
+                    if queue.first_unready > start or key not in waiting:
+                        self._stop_waiting(key)  # The other waiting channels get the next turn.
+                    waiting[key] = None
                     return others
                 others += [other for other in newest.channels if other != key]
             for entry in slot:
                 entry.enter_backlog(now_ms)
             queue.first_unready += 1
-        self.throttled.pop(key, None)
+        self._stop_waiting(key)
         return others
 
     def requeue(self, entry: MempoolEntry) -> None:
@@ -216,7 +237,9 @@ class TransactionQueues:
     def find_far_ahead(self, key: ChannelKey) -> list[MempoolEntry]:
         """Return the transactions more than `MAX_SUCCESSORS` above a gap that opened after their admission."""
         queue = self.channels.get(key)
-        if queue is None or key in self.throttled or len(queue.slots) == queue.first_unready - queue.next_sequence:
+        if queue is None or len(queue.slots) == queue.first_unready - queue.next_sequence:
+            return []
+        if self._waits_for_capacity(key):
             return []
         missing = queue.first_missing
         held = (
@@ -225,9 +248,13 @@ class TransactionQueues:
         return list({each.id: each for number, each in held if number > missing + _get_max_successors(each)}.values())
 
     def find_aged(self, now_ms: int) -> list[MempoolEntry]:
-        """Return the transactions that have reached `MAX_AGE_MS` and are not on their way into a block."""
+        """Return the transactions that have reached `MAX_AGE_MS` and are not on their way into a block.
+
+        An Ethereum transaction whose sender waits for capacity is on its way, and its client will not send it again.
+        """
         old = takewhile(lambda entry: now_ms - entry.admitted_ms >= MAX_AGE_MS, self.entries.values())
-        return [entry for entry in old if entry.stage is EntryStage.HELD and not entry.is_in_backlog]
+        parked = (entry for entry in old if entry.stage is EntryStage.HELD and not entry.is_in_backlog)
+        return [entry for entry in parked if not (entry.gas and any(map(self._waits_for_capacity, entry.channels)))]
 
     def find_evictable(self, spared: ChannelKey) -> MempoolEntry | None:
         """Return the last transaction of the oldest channel with a gap, trying the channel `spared` last."""

@@ -19,7 +19,18 @@ from sequencer.types.executed import ExecutedBlock
 from sequencer.types.outcome import Reason, Status
 from sequencer.types.primitives import Digest, Instant
 from tests.support.committee import at
-from tests.support.evm import ALICE, BOB, CAROL, CHAIN_A, CHAIN_B, ROLLUPS, EvmHarness, encode_plain, make_evm_genesis
+from tests.support.evm import (
+    ALICE,
+    BOB,
+    CAROL,
+    CHAIN_A,
+    CHAIN_B,
+    DAVE,
+    ROLLUPS,
+    EvmHarness,
+    encode_plain,
+    make_evm_genesis,
+)
 
 
 class Node(EvmHarness):
@@ -167,3 +178,28 @@ def test_O10_random_conflicts_gaps_and_foreign_blocks_leave_nothing_behind(seed:
     node.order(step_ms=MAX_AGE_MS)
     assert all(size == 0 for name, (size, _) in node.mempool.get_bounds().items() if name.startswith("mempool"))
     assert any(result.status is Status.COMMIT for block in node.blocks for result in block.results)
+
+
+def test_O10_transaction_that_waits_only_for_gas_does_not_age_out() -> None:
+    node = Node(evm_gas_burst=21_000, evm_gas_per_second=100)
+    for sender in (ALICE, BOB, ALICE, BOB):
+        assert node.submit(encode_plain(node.make(sender=sender))) is None
+    while node.mempool.size:
+        node.order(step_ms=MAX_AGE_MS)
+    assert [node.get_account(CHAIN_A, sender).nonce for sender in (ALICE, BOB)] == [2, 2]
+
+
+def test_O10_spent_budget_refuses_new_transactions_instead_of_evicting_accepted_ones(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("sequencer.mempool.queues.MAX_ENTRIES", 16)
+    node = Node(evm_gas_burst=21_000, evm_gas_per_second=21_000)
+    reasons = [node.submit(encode_plain(node.make())) for _ in range(6)]
+    assert reasons == [None] * 4 + [Reason.QUEUE_FULL] * 2
+    assert node.submit(encode_plain(node.make(nonce=3, max_fee_per_gas=2 * BASE_FEE))) is None
+    newcomers = [(chain_id, sender) for chain_id in ROLLUPS for sender in (BOB, CAROL, DAVE)]
+    reasons = [node.submit(encode_plain(node.make(*account))) for account in newcomers]
+    assert reasons == [None] * 4 + [Reason.QUEUE_FULL] * 2
+    while node.mempool.size:
+        node.order(step_ms=1_000)
+    assert [result.status for block in node.blocks for result in block.results] == [Status.COMMIT] * 8
