@@ -1,8 +1,8 @@
 """Make a payment conditional on a total balance across two rollups.
 
 Alice pays Bob only if she keeps a minimum amount of gold on two rollups combined. Two legs of her bundle export her
-balances, and a third leg, which can run on any rollup, checks their sum. The first payment leaves exactly the minimum
-and commits. The second would leave less, so it aborts.
+balances, and a third leg, which can run on any built-in rollup, checks their sum. The first payment leaves exactly the
+minimum and commits. The second would leave less, so it aborts.
 
 Run: `sequencer example guard`, or `python -m sequencer.examples.guard http://127.0.0.1:8600`.
 """
@@ -13,6 +13,7 @@ import sys
 from collections.abc import Mapping
 
 from sequencer.examples.session import BundleResult, ExampleSession, run_as_script, run_example
+from sequencer.plugins import find_operations
 from sequencer.sdk.builder import operation
 from sequencer.types.bundle import OutputReference
 from sequencer.types.outcome import Status
@@ -56,7 +57,8 @@ async def pay(session: ExampleSession, pair: tuple[str, str], minimum: int) -> B
     builder = session.make_builder()
     builder.add_leg(pair[0], alice, [operation("transfer", "gold", session.bob.address, GOLD), read])
     builder.add_leg(pair[1], alice, [read])
-    builder.add_leg(session.client.genesis.rollups[-1].name, alice, [require])
+    capable = [rollup.name for rollup in session.client.genesis.rollups if require.name in find_operations(rollup)]
+    builder.add_leg(capable[-1], alice, [require])
     return await session.send(builder)
 
 
