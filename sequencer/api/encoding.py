@@ -200,7 +200,8 @@ class _Scalar(type):
         return True
 
 
-def _scalar(name: str, read: Callable[..., object], **bounds: int) -> type:
+def make_scalar(name: str, read: Callable[..., object], **bounds: int) -> type:
+    """Return a field type whose values are parsed by `read(value, path, **bounds)`."""
     return _Scalar(name, (), {"read": staticmethod(partial(read, **bounds))})
 
 
@@ -217,14 +218,14 @@ if TYPE_CHECKING:
     StateKey = str
     Identifier = str
 else:
-    Hex = _scalar("Hex", read_hex)
-    Hex32 = _scalar("Hex32", read_hex, min_bytes=32, max_bytes=32)
-    Hex64 = _scalar("Hex64", read_hex, min_bytes=64, max_bytes=64)
-    ItemHex = _scalar("ItemHex", read_hex, min_bytes=1, max_bytes=MAX_ITEM_BYTES)
-    U64 = _scalar("U64", read_number)
-    Nonce = _scalar("Nonce", read_number, maximum=U64_MAX - 1)  # The successor must fit in a u64.
-    BlockHeight = _scalar("BlockHeight", read_number, minimum=1, maximum=U64_MAX - 1)
-    Text = _scalar("Text", read_text)
-    ReasonText = _scalar("ReasonText", read_text, max_bytes=MAX_REASON_BYTES)
-    StateKey = _scalar("StateKey", validate_key)
-    Identifier = _scalar("Identifier", validate_name)
+    Hex = make_scalar("Hex", read_hex)
+    Hex32 = make_scalar("Hex32", read_hex, min_bytes=32, max_bytes=32)
+    Hex64 = make_scalar("Hex64", read_hex, min_bytes=64, max_bytes=64)
+    ItemHex = make_scalar("ItemHex", read_hex, min_bytes=1, max_bytes=MAX_ITEM_BYTES)
+    U64 = make_scalar("U64", read_number)
+    Nonce = make_scalar("Nonce", read_number, maximum=U64_MAX - 1)  # The successor must fit in a u64.
+    BlockHeight = make_scalar("BlockHeight", read_number, minimum=1, maximum=U64_MAX - 1)
+    Text = make_scalar("Text", read_text)
+    ReasonText = make_scalar("ReasonText", read_text, max_bytes=MAX_REASON_BYTES)
+    StateKey = make_scalar("StateKey", validate_key)
+    Identifier = make_scalar("Identifier", validate_name)

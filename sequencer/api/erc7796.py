@@ -1,4 +1,4 @@
-"""Translation of ERC-7796 conditional options into the conditions of a leg.
+"""Translation of ERC-7796 conditional options into the conditions of a leg or of Ethereum transactions.
 
 ERC-7796 lets an Ethereum client make a transaction conditional on account state, block number and timestamp. There the
 options only filter submissions. Here they become signed conditions that are enforced at the bundle's position in the
@@ -7,21 +7,28 @@ log (A10). Options that have no equivalent are rejected, so that a client never 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 import msgspec
 
-from sequencer.api.encoding import Hex32, StateKey, StrictStruct, from_json, read_amount, read_hex, read_number
+from sequencer.api.encoding import Hex32, StateKey, StrictStruct, from_json, read_amount, read_hex
+from sequencer.api.ethereum import read_address, read_data, read_quantity
 from sequencer.codec import U64_MAX
 from sequencer.errors import DecodeError
+from sequencer.ethereum.hashing import keccak
 from sequencer.execution.vm.builtin.conditions import make_nonce_key
 from sequencer.types.bundle import MAX_CONDITIONS_PER_LEG, MAX_VALUE_BYTES, Condition, Equals, HeightWindow, TimeWindow
+from sequencer.types.evm_bundle import MAX_CONDITIONS, EvmCondition, EvmConditionKind
 from sequencer.types.primitives import Address, StateValue
 
 _MAX_SECONDS = U64_MAX // 1_000 - 1
-_MAX_QUANTITY_DIGITS = 16
 _UNSUPPORTED_ACCOUNT_FIELDS = ("code", "codeHash", "storageRoot")
+_EVM_ACCOUNT_FIELDS = {
+    "balance": EvmConditionKind.BALANCE,
+    "nonce": EvmConditionKind.NONCE,
+    "codeHash": EvmConditionKind.CODE_HASH,
+}
 
 
 class ConditionLimitError(DecodeError):
@@ -59,10 +66,67 @@ class ConditionalOptions(StrictStruct, frozen=True, rename="camel"):
         return tuple(conditions)
 
 
-def check_condition_count(count: int, path: str) -> None:
-    """Raise `ConditionLimitError` if `count` conditions do not fit in a leg."""
-    if count > MAX_CONDITIONS_PER_LEG:
-        raise ConditionLimitError(path, f"needs {count} conditions, but a leg may have {MAX_CONDITIONS_PER_LEG}")
+def check_condition_count(count: int, path: str, limit: int = MAX_CONDITIONS_PER_LEG) -> None:
+    """Raise `ConditionLimitError` if `count` conditions are too many, by default for a leg."""
+    if count > limit:
+        raise ConditionLimitError(path, f"needs {count} conditions, but at most {limit} are allowed")
+
+
+def expand_evm_conditions(entries: Sequence[Mapping[str, Any]], path: str = "conditions") -> tuple[EvmCondition, ...]:
+    """Return the conditions of a bundle of Ethereum transactions, in the order that its binding covers (A30).
+
+    Each entry is an options object with an additional `chainId`. Raises like `read_evm_options`.
+    """
+    conditions: list[EvmCondition] = []
+    for index, entry in enumerate(entries):
+        options = dict(entry)
+        chain_id = _read_quantity(options.pop("chainId", None), f"{path}[{index}].chainId")
+        conditions += read_evm_options(options, chain_id, f"{path}[{index}]")
+        check_condition_count(len(conditions), path, MAX_CONDITIONS)
+    return tuple(conditions)
+
+
+def read_evm_options(value: object, chain_id: int, path: str) -> tuple[EvmCondition, ...]:
+    """Return the conditions of one options object, sorted by kind, address, slot and value.
+
+    Sorting makes the result independent of the order of keys, which JSON libraries do not preserve.
+
+    Raises:
+        DecodeError: A field below `path` is invalid or unsupported.
+        ConditionLimitError: The options need too many conditions.
+    """
+    options = from_json(value, ConditionalOptions, path)
+    bounds = (
+        (EvmConditionKind.MIN_BLOCK_NUMBER, "blockNumberMin", options.block_number_min),
+        (EvmConditionKind.MAX_BLOCK_NUMBER, "blockNumberMax", options.block_number_max),
+        (EvmConditionKind.MIN_TIMESTAMP, "timestampMin", options.timestamp_min),
+        (EvmConditionKind.MAX_TIMESTAMP, "timestampMax", options.timestamp_max),
+    )
+    conditions = [
+        EvmCondition(chain_id, kind, _read_quantity(bound, f"{path}.{name}").to_bytes(32))
+        for kind, name, bound in bounds
+        if bound is not None
+    ]
+    for key, state in options.known_accounts.items():
+        account_path = f"{path}.knownAccounts.{key[:42]}"
+        address = read_address(key, account_path)
+        if not isinstance(state, dict):
+            raise DecodeError(account_path, "must map slots to values; storage roots are not supported")
+        check_condition_count(len(conditions) + len(state), path, MAX_CONDITIONS)
+        conditions += [_read_evm_field(chain_id, address, *field, account_path) for field in state.items()]
+    return tuple(sorted(conditions, key=lambda each: (each.kind, each.address, each.slot, each.value)))
+
+
+def _read_evm_field(chain_id: int, address: bytes, name: str, value: object, account_path: str) -> EvmCondition:
+    path = f"{account_path}.{name[:66]}"
+    if name == "code":
+        return EvmCondition(chain_id, EvmConditionKind.CODE_HASH, keccak(read_data(value or "0x", path)), address)
+    word = read_quantity(value, path).to_bytes(32)
+    if name in _EVM_ACCOUNT_FIELDS:
+        return EvmCondition(chain_id, _EVM_ACCOUNT_FIELDS[name], word, address)
+    if not name.startswith("0x"):
+        raise DecodeError(path, "must be balance, nonce, code, codeHash or a storage slot in hex")
+    return EvmCondition(chain_id, EvmConditionKind.STORAGE, word, address, read_quantity(name, path).to_bytes(32))
 
 
 def _read_account(address: Address, state: object, path: str) -> Iterator[Condition]:
@@ -103,14 +167,9 @@ def _read_slot(value: object, path: str) -> StateValue | None:
 
 def _read_quantity(value: object, path: str, maximum: int = U64_MAX) -> int:
     """Parse a JSON number, a decimal string or an Ethereum hex quantity."""
-    if type(value) is str and value.startswith("0x"):
-        digits = value[2:]
-        if not 1 <= len(digits) <= _MAX_QUANTITY_DIGITS or digits.strip("0123456789abcdefABCDEF"):
-            raise DecodeError(path, f"must be 0x followed by 1..{_MAX_QUANTITY_DIGITS} hex digits")
-        value = int(digits, 16)
-    elif type(value) is str:
+    if type(value) is str and not value.startswith("0x"):
         value = read_amount(value, path)
-    return read_number(value, path, maximum)
+    return read_quantity(value, path, maximum)
 
 
 def _read_bounds(low: object, high: object, path_prefix: str, maximum: int) -> tuple[int, int] | None:

@@ -18,6 +18,8 @@ class ErrorCode(enum.IntEnum):
     INVALID_PARAMS = -32602
     """`data.path` names the missing, unknown or invalid field."""
     INTERNAL_ERROR = -32603
+    SERVER_ERROR = -32000
+    """An Ethereum method failed. The message starts with geth's wording."""
     NOT_FOUND = -32001
     """`data.reason` is `unknown`, `pruned` or `future`."""
     UNAVAILABLE = -32002
@@ -31,8 +33,12 @@ class ErrorCode(enum.IntEnum):
     """This node does not execute the external rollup. `data.executors` lists the nodes that do."""
     DROPPED = -32007
     """The node gave up on the awaited transaction `data.id`. `data.status` tells why."""
+    EXECUTION_REVERTED = 3
+    """An Ethereum call reverted. `data` is its output."""
     NOT_FINAL = 4
     """The transaction `data.id` was submitted but did not become final in time."""
+    PRUNED_HISTORY = 4444
+    """The node does not have an old block of an EVM rollup."""
 
 
 class RpcError(SequencerError):
@@ -42,6 +48,14 @@ class RpcError(SequencerError):
         super().__init__(message)
         self.code = code
         self.data = data
+
+
+class RevertError(RpcError):
+    """An Ethereum call reverted. Its output takes the place of `data` in the response."""
+
+    def __init__(self, message: str, output: bytes) -> None:
+        super().__init__(ErrorCode.EXECUTION_REVERTED, message)
+        self.output = output
 
 
 def explain_unknown_id(oldest_height: int) -> str:

@@ -172,7 +172,8 @@ class LegTrace(Struct, frozen=True):
 
     index: int
     rollup: str
-    signer: Hex32
+    signer: Hex
+    """An Ed25519 key, or the 20-byte sender of an Ethereum transaction."""
     leg_hash: Hex32
     position: int | None
     """The index among the rollup's legs in the block, once the bundle is final."""

@@ -1,4 +1,4 @@
-"""Binary WebSocket messages over a trio stream, for both the RPC server and the SDK.
+"""WebSocket messages over a trio stream, for both the RPC server and the SDK.
 
 wsproto implements the protocol. This adapter has no background task and no queue, so a slow reader exerts TCP
 backpressure, and an async generator can own a connection.
@@ -45,16 +45,22 @@ class WebSocket:
         self._max_message_bytes = max_message_bytes
         self._send_lock = trio.StrictFIFOLock()
 
-    async def send(self, message: bytes) -> None:
-        await self.send_event(events.BytesMessage(message))
+    async def send(self, message: bytes | str) -> None:
+        await self.send_event(events.TextMessage(message) if isinstance(message, str) else events.BytesMessage(message))
 
-    async def receive(self) -> bytes:
-        """Return the next message, or raise `DecodeError` if it is text or too large. Close after a cancellation."""
+    async def receive(self, is_text_allowed: bool = False) -> bytes:
+        """Return the next message, with text in UTF-8. Close the connection after a cancellation.
+
+        Raises:
+            DecodeError: The message is too large, or is text although that is not allowed.
+        """
         message, fragments = bytearray(), 0
         while True:
             match event := await self.receive_event():
-                case events.BytesMessage():
-                    message += event.data
+                case events.TextMessage() if not is_text_allowed:
+                    raise DecodeError("message", "must be binary, not text")
+                case events.BytesMessage() | events.TextMessage():
+                    message += event.data.encode() if isinstance(event.data, str) else event.data
                     if len(message) > self._max_message_bytes:
                         raise DecodeError("message", f"must have at most {self._max_message_bytes} bytes")
                     if event.message_finished:
@@ -62,8 +68,6 @@ class WebSocket:
                     fragments += event.frame_finished
                     if not event.frame_finished or len(message) >= fragments * MIN_FRAGMENT_BYTES:
                         continue
-                case events.TextMessage():
-                    raise DecodeError("message", "must be binary, not text")
                 case events.CloseConnection():
                     raise DisconnectedError(f"the connection was closed with code {event.code}")
                 case events.Ping():

@@ -92,6 +92,10 @@ class IncludedTransaction(WireStruct, frozen=True):
     revert_data: bytes
     """The first `MAX_REVERT_DATA_BYTES` of its output if it reverted. The header does not commit to them."""
 
+    @property
+    def hash(self) -> bytes:
+        return keccak(self.raw)
+
 
 class EvmBlock(WireStruct, frozen=True):
     """A sealed block of an embedded EVM rollup."""
@@ -107,6 +111,10 @@ class EvmBlock(WireStruct, frozen=True):
     @property
     def hash(self) -> bytes:
         return keccak(self.encoded_header)
+
+    def find_transaction(self, digest: bytes) -> int | None:
+        """Return the index of the transaction with this hash, or None."""
+        return next((index for index, included in enumerate(self.transactions) if included.hash == digest), None)
 
 
 def compute_bloom(logs: Iterable[Log]) -> int:

@@ -18,6 +18,7 @@ from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol, TypeAlias
 
+from sequencer.mempool.evm_index import EvmIndex
 from sequencer.mempool.gas_pacing import GasPacer
 from sequencer.mempool.queues import ChannelQueue, TransactionQueues, has_predecessors
 from sequencer.mempool.ranking import compute_channel_rank
@@ -163,6 +164,7 @@ class Mempool:
         self._pacer = GasPacer(committee_size)
         self._responses = PendingResponses()
         self.dropped = DroppedTxs()
+        self.evm_index = EvmIndex()
         self.output = MempoolOutput(self._responses.ready, OutputQueue())
         self.counters = MempoolCounters()
 
@@ -451,6 +453,8 @@ class Mempool:
     def _insert(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue], now: Instant) -> None:
         self.by_bytes[entry.signed.item_bytes] = entry.signed
         self.dropped.discard(entry.id)
+        if isinstance(entry.signed, EvmBundle):
+            self.evm_index.add(entry.signed)
         for conflict in self._queues.add(entry, queues, now.mono_ms):
             if conflict.stage is EntryStage.HELD:  # The newer transaction replaces one not yet in the lane (A18).
                 self._drop(conflict, DropReason.REPLACED, entry.id)
@@ -605,6 +609,8 @@ class Mempool:
 
     def _remove(self, entry: MempoolEntry) -> None:
         del self.by_bytes[entry.signed.item_bytes]
+        if isinstance(entry.signed, EvmBundle):
+            self.evm_index.remove(entry.signed)
         for nonce, newest in self._queues.remove(entry):
             self._reservations.update(nonce, None if newest is None else newest.signed)
             if nonce[0] not in self._channels:

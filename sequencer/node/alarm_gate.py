@@ -9,21 +9,22 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 from inspect import iscoroutinefunction
-from typing import Any, cast
+from typing import Any, TypeVar, cast
 
-from sequencer.rpc.backend import RpcBackend, UnavailableError
+from sequencer.rpc.backend import UnavailableError
 
 OPEN_DURING_ALARM = frozenset({"get_status", "get_evidence", "get_dev_accounts"})
 """The methods that do not return results of execution. Operators need them to diagnose the alarm."""
+_Backend = TypeVar("_Backend")
 
 
-def gate_on_alarm(backend: RpcBackend, get_alarm: Callable[[], str | None]) -> RpcBackend:
+def gate_on_alarm(backend: _Backend, get_alarm: Callable[[], str | None]) -> _Backend:
     """Return a view of the backend whose methods raise `UnavailableError` while there is an alarm."""
-    return cast(RpcBackend, _AlarmGate(backend, get_alarm))
+    return cast(_Backend, _AlarmGate(backend, get_alarm))
 
 
 class _AlarmGate:
-    def __init__(self, backend: RpcBackend, get_alarm: Callable[[], str | None]) -> None:
+    def __init__(self, backend: object, get_alarm: Callable[[], str | None]) -> None:
         self._backend = backend
         self._get_alarm = get_alarm
 

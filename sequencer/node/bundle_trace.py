@@ -14,6 +14,7 @@ import dataclasses
 from collections.abc import Iterator
 
 from sequencer.errors import DecodeError
+from sequencer.execution.atomicity.evm_bundles import recover_failure
 from sequencer.replica.replica import Replica
 from sequencer.rpc.bundle_trace import BundleTrace, OrderedCertificate
 from sequencer.store.block_reader import BlockReader, TransactionRow
@@ -21,6 +22,7 @@ from sequencer.types.attestation import ExecutorCertificate, VerdictAttestation
 from sequencer.types.batch import decode_payload
 from sequencer.types.block import FinalizedBlock
 from sequencer.types.bundle import Bundle
+from sequencer.types.evm_bundle import EvmBundle
 from sequencer.types.executed import Decision, ExecutedBlock
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import CheckedItem, ItemKind, SignedBundle, check_item
@@ -37,11 +39,14 @@ def read_bundle_trace(reader: BlockReader, genesis: Genesis, bundle_id: Digest) 
     row = reader.get_transaction(bundle_id)
     if row is None:
         return None
-    bundle = _read_bundle(reader, genesis, row)
+    bundle_id, block = row.result.item_id, reader.get_block(row.height)
+    item = None if block is None else _read_item(block, row.result.index, genesis)
+    bundle = item.bundle if isinstance(item, SignedBundle) else None
+    evm_bundle = item if isinstance(item, EvmBundle) else None
     decided = None if row.decided_height is None else reader.get_executed(row.decided_height)
-    touched = () if bundle is None else bundle.rollups
+    touched = bundle.rollups if bundle else evm_bundle.rollups if evm_bundle else ()
     roots = () if decided is None else tuple(entry for entry in decided.exec_entries if entry.namespace in touched)
-    return BundleTrace(
+    trace = BundleTrace(
         bundle_id,
         bundle,
         row.height,
@@ -50,7 +55,19 @@ def read_bundle_trace(reader: BlockReader, genesis: Genesis, bundle_id: Digest) 
         decision=None if decided is None else _find_decision(decided, bundle_id),
         roots=roots,
         certificates=() if bundle is None else _find_certificates(reader, genesis, bundle, row),
+        evm_bundle=evm_bundle,
     )
+    if evm_bundle is None or decided is None or trace.decision is None:
+        return trace
+    included = {
+        each.raw: (sealed.header.number, each)
+        for sealed in decided.evm_blocks
+        for each in sealed.transactions
+        if each.item_id == bundle_id
+    }
+    receipts = tuple(included[transaction.raw] for transaction in evm_bundle.transactions)
+    failure = recover_failure(trace.decision, [receipt for _, receipt in receipts])
+    return dataclasses.replace(trace, evm_receipts=receipts, failures=() if failure is None else (failure,))
 
 
 def add_in_memory_details(trace: BundleTrace, replica: Replica) -> BundleTrace:
@@ -61,11 +78,13 @@ def add_in_memory_details(trace: BundleTrace, replica: Replica) -> BundleTrace:
     pending = replica.engine.get_pending(trace.bundle_id)
     return dataclasses.replace(
         trace,
+        bundle_id=trace.bundle_id if held is None else held.id,
+        evm_bundle=held if isinstance(held, EvmBundle) else trace.evm_bundle,
         bundle=held.bundle if isinstance(held, SignedBundle) else trace.bundle,
         dropped=replica.get_dropped(trace.bundle_id) if held is None else None,
         deadline=None if pending is None else pending.deadline,
         waits=replica.engine.get_waits(trace.bundle_id),
-        failures=replica.engine.get_failures(trace.bundle_id),
+        failures=replica.engine.get_failures(trace.bundle_id) or trace.failures,
     )
 
 
@@ -76,12 +95,6 @@ def is_admitted(stored: BundleTrace | TransactionRow | None) -> bool:
 
 def _find_decision(decided: ExecutedBlock, bundle_id: Digest) -> Decision | None:
     return next((decision for decision in decided.decisions if decision.item_id == bundle_id), None)
-
-
-def _read_bundle(reader: BlockReader, genesis: Genesis, row: TransactionRow) -> Bundle | None:
-    block = reader.get_block(row.height)
-    checked = None if block is None else _read_item(block, row.result.index, genesis)
-    return checked.bundle if isinstance(checked, SignedBundle) else None
 
 
 def _find_certificates(

@@ -34,6 +34,7 @@ from sequencer.interop.faulty_executor import falsify_votes
 from sequencer.node.alarm_gate import gate_on_alarm
 from sequencer.node.config_file import ConfigError
 from sequencer.node.driver import Driver, run_abandonable
+from sequencer.node.evm_backend import NodeEvmBackend
 from sequencer.node.file_limit import count_reserved_descriptors, fit_rpc_connections
 from sequencer.node.follower_server import FollowerServer
 from sequencer.node.gossip import GossipBatcher
@@ -232,12 +233,13 @@ async def _run_services(
         get_dial_errors=lambda: network.get_statistics().dial_errors,
         peer_addresses=get_peer_addresses(home),
     )
+    evm = gate_on_alarm(NodeEvmBackend(replica, publisher, store.reader), replica.get_alarm)
     async with trio.open_nursery() as nursery:
         with _listening_on("p2p.listen"):
             await nursery.start(router.run, driver.inbox)
         with _listening_on("rpc.listen"):
             rpc_port = await nursery.start(
-                partial(serve_rpc, gate_on_alarm(backend, replica.get_alarm), rpc, registry=registry)
+                partial(serve_rpc, gate_on_alarm(backend, replica.get_alarm), rpc, evm=evm, registry=registry)
             )
         for task in (
             gossip.run,

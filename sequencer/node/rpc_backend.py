@@ -180,7 +180,7 @@ class NodeBackend:
             return TransactionRecord(item_id, None, None)
         dropped = self._replica.get_dropped(item_id)
         if row is not None:
-            return TransactionRecord(item_id, row.height, row.result, dropped)
+            return TransactionRecord(row.result.item_id, row.height, row.result, dropped)
         return None if dropped is None else TransactionRecord(item_id, None, None, dropped)
 
     def _is_in_flight(self, item_id: Digest) -> bool:
@@ -350,7 +350,7 @@ def build_stored_receipt(reader: BlockReader, bundle_id: Digest) -> bytes | None
     stored: list[ExecutedBlock] = [block for block in blocks if block is not None]
     if len(stored) < len(blocks):
         return None
-    decided = stored[row.decided_height - row.height]
+    decided, bundle_id = stored[row.decided_height - row.height], row.result.item_id
     if all(leaf.bundle_id != bundle_id for leaf in decided.outcomes):
         return None  # The item is an executor certificate, which has no outcome to prove.
     return build_receipt(stored[0], [block.commitment for block in stored[1:]], certificate, bundle_id, decided)

@@ -19,6 +19,7 @@ from __future__ import annotations
 from sequencer.consensus.finality import FinalizedHeader
 from sequencer.errors import LocalError, PeerError
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.mempool.evm_index import EvmIndex
 from sequencer.mempool.tables import DroppedTx
 from sequencer.replica.components import Components
 from sequencer.replica.config import ReplicaConfig
@@ -185,8 +186,13 @@ class Replica:
         return self._components.screen.is_wanted(item, self._mempool.gossip_window)
 
     def get_held(self, bundle_id: Digest) -> ClientItem | None:
-        """Return the bundle if it is in the mempool."""
-        return self._mempool.get(bundle_id)
+        """Return the bundle if it is in the mempool. The hash of an Ethereum transaction finds its bundle."""
+        return self._mempool.get(bundle_id) or self.evm_index.bundles.get(bundle_id)
+
+    @property
+    def evm_index(self) -> EvmIndex:
+        """The Ethereum transactions in the mempool. Callers must not modify it."""
+        return self._mempool.evm_index
 
     def get_dropped(self, bundle_id: Digest) -> DroppedTx | None:
         """Return the record of a bundle that the mempool recently dropped without ordering it."""

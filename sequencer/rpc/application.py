@@ -1,4 +1,4 @@
-"""The routes: `POST /` (JSON-RPC), `GET /events`, `/health`, `/live` and `/metrics`, and two WebSockets.
+"""The routes: `POST /` (JSON-RPC), `GET /events`, `/health`, `/live` and `/metrics`, two WebSockets, and `/evm/*`.
 
 Every request passes the guard and CORS handling. This module also enforces the per-address rate limit and the limits
 on body size and concurrency.
@@ -34,8 +34,11 @@ from sequencer.rpc.bulk_submission import BulkSubmission
 from sequencer.rpc.config import RpcConfig
 from sequencer.rpc.connections import HttpConnection
 from sequencer.rpc.dispatch import RpcDispatcher
+from sequencer.rpc.eth.backend import EvmBackend
+from sequencer.rpc.eth.endpoint import NETWORK_METHODS, Endpoint, make_endpoints
+from sequencer.rpc.eth.websocket import Session
 from sequencer.rpc.events import read_start_height, stream_events
-from sequencer.rpc.guard import HttpError, RequestGuard, check_json_content
+from sequencer.rpc.guard import LOCAL_ORIGINS, HttpError, RequestGuard, check_json_content
 from sequencer.rpc.jsonrpc import JsonRpc, encode_error
 from sequencer.rpc.limits import MAX_ADDRESSES, FairPool, Throttle
 from sequencer.rpc.methods import HANDLERS
@@ -51,7 +54,9 @@ _UPGRADE = {"upgrade": "websocket", "connection": "upgrade", "sec-websocket-vers
 class RpcApplication:
     """The ASGI application of one node."""
 
-    def __init__(self, backend: RpcBackend, guard: RequestGuard, config: RpcConfig, metrics: RpcMetrics) -> None:
+    def __init__(
+        self, backend: RpcBackend, guard: RequestGuard, config: RpcConfig, metrics: RpcMetrics, evm: EvmBackend | None
+    ) -> None:
         self._backend = backend
         self._guard = guard
         self._limits = limits = config.limits
@@ -65,8 +70,12 @@ class RpcApplication:
         self._feed = BlockFeed(backend)
         self._metrics = metrics
         metrics.streams.set_function(lambda: self._streams.used)
+        endpoints = {} if evm is None else make_endpoints(backend, evm)
+        handlers = dict(HANDLERS)
+        if first := next(iter(endpoints.values()), None):
+            handlers |= {name: first.handlers[name] for name in NETWORK_METHODS}
         self._routes: dict[str, dict[str, RouteHandler]] = {
-            "/": {"POST": partial(self._handle_rpc, RpcDispatcher(backend, HANDLERS, limits, metrics))},
+            "/": {"POST": partial(self._handle_rpc, RpcDispatcher(backend, handlers, limits, metrics))},
             "/events": dict.fromkeys(("GET", "HEAD"), self._handle_events),
             "/health": dict.fromkeys(("GET", "HEAD"), self._handle_health),
             "/live": dict.fromkeys(("GET", "HEAD"), self._handle_live),
@@ -74,9 +83,15 @@ class RpcApplication:
             SUBMIT_PATH: {"GET": self._handle_websocket},
             BLOCKS_PATH: {"GET": self._handle_websocket},
         }
+        for path, endpoint in endpoints.items():
+            self._routes[path] = {
+                "POST": partial(self._handle_rpc, RpcDispatcher(backend, endpoint.handlers, limits, metrics)),
+                "GET": partial(self._handle_rpc_websocket, endpoint),
+            }
         self._cors = CORSMiddleware(
             partial(self._report_errors, self._route),
             config.cors_origins,
+            allow_origin_regex=LOCAL_ORIGINS,  # The guard has already refused them where they are not allowed.
             allow_methods=("GET", "HEAD", "POST"),
             allow_headers=("*",),
             allow_private_network=True,
@@ -167,22 +182,44 @@ class RpcApplication:
             await stream_events(self._backend, throttle, request, send)
 
     async def _handle_websocket(self, request: Request, send: Send) -> None:
-        socket = _read_handshake(request)
+        async def serve(socket: WebSocket, throttle: Throttle) -> None:
+            if request["path"] == SUBMIT_PATH:
+                await self._submission.serve(socket, throttle)
+            else:
+                start = max(read_start_height(request), 1)
+                await self._feed.serve(socket, throttle, start, self._read_namespace(request))
+
+        await self._run_websocket(request, MAX_REQUEST_BYTES, serve, lambda text: encode(ErrorMessage(text.encode())))
+
+    async def _handle_rpc_websocket(self, endpoint: Endpoint, request: Request, send: Send) -> None:
+        connection: HttpConnection = request["connection"]
+
+        async def serve(socket: WebSocket, throttle: Throttle) -> None:
+            session = Session(endpoint, connection, socket, throttle)
+            await session.serve(self._jsonrpc, partial(self._charge, connection.client))
+
+        await self._run_websocket(request, self._limits.max_body_bytes, serve, str)
+
+    async def _run_websocket(
+        self,
+        request: Request,
+        max_message_bytes: int,
+        serve: Callable[[WebSocket, Throttle], Awaitable[None]],
+        wrap_error: Callable[[str], bytes | str],
+    ) -> None:
+        """Accept a WebSocket and serve it. A JSON-RPC error response that ends it passes through `wrap_error`."""
+        socket = _read_handshake(request, max_message_bytes)
         with self._open_stream(request["connection"]) as throttle:
             try:
                 await socket.send_event(AcceptConnection())
-                if request["path"] == SUBMIT_PATH:
-                    await self._submission.serve(socket, throttle)
-                else:
-                    start = max(read_start_height(request), 1)
-                    await self._feed.serve(socket, throttle, start, self._read_namespace(request))
+                await serve(socket, throttle)
             except* DisconnectedError:
                 pass
             except* (RpcError, DecodeError, UnavailableError, trio.TooSlowError) as errors:
                 failure = _to_rpc_error(errors.exceptions[0])
                 self._metrics.errors.labels(int(failure.code)).inc()
                 with suppress(DisconnectedError):
-                    await socket.send(encode(ErrorMessage(encode_error(failure).encode())))
+                    await socket.send(wrap_error(encode_error(failure)))
         await socket.send_close()
 
     def _read_namespace(self, request: Request) -> RollupId:
@@ -209,7 +246,7 @@ class RpcApplication:
         return Response(generate_latest(self._metrics.registry), media_type=CONTENT_TYPE_PLAIN_0_0_4)
 
 
-def _read_handshake(request: Request) -> WebSocket:
+def _read_handshake(request: Request, max_message_bytes: int) -> WebSocket:
     """Return a WebSocket that is ready to be accepted, or raise `HttpError`."""
     if "upgrade" not in request.headers or request["http_version"] == "1.0":
         raise HttpError(426, "this route is a WebSocket; a proxy must forward the Upgrade header", headers=_UPGRADE)
@@ -219,7 +256,7 @@ def _read_handshake(request: Request) -> WebSocket:
     except (RemoteProtocolError, UnicodeError) as error:
         raise HttpError(400, f"invalid WebSocket handshake: {error}", headers=_UPGRADE) from None
     next(protocol.events())  # This event only repeats the request.
-    return WebSocket(request["connection"], protocol, MAX_REQUEST_BYTES)
+    return WebSocket(request["connection"], protocol, max_message_bytes)
 
 
 def _to_rpc_error(error: Exception) -> RpcError:

@@ -10,11 +10,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from sequencer.api.results import BundleStatus
+from sequencer.ethereum.block import IncludedTransaction
 from sequencer.execution.engine.explanations import AncestorWait
 from sequencer.execution.vm.interface import LegFailure
 from sequencer.mempool.tables import DroppedTx, DropReason
 from sequencer.types.attestation import ExecutorCertificate
 from sequencer.types.bundle import Bundle
+from sequencer.types.evm_bundle import EvmBundle
 from sequencer.types.executed import Decision
 from sequencer.types.leaves import ExecutionEntry
 from sequencer.types.outcome import ItemResult, Reason, Status
@@ -57,6 +59,10 @@ class BundleTrace:
     """The earlier, unresolved items that the bundle had to wait for."""
     failures: tuple[LegFailure, ...] = ()
     """The failed conditions and operations on the rollups that this node executes."""
+    evm_bundle: EvmBundle | None = None
+    """Takes the place of `bundle` for Ethereum transactions. Their failure survives a restart."""
+    evm_receipts: tuple[tuple[int, IncludedTransaction], ...] = ()
+    """The block number and receipt of each of those transactions, once they are included."""
 
     @property
     def status(self) -> BundleStatus:
@@ -77,7 +83,7 @@ class BundleTrace:
     def _get_unordered_status(self) -> BundleStatus:
         if self.dropped is not None:
             return BundleStatus(self.dropped.reason.value)
-        return BundleStatus.UNKNOWN if self.bundle is None else BundleStatus.PENDING
+        return BundleStatus.UNKNOWN if self.bundle is None and self.evm_bundle is None else BundleStatus.PENDING
 
 
 _STATUS_BY_REJECTION = {

@@ -142,6 +142,12 @@ class Meter:
 CURRENT_METER: ContextVar[Meter | None] = ContextVar("meter", default=None)
 
 
+def get_client() -> str:
+    """Return the address of the current client, or an empty string outside a connection."""
+    meter = CURRENT_METER.get()
+    return meter.client if meter else ""
+
+
 def attribute_cpu(method: str) -> None:
     """Count the current connection's further work towards `method`, which must come from a fixed set."""
     if meter := CURRENT_METER.get():

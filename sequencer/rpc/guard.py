@@ -18,6 +18,9 @@ from sequencer.rpc.config import RpcConfig
 from sequencer.rpc.jsonrpc import encode_error
 
 JSON_TYPES = ("application/json", "application/json-rpc", "application/jsonrequest")
+EVM_PATH_PREFIX = "/evm/"
+LOCAL_ORIGINS = r"https?://(localhost|127\.0\.0\.1|\[::1\])(:[0-9]+)?|(chrome|moz)-extension://[a-z0-9-]+"
+"""Pages and wallets that the user runs locally. They may call a devnet's Ethereum endpoints, which hold no keys."""
 _AUTHORITY = re.compile(r"(\[[^\]]+\]|[^:]+)(?::[0-9]*)?")
 _RETRYABLE = {429: ErrorCode.LIMIT_EXCEEDED, 503: ErrorCode.UNAVAILABLE}
 
@@ -53,7 +56,8 @@ class HttpError(RpcError):
 class RequestGuard:
     """Applies the settings `allowed_hosts`, `cors_origins` and `trusted_proxies`."""
 
-    def __init__(self, config: RpcConfig) -> None:
+    def __init__(self, config: RpcConfig, is_devnet: bool = False) -> None:
+        self._is_devnet = is_devnet
         self._hosts = {host.lower().rstrip(".") for host in ("localhost", config.listen.host, *config.allowed_hosts)}
         self._origins = set(config.cors_origins)
         self._proxies = [ip_network(proxy) for proxy in config.trusted_proxies]
@@ -74,6 +78,8 @@ class RequestGuard:
         host = request.headers.get("host", "localhost").lower()  # Only HTTP/1.0 may omit it, and browsers never do.
         self._check_host(host)
         for origin in map(str.lower, request.headers.getlist("origin")):
+            if self._is_devnet and request["path"].startswith(EVM_PATH_PREFIX) and re.fullmatch(LOCAL_ORIGINS, origin):
+                continue
             if origin not in (f"http://{host}", f"https://{host}") and self._origins.isdisjoint((origin, "*")):
                 raise _forbid("Origin", origin, "rpc.cors_origins")
         if request.headers.get("expect", "100-continue").lower() != "100-continue":

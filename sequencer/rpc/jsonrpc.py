@@ -13,7 +13,7 @@ from typing import Any, Literal, TypeAlias
 import trio
 
 from sequencer.api.encoding import StrictStruct, encode_json, from_json, parse_json
-from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.errors import ErrorCode, RevertError, RpcError
 from sequencer.errors import DecodeError
 from sequencer.rpc.cpu_budget import cpu_checkpoint
 from sequencer.rpc.limits import RpcLimits
@@ -97,7 +97,9 @@ async def _refuse_oversized(method: str, params: Params) -> object:
 def encode_error(error: RpcError, request_id: object = None) -> str:
     """Return the text of a JSON-RPC error response."""
     fields: dict[str, object] = {"code": error.code, "message": str(error)}
-    if error.data is not None:
+    if isinstance(error, RevertError):
+        fields["data"] = error.output
+    elif error.data is not None:
         fields["data"] = dict(error.data)
     return encode_json({"jsonrpc": "2.0", "id": request_id, "error": fields})
 

@@ -12,6 +12,7 @@ from sequencer.rpc.application import RpcApplication
 from sequencer.rpc.backend import RpcBackend
 from sequencer.rpc.config import RpcConfig
 from sequencer.rpc.connections import ConnectionManager
+from sequencer.rpc.eth.backend import EvmBackend
 from sequencer.rpc.guard import RequestGuard
 from sequencer.rpc.metrics import RpcMetrics
 
@@ -25,19 +26,22 @@ async def serve_rpc(
     backend: RpcBackend,
     config: RpcConfig,
     *,
+    evm: EvmBackend | None = None,
     registry: CollectorRegistry | None = None,
     task_status: TaskStatus[int] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Serve until cancelled. With `nursery.start`, return the port once the server is listening.
 
-    `GET /metrics` exposes `registry`, to which the server adds its own metrics.
+    `GET /metrics` exposes `registry`, to which the server adds its own metrics. With `evm`, the server has an
+    Ethereum endpoint for each embedded EVM rollup.
 
     Raises:
         ListenError: The port cannot be bound.
         InvariantViolation: A handler detected an inconsistency, so the node must stop.
     """
-    metrics, guard = RpcMetrics(registry or CollectorRegistry()), RequestGuard(config)
-    connections = ConnectionManager(RpcApplication(backend, guard, config, metrics), guard, config.limits, metrics)
+    metrics = RpcMetrics(registry or CollectorRegistry())
+    guard = RequestGuard(config, is_devnet=evm is not None and backend.get_dev_accounts() is not None)
+    connections = ConnectionManager(RpcApplication(backend, guard, config, metrics, evm), guard, config.limits, metrics)
     listeners = await open_listeners(config.listen, LISTEN_BACKLOG)
     task_status.started(int(listeners[0].socket.getsockname()[1]))
     await serve_listeners(connections.handle, listeners, metrics.accept_failures.inc)

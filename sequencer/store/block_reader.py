@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
 from sequencer.errors import DecodeError
+from sequencer.ethereum.block import EvmBlock
 from sequencer.store.encoding import (
     ExecutionView,
     Frame,
@@ -29,6 +30,7 @@ from sequencer.store.encoding import (
     decode_executed_block,
     decode_stored_block,
 )
+from sequencer.store.evm_index import FIND_EVM_BLOCKS
 from sequencer.store.index import wrap_sqlite_errors
 from sequencer.store.interface import list_header_only_heights
 from sequencer.store.segments import FrameLocation, SegmentReader, list_segments
@@ -38,10 +40,14 @@ from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.commitment import CommitmentCertificate
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.outcome import ItemResult, Status
-from sequencer.types.primitives import Digest, Height
+from sequencer.types.primitives import Digest, Height, RollupId
 
 MAX_SQLITE_INTEGER = 2**63 - 1
 MAX_VERIFIED_EXECUTIONS = 1_024
+MAX_EVM_BLOCKS_SCANNED = 1_024
+MAX_EVM_BLOCKS_READ = 16
+MAX_EVM_GAS_READ = 8_000_000
+"""The limits of one query for EVM blocks. A block's gas bounds its size."""
 _T = TypeVar("_T")
 
 
@@ -158,7 +164,10 @@ class BlockReader:
         return self._decode(frame, decode_commitment_certificate, lambda found: found.height == rows[0][0])
 
     def get_transaction(self, item_id: Digest) -> TransactionRow | None:
-        """Return an item's result. If the item was ordered repeatedly, an admitted copy takes precedence."""
+        """Return an item's result. If the item was ordered repeatedly, an admitted copy takes precedence.
+
+        The hash of an included Ethereum transaction gives the result of its bundle.
+        """
         rows = self._query(FIND_TRANSACTION, item_id)
         if not rows:
             return None
@@ -166,6 +175,15 @@ class BlockReader:
         execution = self._view_execution(height)
         if execution is None:
             return None
+        row = self._find_result(execution, height, stage, item_id)
+        for sealed in () if row else execution.decode_evm_blocks():
+            if (index := sealed.find_transaction(item_id)) is not None:
+                return self._find_result(execution, height, stage, sealed.transactions[index].item_id)
+        return row
+
+    def _find_result(
+        self, execution: ExecutionView, height: Height, stage: int, item_id: Digest
+    ) -> TransactionRow | None:
         for result in execution.decode_results():
             if result.item_id == item_id and STAGES[result.status] == stage:
                 return TransactionRow(height, result, None if result.status is Status.PENDING else height)
@@ -174,6 +192,39 @@ class BlockReader:
                 result = ItemResult(decision.ordered_index, item_id, decision.status, decision.reason, decision.fee)
                 return TransactionRow(decision.ordered_height, result, height)
         return None
+
+    def find_evm_block(self, rollup: RollupId, digest: Digest) -> EvmBlock | None:
+        """Return the rollup's block that has this hash or contains a transaction with this hash."""
+        rows = self._query(FIND_TRANSACTION, digest)
+        block = self._get_evm_block(rollup, rows[0][0]) if rows else None
+        return block if block and (block.hash == digest or block.find_transaction(digest) is not None) else None
+
+    def get_evm_blocks(
+        self, rollup: RollupId, numbers: range, is_wanted: Callable[[int], bool]
+    ) -> tuple[list[EvmBlock], int]:
+        """Return the blocks in a prefix of `numbers` whose Bloom filter is wanted, and the end of that prefix.
+
+        The prefix ends at a limit or at the first block that is missing.
+        """
+        blocks: list[EvmBlock] = []
+        end, gas = numbers.start, 0
+        rows = self._query(FIND_EVM_BLOCKS, rollup, end, min(numbers.stop, end + MAX_EVM_BLOCKS_SCANNED))
+        for number, height, bloom in rows:
+            if number != end or len(blocks) == MAX_EVM_BLOCKS_READ or gas > MAX_EVM_GAS_READ:
+                break
+            if is_wanted(int.from_bytes(bloom)):
+                block = self._get_evm_block(rollup, height)
+                if block is None or block.header.number != number:
+                    break
+                blocks.append(block)
+                gas += block.header.gas_used
+            end += 1
+        return blocks, end
+
+    def _get_evm_block(self, rollup: RollupId, height: Height) -> EvmBlock | None:
+        execution = self._view_execution(height)
+        sealed = [] if execution is None else execution.decode_evm_blocks()
+        return next((block for block in sealed if block.rollup == rollup), None)
 
     def get_admitted_items(self, header: BlockHeader) -> frozenset[int]:
         """Return the indices of the items that this block's stored execution admitted, or none if it is missing."""
@@ -254,16 +305,15 @@ class BlockReader:
         rows = self._query(query, key)
         return self._read(FrameLocation(*rows[0])) if rows else None
 
-    def _query(self, query: str, key: int | bytes) -> list[tuple[Any, ...]]:
+    def _query(self, query: str, *keys: int | bytes) -> list[tuple[Any, ...]]:
         self._update_index()
-        return self._query_indexed(query, key)
+        return self._query_indexed(query, *keys)
 
-    def _query_indexed(self, query: str, key: int | bytes) -> list[tuple[Any, ...]]:
-        """Run a query with one parameter. Integers are clamped, because a peer's u64 can overflow SQLite's i64."""
-        if isinstance(key, int):
-            key = min(key, MAX_SQLITE_INTEGER)
+    def _query_indexed(self, query: str, *keys: int | bytes) -> list[tuple[Any, ...]]:
+        """Run a query. Integer parameters are clamped, because a peer's u64 can overflow SQLite's i64."""
+        parameters = [min(key, MAX_SQLITE_INTEGER) if isinstance(key, int) else key for key in keys]
         with self._lock, wrap_sqlite_errors("read"):
-            return self._db.execute(query, (key,)).fetchall()
+            return self._db.execute(query, parameters).fetchall()
 
     def _read(self, location: FrameLocation) -> Frame | None:
         with self._lock:

@@ -274,6 +274,10 @@ class ExecutionView:
         """Return `ExecutedBlock.results`."""
         return join_chunks(msgspec.msgpack.decode(self._fields["results"], type=list[list[ItemResult]]))
 
+    def decode_evm_blocks(self) -> list[EvmBlock]:
+        """Return `ExecutedBlock.evm_blocks`."""
+        return msgspec.msgpack.decode(self._fields["evm_blocks"], type=list[EvmBlock])
+
     def decode_decisions(self) -> tuple[Decision, ...]:
         """Return `ExecutedBlock.decisions`."""
         return join_chunks(msgspec.msgpack.decode(self._fields["decisions"], type=list[list[Decision]]))

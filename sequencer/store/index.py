@@ -19,14 +19,14 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from sequencer.errors import StoreError
-from sequencer.store import index_checksum, transaction_index
+from sequencer.store import evm_index, index_checksum, transaction_index
 from sequencer.store.encoding import StoredBlock, VoteLogPosition
 from sequencer.store.segments import FrameLocation
 from sequencer.types.batch import BatchHeader
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.primitives import Cut, Digest, Height
 
-SCHEMA_VERSION = 5
+SCHEMA_VERSION = 6
 
 _SCHEMA = f"""
 CREATE TABLE meta (name TEXT PRIMARY KEY, first INTEGER NOT NULL, second INTEGER NOT NULL) WITHOUT ROWID;
@@ -43,6 +43,7 @@ CREATE TABLE executed (
 CREATE TABLE certificates (
     height INTEGER PRIMARY KEY, segment INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL);
 {transaction_index.SCHEMA}
+{evm_index.SCHEMA}
 {index_checksum.SCHEMA}
 """
 
@@ -187,6 +188,7 @@ class BlockIndex:
         with wrap_sqlite_errors("write"):
             self._db.execute("INSERT OR REPLACE INTO executed VALUES (?, ?, ?, ?)", (height, *location))
             transaction_index.put_transactions(self._db, block)
+            evm_index.put_evm_blocks(self._db, block)
 
     def put_certificate(self, height: Height, location: FrameLocation) -> None:
         """Index a commitment certificate. It replaces any earlier copy, which may be corrupt."""
@@ -234,7 +236,8 @@ class BlockIndex:
         The newest certificate is always retained.
         """
         with wrap_sqlite_errors("write"):
-            self._db.execute("DELETE FROM executed WHERE height < ?", (query_floor,))
+            for table in ("executed", "evm_blocks"):
+                self._db.execute(f"DELETE FROM {table} WHERE height < ?", (query_floor,))
             transaction_index.prune_transactions(self._db, query_floor)
             for table in ("blocks", "batches"):
                 self._db.execute(f"DELETE FROM {table} WHERE height < ?", (block_floor,))
@@ -287,7 +290,7 @@ class BlockIndex:
         """Delete the blocks, batches and results below `height`, after a snapshot has replaced them (R2)."""
         with wrap_sqlite_errors("write"):
             transaction_index.prune_transactions(self._db, height)
-            for table in ("blocks", "batches", "executed"):
+            for table in ("blocks", "batches", "executed", "evm_blocks"):
                 self._db.execute(f"DELETE FROM {table} WHERE height < ?", (height,))
 
     def close(self) -> None:

@@ -1,5 +1,7 @@
 """The tables of the SQLite index that map an item id to the height whose execution result describes the item.
 
+The hashes of Ethereum transactions and of EVM blocks are indexed in the same way.
+
 Ids are random, so in a single B-tree every insertion would rewrite another page, and its cost would grow with the
 table. Rows are therefore partitioned into *runs* of consecutive blocks. Only the newest run receives insertions, a
 lookup probes every run, and pruning deletes whole runs. `BlockIndex` calls the writing functions in its transactions.
@@ -60,6 +62,8 @@ def put_transactions(db: sqlite3.Connection, block: ExecutedBlock) -> None:
         stages[STAGES[result.status]].add(result.item_id)
     if block.decisions:
         stages[Stage.DECIDED].update([decision.item_id for decision in block.decisions])
+    for sealed in block.evm_blocks:
+        stages[Stage.DECIDED].update([sealed.hash, *(included.hash for included in sealed.transactions)])
     if not stages:
         return
     height = block.header.height

@@ -6,7 +6,7 @@ in slices. Its writes are tentative until the last slice, and no journal may be 
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from sequencer.ethereum.block import MAX_REVERT_DATA_BYTES, IncludedTransaction
@@ -23,8 +23,15 @@ from sequencer.execution.vm.evm.vm import EvmVM
 from sequencer.execution.vm.interface import VM, BlockContext, LegFailure
 from sequencer.state.journal import Journal
 from sequencer.types.evm_bundle import EvmBundle, EvmCondition, EvmConditionKind
+from sequencer.types.executed import Decision
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.primitives import RollupId
+
+_SUMMARIES = {
+    "HALT": "out of gas or another exceptional halt",
+    "INSUFFICIENT": "insufficient funds for gas * price + value",
+    "CONDITION": "a false condition",
+}
 
 
 class EvmResult(NamedTuple):
@@ -169,6 +176,19 @@ class EvmRunner:
                 return read_account(vm.state, condition.address).nonce
             case EvmConditionKind.CODE_HASH:
                 return int.from_bytes(read_account(vm.state, condition.address).code_hash)
+
+
+def recover_failure(decision: Decision, receipts: Sequence[IncludedTransaction]) -> LegFailure | None:
+    """Rebuild a bundle's failure from its stored result. Only a revert keeps its details there."""
+    verdict = next((verdict for verdict in decision.verdicts if verdict.reason), None)
+    if verdict is None:
+        return None
+    code, _, path = verdict.reason.partition("@")
+    if code == "REVERT":
+        actual = _describe_output(b"".join(receipt.revert_data for receipt in receipts))  # Only one leg has any.
+    else:
+        actual = _SUMMARIES.get(code, code.lower().replace("_", " "))
+    return LegFailure(verdict.rollup, code, path, "success", actual)
 
 
 def _measure_growth(checkpoints: Mapping[EvmVM, int]) -> int:

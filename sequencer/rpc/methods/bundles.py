@@ -16,10 +16,10 @@ from sequencer.rpc.bundle_trace import BundleTrace, OrderedCertificate
 from sequencer.rpc.dispatch import CallContext
 from sequencer.rpc.methods.transactions import make_failure_infos
 from sequencer.types.attestation import VerdictAttestation
-from sequencer.types.bundle import Bundle
 from sequencer.types.executed import RollupVerdict
 from sequencer.types.genesis import Genesis
 from sequencer.types.outcome import Status
+from sequencer.types.primitives import Digest, RollupId
 from sequencer.types.proofs import Receipt
 
 TRACE_UNITS = 8
@@ -51,7 +51,7 @@ def make_bundle_receipt(trace: BundleTrace, proof: bytes | None, genesis: Genesi
         sequence=bundle.sequence if bundle else None,
         valid_until=bundle.valid_until if bundle else None,
         deps=bundle.deps if bundle else None,
-        legs=tuple(_trace_legs(bundle, trace, proof, genesis)) if bundle else None,
+        legs=tuple(_trace_legs(trace, proof, genesis)) if bundle or trace.evm_bundle else None,
         waited_for=tuple(results.WaitInfo(get_rollup_name(genesis, wait.rollup), wait.item_id) for wait in trace.waits),
         certificates=tuple(_make_certificate_infos(trace, genesis)),
         failures=make_failure_infos(trace.failures, genesis),
@@ -60,9 +60,14 @@ def make_bundle_receipt(trace: BundleTrace, proof: bytes | None, genesis: Genesi
     )
 
 
-def _trace_legs(
-    bundle: Bundle, trace: BundleTrace, proof: bytes | None, genesis: Genesis
-) -> Iterator[results.LegTrace]:
+def _list_legs(trace: BundleTrace) -> list[tuple[RollupId, bytes, Digest]]:
+    """Return the rollup, signer and hash of each leg."""
+    if evm := trace.evm_bundle:
+        return [(rollup, leg.sender, leg.hash) for rollup, leg in zip(evm.rollups, evm.transactions, strict=True)]
+    return [(leg.rollup, leg.signer, leg.digest) for leg in trace.bundle.legs] if trace.bundle else []
+
+
+def _trace_legs(trace: BundleTrace, proof: bytes | None, genesis: Genesis) -> Iterator[results.LegTrace]:
     roots = {
         entry.namespace: results.RootsInfo(
             entry.resolved_height, entry.state_root, entry.receipt_root, entry.outbox_root
@@ -71,21 +76,21 @@ def _trace_legs(
     }
     verdicts = {verdict.rollup: verdict for verdict in trace.decision.verdicts} if trace.decision else {}
     proven_legs = () if proof is None else Receipt.from_bytes(proof).legs
-    for index, leg in enumerate(bundle.legs):
-        verdict = verdicts.get(leg.rollup)
-        failure = next((failure for failure in trace.failures if failure.path.startswith(f"legs[{index}].")), None)
+    for index, (rollup, signer, digest) in enumerate(_list_legs(trace)):
+        verdict = verdicts.get(rollup)
+        failure = next((failure for failure in trace.failures if failure.path.startswith(f"legs[{index}]")), None)
         yield results.LegTrace(
             index=index,
-            rollup=get_rollup_name(genesis, leg.rollup),
-            signer=leg.signer,
-            leg_hash=leg.digest,
+            rollup=get_rollup_name(genesis, rollup),
+            signer=signer,
+            leg_hash=digest,
             position=proven_legs[index].inclusion.leaf_path.index if index < len(proven_legs) else None,
             verdict=verdict.verdict.name.lower() if verdict and verdict.verdict is not None else None,
             source=verdict.source if verdict else None,
             reason=verdict.reason if verdict else None,
             expected=failure.expected if failure else None,
             actual=failure.actual if failure else None,
-            roots=roots.get(leg.rollup),
+            roots=roots.get(rollup),
             signers=_find_signers(verdict, trace, genesis) if verdict else None,
         )
 

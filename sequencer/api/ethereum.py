@@ -1,0 +1,249 @@
+"""The parameters of the Ethereum JSON-RPC methods (`specs/eth-rpc.md`).
+
+Ethereum's conventions differ from those of the `seq_` methods: names are in camel case, integers are hexadecimal
+*quantities*, hex digits may have either case, and null stands for an omitted value.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
+
+from msgspec import Meta, Struct, field
+
+from sequencer.api.encoding import StrictStruct, make_scalar, read_hex, read_number
+from sequencer.codec import U64_MAX
+from sequencer.errors import DecodeError
+from sequencer.ethereum.transaction import ADDRESS_BYTES, MAX_INITCODE_BYTES
+from sequencer.types.evm_bundle import MAX_CONDITIONS
+from sequencer.types.parameters import MAX_ITEM_BYTES, MAX_LEGS
+
+WORD_MAX = 2**256 - 1
+MAX_TOPICS = 4
+MAX_ALTERNATIVES = 1_000
+"""The number of addresses in a log filter, and of topics at each position."""
+BLOCK_TAGS = ("earliest", "latest", "safe", "finalized", "pending")
+_QUANTITY = re.compile(r"0x[0-9a-fA-F]{1,64}")
+
+
+def read_quantity(value: object, path: str, maximum: int = WORD_MAX) -> int:
+    """Parse a hexadecimal quantity or a JSON number."""
+    if type(value) is str and _QUANTITY.fullmatch(value):
+        value = int(value, 16)
+    elif type(value) is not int:
+        raise DecodeError(path, 'must be a hex quantity such as "0x1a"')
+    return read_number(value, path, maximum)
+
+
+def read_data(value: object, path: str, max_bytes: int = U64_MAX, min_bytes: int = 0) -> bytes:
+    """Parse `0x` followed by pairs of hex digits in either case."""
+    return read_hex(value.lower() if type(value) is str else value, path, max_bytes, min_bytes)
+
+
+def read_address(value: object, path: str) -> bytes:
+    """Parse a 20-byte address. Its EIP-55 checksum is not verified."""
+    return read_data(value, path, ADDRESS_BYTES, ADDRESS_BYTES)
+
+
+def _read_block_number(value: object, path: str) -> int | str:
+    if type(value) is str and not value.startswith("0x"):
+        if value not in BLOCK_TAGS:
+            raise DecodeError(path, f"must be a hex block number or one of {', '.join(BLOCK_TAGS)}")
+        return value
+    return read_quantity(value, path, 2**63 - 1)
+
+
+def _read_block_id(value: object, path: str) -> int | str | bytes:
+    """Parse a number, a tag, a hash or an EIP-1898 object. Every block is canonical."""
+    if isinstance(value, dict):
+        if (value.get("blockHash") is None) == (value.get("blockNumber") is None):
+            raise DecodeError(path, "must have either blockHash or blockNumber")
+        if value.get("blockHash") is not None:
+            return read_data(value["blockHash"], path, 32, 32)
+        return _read_block_number(value["blockNumber"], path)
+    return read_data(value, path) if type(value) is str and len(value) == 66 else _read_block_number(value, path)
+
+
+def _read_alternatives(value: object, path: str, size: int) -> frozenset[bytes]:
+    """Parse one value or a list of them. The empty set matches everything."""
+    values = value if isinstance(value, list) else [value]
+    if len(values) > MAX_ALTERNATIVES:
+        raise DecodeError(path, f"must have at most {MAX_ALTERNATIVES} entries")
+    return frozenset(() if None in values else [read_data(each, path, size, size) for each in values])
+
+
+if TYPE_CHECKING:
+    Quantity = int
+    Quantity64 = int
+    Data = bytes
+    CallData = bytes
+    Code = bytes
+    Address = bytes
+    Hash = bytes
+    BlockNumber: TypeAlias = int | str
+    BlockId: TypeAlias = int | str | bytes
+    Addresses: TypeAlias = frozenset[bytes]
+    Topics: TypeAlias = frozenset[bytes]
+else:
+    Quantity = make_scalar("Quantity", read_quantity)
+    Quantity64 = make_scalar("Quantity64", read_quantity, maximum=U64_MAX)
+    Data = make_scalar("Data", read_data)
+    CallData = make_scalar("CallData", read_data, max_bytes=4 * MAX_ITEM_BYTES)
+    Code = make_scalar("Code", read_data, max_bytes=MAX_INITCODE_BYTES)
+    Address = make_scalar("Address", read_address)
+    Hash = make_scalar("Hash", read_data, min_bytes=32, max_bytes=32)
+    BlockNumber = make_scalar("BlockNumber", _read_block_number)
+    BlockId = make_scalar("BlockId", _read_block_id)
+    Addresses = make_scalar("Addresses", _read_alternatives, size=ADDRESS_BYTES)
+    Topics = make_scalar("Topics", _read_alternatives, size=32)
+
+
+class AccessListEntry(Struct, frozen=True, rename="camel"):
+    """An entry of an EIP-2930 access list."""
+
+    address: Address
+    storage_keys: tuple[Hash, ...] = ()
+
+
+class CallObject(Struct, frozen=True, rename="camel"):
+    """An unsigned transaction. As in geth, unknown fields are ignored, because tools send many of their own."""
+
+    sender: Address | None = field(default=None, name="from")
+    to: Address | None = None
+    gas: Quantity64 | None = None
+    gas_price: Quantity | None = None
+    max_fee_per_gas: Quantity | None = None
+    max_priority_fee_per_gas: Quantity | None = None
+    value: Quantity | None = None
+    input: CallData | None = None
+    data: CallData | None = None
+    """The older name of `input`."""
+    nonce: Quantity64 | None = None
+    chain_id: Quantity64 | None = None
+    access_list: tuple[AccessListEntry, ...] | None = None
+    blob_versioned_hashes: list[Any] | None = None
+    authorization_list: list[Any] | None = None
+
+
+class AccountOverride(StrictStruct, frozen=True, rename="camel"):
+    """Changes to an account for the duration of a call. Replacing all storage with `state` is not supported."""
+
+    balance: Quantity | None = None
+    nonce: Quantity64 | None = None
+    code: Code | None = None
+    state_diff: dict[str, Quantity] | None = None
+
+
+class LogCriteria(Struct, frozen=True, rename="camel"):
+    """The filter object of `eth_getLogs`. A log matches if its address and each topic are among the alternatives."""
+
+    from_block: BlockNumber | None = None
+    to_block: BlockNumber | None = None
+    block_hash: Hash | None = None
+    address: Addresses | None = None
+    topics: Annotated[tuple[Topics | None, ...], Meta(max_length=MAX_TOPICS)] | None = None
+
+
+class RawBundle(StrictStruct, frozen=True, rename="camel"):
+    """Transactions that take effect together or not at all (A30)."""
+
+    txs: Annotated[tuple[Any, ...], Meta(min_length=1, max_length=MAX_LEGS)]
+    """Signed raw transactions. A simulation also accepts call objects."""
+    valid_until: Quantity64 | None = None
+    """The last block timestamp, in seconds, at which the bundle may execute. Only a simulation may omit it."""
+    conditions: Annotated[tuple[dict[str, Any], ...], Meta(max_length=MAX_CONDITIONS)] | None = None
+
+
+class DataParams(StrictStruct, frozen=True):
+    """A byte string, such as a signed transaction."""
+
+    data: Data
+
+
+class ConditionalParams(StrictStruct, frozen=True):
+    """A signed transaction and its ERC-7796 options."""
+
+    data: Data
+    options: dict[str, Any]
+
+
+class BundleParams(StrictStruct, frozen=True):
+    """A bundle to send or simulate."""
+
+    bundle: RawBundle
+
+
+class HashParams(StrictStruct, frozen=True):
+    """The hash of a transaction or bundle."""
+
+    hash: Hash
+
+
+class AccountParams(StrictStruct, frozen=True):
+    """An account after a block."""
+
+    address: Address
+    block: BlockId | None = None
+
+
+class StorageParams(StrictStruct, frozen=True):
+    """A storage slot after a block."""
+
+    address: Address
+    slot: Quantity
+    block: BlockId | None = None
+
+
+class BlockParams(StrictStruct, frozen=True):
+    """A block, and whether to return whole transactions instead of their hashes."""
+
+    block: BlockId
+    hydrated: bool | None = None
+
+
+class IndexParams(StrictStruct, frozen=True):
+    """A position in a block."""
+
+    block: BlockId
+    index: Quantity64
+
+
+class CallParams(StrictStruct, frozen=True):
+    """A transaction to run on the state after a block."""
+
+    transaction: CallObject
+    block: BlockId | None = None
+    overrides: dict[str, AccountOverride] | None = None
+
+
+class FeeHistoryParams(StrictStruct, frozen=True):
+    """A range of blocks, and the percentiles of the priority fees to report for each."""
+
+    count: Quantity64
+    newest: BlockNumber
+    percentiles: Annotated[tuple[Annotated[float, Meta(ge=0, le=100)], ...], Meta(max_length=100)] | None = None
+
+
+class LogParams(StrictStruct, frozen=True):
+    """The logs to find or watch."""
+
+    filter: LogCriteria
+
+
+class PendingFilterParams(StrictStruct, frozen=True):
+    """geth's option to report whole transactions, which must not be set."""
+
+    hydrated: bool | None = None
+
+
+class FilterParams(StrictStruct, frozen=True):
+    """The id of a filter or subscription."""
+
+    id: Quantity
+
+
+class SubscribeParams(StrictStruct, frozen=True):
+    """The kind of notification, and for `logs` the filter."""
+
+    kind: str
+    filter: LogCriteria | None = None

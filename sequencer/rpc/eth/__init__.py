@@ -1,0 +1,14 @@
+"""Ethereum JSON-RPC for the embedded EVM rollups, at `/evm/<name>` (`specs/eth-rpc.md`).
+
+endpoint      the method table of one rollup
+websocket     calls and subscriptions on a WebSocket
+queries       accounts, blocks, transactions, receipts and fees
+submission    sends transactions and bundles, and reports on bundles
+calls         runs unsigned transactions and estimates their gas
+simulation    runs bundles without submitting them
+logs          searches for logs
+filters       polled filters, and the cursors that subscriptions share with them
+objects       the JSON form of blocks, transactions, receipts and logs
+chain         resolves block numbers, tags and hashes
+backend       the interface through which all of these query the node
+"""
