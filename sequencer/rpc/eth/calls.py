@@ -104,7 +104,7 @@ class _Call:
     """A validated transaction that can be run repeatedly on the same state."""
 
     def __init__(self, chain: Chain, state: StateTree, params: api.CallParams, is_in_next_block: bool) -> None:
-        vm = make_evm_factory(chain.rollup, chain.genesis.parameters)(state)
+        vm = make_evm_factory(chain.rollup, chain.genesis)(state)
         assert isinstance(vm, EvmVM)
         self._vm = vm
         for address, override in (params.overrides or {}).items():
