@@ -14,7 +14,6 @@ from collections.abc import Sequence
 
 import httpx
 import trio
-from prometheus_client.parser import text_string_to_metric_families
 
 from scripts.benchmarks.hostile_programs import PROGRAMS
 from sequencer.api import methods
@@ -34,6 +33,7 @@ from sequencer.types.parameters import MAX_ITEM_GAS
 SLOWEST = ("ecmul", "large_call_input", "own_balance", "small_hashes", "colliding_transient_slots", "logs")
 """The worst programs among those that run without a helper contract."""
 WAIT_SECONDS = 300
+METRIC = 'sequencer_events_total{event="views_nullified"}'
 
 
 def main() -> int:
@@ -76,10 +76,7 @@ async def read_views_nullified(nodes: Sequence[NodeProcess]) -> int:
     """Return the sum of all validators' counts."""
     async with httpx.AsyncClient(timeout=WAIT_SECONDS, trust_env=False) as http:
         pages = [(await http.get(f"{node.rpc}/metrics")).text for node in nodes]
-    families = [family for page in pages for family in text_string_to_metric_families(page)]
-    counts = [family.samples[0].value for family in families if family.name.endswith("views_nullified")]
-    assert len(counts) == len(nodes)
-    return int(sum(counts))
+    return sum(int(float(page.split(METRIC)[1].split()[0])) for page in pages)
 
 
 if __name__ == "__main__":
