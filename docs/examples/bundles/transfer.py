@@ -1,0 +1,31 @@
+"""Pay BOB five units of TOKEN on both chains or on neither. The variables are those of docs/guides/evm.md."""
+
+import os
+
+import trio
+
+from sequencer.sdk.abi import encode_call
+from sequencer.sdk.evm import Call, EvmClient, RevertedError, verify_proof
+
+KEY, TOKEN, BOB = (bytes.fromhex(os.environ[name][2:]) for name in ("KEY", "TOKEN", "BOB"))
+
+
+def _pay(rollup: str, amount: int) -> Call:
+    return Call(rollup, TOKEN, encode_call("transfer(address,uint256)", BOB, amount), key=KEY)
+
+
+async def _main() -> None:
+    async with EvmClient(os.environ["RPC"]) as client:
+        item = await client.sign_bundle([_pay("evm-a", 5), _pay("evm-b", 5)])
+        await client.submit(item)
+        (await client.wait(item)).require_commit()
+        receipt = verify_proof(await client.fetch_proof(item), client.client.genesis, item.hashes)
+        print("proven:", receipt.status.name)
+
+        try:
+            await client.send_bundle([_pay("evm-a", 5), _pay("evm-b", 5000)])
+        except RevertedError as error:
+            print(error)
+
+
+trio.run(_main)

@@ -1,0 +1,104 @@
+"""The Python client for EVM rollups and the commands built on it, against a devnet."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterator
+from dataclasses import replace
+
+import pytest
+import trio
+
+from sequencer.contracts import load_contract
+from sequencer.devnet.evm_genesis import derive_key
+from sequencer.errors import LocalError, VerificationError
+from sequencer.ethereum.transaction import get_address
+from sequencer.sdk.abi import encode_call
+from sequencer.sdk.errors import ResponseError
+from sequencer.sdk.evm import Call, EvmClient, RevertedError, verify_proof
+from sequencer.types.outcome import Status
+from tests.support.devnet import DevnetProcess, start_devnet
+
+KEY = derive_key(0)
+OWNER = get_address(KEY)
+INITCODE = load_contract("Token").bytecode + encode_call("(string,string,address,uint256)", "Gold", "GLD", OWNER, 100)
+
+
+@pytest.fixture(scope="module")
+def devnet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevnetProcess]:
+    with start_devnet(tmp_path_factory.mktemp("devnet"), "--validators", "1") as devnet:
+        yield devnet
+
+
+@pytest.fixture
+async def client(devnet: DevnetProcess) -> AsyncIterator[EvmClient]:
+    async with EvmClient(devnet.ready["rpc"]) as client:
+        yield client
+
+
+def pay(rollup: str | int, token: bytes, amount: int, gas: int | None = None) -> Call:
+    return Call(rollup, token, encode_call("transfer(address,uint256)", bytes([7]) * 20, amount), key=KEY, gas=gas)
+
+
+async def test_bundle_takes_effect_on_both_chains_or_neither(client: EvmClient) -> None:
+    first = await client.deploy("evm-a", INITCODE, key=KEY)
+    second = await client.deploy(902, INITCODE, key=KEY, salt=bytes(32))
+    await client.send_bundle([pay("evm-a", first, 1), pay("evm-b", second, 2), pay(901, first, 3)])
+    for gas in (None, 100_000):
+        with pytest.raises(RevertedError, match=r"leg 1 .* Token: insufficient balance") as raised:
+            await client.send_bundle([pay("evm-a", first, 1, gas), pay("evm-b", second, 99, gas)])
+        assert raised.value.outcome is not None
+        assert (raised.value.outcome.item is None) == (gas is None)
+        assert raised.value.revert_data == encode_call("Error(string)", "Token: insufficient balance")
+        with pytest.raises(RevertedError, match="Token: insufficient balance"):
+            await client.transact(pay("evm-b", second, 99, gas))
+    signature = "balanceOf(address)(uint256)"
+    assert await client.read("evm-a", first, signature, OWNER) == 96
+    assert await client.read("evm-b", second, signature, OWNER) == 98
+
+
+async def test_proof_covers_exactly_the_transactions_of_its_bundle(client: EvmClient) -> None:
+    item = await client.sign_bundle([Call(name, OWNER, key=KEY) for name in ("evm-a", "evm-b")])
+    await client.submit(item)
+    await client.wait(item)
+    proof, genesis = await client.fetch_proof(item), client.client.genesis
+    assert verify_proof(proof, genesis, item.hashes).status is Status.COMMIT
+    for hashes in (item.hashes[:1], item.hashes[::-1], (*item.hashes, bytes(32))):
+        with pytest.raises(VerificationError):
+            verify_proof(proof, genesis, hashes)
+
+
+async def test_concurrent_sends_get_distinct_nonces(client: EvmClient) -> None:
+    call = Call("evm-a", bytes([8]) * 20, key=KEY, value=1)
+    async with trio.open_nursery() as nursery:
+        for _ in range(3):
+            nursery.start_soon(client.transact, call)
+            nursery.start_soon(client.send_bundle, [call, replace(call, rollup="evm-b")])
+    assert [await client.get_balance(name, call.to) for name in ("evm-a", "evm-b")] == [6, 3]
+
+
+async def test_unknown_rollup_and_expired_bundle_are_refused(client: EvmClient) -> None:
+    with pytest.raises(LocalError, match="evm-a"):
+        await client.transact(Call("alpha", OWNER, key=KEY))
+    with pytest.raises(ResponseError, match="expired"):
+        await client.send_bundle([Call("evm-a", OWNER, key=KEY)], valid_until=1)
+
+
+def test_faucet_funds_an_ethereum_address_on_every_chain(devnet: DevnetProcess) -> None:
+    address = "0x" + "09" * 20
+    expected = {"address": address, "evm-a/wei": str(10**20), "evm-b/wei": str(10**20)}
+    assert devnet.run_json("faucet", address) == expected
+    assert devnet.run_json("balance", address) == expected
+
+
+def test_devnet_reports_the_endpoints_and_a_bundle_from_the_command_line(devnet: DevnetProcess) -> None:
+    endpoints = {rollup["chain_id"]: rollup["eth_rpc"] for rollup in devnet.ready["rollups"] if "eth_rpc" in rollup}
+    assert {chain_id: devnet.call(url, "eth_chainId") for chain_id, url in endpoints.items()} == {
+        901: "0x385",
+        902: "0x386",
+    }
+    legs = [word for name in ("evm-a", "902") for word in ("--leg", name, "0x" + OWNER.hex(), "--value", "1gwei")]
+    result = devnet.run_json("evm", "bundle", "--private-key", KEY.hex(), *legs)
+    assert (result["status"], [leg["rollup"] for leg in result["legs"]]) == ("committed", ["evm-a", "evm-b"])
+    while (block := devnet.wait_for_event("block"))["height"] < result["height"]:
+        pass
+    assert block["bundles"] == [f"{result['id'][2:8]}… evm-a+evm-b committed"]
