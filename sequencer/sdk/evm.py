@@ -13,12 +13,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
-from typing import Any, Self
+from typing import Any, Self, TypeAlias
 
 import trio
 from msgspec import Struct
 
 from sequencer.api.encoding import from_json, to_hex
+from sequencer.api.erc7796 import expand_evm_conditions
+from sequencer.api.errors import ErrorCode
+from sequencer.api.ethereum import Data, Quantity, read_data, read_quantity
 from sequencer.contracts import CREATE2_DEPLOYER, compute_create2_address
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import DecodeError, LocalError, VerificationError
@@ -35,7 +38,9 @@ from sequencer.types.outcome import Status
 from sequencer.types.primitives import Digest, Height
 
 DEFAULT_VALID_SECONDS = 120
-_REVERT_CODE = 3
+
+Conditions: TypeAlias = Sequence[Mapping[str, Any]]
+"""ERC-7796 options as JSON, each with a `chainId`, such as `[{"chainId": 901, "blockNumberMax": 70}]` (A31)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +74,7 @@ class SignedItem:
     transactions: tuple[Transaction, ...]
     valid_until: int = 0
     """The last block timestamp, in seconds, at which a bundle may execute. It is 0 for a plain transaction."""
+    conditions: Conditions = ()
 
     @property
     def hashes(self) -> tuple[bytes, ...]:
@@ -135,17 +141,16 @@ class RevertedError(ClientError):
 
 
 class _LegReport(Struct, rename="camel"):
-    chain_id: str
-    gas_used: str | None = None
-    gas_estimate: str | None = None
+    chain_id: Quantity
+    gas_used: Quantity | None = None
+    gas_estimate: Quantity | None = None
     error: str | None = None
-    output: str | None = None
-    revert_data: str | None = None
+    output: Data | None = None
+    revert_data: Data | None = None
 
     def to_result(self) -> LegResult:
-        output = _read_data(self.revert_data or self.output or "0x")
-        gas_used, gas_estimate = _read_quantity(self.gas_used or "0x0"), _read_quantity(self.gas_estimate or "0x0")
-        return LegResult(_read_quantity(self.chain_id), gas_used, self.error, output, gas_estimate)
+        output = self.revert_data or self.output or b""
+        return LegResult(self.chain_id, self.gas_used or 0, self.error, output, self.gas_estimate or 0)
 
 
 class _BundleReport(Struct):
@@ -193,31 +198,31 @@ class EvmClient(trio.abc.AsyncResource):
         try:
             return await self.client.call(method, list(parameters), f"evm/{self.get_rollup(rollup).name}")
         except ResponseError as error:
-            if error.code != _REVERT_CODE:
+            if error.code != ErrorCode.EXECUTION_REVERTED:
                 raise
-            raise RevertedError(error.message, _read_data(error.data.get("data", "0x"))) from None
+            raise RevertedError(error.message, read_data(error.data.get("data", "0x"), "$.data")) from None
 
     async def get_balance(self, rollup: str | int, address: bytes) -> int:
         """Return an account's latest balance."""
-        return _read_quantity(await self.request(rollup, "eth_getBalance", address, "latest"))
+        return read_quantity(await self.request(rollup, "eth_getBalance", address, "latest"), "$")
 
     async def get_nonce(self, rollup: str | int, address: bytes) -> int:
         """Return the nonce that follows an account's pending transactions."""
-        return _read_quantity(await self.request(rollup, "eth_getTransactionCount", address, "pending"))
+        return read_quantity(await self.request(rollup, "eth_getTransactionCount", address, "pending"), "$")
 
     async def call(self, call: Call) -> bytes:
         """Run a call on the latest state without sending it, and return its output."""
-        return _read_data(await self.request(call.rollup, "eth_call", self._make_call_object(call), "latest"))
+        return read_data(await self.request(call.rollup, "eth_call", self._make_call_object(call), "latest"), "$")
 
     async def read(self, rollup: str | int, to: bytes, signature: str, *arguments: object) -> Any:
         """Call a function by a signature such as `balanceOf(address)(uint256)`, and decode its result."""
         return decode_result(signature, await self.call(Call(rollup, to, encode_call(signature, *arguments))))
 
-    async def simulate(self, calls: Sequence[Call]) -> Outcome:
+    async def simulate(self, calls: Sequence[Call], *, conditions: Conditions = ()) -> Outcome:
         """Run the calls as one bundle on the latest state without sending them."""
         if not calls:
             raise LocalError("a bundle needs at least one call")
-        bundle = {"txs": [self._make_call_object(call) for call in calls]}
+        bundle = {"txs": [self._make_call_object(call) for call in calls], "conditions": conditions}
         report = from_json(await self.request(calls[0].rollup, "seq_simulateRawBundle", bundle), _BundleReport)
         if len(report.legs) != len(calls):
             raise DecodeError("$.legs", f"must have {len(calls)} elements, not {len(report.legs)}")
@@ -227,37 +232,39 @@ class EvmClient(trio.abc.AsyncResource):
         """Sign a plain transaction. If its gas must be estimated and it reverts, raise `RevertedError`."""
         gas = call.gas
         if gas is None:
-            gas = _read_quantity(await self.request(call.rollup, "eth_estimateGas", self._make_call_object(call)))
+            gas = read_quantity(await self.request(call.rollup, "eth_estimateGas", self._make_call_object(call)), "$")
         (transaction,) = await self._complete([call], [gas])
         return SignedItem((sign_transaction(transaction, _require_key(call)),))
 
-    async def sign_bundle(self, calls: Sequence[Call], *, valid_until: int | None = None) -> SignedItem:
+    async def sign_bundle(self, calls: Sequence[Call], *, valid_until: int | None = None, conditions: Conditions = ()) -> SignedItem:
         """Bind the calls to each other and sign them (A30).
 
         Args:
             calls: The legs in order. Unless each has a gas limit, the bundle is simulated first.
             valid_until: The last block timestamp, in seconds. The default is two minutes after the latest block.
+            conditions: The bundle aborts, and pays, if one of them is false at its position.
 
         Raises:
             RevertedError: The simulation aborted.
         """
         limits = [call.gas for call in calls if call.gas is not None]
         if not calls or len(limits) < len(calls):
-            legs = (await self.simulate(calls)).require_commit().legs
+            legs = (await self.simulate(calls, conditions=conditions)).require_commit().legs
             limits = [leg.gas_estimate if call.gas is None else call.gas for call, leg in zip(calls, legs, strict=True)]
         if valid_until is None:
             block = await self.request(calls[0].rollup, "eth_getBlockByNumber", "latest", False)
-            valid_until = _read_quantity(from_json(block, dict[str, Any]).get("timestamp")) + DEFAULT_VALID_SECONDS
+            valid_until = read_quantity(from_json(block, dict[str, Any]).get("timestamp"), "$") + DEFAULT_VALID_SECONDS
         transactions = await self._complete(calls, limits)
         keys = [_require_key(call) for call in calls]
-        return bind_and_sign(self.client.genesis.chain_id, transactions, keys, valid_until)
+        return bind_and_sign(self.client.genesis.chain_id, transactions, keys, valid_until, conditions)
 
     async def submit(self, item: SignedItem) -> None:
         """Hand an item to a node without waiting for its outcome. Raise `ResponseError` if the node refuses it."""
         chain_id, raws = item.transactions[0].chain_id or 0, [transaction.raw for transaction in item.transactions]
         try:
             if item.valid_until:
-                await self.request(chain_id, "seq_sendRawBundle", {"txs": raws, "validUntil": hex(item.valid_until)})
+                bundle = {"txs": raws, "validUntil": hex(item.valid_until), "conditions": item.conditions}
+                await self.request(chain_id, "seq_sendRawBundle", bundle)
             else:
                 await self.request(chain_id, "eth_sendRawTransaction", raws[0])
         except ResponseError as error:
@@ -284,11 +291,11 @@ class EvmClient(trio.abc.AsyncResource):
         return (await self.wait(item, seconds)).require_commit()
 
     async def send_bundle(
-        self, calls: Sequence[Call], *, valid_until: int | None = None, seconds: float = DEFAULT_WAIT_SECONDS
+        self, calls: Sequence[Call], *, valid_until: int | None = None, conditions: Conditions = (), seconds: float = DEFAULT_WAIT_SECONDS
     ) -> Outcome:
         """Sign and send a bundle, and wait for it. Raise `RevertedError` if it or its simulation aborts."""
         async with self._nonce_lock:
-            await self.submit(item := await self.sign_bundle(calls, valid_until=valid_until))
+            await self.submit(item := await self.sign_bundle(calls, valid_until=valid_until, conditions=conditions))
         return (await self.wait(item, seconds)).require_commit()
 
     async def deploy(self, rollup: str | int, initcode: bytes, *, key: bytes, salt: bytes | None = None) -> bytes:
@@ -341,14 +348,16 @@ class EvmClient(trio.abc.AsyncResource):
 
 
 def bind_and_sign(
-    network_id: Digest, transactions: Sequence[Transaction], keys: Sequence[bytes], valid_until: int
+    network_id: Digest, transactions: Sequence[Transaction], keys: Sequence[bytes], valid_until: int, conditions: Conditions = ()
 ) -> SignedItem:
     """Sign complete transactions as one bundle without a node. `keys` has the key of each transaction's `sender`."""
     if not 0 < valid_until < 2**64:
         raise LocalError(f"valid_until: expected a positive timestamp in seconds, got {valid_until}")
-    binding = compute_binding(network_id, valid_until, hash_conditions(()), transactions)
+    extra = hash_conditions(expand_evm_conditions(conditions))
+    binding = compute_binding(network_id, valid_until, extra, transactions)
     legs = zip(transactions, keys, strict=True)
-    return SignedItem(tuple(sign_transaction(add_marker(leg, binding), key) for leg, key in legs), valid_until)
+    signed = tuple(sign_transaction(add_marker(leg, binding), key) for leg, key in legs)
+    return SignedItem(signed, valid_until, conditions)
 
 
 def verify_proof(proof: bytes, genesis: Genesis, transaction_hashes: Sequence[bytes]) -> VerifiedReceipt:
@@ -372,17 +381,3 @@ def _require_key(call: Call) -> bytes:
     if call.key is None:
         raise LocalError(f"the call on {call.rollup} has no key; pass Call(..., key=PRIVATE_KEY) to sign it")
     return call.key
-
-
-def _read_quantity(value: Any) -> int:
-    try:
-        return int(value, 16)
-    except (TypeError, ValueError):
-        raise DecodeError("$", "must be a hex quantity") from None
-
-
-def _read_data(value: Any) -> bytes:
-    try:
-        return bytes.fromhex(value.removeprefix("0x"))
-    except (AttributeError, ValueError):
-        raise DecodeError("$", "must be hex data") from None

@@ -67,6 +67,13 @@ async def test_proof_covers_exactly_the_transactions_of_its_bundle(client: EvmCl
             verify_proof(proof, genesis, hashes)
 
 
+async def test_bundle_commits_only_if_its_conditions_hold(client: EvmClient) -> None:
+    calls = [Call("evm-a", OWNER, key=KEY, gas=30_000)]
+    await client.send_bundle(calls, conditions=[{"chainId": 902, "timestampMin": 1}])
+    with pytest.raises(RevertedError, match="evm-b:CONDITION"):
+        await client.send_bundle(calls, conditions=[{"chainId": 902, "timestampMax": 1}])
+
+
 async def test_concurrent_sends_get_distinct_nonces(client: EvmClient) -> None:
     call = Call("evm-a", bytes([8]) * 20, key=KEY, value=1)
     async with trio.open_nursery() as nursery:
