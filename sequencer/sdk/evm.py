@@ -236,7 +236,9 @@ class EvmClient(trio.abc.AsyncResource):
         (transaction,) = await self._complete([call], [gas])
         return SignedItem((sign_transaction(transaction, _require_key(call)),))
 
-    async def sign_bundle(self, calls: Sequence[Call], *, valid_until: int | None = None, conditions: Conditions = ()) -> SignedItem:
+    async def sign_bundle(
+        self, calls: Sequence[Call], *, valid_until: int | None = None, conditions: Conditions = ()
+    ) -> SignedItem:
         """Bind the calls to each other and sign them (A30).
 
         Args:
@@ -291,7 +293,12 @@ class EvmClient(trio.abc.AsyncResource):
         return (await self.wait(item, seconds)).require_commit()
 
     async def send_bundle(
-        self, calls: Sequence[Call], *, valid_until: int | None = None, conditions: Conditions = (), seconds: float = DEFAULT_WAIT_SECONDS
+        self,
+        calls: Sequence[Call],
+        *,
+        valid_until: int | None = None,
+        conditions: Conditions = (),
+        seconds: float = DEFAULT_WAIT_SECONDS,
     ) -> Outcome:
         """Sign and send a bundle, and wait for it. Raise `RevertedError` if it or its simulation aborts."""
         async with self._nonce_lock:
@@ -348,7 +355,11 @@ class EvmClient(trio.abc.AsyncResource):
 
 
 def bind_and_sign(
-    network_id: Digest, transactions: Sequence[Transaction], keys: Sequence[bytes], valid_until: int, conditions: Conditions = ()
+    network_id: Digest,
+    transactions: Sequence[Transaction],
+    keys: Sequence[bytes],
+    valid_until: int,
+    conditions: Conditions = (),
 ) -> SignedItem:
     """Sign complete transactions as one bundle without a node. `keys` has the key of each transaction's `sender`."""
     if not 0 < valid_until < 2**64:

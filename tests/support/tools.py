@@ -15,6 +15,9 @@ SHARED = ROOT.parent / "shared"
 TOOL_PATH = os.pathsep.join([*map(str, sorted(NODE_MODULES.glob("@foundry-rs/*/bin"))), os.environ.get("PATH", "")])
 """A value for PATH that finds the Foundry programs from npm."""
 
+SOLC = ROOT / "tests/support/solc.mjs"
+"""A Solidity compiler for forge that needs no download."""
+
 needs_node = pytest.mark.skipif(
     shutil.which("node") is None or not NODE_MODULES.exists(), reason="needs Node.js and `npm install`"
 )
