@@ -20,6 +20,7 @@ from sequencer.devnet.blocks import BlockLog, BlockSummary
 from sequencer.devnet.evm_genesis import ACCOUNT_BALANCE, MNEMONIC, derive_key
 from sequencer.devnet.supervisor import Totals
 from sequencer.ethereum.transaction import get_address
+from sequencer.types.genesis import EVM_VM
 
 MAX_VALIDATORS_SHOWN = 8
 VMS_WITH_BALANCES = ("transfer", "amm")
@@ -112,6 +113,8 @@ def suggest_commands(ready: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     external_vms = [rollup["vm"] for rollup in ready["rollups"] if rollup["kind"] == "external"]
     for url in [rollup["eth_rpc"] for rollup in ready["rollups"] if "eth_rpc" in rollup][:1]:
         yield f"cast block --rpc-url {url}", "Use any Ethereum tool; --private-key takes the key above"
+    if list(embedded.values()).count(EVM_VM) >= 2:
+        yield f"{program} example arbitrage", "Trade on two EVM chains, separately and as a bundle"
     if embedded.get("alpha") in VMS_WITH_BALANCES and embedded.get("beta") in VMS_WITH_BALANCES:
         yield f"{program} example swap", "Swap assets atomically across two rollups"
     if embedded.get("beta") == "amm" and any(vm in VMS_WITH_BALANCES for vm in external_vms):

@@ -19,7 +19,8 @@ if TYPE_CHECKING:
 
 def example(
     name: Annotated[
-        Literal["swap", "guard", "message", "external_swap"], Argument(metavar="NAME", help="Example to run.")
+        Literal["arbitrage", "swap", "guard", "message", "external_swap"],
+        Argument(metavar="NAME", help="Example to run."),
     ],
     url: RpcUrl = None,
     as_json: JsonFlag = False,

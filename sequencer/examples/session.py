@@ -30,7 +30,7 @@ from sequencer.types.primitives import Height
 
 ACCOUNT_NAMES = ("alice", "bob")
 DEVNET_OPTIONS = "--rollups alpha,beta,delta:transfer:executors=3"
-"""Options for a devnet that supports every example."""
+"""Options for a devnet that supports every example with built-in VMs."""
 DEFAULT_URL = "http://127.0.0.1:8600"
 MAX_WAIT_SECONDS = 30.0
 POLL_SECONDS = 0.05

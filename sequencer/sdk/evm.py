@@ -106,7 +106,7 @@ class Outcome:
 
     is_committed: bool
     reason: str
-    """The abort reason, such as `evm-b:REVERT`."""
+    """The abort reason, such as `NO:evm-b:REVERT@legs[1]`."""
     legs: tuple[LegResult, ...]
     item: SignedItem | None = None
     height: Height | None = None

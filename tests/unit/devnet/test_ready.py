@@ -122,6 +122,8 @@ def test_banner_suggests_only_commands_that_the_rollups_support() -> None:
     neither = list_suggestions(alpha, ("gamma", "key_value", "external"))
     assert ["example swap" in text for text in (embedded, external, neither)] == [True, True, False]
     assert ["example external_swap" in text for text in (embedded, external, neither)] == [False, True, False]
+    evm = [(name, "evm", "embedded") for name in ("evm-a", "evm-b")]
+    assert ["example arbitrage" in list_suggestions(*evm[:count]) for count in (1, 2)] == [False, True]
     assert ["bundle trace" in text for text in (embedded, external, neither)] == [False, True, True]
     assert ["kill -STOP 300" in text for text in (embedded, external, neither)] == [False, True, True]
 
