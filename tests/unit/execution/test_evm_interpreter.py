@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from random import Random
 from typing import NamedTuple
+from unittest.mock import patch
 
 import pytest
 
@@ -205,6 +206,14 @@ def test_A34_transaction_analyses_each_code_once_even_if_the_shared_cache_overfl
     computation._find_instructions.cache_clear()
     assert run(Program(code, helpers), MAX_ITEM_GAS).execution.error is None
     assert computation._find_instructions.cache_info().misses == len(helpers)
+
+
+@pytest.mark.parametrize(("gas", "is_loaded"), [(2_608, False), (2_609, True)])
+def test_A34_extcodecopy_loads_no_code_that_it_cannot_pay_for(gas: int, is_loaded: bool) -> None:
+    program = Program(op("EXTCODECOPY", HELPER, 0, 0, 0), (op("STOP"),))
+    with patch.object(layout, "read_code", wraps=layout.read_code) as read_code:
+        assert (run(program, 21_000 + gas).execution.error is None) == is_loaded
+    assert read_code.call_count == 1 + is_loaded
 
 
 def test_A34_slots_with_the_same_integer_hash_do_not_collide_in_any_table() -> None:

@@ -7,6 +7,7 @@ from functools import lru_cache
 from typing import Any
 
 from eth.exceptions import Halt, InsufficientStack, InvalidJumpDestination, OutOfGas, VMError
+from eth.vm.forks.berlin.logic import extcodecopy_eip2929
 from eth.vm.forks.cancun.computation import CancunComputation
 from eth.vm.logic.invalid import InvalidOpcode
 from eth.vm.logic.system import Create
@@ -18,8 +19,9 @@ from sequencer.execution.vm.evm.execution import GAS_PER_SLICE
 from sequencer.execution.vm.evm.pyevm.precompiles import ALL_PRECOMPILES, BOUNDED_PRECOMPILES
 from sequencer.execution.vm.evm.pyevm.state import TransactionState
 
-_JUMP, _JUMPI, _JUMPDEST, _PUSH1, _DUP1, _SWAP1, _SWAP16, _SELFDESTRUCT = 0x56, 0x57, 0x5B, 0x60, 0x80, 0x90, 0x9F, 0xFF
-_VERY_LOW_GAS, _JUMP_GAS, _JUMPI_GAS = 3, 8, 10
+_EXTCODECOPY, _JUMP, _JUMPI, _JUMPDEST, _SELFDESTRUCT = 0x3C, 0x56, 0x57, 0x5B, 0xFF
+_PUSH1, _DUP1, _SWAP1, _SWAP16 = 0x60, 0x80, 0x90, 0x9F
+_VERY_LOW_GAS, _COLD_ACCOUNT_GAS = 3, 2_600
 _MAX_STACK_ITEMS = 1_024
 _INSTRUCTION_BYTES = [opcode - _PUSH1 + 2 if _PUSH1 <= opcode < _DUP1 else 1 for opcode in range(256)]
 _COPIED_BYTES_PER_GAS = 2_048
@@ -59,15 +61,23 @@ def _limit_initcode(create: Callable[[Computation], None]) -> Callable[[Computat
     return run
 
 
+def _copy_external_code(frame: Computation) -> None:
+    """Run EXTCODECOPY if the frame can pay for the account. py-evm loads the code before it charges for that."""
+    (address,) = frame.stack_pop_ints(1)
+    if frame.get_gas_remaining() < _COLD_ACCOUNT_GAS and not frame.state.is_address_warm(address.to_bytes(32)[12:]):
+        raise OutOfGas
+    frame.stack_push_int(address)
+    extcodecopy_eip2929(frame)
+
+
 def _make_instruction(number: int) -> tuple[int, Callable[[Computation], None]]:
     """Return the gas to charge for an opcode before it runs, and its implementation."""
-    if number in (_JUMP, _JUMPI):
-        return (_JUMP_GAS, _jump) if number == _JUMP else (_JUMPI_GAS, _jump_if)
     opcode = CancunComputation.opcodes.get(number) or InvalidOpcode(number)
     if number == _SELFDESTRUCT:
         opcode = opcode.__wrapped__  # The wrapper issues a DeprecationWarning, which a filter can turn into an error.
     if isinstance(opcode, _FastOpcode):
-        return opcode.gas_cost, opcode.logic_fn
+        replacements = {_EXTCODECOPY: _copy_external_code, _JUMP: _jump, _JUMPI: _jump_if}
+        return opcode.gas_cost, replacements.get(number, opcode.logic_fn)
     # Calling a bound method keeps nested calls off the C stack, whose limit differs between Python versions.
     return 0, _limit_initcode(opcode.__call__) if isinstance(opcode, Create) else opcode.__call__
 
