@@ -138,7 +138,7 @@ class Arbitrage:
             outcomes = [await self._send(name, item) for name, item in items.items()]
         dollars_after, gold_after = await self._get_holdings()
         result = Attempt(tuple(outcomes), dollars_after - dollars, gold_after - gold)
-        self.session.log(f"  The trader has {result.dollars / UNIT:+,.2f} dollars and {result.gold / UNIT:+,.2f} gold.")
+        self.session.log(f"  Her result: {result.dollars / UNIT:+,.2f} dollars and {result.gold / UNIT:+,.2f} gold.")
         return result
 
     async def _send(self, name: str, item: SignedItem) -> Outcome:

@@ -13,7 +13,7 @@ import sys
 from collections.abc import Mapping
 
 from sequencer.examples.session import BundleResult, ExampleSession, run_as_script, run_example
-from sequencer.plugins import find_operations
+from sequencer.plugins import find_standard_operations
 from sequencer.sdk.builder import operation
 from sequencer.types.bundle import OutputReference
 from sequencer.types.outcome import Status
@@ -57,8 +57,8 @@ async def pay(session: ExampleSession, pair: tuple[str, str], minimum: int) -> B
     builder = session.make_builder()
     builder.add_leg(pair[0], alice, [operation("transfer", "gold", session.bob.address, GOLD), read])
     builder.add_leg(pair[1], alice, [read])
-    capable = [rollup.name for rollup in session.client.genesis.rollups if require.name in find_operations(rollup)]
-    builder.add_leg(capable[-1], alice, [require])
+    capable = [each for each in session.client.genesis.rollups if require.name in find_standard_operations(each)]
+    builder.add_leg(capable[-1].name, alice, [require])
     return await session.send(builder)
 
 

@@ -7,7 +7,7 @@ which legs took effect, and a leg that took effect twice would corrupt them.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from itertools import cycle
 
@@ -31,7 +31,7 @@ VICTIMS = (["val0"], ["val1"], ["val2", "val3"], ["val0", "val1", "val2", "val3"
 """The validators to kill in each round."""
 BALANCE = 2**BUNDLES
 NO_EXPIRY = 2**40
-POLL_SECONDS = 0.1
+ROUND_SECONDS = 90
 
 
 def get_failing_leg(number: int) -> int | None:
@@ -88,7 +88,6 @@ class Round:
         for item in items:
             while not await try_submit(self.clients[name], item):
                 name = next(nodes)
-                await trio.sleep(POLL_SECONDS)
             self.accepted.append(item)
             if len(self.accepted) == BUNDLES_PER_ROUND // 2:
                 for victim in self.victims:
@@ -110,15 +109,6 @@ async def try_submit(evm: EvmClient, item: SignedItem) -> bool:
     return True
 
 
-async def wait_until_executed(evm: EvmClient, items: Sequence[SignedItem]) -> None:
-    for item in items:
-        while True:
-            with suppress(UnreachableError):
-                if await evm.request(ROLLUPS[1], "eth_getTransactionReceipt", item.hashes[1]):
-                    break
-            await trio.sleep(POLL_SECONDS)
-
-
 async def check_crashes(cluster: Cluster) -> None:
     names = [*cluster.validators, *cluster.full_nodes]
     async with AsyncExitStack() as stack:
@@ -129,10 +119,11 @@ async def check_crashes(cluster: Cluster) -> None:
         cluster.wait_for_height(names, cluster.get_height("full0"))
         for start, victims in zip(range(0, BUNDLES, BUNDLES_PER_ROUND), VICTIMS, strict=True):
             batch = items[start : start + BUNDLES_PER_ROUND]
-            with trio.fail_after(90):
+            with trio.fail_after(ROUND_SECONDS):
                 await Round(cluster, clients, victims).run(batch)
                 for evm in clients.values():
-                    await wait_until_executed(evm, batch[-len(KEYS) :])
+                    for last in batch[-len(KEYS) :]:
+                        await evm.client.wait_for_final(last.id, ROUND_SECONDS)
 
         committed = [number for number in range(BUNDLES) if get_failing_leg(number) is None]
         proven = [(await observer.client.wait_for_final(item.id)).status for item in items]
