@@ -382,6 +382,8 @@ class RollupStatus(Struct, frozen=True):
     """Whether its bundles abort immediately because its executors missed a deadline (A13)."""
     is_frozen: bool
     """Whether this executor stopped executing it after failing to apply a committed bundle (A12)."""
+    evm_chain_id: int | None = None
+    """The EIP-155 chain id, if the rollup executes Ethereum transactions."""
 
 
 class GossipCounts(Struct, frozen=True):

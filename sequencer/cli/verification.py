@@ -139,6 +139,8 @@ def _describe(proof: VerifiedFile, genesis: Genesis) -> dict[str, object]:
 
 
 def _describe_receipt(proof: VerifiedReceipt, genesis: Genesis) -> dict[str, object]:
+    is_evm = set(proof.rollups) <= set(genesis.item_rules.evm_rollups.values())
+    hashes = ["0x" + digest.hex() for digest in proof.leg_digests] if is_evm else []
     return {
         "id": "0x" + proof.bundle_id.hex(),
         "outcome": proof.status.name,
@@ -148,6 +150,7 @@ def _describe_receipt(proof: VerifiedReceipt, genesis: Genesis) -> dict[str, obj
         "time_ms": proof.time_ms,
         "decided_height": proof.decided_height,
         "rollups": _rollup_names(proof.rollups, genesis),
+        **({"transactions": hashes} if hashes else {}),
     }
 
 

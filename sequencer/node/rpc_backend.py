@@ -333,6 +333,7 @@ def describe_rollups(genesis: Genesis, engine: ExecutionEngine, stored_height: H
             ),
             is_suspended=engine.is_suspended(rollup.id),
             is_frozen=engine.is_frozen(rollup.id),
+            evm_chain_id=rollup.chain_id or None,
         )
         for rollup in genesis.rollups
     )

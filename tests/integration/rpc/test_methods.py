@@ -405,6 +405,7 @@ async def test_status_reports_embedded_rollups_as_executed_and_resolved(server: 
             "certified_resolved_height": None,
             "is_suspended": False,
             "is_frozen": False,
+            "evm_chain_id": None,
         }
     ]
 

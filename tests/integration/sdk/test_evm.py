@@ -103,6 +103,7 @@ def test_devnet_reports_the_endpoints_and_a_bundle_from_the_command_line(devnet:
         901: "0x385",
         902: "0x386",
     }
+    assert "chain id 902 at /evm/evm-b" in devnet.run("status").stdout
     legs = [word for name in ("evm-a", "902") for word in ("--leg", name, "0x" + OWNER.hex(), "--value", "1gwei")]
     result = devnet.run_json("evm", "bundle", "--private-key", KEY.hex(), *legs)
     assert (result["status"], [leg["rollup"] for leg in result["legs"]]) == ("committed", ["evm-a", "evm-b"])

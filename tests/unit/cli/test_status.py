@@ -16,6 +16,7 @@ ROLLUP: dict[str, Any] = {
     "certified_resolved_height": 84,
     "is_suspended": False,
     "is_frozen": False,
+    "evm_chain_id": None,
 }
 
 
