@@ -64,8 +64,6 @@ class NodeCollector(Collector):
         skew = math.nan if replica.clock_skew_ms is None else replica.clock_skew_ms / 1000
         yield GaugeMetricFamily("sequencer_clock_skew_seconds", "Local clock minus block time.", skew)
         yield from self._collect_rollups()
-        skew = math.nan if replica.clock_skew_ms is None else replica.clock_skew_ms / 1000
-        yield GaugeMetricFamily("sequencer_clock_skew_seconds", "The local clock minus block time.", skew)
         description = "Lowest block height that a connected follower has requested."
         yield _make_gauge("follower_lowest_requested_height", description, "peer", self.followers.lowest_requested)
 

@@ -58,6 +58,8 @@ async def test_dashboard_and_alerts_use_only_exported_series(tmp_path: Path, nur
         await http.get("/missing")  # Error series appear with the first error.
         await http.post("/", json={})
         exported = (await http.get("/metrics")).text
+    families = re.findall(r"^# TYPE (\w+)", exported, re.MULTILINE)
+    assert len(set(families)) == len(families)
     used = re.findall(r'(sequencer_\w+)(?:\{(?!instance)(\w+)=~?"(.*?)")?', " ".join([*QUERIES, ALERTS.read_text()]))
     assert len(used) > len(QUERIES)
     for name, label, values in used:
