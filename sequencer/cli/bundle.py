@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 from typer import Argument, Option, Typer
 
-from sequencer.cli.bundle_trace import explain, format_failure, format_steps
+from sequencer.cli.bundle_trace import explain, format_failure, format_steps, list_ethereum_legs
 from sequencer.cli.common import (
     BundleId,
     CommandError,
@@ -184,6 +184,11 @@ def cancel(
         receipt = call_node(url, "seq_getBundleReceipt", {"id": bundle_id})
         if receipt["status"] != "pending" or receipt["ordered_at"] is not None:
             message = f"cannot cancel {bundle_id}: it is not waiting to be ordered (status: {receipt['status']})"
+            raise CommandError(message, "not_cancellable")
+        if list_ethereum_legs(receipt):
+            message = (
+                f"cannot cancel {bundle_id} here; send an Ethereum transaction with the same nonce and higher fees"
+            )
             raise CommandError(message, "not_cancellable")
         payer, channel, sequence = receipt["payer"], receipt["channel"], receipt["sequence"]
     if payer is None or sequence is None:

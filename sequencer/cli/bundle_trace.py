@@ -9,12 +9,21 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+_ETHEREUM_ADDRESS_LENGTH = 42
+
+
+def list_ethereum_legs(receipt: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    """Return the legs if they are Ethereum transactions."""
+    return [leg for leg in receipt["legs"] or () if len(leg["signer"]) == _ETHEREUM_ADDRESS_LENGTH]
+
 
 def format_steps(receipt: Mapping[str, Any]) -> list[str]:
     """Return one line for each step: ordering, dependencies, verdicts and the decision."""
     steps = []
     if (position := receipt["ordered_at"]) is not None:
         steps.append(f"height {position['height']}: ordered at index {position['index']}")
+    template = "leg {index} on {rollup}: transaction {leg_hash} from {signer}"
+    steps += map(template.format_map, list_ethereum_legs(receipt))
     steps += [f"depends on bundle {dependency}" for dependency in receipt["deps"] or ()]
     steps += [f"{wait['rollup']} waited for the earlier bundle {wait['id']}" for wait in receipt["waited_for"]]
     embedded = {leg["rollup"]: leg for leg in receipt["legs"] or () if leg["source"] == "embedded"}
@@ -34,7 +43,9 @@ def format_steps(receipt: Mapping[str, Any]) -> list[str]:
 
 def format_failure(failure: Mapping[str, Any]) -> str:
     """Describe a failed condition or operation with its expected and actual values."""
-    return "{rollup} {path}: {code}, expected {expected}, got {actual}".format_map(failure)
+    text = "{rollup} {path}: {code}, expected {expected}, got {actual}".format_map(failure)
+    # A contract chooses its revert reason, which could otherwise contain terminal escape sequences.
+    return "".join(character if character.isprintable() else ascii(character)[1:-1] for character in text)
 
 
 def explain(receipt: Mapping[str, Any]) -> str:
@@ -46,7 +57,7 @@ def explain(receipt: Mapping[str, Any]) -> str:
         case "expired", _:
             return "The validity window ended before the bundle was admitted, so it had no effect."
         case "replaced", _:
-            return f"{receipt['replaced_by'] or 'Another bundle'} used the same payer, channel and sequence number."
+            return f"{receipt['replaced_by'] or 'Another bundle'} used the same sequence number or nonce."
         case "evicted", _:
             return "The node dropped the bundle. Check its sequence number and fee balance, and send it again."
         case "inadmissible", _:
@@ -58,7 +69,8 @@ def explain(receipt: Mapping[str, Any]) -> str:
             return f"The bundle is waiting for a verdict{deadline}."
         case _, "NO":
             rollup, _, failure = detail.partition(":")
-            return f"{rollup} failed with {failure.replace('@', ' at ')}. No leg took effect, but the fee was charged."
+            cost = "each used its nonce and paid for gas" if list_ethereum_legs(receipt) else "the fee was charged"
+            return f"{rollup} failed with {failure.replace('@', ' at ')}. No leg took effect, but {cost}."
         case _, "RESERVE":
             return f"The executors of {detail} certified a burn of more than their rollup holds. No leg took effect."
         case _, "STATE_FULL":

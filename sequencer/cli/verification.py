@@ -30,6 +30,7 @@ from sequencer.light import (
     verify_file,
     verify_not_listed,
 )
+from sequencer.light.receipts import get_transaction_hashes
 from sequencer.types.attestation import RootAttestation, VerdictAttestation
 from sequencer.types.genesis import MAX_GENESIS_BYTES, Genesis
 from sequencer.types.primitives import Digest, RollupId, ValidatorIndex
@@ -52,6 +53,8 @@ def verify_response(data: bytes, request: Mapping[str, object], genesis: Genesis
     expected = _list_expected_facts(request, genesis)
     if proven["proves"] == "absence" and expected.get("rollup") in proven["rollups"]:
         proven |= {"proves": "list", "rollup": expected["rollup"]}
+    if expected.get("id") in proven.get("transactions", ()):
+        del expected["id"]
     for name, value in expected.items():
         if proven.get(name) != value:
             message = f"the node sent another proof ({name}: {proven.get(name)}, expected {value}); use another node"
@@ -139,8 +142,6 @@ def _describe(proof: VerifiedFile, genesis: Genesis) -> dict[str, object]:
 
 
 def _describe_receipt(proof: VerifiedReceipt, genesis: Genesis) -> dict[str, object]:
-    is_evm = set(proof.rollups) <= set(genesis.item_rules.evm_rollups.values())
-    hashes = ["0x" + digest.hex() for digest in proof.leg_digests] if is_evm else []
     return {
         "id": "0x" + proof.bundle_id.hex(),
         "outcome": proof.status.name,
@@ -149,9 +150,13 @@ def _describe_receipt(proof: VerifiedReceipt, genesis: Genesis) -> dict[str, obj
         "index": proof.index,
         "time_ms": proof.time_ms,
         "decided_height": proof.decided_height,
-        "rollups": _rollup_names(proof.rollups, genesis),
-        **({"transactions": hashes} if hashes else {}),
+        **_describe_legs(proof, genesis),
     }
+
+
+def _describe_legs(proof: VerifiedReceipt | VerifiedInclusion, genesis: Genesis) -> dict[str, object]:
+    hashes = ["0x" + digest.hex() for digest in get_transaction_hashes(proof, genesis)]
+    return {"rollups": _rollup_names(proof.rollups, genesis), **({"transactions": hashes} if hashes else {})}
 
 
 def _describe_inclusion(proof: VerifiedInclusion, genesis: Genesis) -> dict[str, object]:
@@ -161,7 +166,7 @@ def _describe_inclusion(proof: VerifiedInclusion, genesis: Genesis) -> dict[str,
         "height": proof.height,
         "index": proof.index,
         "time_ms": proof.time_ms,
-        "rollups": _rollup_names(proof.rollups, genesis),
+        **_describe_legs(proof, genesis),
         "leg_positions": list(proof.leg_positions),
     }
 

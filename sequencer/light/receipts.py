@@ -92,6 +92,14 @@ def verify_receipt(data: bytes, genesis: Genesis, verifier: Verifier) -> Verifie
     )
 
 
+def get_transaction_hashes(proof: VerifiedInclusion | VerifiedReceipt, genesis: Genesis) -> tuple[Digest, ...]:
+    """Return the hashes of the item's Ethereum transactions, or none for another kind of item.
+
+    Each identifies the item as well as its id does, because a transaction is valid in only one bundle (A30).
+    """
+    return proof.leg_digests if set(proof.rollups) <= set(genesis.item_rules.evm_rollups.values()) else ()
+
+
 def _verify_positions(proof: InclusionProof | Receipt, item_id: Digest, commitment: Commitment) -> None:
     """Check the envelope and legs against the batch root. Leg leaves hold the leg count, so none can be omitted."""
     if (proof.kind in KINDS_WITH_LEGS) != bool(proof.legs):

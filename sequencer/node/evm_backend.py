@@ -72,4 +72,4 @@ class NodeEvmBackend:
         return self._replica.engine.make_evm_runner()
 
     def is_syncing(self) -> bool:
-        return self._replica.get_statistics().sync_state is not None
+        return self._replica.get_statistics().is_behind

@@ -48,6 +48,7 @@ from sequencer.light import (
     verify_receipt,
     verify_state_proof,
 )
+from sequencer.light.receipts import get_transaction_hashes
 from sequencer.sdk.block_stream import follow_blocks
 from sequencer.sdk.builder import Account, BundleBuilder, make_unique, sign_bundle
 from sequencer.sdk.errors import DEADLINE, DroppedError, NotFinalError, RejectedError, ResponseError, UnreachableError
@@ -176,7 +177,7 @@ class Client(RpcCaller):
     def verify_receipt(self, proof: bytes, bundle_id: Digest) -> VerifiedReceipt:
         """Verify that `proof` is a valid receipt for this bundle, or raise `VerificationError`."""
         receipt = verify_receipt(proof, self.genesis, verify_ed25519)
-        if receipt.bundle_id != bundle_id:
+        if bundle_id not in (receipt.bundle_id, *get_transaction_hashes(receipt, self.genesis)):
             raise VerificationError(
                 f"receipt: is for bundle {receipt.bundle_id.hex()}, not {bundle_id.hex()}", check="receipt.bundle_id"
             )
@@ -346,9 +347,9 @@ def _check_matches_request(proven: VerifiedFile, request: methods.ProofParams, g
         case methods.FeeBalanceProofParams(address), VerifiedState() as state:
             matches = {"rollup": state.namespace == rollup, "key": state.key == make_fee_balance_key(address)}
         case methods.OutcomeProofParams(item_id), VerifiedReceipt() as receipt:
-            matches = {"id": receipt.bundle_id == item_id}
+            matches = {"id": item_id in (receipt.bundle_id, *get_transaction_hashes(receipt, genesis))}
         case methods.InclusionProofParams(item_id), VerifiedInclusion() as inclusion:
-            matches = {"id": inclusion.item_id == item_id}
+            matches = {"id": item_id in (inclusion.item_id, *get_transaction_hashes(inclusion, genesis))}
         case methods.ListProofParams(), VerifiedList(namespace=namespace):
             matches = {"rollup": namespace == rollup}
         case methods.ListProofParams(), VerifiedAbsence(namespaces=namespaces):

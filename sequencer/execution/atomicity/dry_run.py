@@ -60,7 +60,8 @@ def dry_run_item(engine: DryRunner, item: bytes, rules: ItemRules, verifier: Ver
     if isinstance(checked, SignedBundle):
         return engine.dry_run(checked.bundle)
     if not isinstance(checked, Rejection):
-        checked = Rejection(Reason.UNKNOWN_KIND, "item.kind", "must be a bundle")
+        detail = "must be a bundle; for Ethereum transactions use seq_simulateRawBundle"
+        checked = Rejection(Reason.UNKNOWN_KIND, "item.kind", detail)
     return DryRunResult(checked, Status.INADMISSIBLE, checked.reason.value, 0, ())
 
 

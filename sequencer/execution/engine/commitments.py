@@ -157,7 +157,13 @@ def matches_commitment(block: ExecutedBlock) -> bool:
 
 def _evm_blocks_match_entries(block: ExecutedBlock) -> bool:
     roots = {entry.namespace: entry.receipt_root for entry in block.exec_entries}
-    return all(roots.get(sealed.rollup) == sealed.hash for sealed in block.evm_blocks)
+    decided = {leaf.bundle_id for leaf in block.outcomes} if block.evm_blocks else set()
+    return all(
+        roots.get(sealed.rollup) == sealed.hash
+        and sealed.matches_header()
+        and decided.issuperset(each.item_id for each in sealed.transactions)
+        for sealed in block.evm_blocks
+    )
 
 
 def _results_match_decisions(block: ExecutedBlock) -> bool:

@@ -48,4 +48,4 @@ class EvmBackend(Protocol):
         """Return a runner on a hypothetical next block of all rollups."""
 
     def is_syncing(self) -> bool:
-        """Return whether the node is downloading blocks or a snapshot."""
+        """Return whether the node's peers are well ahead of it."""

@@ -21,7 +21,13 @@ from sequencer.ethereum import state as layout
 from sequencer.ethereum.block import BASE_FEE
 from sequencer.ethereum.hashing import keccak
 from sequencer.ethereum.revert import describe_revert
-from sequencer.ethereum.transaction import ADDRESS_BYTES, InvalidTransactionError, Transaction, check_transaction
+from sequencer.ethereum.transaction import (
+    ADDRESS_BYTES,
+    MAX_NONCE,
+    InvalidTransactionError,
+    Transaction,
+    check_transaction,
+)
 from sequencer.execution.vm.evm.execution import REVERTED, Execution, Sliced
 from sequencer.execution.vm.evm.vm import EvmVM, make_evm_factory
 from sequencer.execution.vm.interface import BlockContext
@@ -148,7 +154,7 @@ def _apply_override(vm: EvmVM, key: str, override: api.AccountOverride) -> None:
         # The VM relies on the supply of ether to keep every sum of balances within 256 bits.
         account = account._replace(balance=min(override.balance, api.WORD_MAX >> 16))
     if override.nonce is not None:
-        account = account._replace(nonce=override.nonce)
+        account = account._replace(nonce=min(override.nonce, MAX_NONCE))
     if override.code is not None:
         account = account._replace(code_hash=keccak(override.code))
         vm.apply_writes(dict(layout.list_code_entries(account.code_hash, override.code)))

@@ -279,3 +279,14 @@ def test_A28_A32_transaction_that_would_overfill_the_state_aborts(harness: EvmHa
     block = harness.run(*(encode_plain(harness.make(chain_id, to=COUNTER)) for chain_id in (CHAIN_A, CHAIN_B, CHAIN_A)))
     assert [reason for _, reason in get_results(block)] == ["", "STATE_FULL", ""]
     assert harness.engine.get_system_value(STATE_BYTES_KEY) == size
+
+
+@pytest.mark.parametrize("change", [{"is_success": False}, {"gas_used": 1}, {"raw": b""}, {"item_id": bytes(32)}])
+def test_A33_stored_block_with_an_altered_transaction_does_not_match_its_commitment(change: dict[str, object]) -> None:
+    harness = EvmHarness()
+    block = harness.run(encode_plain(harness.make()))
+    sealed = block.evm_blocks[0]
+    altered = structs.replace(sealed, transactions=(structs.replace(sealed.transactions[0], **change),))
+
+    assert matches_commitment(block)
+    assert not matches_commitment(replace(block, evm_blocks=(altered,)))

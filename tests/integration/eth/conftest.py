@@ -1,0 +1,92 @@
+"""A real node with two EVM rollups in the test's process, and a minimal Ethereum client for it."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import httpx
+import pytest
+import trio
+
+from sequencer.api.encoding import encode_json
+from sequencer.ethereum.transaction import Transaction
+from tests.support.evm import EvmHarness, make_evm_genesis, sign
+from tests.support.node_cluster import NodeCluster
+
+ROLLUPS = "alpha,evm-a:evm,evm-b:evm"
+LOGGER = bytes.fromhex("5f355f555f355f5fa1")
+"""Stores the first word of its input in slot 0, and logs it as a topic."""
+REVERTER = bytes.fromhex("365f5f37365ffd")
+"""Reverts with its input."""
+LOOP = bytes.fromhex("5b5f56")
+NO_WAY = bytes.fromhex("08c379a0") + (32).to_bytes(32) + (6).to_bytes(32) + b"no way".ljust(32, b"\0")
+
+
+class EthNode:
+    """Calls one node of a cluster. `wallet` assigns nonces and signs bundles."""
+
+    def __init__(self, cluster: NodeCluster, http: httpx.AsyncClient, name: str = "val0") -> None:
+        self.cluster = cluster
+        self.http = http
+        self.name = name
+        self.wallet = EvmHarness(make_evm_genesis())
+        self.wallet.genesis = cluster.genesis
+
+    @property
+    def url(self) -> str:
+        addresses = self.cluster.nodes[self.name].addresses
+        assert addresses is not None
+        return addresses.rpc
+
+    async def ask(self, method: str, *params: object, path: str = "/evm/evm-a") -> Any:
+        """Return a whole response. Bytes in the parameters are sent as hex."""
+        body = encode_json({"jsonrpc": "2.0", "id": 1, "method": method, "params": params})
+        headers = {"content-type": "application/json"}
+        return (await self.http.post(self.url + path, content=body, headers=headers)).json()
+
+    async def call(self, method: str, *params: object, path: str = "/evm/evm-a") -> Any:
+        response = await self.ask(method, *params, path=path)
+        assert "error" not in response, response
+        return response["result"]
+
+    async def fail(self, method: str, *params: object) -> tuple[int, str]:
+        error = (await self.ask(method, *params))["error"]
+        return error["code"], error["message"]
+
+    async def poll(self, method: str, *params: object, path: str = "/evm/evm-a") -> Any:
+        """Return the first result that is not empty."""
+        with trio.fail_after(30):
+            while not (result := await self.call(method, *params, path=path)):
+                await trio.lowlevel.checkpoint()
+        return result
+
+    async def transact(self, transaction: Transaction) -> Any:
+        """Sign and send a transaction, and return its receipt."""
+        path = "/evm/evm-a" if transaction.chain_id == 901 else "/evm/evm-b"
+        digest = await self.call("eth_sendRawTransaction", sign(transaction).raw, path=path)
+        return await self.poll("eth_getTransactionReceipt", digest, path=path)
+
+    async def deploy(self, code: bytes, chain_id: int = 901) -> bytes:
+        initcode = bytes((0x60, len(code))) + bytes.fromhex("8060095f395ff3") + code
+        receipt = await self.transact(self.wallet.make(chain_id, to=b"", data=initcode))
+        return bytes.fromhex(receipt["contractAddress"][2:])
+
+
+async def start_node(cluster: NodeCluster, http: httpx.AsyncClient) -> EthNode:
+    await cluster.start()
+    node = EthNode(cluster, http)
+    await node.poll("eth_getBlockByNumber", "0x1", False)
+    return node
+
+
+@pytest.fixture
+async def http() -> AsyncIterator[httpx.AsyncClient]:
+    async with httpx.AsyncClient(timeout=60) as client:
+        yield client
+
+
+@pytest.fixture
+async def node(nursery: trio.Nursery, tmp_path: Path, http: httpx.AsyncClient) -> EthNode:
+    return await start_node(NodeCluster(tmp_path, nursery, ("val0",), rollups=ROLLUPS), http)

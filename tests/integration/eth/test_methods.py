@@ -1,0 +1,212 @@
+"""The Ethereum methods over HTTP (specs/eth-rpc.md)."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+import pytest
+import trio
+
+from sequencer.ethereum.block import BASE_FEE
+from sequencer.rpc.eth import filters, logs
+from tests.integration.eth.conftest import LOGGER, LOOP, NO_WAY, REVERTER, EthNode
+from tests.support.eth_schemas import load_result_validators
+from tests.support.evm import ALICE, BOB, CHAIN_B, FOREVER, sign
+from tests.support.repository import ROOT
+from tests.support.tools import needs_shared
+
+ONE, TWO = (1).to_bytes(32), (2).to_bytes(32)
+
+
+@needs_shared
+async def test_results_match_the_schemas_of_execution_apis(node: EthNode) -> None:
+    validators, checked = load_result_validators(), set()
+
+    async def check(method: str, *params: object) -> Any:
+        result = await node.call(method, *params)
+        assert result is not None, method
+        validators[method].validate(result)
+        checked.add(method)
+        return result
+
+    watched = [await check("eth_newFilter", {"fromBlock": "0x0"})]
+    watched += [await check("eth_newBlockFilter"), await check("eth_newPendingTransactionFilter")]
+    logger = await node.deploy(LOGGER)
+    for kind in (0, 1, 2):
+        access_list = ((BOB, (ONE,)),) if kind else ()
+        fields: dict[str, Any] = {"type": kind, "max_priority_fee_per_gas": BASE_FEE, "access_list": access_list}
+        digest = await check("eth_sendRawTransaction", sign(node.wallet.make(to=logger, data=ONE, **fields)).raw)
+        await node.poll("eth_getTransactionReceipt", digest)
+        receipt = await check("eth_getTransactionReceipt", digest)
+        transaction = await check("eth_getTransactionByHash", digest)
+        for suffix, block in (("Number", receipt["blockNumber"]), ("Hash", receipt["blockHash"])):
+            assert (await check(f"eth_getBlockBy{suffix}", block, True))["transactions"] == [transaction]
+            assert (await check(f"eth_getBlockBy{suffix}", block, False))["transactions"] == [digest]
+            assert await check(f"eth_getTransactionByBlock{suffix}AndIndex", block, "0x0") == transaction
+            assert await check(f"eth_getBlockTransactionCountBy{suffix}", block) == "0x1"
+            assert await check("eth_getBlockReceipts", block) == [receipt]
+    for filter_id in watched:
+        assert await check("eth_getFilterChanges", filter_id)
+    assert await check("eth_getFilterLogs", watched[0]) == await check("eth_getLogs", {"fromBlock": "earliest"})
+    assert await check("eth_uninstallFilter", watched[0])
+    for method in ("eth_getBalance", "eth_getTransactionCount", "eth_getCode"):
+        await check(method, logger, "latest")
+    for method in ("eth_call", "eth_estimateGas"):
+        await check(method, {"to": logger}, "latest")
+    await check("eth_getStorageAt", logger, "0x0", "latest")
+    await check("eth_feeHistory", "0x4", "latest", [10, 90.5])
+    constants = "chainId syncing accounts coinbase gasPrice maxPriorityFeePerGas blobBaseFee blockNumber"
+    for method in ("net_version", "net_listening", "net_peerCount", *(f"eth_{name}" for name in constants.split())):
+        if method in validators:
+            await check(method)
+
+    assert checked == list_specified_methods() & validators.keys()
+    assert not validators["eth_getTransactionReceipt"].is_valid(receipt | {"gasUsed": "0x01"})
+
+
+def list_specified_methods() -> set[str]:
+    table = (ROOT / "specs" / "eth-rpc.md").read_text().partition("## Methods")[2].partition("A node holds")[0]
+    return set(re.findall(r"`(\w+_\w+)`", table)) - {"eth_subscribe", "eth_unsubscribe"}
+
+
+async def test_every_specified_method_exists(node: EthNode) -> None:
+    for method in list_specified_methods():
+        assert (await node.ask(method)).get("error", {}).get("code") in (None, -32602), method
+    assert await node.call("seq_networkId", path="/") == "0x" + node.cluster.genesis.chain_id.hex()
+
+
+async def test_invalid_transactions_get_geths_messages_and_change_nothing(node: EthNode) -> None:
+    def make(**fields: Any) -> bytes:
+        return sign(node.wallet.make(**{"nonce": 1, **fields})).raw
+
+    await node.transact(node.wallet.make())
+    balance, parked = await node.call("eth_getBalance", ALICE), make(nonce=3)
+    await node.call("eth_sendRawTransaction", parked)
+    cases = {
+        "already known": parked,
+        "replacement transaction underpriced": make(nonce=3, value=1),
+        "nonce too low": make(nonce=0, value=1),
+        "insufficient funds": make(value=2**200),
+        "intrinsic gas too low": make(gas=20_999),
+        "exceeds block gas limit": make(gas=8_000_001),
+        "max fee per gas less than block base fee": make(max_fee_per_gas=1),
+        "max priority fee per gas higher": make(max_priority_fee_per_gas=2 * BASE_FEE),
+        "invalid chain id": make(chain_id=CHAIN_B),
+        "only replay-protected": make(chain_id=None, type=0, max_priority_fee_per_gas=BASE_FEE),
+        "oversized data": make(data=bytes(70_000), gas=10**6),
+        "transaction type not supported": b"\3" + make()[1:],
+        "transaction is a leg of a bundle": node.wallet.bind(node.wallet.make(nonce=1), valid_until=FOREVER)[0],
+        "rlp": make()[:-1],
+    }
+
+    for expected, raw in cases.items():
+        code, message = await node.fail("eth_sendRawTransaction", raw)
+        assert (code, message[: len(expected)]) == (-32000, expected)
+
+    assert (await node.fail("eth_sendRawTransaction", make(nonce=1_000)))[0] == -32005
+    assert (await node.fail("eth_sendRawTransaction", "0xzz"))[0] == -32602
+    assert await node.call("eth_getBalance", ALICE) == balance
+    assert await node.call("eth_getTransactionCount", ALICE, "pending") == "0x1"
+
+
+async def test_transaction_is_found_from_its_submission_on_and_its_block_is_latest(node: EthNode) -> None:
+    for nonce in range(5):
+        digest = await node.call("eth_sendRawTransaction", sign(node.wallet.make()).raw)
+        assert await node.call("eth_getTransactionByHash", digest, path="/evm/evm-b") is None
+        while (number := (await node.call("eth_getTransactionByHash", digest))["blockNumber"]) is None:
+            assert await node.call("eth_getTransactionCount", ALICE, "pending") == hex(nonce + 1)
+        assert await node.call("eth_getTransactionCount", ALICE, "latest") == hex(nonce + 1)
+        assert int(await node.call("eth_blockNumber"), 16) >= int(number, 16)
+
+
+async def test_state_is_addressed_by_number_hash_and_eip_1898_object(node: EthNode) -> None:
+    logger = await node.deploy(LOGGER)
+    first = await node.transact(node.wallet.make(to=logger, data=ONE))
+    await node.transact(node.wallet.make(to=logger, data=TWO))
+    number, digest = first["blockNumber"], first["blockHash"]
+
+    async def read(block: object) -> int:
+        return int(await node.call("eth_getStorageAt", "0x" + logger.hex().upper(), "0x0", block), 16)
+
+    old = (number, digest, {"blockNumber": number}, {"blockHash": digest, "requireCanonical": True})
+    assert [await read(block) for block in (*old, "earliest", "safe", None)] == [1, 1, 1, 1, 0, 2, 2]
+    assert await node.fail("eth_getBalance", ALICE, "0xffffff") == (-32000, "header not found")
+    assert await node.fail("eth_getBalance", ALICE, {"blockHash": ONE}) == (-32000, "header for hash not found")
+    assert await node.call("eth_getBlockByHash", first["transactionHash"], False) is None
+    assert await node.call("eth_getTransactionReceipt", digest) is None
+
+
+async def test_call_reports_reverts_and_applies_overrides(node: EthNode) -> None:
+    call, overrides = {"to": BOB, "input": NO_WAY}, {"0x" + BOB.hex(): {"code": REVERTER}}
+    for method in ("eth_call", "eth_estimateGas"):
+        error = (await node.ask(method, call, "latest", overrides))["error"]
+        assert error == {"code": 3, "message": "execution reverted: no way", "data": "0x" + NO_WAY.hex()}
+    assert await node.call("eth_call", call) == "0x"
+    assert (await node.fail("eth_call", {"to": BOB, "from": bytes(19) + b"x", "value": 1}))[1].startswith(
+        "insufficient"
+    )
+    assert (await node.fail("eth_call", {"to": BOB, "input": "0x01", "data": "0x02"}))[0] == -32602
+
+
+async def test_endless_call_lets_the_chain_advance(node: EthNode) -> None:
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(node.ask, "eth_call", {"to": BOB}, "latest", {"0x" + BOB.hex(): {"code": LOOP}})
+        for _ in range(2):
+            assert (await node.transact(node.wallet.make()))["status"] == "0x1"
+        assert nursery.child_tasks
+        nursery.cancel_scope.cancel()
+
+
+async def test_conditional_transaction_needs_its_conditions(node: EthNode) -> None:
+    logger = await node.deploy(LOGGER)
+    raw, method = sign(node.wallet.make(to=logger, data=ONE)).raw, "eth_sendRawTransactionConditional"
+
+    def expect(state: object) -> dict[str, object]:
+        return {"knownAccounts": {"0x" + logger.hex(): state}}
+
+    assert (await node.fail(method, raw, expect({"0x0": ONE})))[0] == -32003
+    assert (await node.fail(method, raw, {"blockNumberMax": "0x1"}))[0] == -32003
+    assert (await node.fail(method, raw, expect(ONE)))[0] == -32602
+    assert (await node.fail(method, raw, expect({hex(slot): "0x0" for slot in range(257)})))[0] == -32005
+    digest = await node.call(method, raw, expect({"0x0": bytes(32), "code": LOGGER, "nonce": "0x1", "balance": "0x0"}))
+    assert (await node.poll("eth_getTransactionReceipt", digest))["status"] == "0x1"
+
+
+async def test_large_log_results_fail_a_query_and_are_paged_for_a_filter(
+    node: EthNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    logger = await node.deploy(LOGGER)
+    watched = await node.call("eth_newFilter", {"address": logger, "topics": [[ONE, TWO]]})
+    receipts = [await node.transact(node.wallet.make(to=logger, data=word)) for word in (ONE, TWO, bytes(32))]
+    assert await node.call("eth_getLogs", {"fromBlock": "0x0", "topics": [TWO]}) == receipts[1]["logs"]
+    assert await node.call("eth_getLogs", {"fromBlock": "0x0", "topics": [None, None]}) == []
+    monkeypatch.setattr(logs, "MAX_RESULT_BYTES", 1)
+
+    assert (await node.fail("eth_getLogs", {"fromBlock": "0x0"}))[0] == -32005
+    changes = [await node.call("eth_getFilterChanges", watched) for _ in range(3)]
+    assert changes == [receipts[0]["logs"], receipts[1]["logs"], []]
+
+
+async def test_filters_are_bounded_and_expire(node: EthNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(filters.BlockCursor, "units", filters.MAX_FILTER_UNITS)
+    first = await node.call("eth_newBlockFilter")
+    assert (await node.fail("eth_newFilter", {}))[0] == -32005
+
+    monkeypatch.setattr(filters, "FILTER_IDLE_SECONDS", 0)
+
+    await node.call("eth_newFilter", {})
+    assert await node.fail("eth_getFilterChanges", first) == (-32000, "filter not found")
+
+
+async def test_only_a_devnets_ethereum_endpoints_accept_local_pages(node: EthNode) -> None:
+    async def get_allowed_origin(url: str, origin: str) -> str | None:
+        response = await node.http.options(url, headers={"origin": origin, "access-control-request-method": "POST"})
+        return response.headers["access-control-allow-origin"] if response.is_success else None
+
+    await node.cluster.start_full_node("full")  # Its home has no devnet accounts.
+    local, path = "http://localhost:5173", "/evm/evm-a"
+    assert await get_allowed_origin(node.url + path, local) == local
+    assert await get_allowed_origin(node.url + path, "http://localhost.example.org") is None
+    assert await get_allowed_origin(node.url, local) is None
+    assert await get_allowed_origin(EthNode(node.cluster, node.http, "full").url + path, local) is None

@@ -1,0 +1,61 @@
+"""Calls and subscriptions on the WebSocket of an Ethereum endpoint."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+from urllib.parse import urlsplit
+
+import trio
+from wsproto import ConnectionType, WSConnection, events
+
+from sequencer.api.encoding import encode_json
+from sequencer.api.websocket import WebSocket
+from tests.integration.eth.conftest import LOGGER, EthNode
+
+
+class Subscriber:
+    """A client that sets notifications aside while it waits for a response."""
+
+    def __init__(self, stream: trio.SocketStream) -> None:
+        self.socket = WebSocket(stream, WSConnection(ConnectionType.CLIENT), 1 << 20)
+        self.notifications: dict[str, list[Any]] = {}
+
+    async def receive(self) -> Any:
+        event = await self.socket.receive_event()
+        assert isinstance(event, events.TextMessage)
+        message = json.loads(event.data)
+        if "method" in message:
+            self.notifications[message["params"]["subscription"]].append(message["params"]["result"])
+        return message
+
+    async def call(self, method: str, *params: object) -> Any:
+        await self.socket.send(encode_json({"jsonrpc": "2.0", "id": 1, "method": method, "params": params}))
+        while "id" not in (response := await self.receive()):
+            pass
+        if method == "eth_subscribe" and "result" in response:
+            self.notifications[response["result"]] = []
+        return response.get("result", response.get("error"))
+
+
+async def test_subscriptions_report_each_event_once_and_in_order(node: EthNode) -> None:
+    logger = await node.deploy(LOGGER)
+    async with await trio.open_tcp_stream("127.0.0.1", urlsplit(node.url).port or 0) as stream:
+        client = Subscriber(stream)
+        await client.socket.send_event(events.Request("localhost", "/evm/evm-a"))
+        assert isinstance(await client.socket.receive_event(), events.AcceptConnection)
+        assert await client.call("eth_chainId") == hex(901)
+        assert (await client.call("eth_subscribe", "syncing"))["code"] == -32602
+        heads, pending = [await client.call("eth_subscribe", kind) for kind in ("newHeads", "newPendingTransactions")]
+        logs, cancelled = [await client.call("eth_subscribe", "logs", {"address": logger}) for _ in range(2)]
+        assert [await client.call("eth_unsubscribe", cancelled) for _ in range(2)] == [True, False]
+
+        receipts = [await node.transact(node.wallet.make(to=logger, data=bytes([word]))) for word in (1, 2)]
+
+        seen = client.notifications
+        while min(len(seen[logs]), len(seen[pending])) < 2 or receipts[1]["blockHash"] not in str(seen[heads]):
+            await client.receive()
+    assert (seen[logs], seen[cancelled]) == ([receipt["logs"][0] for receipt in receipts], [])
+    assert seen[pending] == [receipt["transactionHash"] for receipt in receipts]
+    assert [head["parentHash"] for head in seen[heads][1:]] == [head["hash"] for head in seen[heads][:-1]]
+    assert (await node.fail("eth_subscribe", "newHeads"))[0] == -32601
