@@ -321,8 +321,9 @@ class Mempool:
                 break
             self._promote(key, now)
         for key in keys:
-            self._promote(key, now)
-            self._evict(self._queues.find_far_ahead(key))
+            if key in self._channels:
+                self._promote(key, now)
+                self._evict(self._queues.find_far_ahead(key))
         self._evict(self._queues.find_aged(now.mono_ms))
         self._gossip_if_left_out(bool(own_delivered), now)
 
@@ -474,11 +475,14 @@ class Mempool:
 
     def _check(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> Rejection | None:
         """Return why the bundle cannot be queued or would be inadmissible after its predecessors, or None (A3)."""
-        is_stale = any(first < queues[key].next_sequence for key, first in entry.channels.items())
+        is_stale, reserved = False, {}
+        for key, first in entry.channels.items():
+            if first < queues[key].next_sequence:
+                is_stale, reserved = True, {}
+                break
+            reserved[key[0]] = self._reservations.compute_pending_fees(key, first)
         if not is_stale and (rejection := self._queues.check_limits(entry, queues)):
             return rejection
-        channels = () if is_stale else entry.channels.items()
-        reserved = {key[0]: self._reservations.compute_pending_fees(key, first) for key, first in channels}
         if isinstance(entry.signed, EvmBundle):
             return self._accounts.check_evm_bundle(entry.signed, reserved)
         bundle, height = entry.signed.bundle, self._accounts.height + 1
@@ -537,13 +541,15 @@ class Mempool:
 
     def _add_ready_to_lane(self, key: ChannelKey, now: Instant) -> list[ChannelKey]:
         """Return the other channels of the transactions that were added, whose successors may now follow."""
-        queue, others = self._channels[key], list[ChannelKey]()
+        queue = self._channels[key]
+        others: list[ChannelKey] = []
         while queue.first_held < queue.first_unready:
             for entry in queue.slots[queue.first_held]:
                 if entry.stage is EntryStage.HELD:
                     if not self._try_add_to_lane(key, entry, now):
                         return others
-                    others += [other for other in entry.channels if other != key]
+                    if len(entry.channels) > 1:
+                        others += [other for other in entry.channels if other != key]
             queue.first_held += 1
         return others
 
@@ -551,8 +557,9 @@ class Mempool:
         is_open = self._accounts.height + 1 >= entry.valid_from
         if self._add_to_lane is None or now.mono_ms < entry.include_ms or not is_open:
             return False
-        if any(self._channels[other].first_held < first for other, first in entry.channels.items()):
-            return False
+        for other, first in entry.channels.items():
+            if self._channels[other].first_held < first:
+                return False
         if now.mono_ms < self._lane_retry_ms:
             self._lane_queue[key] = None
             return False

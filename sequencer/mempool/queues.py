@@ -54,7 +54,10 @@ class ChannelQueue:
 
 def has_predecessors(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> bool:
     """Return whether all earlier transactions of the entry's channels are ready."""
-    return all(sequence <= queues[key].first_unready for key, sequence in entry.channels.items())
+    for key, sequence in entry.channels.items():  # noqa: SIM110 - a generator is slower, and every admission gets here
+        if sequence > queues[key].first_unready:
+            return False
+    return True
 
 
 def _extends_queue(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> bool:
@@ -151,7 +154,8 @@ class TransactionQueues:
                 del queue.slots[sequence]
                 if queue.next_sequence <= sequence < queue.first_unready:
                     gaps.append((key, sequence))
-        self._open_gaps(gaps)
+        if gaps:
+            self._open_gaps(gaps)
         for key in entry.channels:
             if not self.channels[key].slots:
                 del self.channels[key]
@@ -195,7 +199,8 @@ class TransactionQueues:
 
         Returns the other channels of the transactions that became ready.
         """
-        queue, others = self.channels[key], list[ChannelKey]()
+        queue = self.channels[key]
+        others: list[ChannelKey] = []
         start = queue.first_unready
         while slot := queue.slots.get(queue.first_unready):
             newest = slot[-1]
