@@ -15,12 +15,14 @@ from dataclasses import asdict
 
 from sequencer.crypto.signatures import Verifier
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.interop.attestation_pool import AttestationPool, compute_subject
+from sequencer.interop.attestation_pool import MAX_VOTES_PER_BUNDLE, AttestationPool, compute_subject
 from sequencer.interop.attester import Attester, ExecutorIdentity, ExecutorStatus, pack_votes
+from sequencer.interop.client_session import ClientSession
 from sequencer.interop.ranked_inclusion import MAX_CANDIDATES, RankedInclusion
 from sequencer.mempool.mempool import AddToLane
 from sequencer.types.attestation import ExecutorCertificate, ExecutorVote
-from sequencer.types.effects import PublishExecutorVotes
+from sequencer.types.effects import CallClient, PublishExecutorVotes
+from sequencer.types.events import ClientResponded
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import CheckedItem
@@ -61,6 +63,16 @@ class AttestationExchange:
         """Return the executor's status, or None if this node is not an executor."""
         return None if self._attester is None else self._attester.get_status()
 
+    @property
+    def client(self) -> ClientSession | None:
+        """The session with this executor's execution client, if it has one."""
+        return None if self._attester is None else self._attester.client
+
+    def on_client_response(self, response: ClientResponded) -> None:
+        """Process a response of the execution client."""
+        if self._attester is not None:
+            self._attester.on_client_response(response)
+
     def get_bounds(self) -> TableBounds:
         """Return the size and limit of each table (I11)."""
         voted, runs = (0, 0) if self._attester is None else self._attester.sizes
@@ -68,6 +80,7 @@ class AttestationExchange:
         return {
             **self._pool.get_bounds(),
             "certificate_candidates": (self._inclusion.size, MAX_CANDIDATES),
+            "client_results": (self.client.cached_results if self.client else 0, undecided * MAX_VOTES_PER_BUNDLE),
             "bundles_voted": (voted, undecided),
             "speculative_runs": (runs, undecided * len(self._genesis.rollups)),
         }
@@ -104,21 +117,23 @@ class AttestationExchange:
         if self._attester is not None:
             self._attester.on_executed(executed, items)
 
-    def poll(self, lag: int, now: Instant) -> list[PublishExecutorVotes]:
-        """Put due certificates in this validator's lane and return the votes to gossip.
+    def poll(self, lag: int, now: Instant) -> list[PublishExecutorVotes | CallClient]:
+        """Put due certificates in this validator's lane and return the votes to gossip and any call to the client.
 
         `lag` is the number of unexecuted finalized blocks. An executor that lags too far does not vote, because the
         bundles it sees as pending have probably been decided.
         """
-        publications: list[PublishExecutorVotes] = []
+        effects: list[PublishExecutorVotes | CallClient] = []
         if self._attester is not None and lag <= self._genesis.parameters.max_delivery_lag:
             votes = self._attester.sign_due_votes(self._pool, self._pool.pop_prediction_changed())
             self._pool.on_votes(votes)
-            publications = pack_votes(votes)
+            effects.extend(pack_votes(votes))
+        if self.client is not None and (call := self.client.poll()) is not None:
+            effects.append(CallClient(call))
         candidates = self._pool.drain_new_candidates()
         if self._state_changed:
             self._state_changed = False
             self._inclusion.include(self._pool.get_candidates(), self._engine.height, now)
         elif candidates:
             self._inclusion.include_more(candidates, self._engine.height, now)
-        return publications
+        return effects

@@ -23,6 +23,7 @@ from sequencer.codec import encode
 from sequencer.crypto.signatures import Signer
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.interop.attestation_pool import MAX_VERIFIED_PER_EXECUTOR, MAX_VOTES_PER_BUNDLE
+from sequencer.interop.client_session import ClientSession
 from sequencer.interop.speculation import CertifiedVerdicts, Speculation
 from sequencer.types.attestation import (
     Attestation,
@@ -35,6 +36,7 @@ from sequencer.types.attestation import (
     compute_attestation_signing_bytes,
 )
 from sequencer.types.effects import PublishExecutorVotes
+from sequencer.types.events import ClientResponded
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import CheckedItem
@@ -77,6 +79,8 @@ class ExecutorStatus:
     """Whether the executor has stopped attesting because the log contradicts its own result (A12)."""
     dispute: str | None = None
     """Names the latest false verdict, which is the cause of any freeze, or else false roots, and the signers."""
+    client_error: str | None = None
+    """Why the rollup's execution client is unavailable, until it has caught up again (A37)."""
 
 
 @dataclass(slots=True)
@@ -99,6 +103,9 @@ class Attester:
         self._genesis = genesis
         self._engine = engine
         self._speculation = Speculation(genesis, engine, identity.rollup)
+        has_client = identity.rollup in genesis.item_rules.client_rollups.values()
+        self.client = ClientSession(engine, identity.rollup) if has_client else None
+        """Set if an execution client runs the rollup. An executor never uses state sync, so `rebind` ignores it."""
         self._signed: dict[Digest, _LatestVote] = {}
         self._due: dict[AttestationKind, Attestation] = {}
         """The latest roots and heartbeat that are waiting to be signed."""
@@ -136,6 +143,7 @@ class Attester:
             engine.is_suspended(rollup),
             not self._can_attest(),
             disputes[-1].describe(self._genesis) if disputes else None,
+            None if self.client is None else self.client.error,
         )
 
     def _can_attest(self) -> bool:
@@ -154,6 +162,12 @@ class Attester:
         for signed in self._signed.values():
             signed.published = -REPUBLISH_HEIGHTS
 
+    def on_client_response(self, response: ClientResponded) -> None:
+        """Pass on the execution client's response, which may enable further votes."""
+        assert self.client is not None
+        self.client.on_response(response)
+        self._state_changed = True
+
     def on_executed(self, executed: ExecutedBlock, items: Iterable[CheckedItem]) -> None:
         """Prune the votes on decided bundles and schedule roots or a heartbeat if they are due (A11, A13).
 
@@ -162,6 +176,8 @@ class Attester:
         """
         for decision in executed.decisions:
             self._signed.pop(decision.item_id, None)
+        if self.client is not None:
+            self.client.on_executed()
         self._state_changed, self._votes_published, self._passes, self._visits = True, 0, 0, 0
         rollup, height = self._identity.rollup, executed.header.height
         roots = self._engine.get_local_entry(rollup)
@@ -189,13 +205,17 @@ class Attester:
             return []
         self._passes += 1
         self._visits += len(self._engine.pending)
-        votes = [self._sign(attestation) for attestation in self._due.values()]
-        self._due.clear()
+        votes: list[ExecutorVote] = []
+        if self.client is None or self.client.has_confirmed_head:
+            votes.extend(map(self._sign, self._due.values()))
+            self._due.clear()
         self._votes_published += len(votes)
         for verdict in self._speculation.predict(certified):
             vote = self._vote(verdict)
             if vote is not None:
                 votes.append(vote)
+        if self.client is not None:
+            self.client.on_predicted(self._speculation.scratch_vm)
         if self._state_changed:
             votes.extend(self._republish())
         self._state_changed = False

@@ -127,6 +127,8 @@ class Speculation:
         self._rollup = rollup
         self._embedded = genesis.item_rules.embedded_rollups
         self._runs: dict[BundleRollup, SpeculativeRun] = {}
+        self.scratch_vm: VM | None = None
+        """The rollup's VM after the latest pass, or None if nothing was pending."""
         self.runs_executed = 0
         """The number of runs that were not served from the cache."""
 
@@ -138,10 +140,10 @@ class Speculation:
     def predict(self, certified: CertifiedVerdicts) -> list[VerdictAttestation]:
         """Return the rollup's verdict on each undecided bundle whose inputs are known, in log order."""
         if not self._engine.pending:
-            self._runs = {}
+            self._runs, self.scratch_vm = {}, None
             return []
         state = SpeculationPass(self._engine.create_vms(), self._runs, certified)
-        self._runs = {}
+        self._runs, self.scratch_vm = {}, state.vms.get(self._rollup)
         verdicts = [self._visit(entry, state) for entry in self._engine.pending]
         return [verdict for verdict in verdicts if verdict is not None]
 
@@ -156,6 +158,8 @@ class Speculation:
         status = self._predict_status(prediction, state)
         state.statuses[entry.id] = status
         for participant in entry.participants:
+            if status is Status.COMMIT and participant.rollup == self._rollup and self._rollup not in prediction.runs:
+                continue  # Later bundles cannot run until this one's writes are known (A38).
             ancestors = state.get_ancestor_outcomes(participant)
             inputs = prediction.get_inputs(participant.rollup) if status is Status.COMMIT else ()
             if ancestors is not None and inputs is not None:

@@ -7,6 +7,7 @@ derives parsing, validation and the generated file from these definitions. A sec
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
 from typing import Annotated, Literal, TypeAlias
 
@@ -93,10 +94,16 @@ class ExecutionConfig:
     """The external rollup that this node executes and attests to."""
     behaviour: str = ""
     """On a devnet, "false-attestations" makes the executor Byzantine."""
+    adapter_url: str = ""
+    """For a rollup of the VM "anvil", the URL of an adapter that serves the execution API. Nobody else may be able to
+    reach it. If this is empty, the node runs anvil from PATH itself.
+    """
 
     def __post_init__(self) -> None:
         if self.behaviour not in ("", *BEHAVIOURS):
             raise ValueError(f"behaviour: expected an empty string or one of {', '.join(BEHAVIOURS)}")
+        if self.adapter_url and not re.fullmatch(r"https?://[^\s/]+(/\S*)?", self.adapter_url):
+            raise ValueError('adapter_url: expected an empty string or a URL such as "http://127.0.0.1:8551"')
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,6 +29,7 @@ from sequencer.types.commitment import Commitment, CommitmentCertificate
 from sequencer.types.effects import (
     BanPeer,
     Broadcast,
+    CallClient,
     CheckItems,
     Continue,
     Effect,
@@ -58,6 +59,7 @@ from sequencer.types.events import (
 )
 from sequencer.types.evidence import Evidence
 from sequencer.types.executed import ExecutedBlock
+from sequencer.types.execution_api import ClientCall
 from sequencer.types.genesis import ItemRules
 from sequencer.types.item import CheckedItem, check_item
 from sequencer.types.peer_messages import PeerMessage
@@ -144,6 +146,8 @@ class Driver:
         registry: CollectorRegistry,
         coalesce: Callable[[], AbstractContextManager[None]],
     ) -> None:
+        self.call_client: Callable[[ClientCall], None] | None = None
+        """Must be set before `run` if the replica has an execution client."""
         self.inbox = Inbox()
         self.group_commit = GroupCommit(store, self._release, registry, coalesce)
         self.counters: Counter[str] = Counter()
@@ -289,6 +293,9 @@ class Driver:
                 self._sink.publish(items)
             case PublishExecutorVotes(votes):
                 self._sink.publish_votes(votes)
+            case CallClient(call):  # A client must not finalize a block that this node could still lose.
+                assert self.call_client is not None
+                self.call_client(call)
             case RespondToSubmission(request, submissions):
                 self._respond(request, submissions)
             case LoadBlocks() | LoadBatches() | LoadSnapshot() | LoadSnapshotChunk():

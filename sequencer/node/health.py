@@ -32,6 +32,7 @@ class Problem(enum.StrEnum):
     ALARM = enum.auto()
     NOT_SIGNING = enum.auto()
     FROZEN = enum.auto()
+    CLIENT_UNAVAILABLE = enum.auto()
     NO_PEERS = enum.auto()
     NO_QUORUM = enum.auto()
     STARTING = enum.auto()
@@ -153,3 +154,5 @@ def _check_duties(statistics: ReplicaStatistics) -> Iterator[tuple[Problem, str]
         yield Problem.NOT_SIGNING, statistics.observer_reason
     if statistics.executor is not None and statistics.executor.is_frozen:
         yield Problem.FROZEN, "a certified result contradicts this executor's own, so it no longer attests"
+    elif statistics.executor is not None and statistics.executor.client_error is not None:
+        yield Problem.CLIENT_UNAVAILABLE, f"the execution client has not recovered: {statistics.executor.client_error}"

@@ -35,7 +35,7 @@ from sequencer.node.config import NodeConfig, Role
 from sequencer.node.config_file import CONFIG_FILE, ConfigError, edit_config, parse_config, render_config
 from sequencer.store.disk import Disk
 from sequencer.store.node_store import initialize_store
-from sequencer.types.genesis import Genesis
+from sequencer.types.genesis import ANVIL_VM, Genesis
 
 CHAIN_ID_FILE = "chain_id"
 GENESIS_FILE = "genesis.bin"
@@ -249,6 +249,8 @@ def _parse_config(text: bytes, role: Role, genesis: Genesis, *, is_devnet: bool)
     external = [rollup.name for rollup in genesis.rollups if rollup.executors]
     if role == "executor" and config.executor.rollup not in external:
         raise ConfigError("executor.rollup", f"expected one of the external rollups: {', '.join(external)}")
+    if config.executor.adapter_url and genesis.get_rollup_by_name(config.executor.rollup).vm != ANVIL_VM:
+        raise ConfigError("executor.adapter_url", f"only a rollup of the VM {ANVIL_VM} has an adapter; remove it")
     if config.executor.behaviour and not is_devnet:
         raise ConfigError("executor.behaviour", "this setting is for devnets only")
     return config

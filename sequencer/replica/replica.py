@@ -20,6 +20,7 @@ from sequencer.consensus.finality import FinalizedHeader
 from sequencer.errors import LocalError, PeerError
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.mempool.evm_index import EvmIndex
+from sequencer.interop.client_session import ClientSession
 from sequencer.mempool.tables import DroppedTx
 from sequencer.replica.components import Components
 from sequencer.replica.config import ReplicaConfig
@@ -177,6 +178,11 @@ class Replica:
         """The reason why this validator follows the chain without signing, if it does (D1, D3)."""
         return self._components.observer_reason
 
+    @property
+    def client(self) -> ClientSession | None:
+        """The session with this executor's execution client, if it has one. Callers must not modify it."""
+        return self._components.attestations.client
+
     def get_alarm(self) -> str | None:
         """Return the safety violation that makes this node's results untrustworthy, if any (C2, E2)."""
         return self._components.alarm
@@ -237,6 +243,8 @@ class Replica:
                 self._on_items_gossiped(event, now)
             case events.ExecutorVotesReceived(votes):
                 self._components.attestations.on_votes(votes)
+            case events.ClientResponded():
+                self._components.attestations.on_client_response(event)
             case events.BlocksLoaded():
                 _append(effects, self._block_server.on_loaded(event))
             case events.BatchesLoaded():

@@ -190,7 +190,7 @@ class Leg(WireStruct, frozen=True, dict=True):
     access: AccessSet | None
     """None stands for the keys that the leg names on an embedded rollup, and for all keys on an external one (A7)."""
     entries: Annotated[tuple[Annotated[bytes, Meta(min_length=1)], ...], Meta(max_length=MAX_ENTRIES_PER_LEG)] = ()
-    """Opaque byte strings that the leg publishes if the bundle commits. Only a data rollup accepts them (A22)."""
+    """Opaque byte strings that the leg publishes if the bundle commits. See A22, and A36 for transactions."""
 
     def validate(self) -> None:
         if self.access and any(left[0] >= right[0] for left, right in pairwise(self.access)):

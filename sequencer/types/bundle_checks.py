@@ -14,6 +14,7 @@ from collections.abc import Iterator, Mapping
 from typing import TypeAlias
 
 from sequencer.types.bundle import Argument, Bundle, BundleHeader, HeightWindow, Operation, OutputReference, TimeWindow
+from sequencer.types.client_bundle import read_client_transactions
 from sequencer.types.genesis import ExecutorSet, ItemRules
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, RollupId
@@ -40,6 +41,9 @@ def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
     """Return a rejection if the bundle is invalid regardless of its position in the log (A3)."""
     if rejection := check_chain_and_window(bundle, rules.chain_id):
         return rejection
+    if rules.client_rollups and any(rollup in bundle.rollups for rollup in rules.client_rollups.values()):
+        transactions = read_client_transactions(bundle, rules)
+        return transactions if isinstance(transactions, Rejection) else _check_external(bundle, rules)
     for index, leg in enumerate(bundle.legs):
         if leg.rollup in rules.evm_rollups.values():
             detail = f"rollup {leg.rollup} is an EVM rollup; send it Ethereum transactions with seq_sendRawBundle"

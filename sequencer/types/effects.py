@@ -21,6 +21,7 @@ from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.commitment import Commitment, CommitmentCertificate
 from sequencer.types.evidence import Evidence
 from sequencer.types.executed import ExecutedBlock
+from sequencer.types.execution_api import ClientCall
 from sequencer.types.outcome import Rejection
 from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.primitives import Digest, Height, Position, ValidatorIndex
@@ -177,6 +178,13 @@ class PublishExecutorVotes:
     votes: tuple[ExecutorVote, ...]
 
 
+@dataclass(frozen=True, slots=True)
+class CallClient:
+    """Call the executor's execution client. The response is `ClientResponded`, and no other call precedes it (A37)."""
+
+    call: ClientCall
+
+
 class SubmissionStatus(enum.Enum):
     """The immediate status of a submitted item. It is advisory, and only a receipt proves inclusion (O5)."""
 
@@ -247,6 +255,7 @@ Effect: TypeAlias = (
     | LoadSnapshotChunk
     | PublishItems
     | PublishExecutorVotes
+    | CallClient
     | RespondToSubmission
     | Continue
     | BanPeer

@@ -16,6 +16,7 @@ from sequencer.types.attestation import ExecutorVote
 from sequencer.types.batch import Batch
 from sequencer.types.block import FinalizedBlock
 from sequencer.types.commitment import CommitmentCertificate
+from sequencer.types.execution_api import ClientCall, ClientResult
 from sequencer.types.item import CheckedItem, estimate_decoded_bytes
 from sequencer.types.peer_messages import (
     MAX_MESSAGE_BYTES,
@@ -139,6 +140,15 @@ class ExecutorVotesReceived:
 
 
 @dataclass(frozen=True, slots=True)
+class ClientResponded:
+    """The response to `CallClient`, or an error that the host noticed between calls (A37)."""
+
+    call: ClientCall | None
+    """None for such an error."""
+    result: ClientResult
+
+
+@dataclass(frozen=True, slots=True)
 class TimerFired:
     """The time that the replica requested through `get_timer` has been reached."""
 
@@ -161,6 +171,7 @@ Event: TypeAlias = (
     | SnapshotChunkLoaded
     | SnapshotInstalled
     | ExecutorVotesReceived
+    | ClientResponded
     | TimerFired
     | Continued
 )

@@ -156,7 +156,7 @@ def check_evm_item(item: bytes, rules: ItemRules) -> EvmBundle | Rejection:
         except InvalidTransactionError as error:
             return Rejection(Reason.MALFORMED, f"item.transactions[{index}]", str(error))
     bundle = make_evm_bundle(transactions, wire.body, rules, item)
-    return bundle if isinstance(bundle, Rejection) else _check_binding(bundle, rules.chain_id) or bundle
+    return bundle if isinstance(bundle, Rejection) else check_binding(bundle, rules.chain_id) or bundle
 
 
 def make_evm_bundle(
@@ -200,7 +200,7 @@ def _check_nonce_order(bundle: EvmBundle) -> Rejection | None:
     return None
 
 
-def _check_binding(bundle: EvmBundle, network_id: Digest) -> Rejection | None:
+def check_binding(bundle: EvmBundle, network_id: Digest) -> Rejection | None:
     """Refuse marked transactions outside their bundle, and unmarked ones inside any (A30)."""
     if bundle.is_plain:
         if len(bundle.transactions) > 1:

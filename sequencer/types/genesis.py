@@ -169,6 +169,8 @@ class ItemRules:
     """The embedded rollups that accept opaque entries (A22)."""
     evm_rollups: Mapping[int, RollupId] = field(default_factory=dict)
     """The embedded EVM rollups by chain id."""
+    client_rollups: Mapping[int, RollupId] = field(default_factory=dict)
+    """The external rollups that an execution client runs, by chain id (A36)."""
 
 
 class Genesis(WireStruct, frozen=True, dict=True):
@@ -242,6 +244,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
             min(MAX_DECIDE_WITHIN, self.committee.max_faulty_leader_run + MIN_DECISION_HEIGHTS),
             frozenset(rollup.id for rollup in self.rollups if rollup.vm == DATA_VM),
             {rollup.chain_id: rollup.id for rollup in self.rollups if rollup.vm == EVM_VM},
+            {rollup.chain_id: rollup.id for rollup in self.rollups if rollup.vm == ANVIL_VM},
         )
 
     @property

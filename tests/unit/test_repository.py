@@ -13,6 +13,7 @@ from tests.support.repository import ROOT, get_sources, get_tracked
 
 IO_PACKAGES = {
     "__main__.py",
+    "adapter",
     "api",
     "cli",
     "contracts",

@@ -101,6 +101,10 @@ class Auditor:
         self._report(self._verdicts[certified.bundle_id][certified.assumption], offence, freezes=is_committed)
         return False
 
+    def get_certificate(self, bundle_id: Digest, assumption: Digest) -> ExecutorCertificate:
+        """Return an admitted verdict certificate of an undecided bundle."""
+        return self._verdicts[bundle_id][assumption]
+
     def on_decided(self, bundle_id: Digest) -> None:
         """Discard a bundle's certificates."""
         self._verdicts.pop(bundle_id, None)

@@ -23,6 +23,7 @@ from sequencer.execution.messaging.deliveries import record_outbox_root
 from sequencer.state.journal import Journal
 from sequencer.types.attestation import Attestation, HeartbeatAttestation, RootAttestation, VerdictAttestation
 from sequencer.types.bundle import Bundle
+from sequencer.types.client_bundle import list_attested_outputs
 from sequencer.types.leaves import ExecutionEntry
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.primitives import Height
@@ -68,7 +69,8 @@ def _check_verdict(attestation: VerdictAttestation, table: PendingTable) -> Reje
 
 def _are_outputs_referenced(attestation: VerdictAttestation, bundle: Bundle) -> bool:
     """Return whether other rollups reference every output. Extra outputs would be storage that no fee covers."""
-    return {(leg, name) for leg, name, _ in attestation.outputs} <= set(bundle.exports.get(attestation.rollup, ()))
+    allowed = list_attested_outputs(bundle, attestation.rollup)
+    return {(leg, name) for leg, name, _ in attestation.outputs} <= set(allowed)
 
 
 def _make_stale(field: str, detail: str) -> Rejection:

@@ -20,6 +20,7 @@ from sequencer.errors import InvariantViolation
 from sequencer.execution.atomicity.audit import Auditor
 from sequencer.execution.atomicity.pending_item import Participant, PendingItem
 from sequencer.execution.messaging.deliveries import apply_delivery
+from sequencer.execution.vm.client import ClientVM
 from sequencer.execution.vm.evaluation import NO_OUTPUTS, Evaluation, evaluate, make_rollup_result
 from sequencer.execution.vm.interface import VM, BlockContext, Outputs
 from sequencer.types.bundle import Bundle
@@ -86,7 +87,8 @@ class BundleRunner:
         for participant in item.participants.values():
             if participant.is_external and participant.verdict is not None and self.is_local(participant.rollup):
                 run = self._run(item, bundle, (participant,))
-                if self._check_verdict(bundle, participant, run, is_committed=False):
+                is_known = run.evaluation.get_verdict(participant.rollup) is not None  # A client may be behind (A38).
+                if is_known and self._check_verdict(bundle, participant, run, is_committed=False):
                     participant.failure = run.evaluation.failures.get(participant.rollup)
                 run.revert()
 
@@ -145,6 +147,10 @@ class BundleRunner:
     ) -> None:
         """Apply the legs of an external rollup, or freeze it if the result differs from the certificate (A12)."""
         rollup = participant.rollup
+        if isinstance(vm := self._vms[rollup], ClientVM):
+            certificate = self._auditors[rollup].get_certificate(item.id, participant.final_assumption or ZERO_DIGEST)
+            if vm.append_certified(bundle, item.context, certificate):
+                return
         run = self._run(item, bundle, (participant,))
         if not self._check_verdict(bundle, participant, run, is_committed=True):
             run.revert()

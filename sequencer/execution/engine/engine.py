@@ -174,6 +174,7 @@ class ExecutionEngine(ExecutedState):
         super().__init__(config, version, decided, external_rollups)
         self._genesis = genesis
         self._auditors = {rollup: Auditor(record) for rollup, record in audits.items()}
+        self._client_disputes: list[Dispute] = []
         self._run: BlockRun | None = None
         self._coordinator = self._make_coordinator()
         self._coordinator.resume()
@@ -232,7 +233,16 @@ class ExecutionEngine(ExecutedState):
     @property
     def disputes(self) -> tuple[Dispute, ...]:
         """The certificates that contradict this node's execution of an external rollup, oldest first (A12)."""
-        return tuple(dispute for auditor in self._auditors.values() for dispute in auditor.disputes)
+        audited = (dispute for auditor in self._auditors.values() for dispute in auditor.disputes)
+        return (*audited, *self._client_disputes)
+
+    def freeze(self, rollup: RollupId, dispute: Dispute) -> None:
+        """Freeze a rollup whose execution client contradicts a committed block (A38).
+
+        Snapshots omit this but keep the block. After a restart the rollup freezes again unless the client was repaired.
+        """
+        self._contradicted.add(rollup)
+        self._client_disputes.append(dispute)
 
     @property
     def is_busy(self) -> bool:

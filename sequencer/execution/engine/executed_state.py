@@ -49,6 +49,8 @@ class ExecutedState:
         """Start from one version and the outcomes up to it. `external_rollups` are those that this node executes."""
         self._config = config
         self._external_rollups = external_rollups
+        self._contradicted: set[RollupId] = set()
+        """The rollups whose execution client contradicts a committed block (A38)."""
         self._history = VersionHistory(version)
         self._latest = version
         self._window = OutcomeWindow()
@@ -105,7 +107,7 @@ class ExecutedState:
 
     def is_frozen(self, rollup: RollupId) -> bool:
         """Return whether this node should execute the rollup but lacks a valid state for it (A12)."""
-        return rollup in self._external_rollups and rollup not in self._latest.states
+        return rollup in self._contradicted or (rollup in self._external_rollups and rollup not in self._latest.states)
 
     def is_suspended(self, rollup: RollupId) -> bool:
         """Return whether the rollup missed a deadline, so that new bundles on it abort immediately (A13)."""

@@ -15,6 +15,7 @@ from msgspec import Struct, field
 from sequencer.execution.vm.interface import VM, BlockContext, LegFailure, Outputs
 from sequencer.types.attestation import LegOutput, Verdict
 from sequencer.types.bundle import Bundle, Leg, OutputReference
+from sequencer.types.client_bundle import list_attested_outputs
 from sequencer.types.primitives import RollupId
 
 NO_OUTPUTS: Mapping[int, Outputs] = {}
@@ -73,7 +74,7 @@ class RollupResult(NamedTuple):
     """One rollup's part of an evaluation, in the form that executors sign."""
 
     verdict: Verdict | None
-    """None while a referenced output is unknown."""
+    """None while a referenced output or the result of an execution client is unknown."""
     reason: str
     """`<code>@<path>` for NO, and otherwise empty."""
     outputs: tuple[LegOutput, ...]
@@ -89,7 +90,7 @@ def make_rollup_result(bundle: Bundle, rollup: RollupId, evaluation: Evaluation)
     if any(evaluation.outputs[index] is None for index, leg in enumerate(bundle.legs) if leg.rollup == rollup):
         return RollupResult(None, "", (), None)
     exported = {index: outputs for index, outputs in enumerate(evaluation.outputs) if outputs is not None}
-    return RollupResult(Verdict.YES, "", select_outputs(bundle.exports.get(rollup, ()), exported), None)
+    return RollupResult(Verdict.YES, "", select_outputs(list_attested_outputs(bundle, rollup), exported), None)
 
 
 def select_outputs(names: Iterable[tuple[int, str]], outputs: Mapping[int, Outputs]) -> tuple[LegOutput, ...]:
