@@ -53,13 +53,15 @@ async def run_anvil(genesis: Mapping[str, object], *, task_status: TaskStatus[st
     with tempfile.TemporaryFile() as file:  # It has no name, so not even SIGKILL leaves it behind.
         file.write(json.dumps(genesis).encode())
         file.seek(0)
-        process = await trio.lowlevel.open_process(  # type: ignore[attr-defined]  # The stubs are outdated.
+        process = await trio.lowlevel.open_process(
             ["/bin/sh", "-c", _WATCHDOG, "sh", find_anvil(), *_OPTIONS, "--init", "/dev/stdin"],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=file,
             start_new_session=True,
         )
+    assert process.stdin is not None
+    assert process.stdout is not None
     try:
         output = b""
         while (match := _LISTENING.search(output)) is None:

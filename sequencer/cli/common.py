@@ -41,7 +41,8 @@ Rollups = Annotated[
         help="Comma-separated NAME[:VM][:executors=N][:chain_id=N] entries "
         "(default alpha,beta,gamma,evm-a:evm,evm-b:evm). "
         "VM is evm, transfer, amm, key_value or data (opaque entries that are ordered but not executed). "
-        "It can also be the name of an installed plug-in. "
+        "The VM anvil runs Foundry's anvil on each executor. "
+        "The VM can also be the name of an installed plug-in. "
         "With executors=N, N dedicated nodes execute the rollup instead of the validators.",
     ),
 ]

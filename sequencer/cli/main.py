@@ -9,7 +9,21 @@ from typing import Annotated
 import typer
 
 from sequencer import __version__
-from sequencer.cli import account, bundle, config, data, evm, init, keys, network, proof, query, simulate, workloads
+from sequencer.cli import (
+    account,
+    adapter,
+    bundle,
+    config,
+    data,
+    evm,
+    init,
+    keys,
+    network,
+    proof,
+    query,
+    simulate,
+    workloads,
+)
 from sequencer.cli.common import ExitCode, run_guarded
 from sequencer.cli.output import prepare_standard_streams, print_diagnostic
 
@@ -36,6 +50,7 @@ app.add_typer(config.app, name="config")
 app.add_typer(bundle.tx_app, name="tx")
 app.add_typer(bundle.bundle_app, name="bundle")
 app.add_typer(data.app, name="data")
+app.add_typer(adapter.app, name="adapter")
 app.add_typer(evm.app, name="evm")
 
 

@@ -81,6 +81,7 @@ def devnet(
         from sequencer.devnet.process import fork_node
         from sequencer.devnet.rollups import DEFAULT_ROLLUPS
         from sequencer.devnet.supervisor import Supervisor
+        from sequencer.node.client_services import check_client
         from sequencer.node.process import preload
         from sequencer.plugins import load_node_vms
 
@@ -115,6 +116,8 @@ def devnet(
             homes = resume(directory, options) if is_resumed else create(directory, config, options)
             genesis = homes[0].genesis
             load_node_vms(genesis, genesis.item_rules.executor_sets)  # Report a bad plug-in once, not for each node.
+            for entry in homes:
+                check_client(entry)
             preload()  # Import libp2p before forking, so that the children share the cost.
             if not stop.is_set:
                 children = [fork_node(entry.config.name, entry.path, _run_child) for entry in homes]

@@ -17,7 +17,7 @@ from sequencer.execution.vm.builtin.transfer import make_balance_key
 from sequencer.plugins import load_vm, report_plugin_errors
 from sequencer.sdk.faucet import FAUCET_ACCOUNT
 from sequencer.types.bundle import StoredValue, validate_key
-from sequencer.types.genesis import EVM_VM
+from sequencer.types.genesis import ANVIL_VM, EVM_VM
 from sequencer.types.primitives import Address, StateValue
 
 USER_ACCOUNTS = ("alice", "bob", "carol", "dave")
@@ -61,7 +61,7 @@ def make_rollup_state(
     vm: str, accounts: Sequence[DevAccount], unnamed: Sequence[Address] = (), has_public_keys: bool = True
 ) -> tuple[tuple[str, StateValue], ...]:
     """Return a rollup's initial state, sorted by key. Raise `LocalError` if the VM is unknown."""
-    if vm == EVM_VM:
+    if vm in (EVM_VM, ANVIL_VM):
         return tuple(sorted(make_evm_state(has_public_keys).items()))
     definition = load_vm(vm)
     operations = definition.operations

@@ -21,7 +21,7 @@ from sequencer.ethereum.transaction import ADDRESS_BYTES
 from sequencer.execution.vm.builtin.assets import sum_assets
 from sequencer.execution.vm.builtin.transfer import make_balance_key
 from sequencer.execution.vm.registry import has_balances
-from sequencer.types.genesis import EVM_VM, Genesis, Rollup
+from sequencer.types.genesis import Genesis, Rollup
 
 _AMOUNT = re.compile(r"(?:fees|(?P<rollup>[^/]+)/(?P<asset>[A-Za-z0-9]{1,16}))=(?P<amount>[1-9][0-9]{0,19})")
 _WEI = re.compile(r"(?P<rollup>[^/]+)/wei=(?P<amount>[1-9][0-9]{0,47})")
@@ -60,7 +60,7 @@ def allocate(genesis: Genesis, entries: Sequence[str]) -> Genesis:
 
 
 def _allocate_ether(genesis: Genesis, address: bytes, amounts: Sequence[str]) -> Genesis:
-    states = {rollup.name: dict(rollup.state) for rollup in genesis.rollups if rollup.vm == EVM_VM}
+    states = {rollup.name: dict(rollup.state) for rollup in genesis.rollups if rollup.chain_id}
     if not states:
         raise LocalError(f"--alloc 0x{address.hex()}: an Ethereum address needs a rollup NAME:evm in --rollups")
     for text in amounts or [f"{name}/wei={ACCOUNT_BALANCE}" for name in states]:

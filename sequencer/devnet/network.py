@@ -23,9 +23,9 @@ from sequencer.devnet.state_files import read_state_files
 from sequencer.errors import LocalError
 from sequencer.execution.vm.builtin.assets import verify_genesis_assets
 from sequencer.execution.vm.registry import BUILTIN_VMS
-from sequencer.node.home import VALIDATOR_HOSTS, NodeKeys, compute_peer_ids
+from sequencer.node.home import VALIDATOR_HOSTS, NodeKeys, compute_peer_ids, make_gateway_signer
 from sequencer.plugins import load_vm
-from sequencer.types.genesis import Genesis, GenesisValidator, Rollup, RollupKind
+from sequencer.types.genesis import ANVIL_VM, Genesis, GenesisValidator, Rollup, RollupKind
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Address
 
@@ -89,13 +89,15 @@ def generate_network(
             entry for rollup in parse_rollups(config.rollups) for entry in make_default_executors(rollup)
         ]
     executors = generate_executors(executor_configs, lambda label: derive_secret(root, label))
+    clients = {rollup.name for rollup in parse_rollups(config.rollups) if rollup.vm == ANVIL_VM}
+    gateways = [make_gateway_signer(each.keys).public_key for each in executors if each.config.rollup in clients]
     genesis = Genesis(
         name=config.name,
         time_ms=SEEDED_GENESIS_TIME_MS if config.seed is not None else time.time_ns() // 1_000_000,
         scheme=SCHEME,
         validators=tuple(map(_make_validator, names, keys)),
         rollups=_make_rollups(config, accounts, funded, executors),
-        fee_balances=make_fee_balances(accounts, funded),
+        fee_balances=make_fee_balances(accounts, [*funded, *gateways]),
         parameters=override_parameters(_scale_timing(config.validators), config.parameters),
     )
     if config.allocations:

@@ -27,11 +27,13 @@ def make_ready(directory: Path, homes: Sequence[Home], children: Sequence[NodePr
 
     genesis = homes[0].genesis
     nodes = [(home, _describe(home, child)) for home, child in zip(homes, children, strict=True)]
+    # Only a rollup's executors can answer for it, so its endpoint is on the first of them.
+    executor_urls = {home.config.executor.rollup: str(node["rpc"]) for home, node in reversed(nodes)}
     return {
         "rpc": children[0].rpc,
         "chain_id": "0x" + genesis.chain_id.hex(),
         "genesis": str(directory / GENESIS_FILE),
-        "rollups": [_describe_rollup(rollup, children[0].rpc) for rollup in genesis.rollups],
+        "rollups": [_describe_rollup(each, executor_urls.get(each.name, children[0].rpc)) for each in genesis.rollups],
         "validators": [node for home, node in nodes if home.keys.consensus is not None],
         "executors": [
             {**node, "rollup": home.config.executor.rollup} for home, node in nodes if home.config.executor.rollup

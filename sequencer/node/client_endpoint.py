@@ -2,30 +2,59 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Any
 
+from msgspec import Struct
+
 from sequencer import __version__
-from sequencer.api.encoding import StrictStruct, from_json, read_hex, to_hex
+from sequencer.api.encoding import from_json, to_hex
 from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.ethereum import RawBundle, read_address, read_data
 from sequencer.api.execution import READ_METHODS
+from sequencer.api.methods import Method
 from sequencer.api.results import BundleStatus
 from sequencer.errors import DecodeError
 from sequencer.ethereum.block import BASE_FEE
 from sequencer.node.client_reader import ClientReader
 from sequencer.node.gateway import Gateway
-from sequencer.rpc.backend import RpcBackend
+from sequencer.rpc.backend import NotExecutedError, RpcBackend
+from sequencer.rpc.dispatch import CallContext, Handler, Handlers
 from sequencer.types.client_bundle import check_client_transactions
 from sequencer.types.genesis import Rollup
 from sequencer.types.outcome import Rejection
-from sequencer.types.parameters import MAX_ITEM_BYTES, MAX_LEGS
+from sequencer.types.parameters import MAX_ITEM_BYTES
 from sequencer.types.primitives import Digest
 
+METHODS = READ_METHODS | {
+    *("eth_accounts", "eth_blockNumber", "eth_gasPrice", "eth_maxPriorityFeePerGas", "eth_syncing", "net_version"),
+    *("web3_clientVersion", "eth_sendRawTransaction", "seq_sendRawBundle", "seq_getRawBundle", "seq_networkId"),
+}
 
-class _RawBundle(StrictStruct, frozen=True, rename="camel"):
-    txs: list[str]
-    valid_until: int | str
-    conditions: list[Any] | None = None
+
+class _Params(Struct):
+    values: list[Any]
+
+
+class _PositionalMethod(Method[_Params, object]):
+    """Leaves the parameters undecoded, because the client validates most of them."""
+
+    def read_params(self, value: object) -> _Params:
+        return _Params(from_json(value or [], list[Any]))
+
+
+def _make_handlers(run: Callable[[str, CallContext, _Params], Awaitable[object]]) -> Handlers:
+    return {name: Handler(_PositionalMethod(name, _Params, object), partial(run, name)) for name in METHODS}
+
+
+def make_referral_handlers(rollup: Rollup) -> Handlers:
+    """Return the methods of a node that does not execute the rollup. Their error names the executors."""
+
+    async def refer(method: str, call: CallContext, params: _Params) -> object:
+        raise NotExecutedError(rollup)
+
+    return _make_handlers(refer)
 
 
 class ClientEndpoint:
@@ -44,30 +73,28 @@ class ClientEndpoint:
             "eth_syncing": False,
             "net_version": str(rollup.chain_id),
             "seq_networkId": to_hex(backend.genesis.chain_id),
-            "web3_clientVersion": f"sequencer/{__version__}",
+            "web3_clientVersion": f"sequencer/v{__version__}",
         }
-        self.methods = READ_METHODS.union(
-            self._constants, ("eth_blockNumber", "eth_sendRawTransaction", "seq_sendRawBundle", "seq_getRawBundle")
-        )
+        self.handlers = _make_handlers(self._run)
 
-    async def call(self, method: str, params: list[Any]) -> object:
-        """Run one of `methods`, or raise `RpcError`, `DecodeError` or `UnavailableError`."""
+    async def _run(self, method: str, call: CallContext, decoded: _Params) -> object:
+        params = decoded.values
         if method in self._constants:
             return self._constants[method]
         match method, params:
             case "eth_blockNumber", _:
                 return hex(await self._reader.get_final_number())
             case "eth_getTransactionCount", [address, "pending"]:
-                return hex(await self._gateway.get_pending_nonce(_read_data(address, "$[0]", 20, 20)))
+                return hex(await self._gateway.get_pending_nonce(read_address(address, "$[0]")))
             case "eth_feeHistory", _:  # The client does not know that the next block has the same base fee.
                 history = await self._reader.read(method, params)
                 return history | {"baseFeePerGas": [hex(BASE_FEE)] * len(history.get("baseFeePerGas", ()))}
             case "eth_sendRawTransaction", [raw]:
-                return await self._send([_read_data(raw, "$[0]", MAX_ITEM_BYTES)], 0)
+                return await self._send([read_data(raw, "$[0]", MAX_ITEM_BYTES)], 0)
             case "seq_sendRawBundle", [bundle]:
                 return {"bundleHash": await self._send(*_read_bundle(bundle))}
             case "seq_getRawBundle", [bundle_hash]:
-                return await self._describe(_read_data(bundle_hash, "$[0]", 32, 32))
+                return await self._describe(read_data(bundle_hash, "$[0]", 32, 32))
             case _ if method in READ_METHODS:
                 return await self._reader.read(method, params)
         raise DecodeError("$", "must have one parameter")
@@ -75,7 +102,7 @@ class ClientEndpoint:
     async def _send(self, raws: Sequence[bytes], valid_until: int) -> Digest:
         bundle = check_client_transactions(raws, valid_until, self._backend.genesis.item_rules)
         if isinstance(bundle, Rejection):
-            raise RpcError(ErrorCode.REJECTED, bundle.detail, {"reason": bundle.reason.value, "path": bundle.path})
+            raise RpcError(ErrorCode.SERVER_ERROR, bundle.detail, {"reason": bundle.reason.value, "path": bundle.path})
         await self._gateway.submit(bundle)
         return bundle.id
 
@@ -104,20 +131,10 @@ class ClientEndpoint:
         return report | {"status": status.value, "reason": reason, "height": height}
 
 
-def _read_data(value: object, path: str, max_bytes: int, min_bytes: int = 1) -> bytes:
-    return read_hex(value.lower() if isinstance(value, str) else value, path, max_bytes, min_bytes)
-
-
 def _read_bundle(value: object) -> tuple[list[bytes], int]:
-    bundle = from_json(value, _RawBundle, "$[0]")
+    bundle = from_json(value, RawBundle, "$[0]")
     if bundle.conditions:
         raise DecodeError("$[0].conditions", "are not supported on external rollups; check them in a contract")
-    if not 1 <= len(bundle.txs) <= MAX_LEGS:
-        raise DecodeError("$[0].txs", f"must have 1..{MAX_LEGS} transactions")
-    try:
-        valid_until = int(bundle.valid_until, 16) if isinstance(bundle.valid_until, str) else bundle.valid_until
-    except ValueError:
-        valid_until = 0
-    if valid_until <= 0:
+    if not bundle.valid_until:
         raise DecodeError("$[0].validUntil", "must be a positive timestamp in seconds")
-    return [_read_data(raw, f"$[0].txs[{index}]", MAX_ITEM_BYTES) for index, raw in enumerate(bundle.txs)], valid_until
+    return [read_data(raw, f"$[0].txs[{i}]", MAX_ITEM_BYTES) for i, raw in enumerate(bundle.txs)], bundle.valid_until

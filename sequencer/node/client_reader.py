@@ -10,7 +10,9 @@ from typing import Any
 
 import trio
 
+from sequencer.adapter.server import convert_error
 from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.ethereum import read_quantity
 from sequencer.errors import DecodeError
 from sequencer.execution.vm.client import read_head_number
 from sequencer.node.execution_client import ExecutionClient
@@ -45,6 +47,8 @@ class ClientReader:
         """Return the client's last final block once it includes all commits so far, or raise `UnavailableError`."""
         engine, session = self._replica.engine, self._replica.client
         assert session is not None
+        if (alarm := self._replica.get_alarm()) is not None:
+            raise UnavailableError(f"this node has raised an alarm and serves no data; use another node: {alarm}")
         head: int | None = None
         with trio.move_on_after(CATCH_UP_SECONDS):
             while not engine.is_frozen(self._rollup.id):
@@ -63,7 +67,7 @@ class ClientReader:
         except UnreachableError:
             raise UnavailableError("the execution client does not respond; retry later") from None
         except ResponseError as error:
-            raise _convert_error(error) from None
+            raise convert_error(error) from None
         if session != self._client.session:
             raise UnavailableError("the execution client was restarted; retry later")
         return result
@@ -82,7 +86,7 @@ class ClientReader:
             return await self._client.adapter.call(method, [*params[:position], hex(number), *params[position + 1 :]])
         if position == 0:
             return None
-        raise RpcError(ErrorCode.NOT_FOUND, "header not found")
+        raise RpcError(ErrorCode.SERVER_ERROR, "header not found")
 
     async def _resolve(self, block: object, final: int, path: str) -> int:
         """Return the number that a block parameter (EIP-1898) stands for. An unknown hash counts as a future block."""
@@ -95,9 +99,7 @@ class ClientReader:
         if isinstance(block, str) and len(block) == 66:
             found = await self._client.adapter.call("eth_getBlockByHash", [block, False])
             return final + 1 if found is None else int(found["number"], 16)
-        if isinstance(block, str) and block[:2] == "0x" and block[2:] and not block[2:].strip("0123456789abcdefABCDEF"):
-            return int(block, 16)
-        raise DecodeError(path, 'must be a hex block number, a block hash or a tag such as "latest"')
+        return read_quantity(block, path)
 
     async def _get_logs(self, params: list[Any], final: int) -> Any:
         if len(params) != 1 or not isinstance(query := params[0], dict):
@@ -109,10 +111,3 @@ class ClientReader:
         pinned = {name: query[name] for name in ("address", "topics") if name in query}
         pinned |= {"fromBlock": hex(first), "toBlock": hex(last)}
         return await self._client.adapter.call("eth_getLogs", [pinned]) if first <= last else []
-
-
-def _convert_error(error: ResponseError) -> RpcError:
-    """Keep a revert's code and data, which wallets decode."""
-    code = next((each for each in ErrorCode if each == error.code), ErrorCode.REJECTED)
-    data = error.data.get("data")
-    return RpcError(code, error.message, data if isinstance(data, str) else None)

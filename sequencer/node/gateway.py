@@ -146,7 +146,9 @@ class Gateway:
             raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "sender_aborts"})
         expected = await self.get_pending_nonce(sender)
         if first.nonce in in_flight:
-            raise _reject(f"replacement transaction underpriced: nonce {first.nonce} is in flight and cannot be replaced")
+            raise _reject(
+                f"replacement transaction underpriced: nonce {first.nonce} is in flight and cannot be replaced"
+            )
         if first.nonce != expected:
             problem = "too low" if first.nonce < expected else "too high"
             raise _reject(f"nonce {problem}: address {address}, tx: {first.nonce} state: {expected}")
@@ -185,8 +187,14 @@ class Gateway:
                 aborts = record.attempts - self._has_committed(record)
                 self._aborts.get_bucket(to_hex(sender)).charge(aborts, trio.current_time())
 
-    async def retry(self) -> None:
-        """Forget decided envelopes and resend aborted plain transactions in order. Call this after each block."""
+    async def run(self) -> None:
+        """Forget decided envelopes and resend aborted plain transactions after each block, until cancelled."""
+        update_count = 0
+        while True:
+            update_count = await self._backend.wait_for_update(update_count)
+            await self._retry()
+
+    async def _retry(self) -> None:
         async with self._lock:
             self._prune()
             for bundle, record in self._in_flight.values():
@@ -199,4 +207,4 @@ class Gateway:
 
 
 def _reject(message: str) -> RpcError:
-    return RpcError(ErrorCode.REJECTED, message)
+    return RpcError(ErrorCode.SERVER_ERROR, message)

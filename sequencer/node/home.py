@@ -18,6 +18,7 @@ chain of batches.
 
 from __future__ import annotations
 
+import hashlib
 import json
 import os
 import stat
@@ -180,6 +181,12 @@ def _check_path_length(home: Path) -> None:
 def get_key_path(home: Path, role: str) -> Path:
     """Return the path of the key file for a field of `NodeKeys`."""
     return home / KEY_DIRECTORY / KEY_FILES[role]
+
+
+def make_gateway_signer(keys: NodeKeys) -> Ed25519Signer:
+    """Derive the key with which an executor pays for its users' Ethereum transactions (A39)."""
+    assert keys.executor is not None
+    return Ed25519Signer(hashlib.sha256(b"sequencer gateway\0" + keys.executor).digest())
 
 
 def compute_peer_ids(keys: NodeKeys) -> dict[str, str]:

@@ -32,6 +32,7 @@ from sequencer.errors import InvariantViolation, StoreError
 from sequencer.execution.engine.commitments import matches_commitment
 from sequencer.interop.faulty_executor import falsify_votes
 from sequencer.node.alarm_gate import gate_on_alarm
+from sequencer.node.client_services import check_client, run_client_services
 from sequencer.node.config_file import ConfigError
 from sequencer.node.driver import Driver, run_abandonable
 from sequencer.node.evm_backend import NodeEvmBackend
@@ -108,6 +109,7 @@ async def run_node(
     """
     index = find_validator_index(home)
     check_storage(home.path)
+    check_client(home)
     rpc = _fit_file_limit(home, is_validator=index is not None)
     store = await trio.to_thread.run_sync(partial(_open_store, home, sync_file, is_validator=index is not None))
     with ExitStack() as stack:
@@ -234,12 +236,19 @@ async def _run_services(
         peer_addresses=get_peer_addresses(home),
     )
     evm = gate_on_alarm(NodeEvmBackend(replica, publisher, store.reader), replica.get_alarm)
-    async with trio.open_nursery() as nursery:
+    async with run_client_services(home, replica, driver, backend, log) as external, trio.open_nursery() as nursery:
         with _listening_on("p2p.listen"):
             await nursery.start(router.run, driver.inbox)
         with _listening_on("rpc.listen"):
             rpc_port = await nursery.start(
-                partial(serve_rpc, gate_on_alarm(backend, replica.get_alarm), rpc, evm=evm, registry=registry)
+                partial(
+                    serve_rpc,
+                    gate_on_alarm(backend, replica.get_alarm),
+                    rpc,
+                    evm=evm,
+                    external=external,
+                    registry=registry,
+                )
             )
         for task in (
             gossip.run,

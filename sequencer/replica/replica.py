@@ -19,8 +19,8 @@ from __future__ import annotations
 from sequencer.consensus.finality import FinalizedHeader
 from sequencer.errors import LocalError, PeerError
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.mempool.evm_index import EvmIndex
 from sequencer.interop.client_session import ClientSession
+from sequencer.mempool.evm_index import EvmIndex
 from sequencer.mempool.tables import DroppedTx
 from sequencer.replica.components import Components
 from sequencer.replica.config import ReplicaConfig

@@ -33,12 +33,12 @@ from sequencer.rpc.block_feed import BlockFeed
 from sequencer.rpc.bulk_submission import BulkSubmission
 from sequencer.rpc.config import RpcConfig
 from sequencer.rpc.connections import HttpConnection
-from sequencer.rpc.dispatch import RpcDispatcher
+from sequencer.rpc.dispatch import Handlers, RpcDispatcher
 from sequencer.rpc.eth.backend import EvmBackend
 from sequencer.rpc.eth.endpoint import NETWORK_METHODS, Endpoint, make_endpoints
 from sequencer.rpc.eth.websocket import Session
 from sequencer.rpc.events import read_start_height, stream_events
-from sequencer.rpc.guard import LOCAL_ORIGINS, HttpError, RequestGuard, check_json_content
+from sequencer.rpc.guard import EVM_PATH_PREFIX, LOCAL_ORIGINS, HttpError, RequestGuard, check_json_content
 from sequencer.rpc.jsonrpc import JsonRpc, encode_error
 from sequencer.rpc.limits import MAX_ADDRESSES, FairPool, Throttle
 from sequencer.rpc.methods import HANDLERS
@@ -97,6 +97,11 @@ class RpcApplication:
             allow_private_network=True,
             expose_headers=("Retry-After",),
         )
+
+    def add_external_rollup(self, name: str, handlers: Handlers) -> None:
+        """Serve the Ethereum methods of a rollup that an execution client runs. It has no WebSocket (A39)."""
+        dispatcher = RpcDispatcher(self._backend, handlers, self._limits, self._metrics)
+        self._routes[EVM_PATH_PREFIX + name] = {"POST": partial(self._handle_rpc, dispatcher)}
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         await self._report_errors(self._admit, scope, receive, send)

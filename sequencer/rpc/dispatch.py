@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, Generic
+from typing import Any, Generic, TypeAlias
 
 from sequencer.api.erc7796 import ConditionLimitError
 from sequencer.api.errors import ErrorCode, RpcError
@@ -36,6 +36,10 @@ class Handler(Generic[ParamsT, ResultT]):
 
     method: Method[ParamsT, ResultT]
     run: Callable[[CallContext, ParamsT], Awaitable[ResultT]]
+
+
+Handlers: TypeAlias = Mapping[str, Handler[Any, Any]]
+"""The handlers of one endpoint by method name."""
 
 
 class RpcDispatcher:

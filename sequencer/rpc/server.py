@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 import trio
@@ -12,6 +13,7 @@ from sequencer.rpc.application import RpcApplication
 from sequencer.rpc.backend import RpcBackend
 from sequencer.rpc.config import RpcConfig
 from sequencer.rpc.connections import ConnectionManager
+from sequencer.rpc.dispatch import Handlers
 from sequencer.rpc.eth.backend import EvmBackend
 from sequencer.rpc.guard import RequestGuard
 from sequencer.rpc.metrics import RpcMetrics
@@ -28,6 +30,7 @@ async def serve_rpc(
     *,
     evm: EvmBackend | None = None,
     registry: CollectorRegistry | None = None,
+    external: Mapping[str, Handlers] | None = None,
     task_status: TaskStatus[int] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Serve until cancelled. With `nursery.start`, return the port once the server is listening.
@@ -41,7 +44,10 @@ async def serve_rpc(
     """
     metrics = RpcMetrics(registry or CollectorRegistry())
     guard = RequestGuard(config, is_devnet=evm is not None and backend.get_dev_accounts() is not None)
-    connections = ConnectionManager(RpcApplication(backend, guard, config, metrics, evm), guard, config.limits, metrics)
+    application = RpcApplication(backend, guard, config, metrics, evm)
+    for name, handlers in (external or {}).items():
+        application.add_external_rollup(name, handlers)
+    connections = ConnectionManager(application, guard, config.limits, metrics)
     listeners = await open_listeners(config.listen, LISTEN_BACKLOG)
     task_status.started(int(listeners[0].socket.getsockname()[1]))
     await serve_listeners(connections.handle, listeners, metrics.accept_failures.inc)

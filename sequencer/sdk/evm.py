@@ -1,4 +1,4 @@
-"""A client for embedded EVM rollups, which sends Ethereum transactions and atomic bundles of them.
+"""A client for EVM rollups, which sends Ethereum transactions and atomic bundles of them.
 
 Example:
     async with EvmClient("http://127.0.0.1:8600") as client:
@@ -7,10 +7,13 @@ Example:
 
 Addresses are 20 bytes, keys are 32 bytes, and amounts are in wei. Whether a bundle committed is verified against the
 genesis. Call results, logs, gas and revert reasons are the node's report.
+
+For a rollup that runs on anvil, the URLs must include one of its executors. Such rollups cannot simulate bundles.
 """
 
 from __future__ import annotations
 
+import time
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from typing import Any, Self, TypeAlias
@@ -18,21 +21,30 @@ from typing import Any, Self, TypeAlias
 import trio
 from msgspec import Struct
 
-from sequencer.api.encoding import from_json, to_hex
+from sequencer.api.encoding import Hex32, from_json, to_hex
 from sequencer.api.erc7796 import expand_evm_conditions
 from sequencer.api.errors import ErrorCode
 from sequencer.api.ethereum import Data, Quantity, read_data, read_quantity
+from sequencer.api.results import DROPPED_STATUSES
 from sequencer.contracts import CREATE2_DEPLOYER, compute_create2_address
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import DecodeError, LocalError, VerificationError
-from sequencer.ethereum.binding import add_marker, compute_binding
+from sequencer.ethereum.binding import MARKER_GAS, add_marker, compute_binding
 from sequencer.ethereum.block import BASE_FEE
 from sequencer.ethereum.transaction import ADDRESS_BYTES, Transaction, get_address, sign_transaction
 from sequencer.light import VerifiedReceipt, verify_receipt
 from sequencer.sdk.abi import decode_result, encode_call
-from sequencer.sdk.client import DEFAULT_WAIT_SECONDS, Client
-from sequencer.sdk.errors import ClientError, NotFinalError, ResponseError
-from sequencer.types.evm_bundle import compute_evm_bundle_id, hash_conditions
+from sequencer.sdk.client import DEFAULT_WAIT_SECONDS, POLL_SECONDS, Client
+from sequencer.sdk.errors import (
+    ClientError,
+    DroppedError,
+    NotFinalError,
+    ResponseError,
+    UnreachableError,
+)
+from sequencer.sdk.transport import Endpoint
+from sequencer.types.client_bundle import make_client_legs
+from sequencer.types.evm_bundle import EvmBundle, EvmTerms, compute_evm_bundle_id, hash_conditions
 from sequencer.types.genesis import EVM_VM, Genesis, Rollup
 from sequencer.types.outcome import Status
 from sequencer.types.primitives import Digest, Height
@@ -153,20 +165,24 @@ class _LegReport(Struct, rename="camel"):
         return LegResult(self.chain_id, self.gas_used or 0, self.error, output, self.gas_estimate or 0)
 
 
-class _BundleReport(Struct):
+class _BundleReport(Struct, rename="camel"):
     status: str
     legs: list[_LegReport]
     reason: str | None = None
+    envelope_id: Hex32 = b""
+    """Like `payer`, it is only set for external rollups (A39)."""
+    payer: Hex32 = b""
 
 
 class EvmClient(trio.abc.AsyncResource):
-    """A client for all embedded EVM rollups of a network. Use it with `async with`."""
+    """A client for all EVM rollups of a network. Use it with `async with`."""
 
     def __init__(self, urls: str | Sequence[str], genesis: Genesis | None = None) -> None:
         """Take the root URLs of one or more nodes. Without a `genesis`, the client trusts that of the first node."""
         self.client = Client(urls, genesis)
         self._has_genesis = genesis is not None
         self._nonce_lock = trio.Lock()
+        self._executors: dict[str, Endpoint] = {}
 
     async def __aenter__(self) -> Self:
         try:
@@ -186,21 +202,40 @@ class EvmClient(trio.abc.AsyncResource):
         return [rollup for rollup in self.client.genesis.rollups if rollup.vm == EVM_VM]
 
     def get_rollup(self, rollup: str | int) -> Rollup:
-        """Return the embedded EVM rollup with this name or chain id, or raise `LocalError`."""
-        for each in self.rollups:
+        """Return the embedded or external EVM rollup with this name or chain id, or raise `LocalError`."""
+        rollups = [each for each in self.client.genesis.rollups if each.chain_id]
+        for each in rollups:
             if rollup in (each.name, each.chain_id):
                 return each
-        known = ", ".join(f"{each.name} ({each.chain_id})" for each in self.rollups) or "none"
-        raise LocalError(f"{rollup!r} is not an embedded EVM rollup; this network has {known}")
+        known = ", ".join(f"{each.name} ({each.chain_id})" for each in rollups) or "none"
+        raise LocalError(f"{rollup!r} is not an EVM rollup; this network has {known}")
 
     async def request(self, rollup: str | int, method: str, *parameters: object) -> Any:
         """Call a JSON-RPC method on a rollup's endpoint. Bytes are sent as hex. A revert raises `RevertedError`."""
         try:
-            return await self.client.call(method, list(parameters), f"evm/{self.get_rollup(rollup).name}")
+            found = self.get_rollup(rollup)
+            call = self._call_executor if found.executors else self.client.call
+            return await call(method, list(parameters), f"evm/{found.name}")
         except ResponseError as error:
             if error.code != ErrorCode.EXECUTION_REVERTED:
                 raise
             raise RevertedError(error.message, read_data(error.data.get("data", "0x"), "$.data")) from None
+
+    async def _call_executor(self, method: str, parameters: list[Any], path: str) -> Any:
+        """Call an executor, preferring the last one that answered because only it knows its own submissions."""
+        failures: list[ClientError] = []
+        for endpoint in sorted(self.client.endpoints, key=lambda each: each is not self._executors.get(path)):
+            try:
+                result = await endpoint.call(method, parameters, path)
+                self._executors[path] = endpoint
+                return result
+            except UnreachableError as error:
+                failures.insert(0, error)
+            except ResponseError as error:
+                if error.code != ErrorCode.NOT_EXECUTED:
+                    raise
+                failures.append(error)
+        raise failures[0]
 
     async def get_balance(self, rollup: str | int, address: bytes) -> int:
         """Return an account's latest balance."""
@@ -230,11 +265,13 @@ class EvmClient(trio.abc.AsyncResource):
 
     async def sign_transaction(self, call: Call) -> SignedItem:
         """Sign a plain transaction. If its gas must be estimated and it reverts, raise `RevertedError`."""
-        gas = call.gas
-        if gas is None:
-            gas = read_quantity(await self.request(call.rollup, "eth_estimateGas", self._make_call_object(call)), "$")
-        (transaction,) = await self._complete([call], [gas])
+        (transaction,) = await self._complete([call], [await self._get_gas(call)])
         return SignedItem((sign_transaction(transaction, _require_key(call)),))
+
+    async def _get_gas(self, call: Call, extra: int = 0) -> int:
+        if call.gas is not None:
+            return call.gas
+        return extra + read_quantity(await self.request(call.rollup, "eth_estimateGas", self._make_call_object(call)), "$")
 
     async def sign_bundle(
         self, calls: Sequence[Call], *, valid_until: int | None = None, conditions: Conditions = ()
@@ -242,7 +279,8 @@ class EvmClient(trio.abc.AsyncResource):
         """Bind the calls to each other and sign them (A30).
 
         Args:
-            calls: The legs in order. Unless each has a gas limit, the bundle is simulated first.
+            calls: The legs in order. Unless each has a gas limit, the bundle is simulated first. On external
+                rollups, each leg is estimated alone instead.
             valid_until: The last block timestamp, in seconds. The default is two minutes after the latest block.
             conditions: The bundle aborts, and pays, if one of them is false at its position.
 
@@ -250,7 +288,11 @@ class EvmClient(trio.abc.AsyncResource):
             RevertedError: The simulation aborted.
         """
         limits = [call.gas for call in calls if call.gas is not None]
-        if not calls or len(limits) < len(calls):
+        if calls and self.get_rollup(calls[0].rollup).executors:
+            limits = [await self._get_gas(call, MARKER_GAS) for call in calls]
+            if valid_until is None:  # An idle external rollup has no recent block.
+                valid_until = int(time.time()) + DEFAULT_VALID_SECONDS
+        elif not calls or len(limits) < len(calls):
             legs = (await self.simulate(calls, conditions=conditions)).require_commit().legs
             limits = [leg.gas_estimate if call.gas is None else call.gas for call, leg in zip(calls, legs, strict=True)]
         if valid_until is None:
@@ -280,11 +322,42 @@ class EvmClient(trio.abc.AsyncResource):
             DroppedError: The item was replaced, expired or evicted.
             NotFinalError: The item is not final after `seconds`.
         """
+        if self.get_rollup(item.transactions[0].chain_id or 0).executors:
+            with trio.move_on_after(seconds):
+                return await self._wait_for_envelope(item, seconds)
+            raise NotFinalError(item.id, f"is not final after {seconds:g} s")
         receipt = await self.client.wait_for_final(item.id, seconds)
         _check_covers(receipt, item.hashes)
         report = await self.request(item.transactions[0].chain_id or 0, "seq_getRawBundle", item.id)
         legs = () if report is None else tuple(map(_LegReport.to_result, from_json(report, _BundleReport).legs))
         return Outcome(receipt.status is Status.COMMIT, receipt.reason, legs, item, receipt.height)
+
+    async def _wait_for_envelope(self, item: SignedItem, seconds: float) -> Outcome:
+        """Verify the outcome of the envelope in which a gateway sent the item (A36)."""
+        while (report := await self._get_decided_report(item)) is None:  # noqa: ASYNC110
+            await trio.sleep(POLL_SECONDS)
+        if report.status in DROPPED_STATUSES:
+            raise DroppedError(item.id, report.status, report.reason)
+        receipt = await self.client.wait_for_final(report.envelope_id, seconds)
+        rollups = tuple(self.get_rollup(each.chain_id or 0).id for each in item.transactions)
+        envelope_legs = make_client_legs(
+            EvmBundle(item.transactions, rollups, EvmTerms(item.valid_until)), report.payer
+        )
+        _check_covers(receipt, [leg.digest for leg in envelope_legs])
+        legs = tuple(map(_LegReport.to_result, report.legs))
+        # The envelope of a plain transaction commits even if the transaction reverts.
+        is_committed = receipt.status is Status.COMMIT and not any(leg.error for leg in legs)
+        return Outcome(is_committed, receipt.reason, legs, item, receipt.height)
+
+    async def _get_decided_report(self, item: SignedItem) -> _BundleReport | None:
+        try:
+            found = await self.request(item.transactions[0].chain_id or 0, "seq_getRawBundle", item.id)
+        except ResponseError as error:
+            if error.is_retryable:
+                return None
+            raise
+        report = None if found is None else from_json(found, _BundleReport)
+        return None if report is None or report.status == "pending" else report
 
     async def transact(self, call: Call, *, seconds: float = DEFAULT_WAIT_SECONDS) -> Outcome:
         """Sign and send a plain transaction, and wait for it. Raise `RevertedError` if it fails."""
@@ -317,6 +390,8 @@ class EvmClient(trio.abc.AsyncResource):
 
     async def fetch_proof(self, item: SignedItem) -> bytes:
         """Return a decided item's receipt file, after checking it with `verify_proof`."""
+        if self.get_rollup(item.transactions[0].chain_id or 0).executors:
+            raise LocalError("an external rollup proves envelopes; fetch the receipt of seq_getRawBundle's envelopeId")
         proof = (await self.client.get_receipt(item.id)).proof
         if proof is None:
             raise NotFinalError(item.id, "has no proof yet; wait for its outcome first")

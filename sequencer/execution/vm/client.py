@@ -13,6 +13,7 @@ A bundle that is not yet decided runs only if the client's result for it is cach
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from itertools import count, takewhile
 from typing import TypeAlias
 
@@ -21,12 +22,13 @@ from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.ethereum.revert import describe_revert
 from sequencer.ethereum.state import State, read_bytes
 from sequencer.execution.vm.builtin.interpreter import BuiltinVM
-from sequencer.execution.vm.interface import BlockContext, LegFailure, Outputs
+from sequencer.execution.vm.interface import BlockContext, LegFailure, Outputs, VMFactory
 from sequencer.state.state_tree import StateTree
 from sequencer.types.attestation import ExecutorCertificate, VerdictAttestation
 from sequencer.types.bundle import MAX_VALUE_BYTES, Bundle
 from sequencer.types.client_bundle import decode_block_outputs, encode_block_outputs
 from sequencer.types.execution_api import BlockResult, ExecuteBlock, InvalidTransaction
+from sequencer.types.genesis import Genesis, Rollup
 from sequencer.types.primitives import Digest, RollupId
 from sequencer.types.proofs import encode_certificate_file
 
@@ -63,6 +65,11 @@ def read_block(state: State, number: int) -> ClientBlock:
     """Return one of the blocks from 1 to the head."""
     chunks = takewhile(bool, (read_bytes(state, f"{HEAD_KEY}/{number}/{index}") for index in count()))
     return decode(b"".join(chunks), ClientBlock, "block")
+
+
+def make_client_factory(rollup: Rollup, genesis: Genesis) -> VMFactory:
+    """Return the factory of a rollup's VMs, which share a new cache."""
+    return partial(ClientVM, rollup.id, {})
 
 
 class ClientVM(BuiltinVM):

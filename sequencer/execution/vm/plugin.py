@@ -119,6 +119,8 @@ class CheckedVM:
         leg, checkpoint = bundle.legs[index], self._vm.checkpoint()
         try:
             result = self._vm.execute_leg(bundle, index, earlier_outputs, block)
+            if result is None:
+                raise ValueError("execute_leg must return outputs or a LegFailure")
             if isinstance(result, LegFailure):
                 return _check_failure(leg, result)
             self._check_effects(leg, checkpoint)

@@ -11,15 +11,17 @@ from functools import partial
 from sequencer.errors import LocalError
 from sequencer.execution.vm.builtin import amm, key_value, transfer
 from sequencer.execution.vm.builtin.interpreter import BuiltinVM
+from sequencer.execution.vm.client import make_client_factory
 from sequencer.execution.vm.definition import VMDefinition
 from sequencer.execution.vm.evm.vm import make_evm_factory
 from sequencer.execution.vm.interface import VMFactory
 from sequencer.execution.vm.plugin import CheckedVM, TableVM, check_operations
-from sequencer.types.genesis import DATA_VM, EVM_VM, Genesis, Rollup, RollupKind
+from sequencer.types.genesis import ANVIL_VM, DATA_VM, EVM_VM, Genesis, Rollup, RollupKind
 from sequencer.types.primitives import RollupId
 
 BUILTIN_VMS: Mapping[str, VMDefinition] = {
     "amm": VMDefinition(operations={**key_value.OPERATIONS, **transfer.OPERATIONS, **amm.OPERATIONS}),
+    ANVIL_VM: VMDefinition(make_factory=make_client_factory),
     DATA_VM: VMDefinition(),  # Validators order the entries of a data leg and never interpret them (A22).
     EVM_VM: VMDefinition(make_factory=make_evm_factory),
     "key_value": VMDefinition(operations=key_value.OPERATIONS),

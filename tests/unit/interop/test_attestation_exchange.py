@@ -7,6 +7,7 @@ import pytest
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.interop.attestation_exchange import AttestationExchange
 from sequencer.interop.attester import ExecutorIdentity
+from sequencer.types.effects import PublishExecutorVotes
 from tests.support.committee import VERIFY, at
 from tests.support.executors import GAMMA, GENESIS, LogHarness, make_executor_signer, put
 
@@ -21,4 +22,5 @@ def test_A14_executor_votes_up_to_the_lag_at_which_leaders_stop_ordering(lag: in
     exchange = AttestationExchange(GENESIS, VERIFY, None, identity, engine, None)
     chain = LogHarness(engine)
     exchange.on_executed(chain.order(chain.sign(put(GAMMA, "k"))), ())
-    assert sum(len(publication.votes) for publication in exchange.poll(lag, at(10**6))) == votes
+    effects = exchange.poll(lag, at(10**6))
+    assert sum(len(each.votes) for each in effects if isinstance(each, PublishExecutorVotes)) == votes
