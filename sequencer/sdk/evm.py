@@ -271,7 +271,9 @@ class EvmClient(trio.abc.AsyncResource):
     async def _get_gas(self, call: Call, extra: int = 0) -> int:
         if call.gas is not None:
             return call.gas
-        return extra + read_quantity(await self.request(call.rollup, "eth_estimateGas", self._make_call_object(call)), "$")
+        return extra + read_quantity(
+            await self.request(call.rollup, "eth_estimateGas", self._make_call_object(call)), "$"
+        )
 
     async def sign_bundle(
         self, calls: Sequence[Call], *, valid_until: int | None = None, conditions: Conditions = ()

@@ -214,7 +214,7 @@ def test_A38_bundles_commit_with_the_clients_hash_and_abort_without_a_block() ->
         "",
         "NO:gamma:REVERTED@legs[1].entries[0]",
         "NO:gamma:INVALID_TRANSACTION@legs[1].entries[0]",
-        "NO:gamma:TIME_WINDOW@legs[0].conditions[0]",
+        "NO:gamma:OUTSIDE_TIMES@legs[0].conditions[0]",
         "",
     ]
     gamma.run()

@@ -39,6 +39,7 @@ def test_reasons_in_objects_match_the_code() -> None:
 def test_revert_codes_in_atomicity_match_the_code() -> None:
     raised = {code for path in get_sources("sequencer/execution") for code in find_raised_codes(path.read_text())}
     documented = read_codes(get_section(ATOMICITY, "Conditions")) | read_codes(get_section(ATOMICITY, "Built-in VMs"))
+    documented |= set(re.findall(r"`([A-Z_]+)@", (ROOT / "specs/execution-api.md").read_text()))
     assert documented == raised
 
 
