@@ -8,6 +8,7 @@ from __future__ import annotations
 import math
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Literal, TypeAlias
 
 import trio
@@ -15,9 +16,12 @@ import trio
 from sequencer.api.encoding import StrictStruct, encode_json, from_json, parse_json
 from sequencer.api.errors import ErrorCode, RevertError, RpcError
 from sequencer.errors import DecodeError
-from sequencer.rpc.cpu_budget import cpu_checkpoint
+from sequencer.rpc.cpu_budget import cpu_checkpoint, run_metered_thread
 from sequencer.rpc.limits import RpcLimits
 from sequencer.rpc.metrics import RpcMetrics
+
+MAX_INLINE_ELEMENTS = 4_096
+"""A result with more list elements and object members is encoded in a worker thread, so that it delays no vote."""
 
 Params: TypeAlias = list[Any] | dict[str, Any]
 Invoke: TypeAlias = Callable[[str, Params], Awaitable[object]]
@@ -74,7 +78,10 @@ class JsonRpc:
             result = await _run(request, invoke, deadline)
         except RpcError as error:
             return self._reject(error, request_id) if "id" in call else None
-        return encode_json({"jsonrpc": "2.0", "id": request_id, "result": result}) if "id" in call else None
+        if "id" not in call:
+            return None
+        encode = partial(encode_json, {"jsonrpc": "2.0", "id": request_id, "result": result})
+        return await run_metered_thread(encode) if _is_large(result) else encode()
 
     def _reject(self, error: RpcError, request_id: object = None) -> str:
         self.metrics.errors.labels(int(error.code)).inc()
@@ -87,6 +94,17 @@ async def _run(request: _Request, invoke: Invoke, deadline: float) -> object:
         return await invoke(request.method, [] if request.params is None else request.params)
     message = "timed out (rpc.limits.max_request_seconds); a submission may still be accepted"
     raise RpcError(ErrorCode.UNAVAILABLE, message)
+
+
+def _is_large(result: object) -> bool:
+    """Count the elements of nested lists and dicts. The handlers that return structs bound their size themselves."""
+    values = [result]
+    for value in values:
+        if isinstance(value, list | dict):
+            if len(values) + len(value) > MAX_INLINE_ELEMENTS:
+                return True
+            values += value.values() if isinstance(value, dict) else value
+    return False
 
 
 async def _refuse_oversized(method: str, params: Params) -> object:

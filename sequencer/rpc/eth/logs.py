@@ -5,14 +5,16 @@ from __future__ import annotations
 from sequencer.api import ethereum as api
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.errors import DecodeError
-from sequencer.ethereum.block import EvmBlock, Log, compute_bloom_bits
+from sequencer.ethereum.block import Log, compute_bloom_bits
 from sequencer.rpc.cpu_budget import cpu_checkpoint
 from sequencer.rpc.eth.chain import Chain, make_error
-from sequencer.rpc.eth.objects import BlockFormatter, Json
+from sequencer.rpc.eth.objects import BlockFormatter, Json, run_on_block
 
 MAX_BLOCK_RANGE = 100_000
 MAX_RESULT_BYTES = 4 << 20
 """The estimated size of the JSON at which a search stops. It is about 6,000 token transfers."""
+MAX_BLOOM_ALTERNATIVES = 128
+"""Hashing more alternatives would take long, and most Bloom filters would match one of them anyway."""
 _LOG_JSON_BYTES = 600
 
 
@@ -21,7 +23,8 @@ class LogMatcher:
 
     def __init__(self, criteria: api.LogCriteria) -> None:
         self._alternatives = [each or frozenset() for each in (criteria.address, *(criteria.topics or ()))]
-        self._bloom_bits = [[compute_bloom_bits(value) for value in values] for values in self._alternatives if values]
+        selective = [values for values in self._alternatives if 0 < len(values) <= MAX_BLOOM_ALTERNATIVES]
+        self._bloom_bits = [[compute_bloom_bits(value) for value in values] for values in selective]
         self.size = sum(map(len, self._alternatives))
         """The number of addresses and topics."""
 
@@ -34,14 +37,14 @@ class LogMatcher:
         pairs = zip(values, self._alternatives, strict=False)
         return len(values) >= len(self._alternatives) and all(not wanted or each in wanted for each, wanted in pairs)
 
-    def collect(self, block: EvmBlock, found: list[Json]) -> int:
-        """Append a block's matching logs to `found`, and return their estimated size in JSON."""
-        formatter, size = BlockFormatter(block), 0
-        for index, included in enumerate(block.transactions):
+    def collect(self, formatter: BlockFormatter) -> tuple[list[Json], int]:
+        """Return a block's matching logs and their estimated size in JSON."""
+        found, size = list[Json](), 0
+        for index, included in enumerate(formatter.block.transactions):
             if logs := [(offset, log) for offset, log in enumerate(included.logs) if self.matches(log)]:
                 found += formatter.format_logs(index, logs)
                 size += sum(_LOG_JSON_BYTES + 2 * len(log.data) for _, log in logs)
-        return size
+        return found, size
 
 
 async def search_logs(chain: Chain, matcher: LogMatcher, numbers: range) -> tuple[list[Json], int]:
@@ -53,7 +56,9 @@ async def search_logs(chain: Chain, matcher: LogMatcher, numbers: range) -> tupl
         blocks, start = await chain.read_blocks(range(start, numbers.stop), matcher.may_match)
         for block in blocks:
             await cpu_checkpoint()
-            size += matcher.collect(block, found)
+            logs, added = await run_on_block(block, matcher.collect)
+            found += logs
+            size += added
             if size > MAX_RESULT_BYTES:
                 return found, block.header.number + 1
     return found, start
@@ -67,9 +72,7 @@ async def get_logs(chain: Chain, params: api.LogParams) -> list[Json]:
             raise DecodeError("$.filter", "cannot specify both blockHash and fromBlock/toBlock")
         if (block := await chain.get_block(criteria.block_hash)) is None:
             raise make_error("unknown block")
-        found: list[Json] = []
-        matcher.collect(block, found)
-        return found
+        return (await run_on_block(block, matcher.collect))[0]
     first, last = chain.resolve_number(criteria.from_block), chain.resolve_number(criteria.to_block)
     if first > last and isinstance(criteria.to_block, int):
         raise DecodeError("$.filter", "invalid block range params: fromBlock is after toBlock")

@@ -5,14 +5,26 @@ Integers are converted to quantities here. Bytes stay as they are, because the J
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import TypeAlias
+from collections.abc import Callable, Iterator
+from typing import TypeAlias, TypeVar
 
 from sequencer.ethereum import rlp
 from sequencer.ethereum.block import BASE_FEE, BLOOM_BYTES, EvmBlock, Header, Log, compute_bloom
 from sequencer.ethereum.transaction import DYNAMIC_FEE, LEGACY, Transaction, decode_transaction
+from sequencer.rpc.cpu_budget import run_metered_thread
+
+MAX_INLINE_OBJECTS = 128
+"""The number of a block's transactions and logs that can be formatted in a few milliseconds."""
 
 Json: TypeAlias = dict[str, object]
+_T = TypeVar("_T")
+
+
+async def run_on_block(block: EvmBlock, work: Callable[[BlockFormatter], _T]) -> _T:
+    """Format parts of a block. A block can have 40,000 logs, so a large one is handled in a worker thread."""
+    if sum(1 + len(included.logs) for included in block.transactions) <= MAX_INLINE_OBJECTS:
+        return work(BlockFormatter(block))
+    return await run_metered_thread(lambda: work(BlockFormatter(block)))
 
 
 def format_header(header: Header) -> Json:
@@ -81,7 +93,8 @@ class BlockFormatter:
     """Formats one block and its contents. Transactions are addressed by their index."""
 
     def __init__(self, block: EvmBlock) -> None:
-        self._block = block
+        self.block = block
+        self.indices = range(len(block.transactions))
         header = block.header
         self._position = {"blockHash": block.hash, "blockNumber": hex(header.number)}
         self._timestamp = hex(header.timestamp)
@@ -90,15 +103,18 @@ class BlockFormatter:
             self._first_logs.append(self._first_logs[-1] + len(included.logs))
             self._cumulative_gas.append(self._cumulative_gas[-1] + included.gas_used)
 
-    def format_block(self, transactions: list[Json] | list[bytes]) -> Json:
-        """Return the block with its formatted transactions or their hashes."""
-        body = rlp.join(each.raw if each.raw[0] >= 0x80 else rlp.encode(each.raw) for each in self._block.transactions)
-        size = len(rlp.join((self._block.encoded_header, body, rlp.encode(()), rlp.encode(()))))
+    def format_block(self, is_hydrated: bool) -> Json:
+        """Return the block with its whole transactions or their hashes."""
+        transactions = [
+            self.format_transaction(i) if is_hydrated else self.block.transactions[i].hash for i in self.indices
+        ]
+        body = rlp.join(each.raw if each.raw[0] >= 0x80 else rlp.encode(each.raw) for each in self.block.transactions)
+        size = len(rlp.join((self.block.encoded_header, body, rlp.encode(()), rlp.encode(()))))
         fields = {"size": hex(size), "transactions": transactions, "uncles": [], "withdrawals": []}
-        return format_header(self._block.header) | fields
+        return format_header(self.block.header) | fields
 
     def decode(self, index: int) -> Transaction:
-        included = self._block.transactions[index]
+        included = self.block.transactions[index]
         return decode_transaction(included.raw, included.sender)
 
     def format_transaction(self, index: int) -> Json:
@@ -106,7 +122,7 @@ class BlockFormatter:
         return format_transaction(self.decode(index)) | position
 
     def format_receipt(self, index: int) -> Json:
-        included, transaction = self._block.transactions[index], self.decode(index)
+        included, transaction = self.block.transactions[index], self.decode(index)
         return {
             **self._position,
             "transactionHash": transaction.hash,
@@ -128,7 +144,7 @@ class BlockFormatter:
         position = {
             **self._position,
             "blockTimestamp": self._timestamp,
-            "transactionHash": self._block.transactions[index].hash,
+            "transactionHash": self.block.transactions[index].hash,
             "transactionIndex": hex(index),
             "removed": False,
         }

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Callable
+from functools import partial
 from itertools import accumulate
 
 from sequencer.api import ethereum as api
@@ -15,9 +15,8 @@ from sequencer.ethereum.state import read_account, read_code, read_storage
 from sequencer.ethereum.transaction import Transaction
 from sequencer.rpc.cpu_budget import cpu_checkpoint
 from sequencer.rpc.eth.chain import Chain, make_error
-from sequencer.rpc.eth.objects import BlockFormatter, Json, format_transaction
+from sequencer.rpc.eth.objects import BlockFormatter, Json, format_transaction, run_on_block
 
-TRANSACTIONS_PER_CHECKPOINT = 32
 MAX_FEE_HISTORY_BLOCKS = 128
 
 
@@ -57,27 +56,14 @@ async def get_storage(chain: Chain, params: api.StorageParams) -> bytes:
 
 async def get_block(chain: Chain, params: api.BlockParams) -> Json | None:
     """Return a block by number or hash."""
-    if (block := await chain.get_block(params.block)) is None:
-        return None
-    formatter = BlockFormatter(block)
-    if params.hydrated:
-        return formatter.format_block(await _format_each(block, formatter.format_transaction))
-    return formatter.format_block([included.hash for included in block.transactions])
+    block = await chain.get_block(params.block)
+    return None if block is None else await run_on_block(block, lambda each: each.format_block(bool(params.hydrated)))
 
 
 async def get_block_receipts(chain: Chain, params: api.BlockParams) -> list[Json] | None:
     """Return all receipts of a block."""
     block = await chain.get_block(params.block)
-    return None if block is None else await _format_each(block, BlockFormatter(block).format_receipt)
-
-
-async def _format_each(block: EvmBlock, format_one: Callable[[int], Json]) -> list[Json]:
-    formatted = []
-    for index in range(len(block.transactions)):
-        if index % TRANSACTIONS_PER_CHECKPOINT == 0:
-            await cpu_checkpoint()
-        formatted.append(format_one(index))
-    return formatted
+    return None if block is None else await run_on_block(block, lambda each: [*map(each.format_receipt, each.indices)])
 
 
 async def count_transactions(chain: Chain, params: api.BlockParams) -> str | None:
@@ -120,7 +106,8 @@ async def get_receipt(chain: Chain, params: api.HashParams) -> Json | None:
     found = await _find_transaction(chain, params.hash)
     if found is None or isinstance(found, Transaction):
         return None
-    return BlockFormatter(found[0]).format_receipt(found[1])
+    block, index = found
+    return await run_on_block(block, lambda each: each.format_receipt(index))
 
 
 async def _find_transaction(chain: Chain, digest: bytes) -> Transaction | tuple[EvmBlock, int] | None:
@@ -150,18 +137,17 @@ async def get_fee_history(chain: Chain, params: api.FeeHistoryParams) -> Json:
             break
         ratios.insert(0, block.header.gas_used / block.header.gas_limit)
         if percentiles:
-            rewards.insert(0, _compute_rewards(block, percentiles))
+            rewards.insert(0, await run_on_block(block, partial(_compute_rewards, percentiles)))
     fees = [hex(BASE_FEE)] * (len(ratios) + 1)
     history: Json = {"oldestBlock": hex(newest + 1 - len(ratios)), "baseFeePerGas": fees, "gasUsedRatio": ratios}
     return history | {"reward": rewards} if percentiles else history
 
 
-def _compute_rewards(block: EvmBlock, percentiles: tuple[float, ...]) -> list[str]:
+def _compute_rewards(percentiles: tuple[float, ...], formatter: BlockFormatter) -> list[str]:
     """Return the priority fees at percentiles of the block's gas."""
-    formatter = BlockFormatter(block)
     tips = sorted(
         (formatter.decode(index).get_gas_price(BASE_FEE) - BASE_FEE, included.gas_used)
-        for index, included in enumerate(block.transactions)
+        for index, included in enumerate(formatter.block.transactions)
     ) or [(0, 0)]
     totals = list(accumulate(gas for _, gas in tips))
     return [hex(tips[bisect_left(totals, int(totals[-1] * percentile / 100))][0]) for percentile in percentiles]

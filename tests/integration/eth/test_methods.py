@@ -188,6 +188,17 @@ async def test_large_log_results_fail_a_query_and_are_paged_for_a_filter(
     assert changes == [receipts[0]["logs"], receipts[1]["logs"], []]
 
 
+async def test_transaction_with_thousands_of_logs_is_served_whole(node: EthNode) -> None:
+    emitter = await node.deploy(bytes.fromhex("610bb85b805f5fa1600190038060035700"))  # Logs the numbers 3,000 to 1.
+
+    receipt = await node.transact(node.wallet.make(to=emitter, gas=3_000_000))
+
+    assert [int(log["topics"][0], 16) + int(log["logIndex"], 16) for log in receipt["logs"]] == [3_000] * 3_000
+    assert await node.call("eth_getLogs", {"blockHash": receipt["blockHash"]}) == receipt["logs"]
+    wanted = [number.to_bytes(32) for number in range(1, 201)]
+    assert await node.call("eth_getLogs", {"fromBlock": "0x0", "topics": [wanted]}) == receipt["logs"][-200:]
+
+
 async def test_filters_are_bounded_and_expire(node: EthNode, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(filters.BlockCursor, "units", filters.MAX_FILTER_UNITS)
     first = await node.call("eth_newBlockFilter")
