@@ -25,6 +25,7 @@ from sequencer.api.results import (
     RollupStatus,
     StatusResponse,
 )
+from sequencer.codec import U64_MAX
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import LocalError
@@ -230,7 +231,7 @@ class NodeBackend:
         return self._replica.engine.get_failures(bundle_id)
 
     async def get_receipt(self, bundle_id: Digest) -> bytes | None:
-        return await self._read(build_stored_receipt, self._reader, bundle_id)
+        return await self._read(build_stored_receipt, self._reader, bundle_id, self._publisher.height)
 
     async def get_blocks(self, from_height: Height, until_height: Height) -> tuple[BlockRecord, ...]:
         await cpu_checkpoint()
@@ -339,10 +340,15 @@ def describe_rollups(genesis: Genesis, engine: ExecutionEngine, stored_height: H
     )
 
 
-def build_stored_receipt(reader: BlockReader, bundle_id: Digest) -> bytes | None:
-    """Build the proof of a bundle's outcome, or return None if it is uncertified or a required block is pruned."""
+def build_stored_receipt(reader: BlockReader, bundle_id: Digest, max_height: Height = U64_MAX) -> bytes | None:
+    """Build the proof of a bundle's outcome, or return None if it is uncertified or a required block is pruned.
+
+    An outcome above `max_height` has no proof yet, so that a client with a proof also sees the bundle's effects.
+    """
     row = reader.get_transaction(bundle_id)
     if row is None or row.decided_height is None or row.result.status is Status.INADMISSIBLE:
+        return None
+    if row.decided_height > max_height:
         return None
     certificate = reader.get_certificate_covering(row.decided_height)
     if certificate is None or certificate.height - row.height >= MAX_CHAIN_LENGTH:

@@ -283,7 +283,7 @@ class EvmClient(trio.abc.AsyncResource):
         Args:
             calls: The legs in order. Unless each has a gas limit, the bundle is simulated first. On external
                 rollups, each leg is estimated alone instead.
-            valid_until: The last block timestamp, in seconds. The default is two minutes after the latest block.
+            valid_until: The last block timestamp, in seconds. The default is two minutes from now.
             conditions: The bundle aborts, and pays, if one of them is false at its position.
 
         Raises:
@@ -299,7 +299,8 @@ class EvmClient(trio.abc.AsyncResource):
             limits = [leg.gas_estimate if call.gas is None else call.gas for call, leg in zip(calls, legs, strict=True)]
         if valid_until is None:
             block = await self.request(calls[0].rollup, "eth_getBlockByNumber", "latest", False)
-            valid_until = read_quantity(from_json(block, dict[str, Any]).get("timestamp"), "$") + DEFAULT_VALID_SECONDS
+            timestamp = read_quantity(from_json(block, dict[str, Any]).get("timestamp"), "$")
+            valid_until = max(timestamp, int(time.time())) + DEFAULT_VALID_SECONDS  # Block 0 can be much older.
         transactions = await self._complete(calls, limits)
         keys = [_require_key(call) for call in calls]
         return bind_and_sign(self.client.genesis.chain_id, transactions, keys, valid_until, conditions)

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 import trio
 
+from sequencer.api.encoding import to_json
 from sequencer.ethereum.block import BASE_FEE
 from sequencer.rpc.eth import filters, logs
 from tests.integration.eth.conftest import LOGGER, LOOP, NO_WAY, REVERTER, EthNode
@@ -74,6 +75,29 @@ async def test_every_specified_method_exists(node: EthNode) -> None:
     for method in list_specified_methods():
         assert (await node.ask(method)).get("error", {}).get("code") in (None, -32602), method
     assert await node.call("seq_networkId", path="/") == "0x" + node.cluster.genesis.chain_id.hex()
+
+
+async def test_odd_parameters_cause_no_internal_error(node: EthNode) -> None:
+    most, account = hex(2**256 - 1), "0x" + ALICE.hex()
+    values = (None, True, -1, 0, 1.5, "", "0x", "é", most, hex(2**64 - 1), account, [[None]], {account: {"code": 1}})
+    fields = "from to gas gasPrice maxPriorityFeePerGas value input nonce accessList chainId"
+    calls = [{"from": ALICE, "chainId": 901, name: value} for name in fields.split() for value in values]
+    cases: list[tuple[object, ...]] = [(method, value) for method in list_specified_methods() for value in values]
+    cases += [("eth_estimateGas", call) for call in calls] + [("seq_simulateRawBundle", {"txs": [c, c]}) for c in calls]
+    for value in values:
+        cases += [("eth_getLogs", {name: value}) for name in ("fromBlock", "toBlock", "blockHash", "address", "topics")]
+        cases += [("eth_feeHistory", value, "latest", [0, 100]), ("eth_getBalance", ALICE, value)]
+        cases += [("eth_sendRawTransactionConditional", "0x", {"knownAccounts": {account: {"code": value}}})]
+        for name in ("balance", "nonce", "code"):
+            cases += [("eth_call", {"from": ALICE, "nonce": 0, "value": 1}, None, {account: {name: value}})]
+
+    for start in range(0, len(cases), 100):
+        batch = [
+            {"jsonrpc": "2.0", "id": i, "method": c[0], "params": c[1:]} for i, c in enumerate(cases[start:][:100])
+        ]
+        response = await node.http.post(f"{node.url}/evm/evm-a", json=to_json(batch))
+        for case, result in zip(batch, response.json(), strict=True):
+            assert result.get("error", {}).get("code") != -32603, case
 
 
 async def test_invalid_transactions_get_geths_messages_and_change_nothing(node: EthNode) -> None:
