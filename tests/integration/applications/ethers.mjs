@@ -7,7 +7,7 @@ const [url, key, artifactPath] = process.argv.slice(2);
 const { abi, bytecode } = JSON.parse(readFileSync(artifactPath, "utf8"));
 const provider = url.startsWith("ws") ? new WebSocketProvider(url) : new JsonRpcProvider(url);
 const wallet = new Wallet(key, provider);
-// ethers caches a nonce for 250 ms, which is longer than a transaction takes here or on anvil.
+// ethers caches a nonce for 250 ms, and a transaction can become final sooner than that.
 const signer = new NonceManager(wallet);
 
 const counter = await new ContractFactory(abi, bytecode, signer).deploy(5);
