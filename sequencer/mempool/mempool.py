@@ -475,7 +475,8 @@ class Mempool:
 
     def _check(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> Rejection | None:
         """Return why the bundle cannot be queued or would be inadmissible after its predecessors, or None (A3)."""
-        is_stale, reserved = False, {}
+        is_stale = False
+        reserved: dict[bytes, int] = {}
         for key, first in entry.channels.items():
             if first < queues[key].next_sequence:
                 is_stale, reserved = True, {}
