@@ -25,7 +25,8 @@ from sequencer.sdk.transport import Endpoint, Params, RpcCaller
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
-_TRANSACTION_REJECTED = -32003
+_REJECTION_CODES = (-32003, -32602)
+"""Anvil's codes for a transaction that is invalid in the current state, and for one that it cannot decode."""
 
 
 @dataclass
@@ -114,8 +115,9 @@ class AnvilAdapter(RpcCaller):
         if self._chain is None:
             await self._nursery.start(self._run, params.genesis)
         async with self._modify() as chain:
-            if not chain.hashes:
-                chain.hashes.append(read_hex((await chain.call("eth_getBlockByNumber", "0x0", False))["hash"], "hash"))
+            # This call also detects an anvil that hangs.
+            block = await chain.call("eth_getBlockByNumber", hex(chain.final_number), False)
+            chain.hashes[:1] = [read_hex(block["hash"], "hash")]
             await chain.discard_above(chain.final_number)
             return api.BlockId(chain.final_number, chain.hashes[0])
 
@@ -161,13 +163,12 @@ async def _build_block(chain: _Chain, timestamp: int, transactions: Sequence[byt
         try:
             await chain.call("eth_sendRawTransaction", raw)
         except ResponseError as error:
-            if error.code != _TRANSACTION_REJECTED:
+            if error.code not in _REJECTION_CODES:
                 raise
             return api.Invalid(index, error.message)
     # Discarded blocks leave their trace in anvil's next base fee and clock, so both are set for every block.
     await chain.call("anvil_setNextBlockBaseFeePerGas", chain.genesis["baseFeePerGas"])
-    await chain.call("evm_setNextBlockTimestamp", timestamp)
-    await chain.call("evm_mine")
+    await chain.call("evm_mine", timestamp)
     block = await chain.call("eth_getBlockByNumber", "latest", False)
     if read_hex(block["parentHash"], "parentHash") != chain.hashes[-1]:
         raise UnreachableError("anvil's chain was changed by another program")

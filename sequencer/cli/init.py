@@ -77,7 +77,7 @@ def init(
     """Generate keys and settings for a network or a full node.
 
     With --validators, DIR receives the genesis, the account keys and a home directory for each node. With --full-node,
-    DIR itself is the node's home. A passphrase encrypts all generated keys. Embedded EVM rollups start without ether,
+    DIR itself is the node's home. A passphrase encrypts all generated keys. EVM rollups start without ether,
     except for the addresses in --alloc.
     """
     storage = {"storage.retain_heights": retain, "storage.retain_bytes": retain_bytes}

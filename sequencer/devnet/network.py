@@ -32,6 +32,8 @@ from sequencer.types.primitives import Address
 MAX_LOCAL_VALIDATORS = 32
 SEEDED_GENESIS_TIME_MS = 1_767_225_600_000
 """2026-01-01 00:00 UTC."""
+CLIENT_BLOCKING_HEIGHTS = 64
+"""An execution client runs queued bundles one by one, so the default limit would time out a short burst (A25)."""
 DEFAULT_TIMING_VALIDATORS = 4
 """The number of validators that can share a small machine with the default timing."""
 
@@ -91,6 +93,9 @@ def generate_network(
     executors = generate_executors(executor_configs, lambda label: derive_secret(root, label))
     clients = {rollup.name for rollup in parse_rollups(config.rollups) if rollup.vm == ANVIL_VM}
     gateways = [make_gateway_signer(each.keys).public_key for each in executors if each.config.rollup in clients]
+    parameters = _scale_timing(config.validators)
+    if clients:
+        parameters = replace(parameters, max_blocking_heights=CLIENT_BLOCKING_HEIGHTS)
     genesis = Genesis(
         name=config.name,
         time_ms=SEEDED_GENESIS_TIME_MS if config.seed is not None else time.time_ns() // 1_000_000,
@@ -98,7 +103,7 @@ def generate_network(
         validators=tuple(map(_make_validator, names, keys)),
         rollups=_make_rollups(config, accounts, funded, executors),
         fee_balances=make_fee_balances(accounts, [*funded, *gateways]),
-        parameters=override_parameters(_scale_timing(config.validators), config.parameters),
+        parameters=override_parameters(parameters, config.parameters),
     )
     if config.allocations:
         genesis = allocate(genesis, config.allocations)

@@ -18,6 +18,7 @@ from sequencer.execution.vm.client import read_head_number
 from sequencer.node.execution_client import ExecutionClient
 from sequencer.replica.replica import Replica
 from sequencer.rpc.backend import UnavailableError
+from sequencer.rpc.cpu_budget import without_cpu_waits
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.types.genesis import Rollup
 
@@ -25,6 +26,8 @@ CATCH_UP_SECONDS = 5.0
 """How long a read waits for the client to reach the last committed block."""
 POLL_SECONDS = 0.02
 MAX_LOG_BLOCKS = 10_000
+MAX_CONCURRENT_READS = 4
+"""Reads must leave connections to the client free for the execution of blocks."""
 _BLOCK_PARAMETERS = {
     **dict.fromkeys(("eth_getBlockByNumber", "eth_getBlockReceipts"), 0),
     **dict.fromkeys(("eth_call", "eth_estimateGas", "eth_feeHistory"), 1),
@@ -42,6 +45,7 @@ class ClientReader:
         self._rollup = rollup
         self._replica = replica
         self._client = client
+        self._slots = trio.Semaphore(MAX_CONCURRENT_READS)
 
     async def get_final_number(self) -> int:
         """Return the client's last final block once it includes all commits so far, or raise `UnavailableError`."""
@@ -63,7 +67,9 @@ class ClientReader:
         """Return the client's result, or raise `RpcError`, `DecodeError` or `UnavailableError`."""
         final, session = await self.get_final_number(), self._client.session
         try:
-            result = await self._read(method, params, final)
+            with without_cpu_waits():
+                async with self._slots:
+                    result = await self._read(method, params, final)
         except UnreachableError:
             raise UnavailableError("the execution client does not respond; retry later") from None
         except ResponseError as error:

@@ -34,7 +34,7 @@ from sequencer.ethereum.block import BASE_FEE
 from sequencer.ethereum.transaction import ADDRESS_BYTES, Transaction, get_address, sign_transaction
 from sequencer.light import VerifiedReceipt, verify_receipt
 from sequencer.sdk.abi import decode_result, encode_call
-from sequencer.sdk.client import DEFAULT_WAIT_SECONDS, POLL_SECONDS, Client
+from sequencer.sdk.client import DEFAULT_WAIT_SECONDS, Client
 from sequencer.sdk.errors import (
     ClientError,
     DroppedError,
@@ -50,6 +50,7 @@ from sequencer.types.outcome import Status
 from sequencer.types.primitives import Digest, Height
 
 DEFAULT_VALID_SECONDS = 120
+GATEWAY_POLL_SECONDS = 0.2
 
 Conditions: TypeAlias = Sequence[Mapping[str, Any]]
 """ERC-7796 options as JSON, each with a `chainId`, such as `[{"chainId": 901, "blockNumberMax": 70}]` (A31)."""
@@ -338,7 +339,7 @@ class EvmClient(trio.abc.AsyncResource):
     async def _wait_for_envelope(self, item: SignedItem, seconds: float) -> Outcome:
         """Verify the outcome of the envelope in which a gateway sent the item (A36)."""
         while (report := await self._get_decided_report(item)) is None:  # noqa: ASYNC110
-            await trio.sleep(POLL_SECONDS)
+            await trio.sleep(GATEWAY_POLL_SECONDS)
         if report.status in DROPPED_STATUSES:
             raise DroppedError(item.id, report.status, report.reason)
         receipt = await self.client.wait_for_final(report.envelope_id, seconds)

@@ -16,11 +16,14 @@ from typing import Any, TypeVar
 import psutil
 import pytest
 import trio
+from msgspec import structs
 
+from sequencer.adapter.anvil import AnvilAdapter
+from sequencer.api import execution as api
 from sequencer.api.errors import ErrorCode
 from sequencer.cli.main import main
 from sequencer.devnet.evm_genesis import derive_key
-from sequencer.ethereum.transaction import get_address
+from sequencer.ethereum.transaction import Transaction, get_address
 from sequencer.node import gateway
 from sequencer.node.home import change_setting
 from sequencer.sdk.errors import ResponseError
@@ -28,6 +31,7 @@ from sequencer.sdk.evm import Call, EvmClient, RevertedError, SignedItem
 from sequencer.sdk.transport import Endpoint
 from tests.support.anvil import GUARDED_COUNTER, find_anvils
 from tests.support.devnet import start_devnet
+from tests.support.evm import EvmHarness, sign
 from tests.support.node_cluster import NodeCluster
 from tests.support.tools import TOOL_PATH, needs_foundry
 
@@ -158,6 +162,46 @@ async def test_A39_sender_whose_bundles_abort_is_refused(tmp_path: Path, monkeyp
 
 
 @needs_foundry
+async def test_A37_anvil_builds_the_same_blocks_whatever_it_has_discarded() -> None:
+    evm = EvmHarness()
+    genesis = api.OpenParams(api.make_client_genesis(evm.genesis, evm.genesis.get_rollup_by_name("evm-a")))
+    # The contract stores the caller's value, PREVRANDAO, BASEFEE and the last block's hash under the block number.
+    code = bytes.fromhex("3444014801600143034001435500")
+    creation = evm.make(to=b"", data=bytes.fromhex("600e8060095f395ff3") + code)
+
+    async def execute(adapter: AnvilAdapter, number: int, parent: Any, timestamp: int, *calls: Transaction) -> Any:
+        params = api.ExecuteParams(number, timestamp, tuple(sign(call).raw for call in calls), parent)
+        return await adapter.call(api.EXECUTE, [params])
+
+    async with trio.open_nursery() as nursery, AnvilAdapter(nursery) as direct, AnvilAdapter(nursery) as wandering:
+        for adapter in (direct, wandering):
+            await adapter.call(api.OPEN, [genesis])
+        parent, time = None, evm.genesis.time_ms // 1_000
+        for number in range(1, 6):
+            call = creation if number == 1 else evm.make(to=creation.created_address)
+            first = await execute(wandering, number, parent, time + 50, structs.replace(call, value=7))
+            following = structs.replace(call, nonce=number)
+            await execute(wandering, number + 1, first["hash"], time + 60, following)
+            for fields in (
+                *({"nonce": nonce} for nonce in (number + 1, 2**64 - 2)),
+                *({"value": value} for value in (10**30, 2**256 - 1)),
+                *({"max_fee_per_gas": fee} for fee in (2**127, 2**128 - 1, 2**200)),
+            ):
+                result = await execute(wandering, number, parent, time, call, structs.replace(following, **fields))
+                assert (result["status"], result["index"]) == ("invalid", 1)
+            built = await execute(wandering, number, parent, time, call)
+            assert built == await execute(direct, number, parent, time, call)
+            assert (built["results"], built["stateRoot"] != first["stateRoot"]) == ([{"success": True}], True)
+            parent = built["hash"]
+            assert (await direct.call("eth_getBlockByHash", [parent, False]))["timestamp"] == hex(time)
+        await direct.call(api.FINALIZE, [{"number": 5, "hash": parent}])
+        await get_error(execute(direct, 1, None, time, creation))
+        await get_error(direct.call(api.OPEN, [api.OpenParams(genesis.genesis | {"timestamp": "0x1"})]))
+        assert await direct.call(api.OPEN, [genesis]) == {"number": 5, "hash": parent}
+        assert (await wandering.call(api.OPEN, [genesis]))["number"] == 0
+
+
+@needs_foundry
 @pytest.mark.slow
 async def test_A38_adapter_by_url_is_rebuilt_after_restarts_and_pruning(tmp_path: Path) -> None:
     def start_adapter(address: str) -> tuple[subprocess.Popen[bytes], str]:
@@ -181,7 +225,7 @@ async def test_A38_adapter_by_url_is_rebuilt_after_restarts_and_pruning(tmp_path
                 (anvil,) = find_anvils(psutil.Process(adapter.pid))
                 adapter.kill()
                 await retry(client.client.get_status, lambda status: "client_unavailable" in status.problems)
-                assert not anvil.is_running() or anvil.status() == psutil.STATUS_ZOMBIE
+                assert count_alive([anvil]) == 0
             await trio.to_thread.run_sync(start_adapter, url.removeprefix("http://"))
             for count in (2, 3):  # The first restart meets an empty adapter, and the second one that has the chain.
                 await cluster.kill("a-0")
