@@ -30,7 +30,11 @@ HEALTHY = {"role": "validator", "peers": (1, 2), "is_behind": False, "is_halted"
         ({"alarm": "diverged"}, {"alarm"}),
         ({"role": "observer", "observer_reason": "lost votes"}, {"not_signing"}),
         ({"role": "executor", "executor": SimpleNamespace(is_frozen=True, dispute=None)}, {"frozen"}),
-        ({"role": "executor", "executor": SimpleNamespace(is_frozen=False, dispute="a false NO")}, {"alarm"}),
+        (
+            {"role": "executor", "executor": SimpleNamespace(client_error=None, is_frozen=False, dispute="a false NO")},
+            {"alarm"},
+        ),
+        ({"executor": SimpleNamespace(client_error="down", is_frozen=False, dispute=None)}, {"client_unavailable"}),
         ({"is_halted": True}, {"certificates_lagging"}),
         ({"certified_height": 2}, {"certificates_lagging"}),
         ({"finalized_height": 25}, {"execution_lagging"}),
