@@ -162,6 +162,19 @@ async def test_A39_sender_whose_bundles_abort_is_refused(tmp_path: Path, monkeyp
 
 
 @needs_foundry
+async def test_A39_plain_transaction_is_resent_after_a_timeout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with open_cluster(tmp_path, "a:anvil:executors=3") as cluster:
+        await cluster.start("val0", "a-0")
+        async with connect(cluster, "a-0") as client:
+            with monkeypatch.context() as patch:
+                patch.setattr(gateway, "DEFAULT_DECIDE_WITHIN", 0)
+                await client.submit(item := await client.sign_transaction(Call("a", bytes(20), key=ALICE, value=1)))
+            await retry(client.client.get_status, lambda status: status.rollups[0].is_suspended)
+            await cluster.start("a-1")
+            assert (await client.wait(item)).is_committed
+
+
+@needs_foundry
 async def test_A37_anvil_builds_the_same_blocks_whatever_it_has_discarded() -> None:
     evm = EvmHarness()
     genesis = api.OpenParams(api.make_client_genesis(evm.genesis, evm.genesis.get_rollup_by_name("evm-a")))
