@@ -204,6 +204,15 @@ class Mempool:
         pending_fees = 0 if is_stale else self._reservations.compute_pending_fees(key, header.sequence)
         return self._accounts.check_header(header, size, pending_fees)
 
+    def is_worth_gossiping(self, checked: CheckedItem) -> bool:
+        """Return whether a checked item is a transaction that is not stale, unfunded or a copy of a known one (O8).
+
+        Screening cannot tell this for Ethereum transactions, whose senders are known only from their signatures.
+        """
+        if isinstance(checked, EvmBundle):
+            return checked.id not in self._entries and self._accounts.check_evm_bundle(checked, {}) is None
+        return isinstance(checked, ClientItem)
+
     # Events
 
     def on_submitted(

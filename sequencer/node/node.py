@@ -204,6 +204,7 @@ async def _run_services(
         genesis,
         is_validator=is_validator,
         is_item_wanted=replica.wants_gossiped_item,
+        is_worth_gossiping=replica.is_worth_gossiping,
         followers=followers,
         log=log,
         recorder=recorder,

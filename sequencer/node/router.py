@@ -44,7 +44,7 @@ from sequencer.types.events import (
     PeerDisconnected,
 )
 from sequencer.types.genesis import Genesis
-from sequencer.types.item import ClientItem
+from sequencer.types.item import CheckedItem
 from sequencer.types.peer_messages import (
     Channel,
     PeerMessage,
@@ -73,6 +73,7 @@ class MessageRouter:
         *,
         is_validator: bool,
         is_item_wanted: Callable[[bytes], bool],
+        is_worth_gossiping: Callable[[CheckedItem], bool],
         followers: FollowerServer,
         log: FilteringBoundLogger,
         recorder: WireRecorder | None,
@@ -84,6 +85,7 @@ class MessageRouter:
         self._is_validator = is_validator
         self._item_rules = genesis.item_rules
         self._is_item_wanted = is_item_wanted
+        self._is_worth_gossiping = is_worth_gossiping
         self._verdicts = VerdictValidator(genesis)
         self._followers = followers
         self._log = log
@@ -168,7 +170,7 @@ class MessageRouter:
         return ValidationResult.ACCEPT if is_useful else ValidationResult.IGNORE
 
     async def _receive_items(self, data: bytes) -> bool:
-        """Queue an envelope's items, and return whether one is a new bundle. Other items cost their sender nothing."""
+        """Queue an envelope's items, and return whether one is new and would cost its sender a fee."""
         if not self.has_capacity("items"):
             self.counters["gossip_envelopes_dropped"] += 1
             return False
@@ -176,7 +178,7 @@ class MessageRouter:
         if checked:
             self.counters["gossip_items_received"] += len(checked)
             self._inbox.put_nowait(ItemsGossiped(tuple(checked), checked))
-        return any(isinstance(item, ClientItem) for item in checked.values())
+        return any(map(self._is_worth_gossiping, checked.values()))
 
     async def _receive_votes(self, data: bytes) -> bool:
         """Queue an envelope's executor votes, and return whether one is new."""

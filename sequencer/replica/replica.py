@@ -33,7 +33,7 @@ from sequencer.types.batch import Batch
 from sequencer.types.block import Proposal
 from sequencer.types.commitment import CommitmentCertificate, CommitmentVote
 from sequencer.types.evidence import Evidence, SignedDigest
-from sequencer.types.item import ClientItem
+from sequencer.types.item import CheckedItem, ClientItem
 from sequencer.types.peer_messages import (
     PROTOCOL_VERSION,
     Batches,
@@ -190,6 +190,10 @@ class Replica:
     def wants_gossiped_item(self, item: bytes) -> bool:
         """Return whether a gossiped item is worth decoding, judging by its header alone (O8)."""
         return self._components.screen.is_wanted(item, self._mempool.gossip_window)
+
+    def is_worth_gossiping(self, checked: CheckedItem) -> bool:
+        """Return whether a decoded item justifies forwarding the gossip message that carried it (O8)."""
+        return self._mempool.is_worth_gossiping(checked)
 
     def get_held(self, bundle_id: Digest) -> ClientItem | None:
         """Return the bundle if it is in the mempool. The hash of an Ethereum transaction finds its bundle."""

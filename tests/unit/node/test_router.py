@@ -70,6 +70,7 @@ class RouterHarness:
         hub = MemoryHub()
         self.own, self.other = hub.create(make_config(0)), hub.create(make_config(1))
         self.inbox = Inbox()
+        self.is_worth_gossiping = True
         self.other_events = EventLog()
         self.log, self.wire_log = LogCapture(), LogCapture()
         self.store = GatedStore()
@@ -79,6 +80,7 @@ class RouterHarness:
             genesis,
             is_validator=is_validator,
             is_item_wanted=lambda item: item != b"unwanted",
+            is_worth_gossiping=lambda checked: self.is_worth_gossiping,
             followers=self.followers,
             log=wrap_logger(None, [self.log]),
             recorder=WireRecorder(wrap_logger(None, [self.wire_log]), ["val0", "val1"]),
@@ -262,6 +264,9 @@ async def test_gossip_is_accepted_and_delivered_only_if_it_has_a_wanted_valid_bu
     ]
     assert results == [ValidationResult.IGNORE, ValidationResult.REJECT, ValidationResult.ACCEPT]
     assert harness.inbox.pop() == ItemsGossiped((signed.item_bytes,), {signed.item_bytes: signed})
+    harness.is_worth_gossiping = False
+    arrival = GossipArrived("peer", encode((bytes(8), signed.item_bytes)))
+    assert await harness.router.on_gossip(arrival) is ValidationResult.IGNORE
     nursery.cancel_scope.cancel()
 
 

@@ -6,11 +6,16 @@ from dataclasses import replace
 
 import pytest
 
+from sequencer.ethereum.block import BASE_FEE
+from sequencer.ethereum.transaction import Transaction, sign_transaction
 from sequencer.mempool.mempool import INITIAL_GOSSIP_LIMIT
 from sequencer.mempool.window import INITIAL_LIMIT
 from sequencer.types.effects import CheckItems, PublishItems, RespondToSubmission, StoreExecution, SubmissionStatus
 from sequencer.types.events import ItemsGossiped
+from sequencer.types.evm_bundle import EvmCondition, EvmConditionKind, check_evm_item, encode_evm_item
 from sequencer.types.outcome import Reason
+from tests.support.committee import make_genesis
+from tests.support.evm import ALICE, BOB, CHAIN_A, KEYS, make_evm_genesis
 from tests.support.replicas import ReplicaCluster, make_bundle
 
 LINKS = ((0, 1), (0, 2), (0, 3))
@@ -96,6 +101,26 @@ def test_O8_stale_unfunded_and_duplicate_bundles_are_not_decoded_and_keep_their_
     assert [each.item_id for each in results] == [bundle.id for bundle in request]
     reasons = [each.rejection and each.rejection.reason for each in results]
     assert (reasons, count_checked(cluster, 0)) == ([Reason.SEQUENCE_USED, None, Reason.UNFUNDED, None], 3)
+
+
+def test_O8_unfunded_stale_or_rewrapped_ethereum_transaction_is_not_worth_gossiping() -> None:
+    cluster = ReplicaCluster(make_evm_genesis(base=make_genesis()))
+    transfer = Transaction(chain_id=CHAIN_A, to=BOB, gas=21_000, max_fee_per_gas=BASE_FEE)
+    funded, unfunded = (sign_transaction(transfer, key).raw for key in (KEYS[ALICE], bytes([1]) * 32))
+    always_true = EvmCondition(CHAIN_A, EvmConditionKind.MIN_TIMESTAMP, bytes(32))
+
+    def is_worth_gossiping(raw: bytes, *conditions: EvmCondition) -> bool:
+        checked = check_evm_item(encode_evm_item([raw], conditions=conditions), cluster.genesis.item_rules)
+        return cluster.replicas[0].is_worth_gossiping(checked)
+
+    assert is_worth_gossiping(funded, always_true)
+    assert not is_worth_gossiping(unfunded)
+    item = encode_evm_item([funded])
+    cluster.handle(0, ItemsGossiped((item,), {item: check_evm_item(item, cluster.genesis.item_rules)}))
+    assert not is_worth_gossiping(funded, always_true)
+    cluster.run(5_000)
+    assert len(list_ordered(cluster)) == 1
+    assert not is_worth_gossiping(funded)
 
 
 def test_O8_gossiped_item_is_checked_once_and_its_repeats_are_not_wanted() -> None:
