@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -61,3 +62,24 @@ def test_bundle_across_a_plugin_and_a_builtin_rollup_commits_or_aborts_as_a_whol
     assert read() == (700, gold + 7)
     run("proof", "state", "--rollup", rollup, "--key", "counter/visits", "--out", proof)
     assert devnet.run("verify", str(proof), "--genesis", str(directory / "net/genesis.bin")).returncode == 0
+
+
+@pytest.mark.slow
+def test_plugin_state_survives_a_crash_and_a_clean_restart(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    install_example(tmp_path / "site")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path / "site"))
+    home, draft = ("--home", str(tmp_path / "net")), str(EXAMPLE / "bundle.json")
+
+    def read_counter(devnet: DevnetProcess) -> int:
+        return int(devnet.call(devnet.ready["rpc"], "seq_getState", rollup="mine", key="counter/visits")["value"])
+
+    with start_devnet(tmp_path, "--validators", "1", "--rollups", "alpha,mine:counter", *home) as first:
+        assert first.run_json("bundle", "send", draft)["status"] == "committed"
+        first.nodes[0].kill()
+    assert not first.wait_for_orphans()
+    with start_devnet(tmp_path, *home) as second:
+        # Only the restored counter makes the same bundle exceed the limit.
+        assert "LIMIT_REACHED" in second.run_json("bundle", "send", draft)["reason"]
+        second.stop(signal.SIGINT)
+    with start_devnet(tmp_path, *home) as third:
+        assert read_counter(third) == 700
