@@ -158,7 +158,10 @@ def trace(bundle_id: BundleId, url: RpcUrl = None, as_json: JsonFlag = False) ->
     if as_json:
         print_json({**receipt, "explanation": explain(receipt), "steps": steps})
         return
-    print_result({name: receipt[name] for name in ("id", "status", "reason", "fee", "is_final")})
+    fields = {name: receipt[name] for name in ("id", "status", "reason", "fee", "is_final")}
+    if list_ethereum_legs(receipt):
+        del fields["fee"]  # These legs pay for gas instead.
+    print_result(fields)
     for step in steps:
         print_line(f"  {step}")
 

@@ -159,6 +159,7 @@ def request_ether(url: str | None, address: bytes) -> dict[str, str]:
     """Pay an address from anvil's last account on every EVM rollup, and return the amounts by `ROLLUP/wei`."""
     from sequencer.devnet.evm_genesis import FAUCET_INDEX, derive_key
     from sequencer.sdk.evm import Call
+    from sequencer.sdk.faucet import send_from_shared_key
 
     async def pay(client: EvmClient) -> dict[str, str]:
         calls = [Call(name, address, key=derive_key(FAUCET_INDEX), value=FAUCET_WEI) for name in _list_rollups(client)]
@@ -166,7 +167,7 @@ def request_ether(url: str | None, address: bytes) -> dict[str, str]:
             if await client.get_balance(call.rollup, call.sender) <= FAUCET_WEI:
                 problem = f"the faucet 0x{call.sender.hex()} has no ether on {call.rollup}"
                 raise CommandError(f"{problem}; only a devnet funds it, so pay from another account", "faucet")
-            await client.transact(call)
+            await send_from_shared_key(client, call)
         return {f"{call.rollup}/wei": str(call.value) for call in calls}
 
     return _run_with_client(url, pay)

@@ -13,6 +13,7 @@ from sequencer.api.methods import Method, ParamsT, ResultT
 from sequencer.errors import DecodeError, InvariantViolation, LocalError
 from sequencer.rpc.backend import HeightNotRetainedError, NotExecutedError, RpcBackend, UnavailableError
 from sequencer.rpc.cpu_budget import attribute_cpu, wait_for_cpu
+from sequencer.rpc.guard import EVM_PATH_PREFIX
 from sequencer.rpc.jsonrpc import Params
 from sequencer.rpc.limits import RpcLimits
 from sequencer.rpc.metrics import RpcMetrics
@@ -53,12 +54,20 @@ class RpcDispatcher:
         self._limits = limits
         self._metrics = metrics
 
+    def _describe_unknown(self, method: str) -> str:
+        message = f"unknown method {method[:64]!r}"
+        if method.startswith(("eth_sendTransaction", "eth_sign")):
+            return f"{message}; nodes hold no keys, so sign locally and use eth_sendRawTransaction"
+        if method.startswith(("eth_", "net_", "web3_")) and "eth_chainId" not in self._handlers:
+            return f"{message}; Ethereum methods are served at {EVM_PATH_PREFIX}<rollup name>"
+        return message
+
     async def invoke(self, charge: Callable[[int], None], method: str, params: Params) -> object:
         """Return the result of a call or raise `RpcError`. An `InvariantViolation` passes through to stop the node."""
         charge(1)
         handler = self._handlers.get(method)
         if handler is None:
-            raise RpcError(ErrorCode.METHOD_NOT_FOUND, f"unknown method {method[:64]!r}")
+            raise RpcError(ErrorCode.METHOD_NOT_FOUND, self._describe_unknown(method))
         attribute_cpu(method)
         await wait_for_cpu()
         call = CallContext(self._backend, self._limits, charge)

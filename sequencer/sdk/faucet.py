@@ -7,6 +7,8 @@ channel and signs again if another caller took its sequence number.
 from __future__ import annotations
 
 import random
+from dataclasses import replace
+from typing import TYPE_CHECKING
 
 import trio
 
@@ -20,10 +22,15 @@ from sequencer.types.genesis import Rollup
 from sequencer.types.outcome import Reason, Status
 from sequencer.types.primitives import Address
 
+if TYPE_CHECKING:
+    from sequencer.sdk.evm import Call, EvmClient
+
 FAUCET_ACCOUNT = "faucet"
 FEE_AMOUNT = 1_000_000_000
 ASSET_AMOUNT = 1_000_000
 MAX_ATTEMPTS = 32
+_NONCE_ERRORS = ("nonce too low", "replacement transaction underpriced")
+_BUSY = "too many callers are using the faucet; try again later"
 
 
 class FaucetError(ClientError):
@@ -55,6 +62,25 @@ async def request_funds(
     return sent
 
 
+async def send_from_shared_key(client: EvmClient, call: Call) -> None:
+    """Send an Ethereum transaction and wait for it, signing again whenever another caller takes its nonce."""
+    backoff = Backoff()
+    for _ in range(MAX_ATTEMPTS):
+        # Equal requests would otherwise be one transaction. The difference is too small to replace another (O10).
+        fee = call.max_fee_per_gas + random.randrange(call.max_fee_per_gas // 20)
+        try:
+            await client.transact(replace(call, max_fee_per_gas=fee))
+            return
+        except DroppedError as error:
+            if error.reason != "replaced":
+                raise
+        except ResponseError as error:
+            if not error.message.startswith(_NONCE_ERRORS):
+                raise
+        await trio.sleep(backoff.next_delay())
+    raise FaucetError(_BUSY)
+
+
 async def _fetch_account(client: Client) -> Account:
     try:
         for account in await client.get_dev_accounts():
@@ -84,4 +110,4 @@ async def _send(client: Client, faucet: Account, builder: BundleBuilder) -> None
         if receipt.status is not Status.COMMIT:
             raise FaucetError(f"the faucet's transfer 0x{receipt.bundle_id.hex()} aborted: {receipt.reason}")
         return
-    raise FaucetError("too many callers are using the faucet; try again later")
+    raise FaucetError(_BUSY)

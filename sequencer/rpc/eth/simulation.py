@@ -70,13 +70,18 @@ def _read_bundle(raw: api.RawBundle, runner: EvmRunner, rules: ItemRules) -> tup
     legs: list[Transaction] = []
     for index, value in enumerate(raw.txs):
         legs.append(_read_leg(value, legs, runner, rules, f"$.bundle.txs[{index}]"))
-    open_legs = [index for index, leg in enumerate(raw.txs) if isinstance(leg, dict) and leg.get("gas") is None]
+    open_legs = [index for index, leg in enumerate(raw.txs) if _lacks_gas_limit(leg)]
     terms = EvmTerms(raw.valid_until or U64_MAX, expand_evm_conditions(raw.conditions or (), "$.bundle.conditions"))
     bundle = make_evm_bundle(_set_gas(legs, {index: legs[index].intrinsic_gas for index in open_legs}), terms, rules)
     if isinstance(bundle, Rejection):
         raise make_rejection_error(bundle)
     limits = _find_affordable_gas(bundle, open_legs, runner)
     return replace(bundle, transactions=_set_gas(legs, limits)), open_legs
+
+
+def _lacks_gas_limit(leg: object) -> bool:
+    """As in `read_call`, a limit of zero counts as none."""
+    return isinstance(leg, dict) and not api.read_quantity(leg.get("gas") or 0, "$")
 
 
 def _read_leg(

@@ -8,9 +8,11 @@ from dataclasses import replace
 import pytest
 import trio
 
+from sequencer.cli.evm import FAUCET_WEI, request_ether
 from sequencer.contracts import load_contract
 from sequencer.devnet.evm_genesis import derive_key
 from sequencer.errors import LocalError, VerificationError
+from sequencer.ethereum.binding import MARKER_GAS
 from sequencer.ethereum.transaction import get_address
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.errors import ResponseError
@@ -97,6 +99,27 @@ def test_faucet_funds_an_ethereum_address_on_every_chain(devnet: DevnetProcess) 
     assert devnet.run_json("balance", address) == expected
 
 
+async def test_simultaneous_faucet_calls_all_pay(devnet: DevnetProcess, client: EvmClient) -> None:
+    repeated, other = bytes([10]) * 20, bytes([11]) * 20
+    async with trio.open_nursery() as nursery:
+        for address in (repeated, repeated, other, other):
+            nursery.start_soon(trio.to_thread.run_sync, request_ether, devnet.ready["rpc"], address)
+    for rollup in ("evm-a", "evm-b"):
+        assert [await client.get_balance(rollup, address) for address in (repeated, other)] == [2 * FAUCET_WEI] * 2
+
+
+async def test_simulated_leg_with_zero_gas_is_estimated(client: EvmClient) -> None:
+    outcome = await client.simulate([Call("evm-a", OWNER, key=KEY, gas=0)] * 2)
+    assert [leg.gas_estimate for leg in outcome.require_commit().legs] == [21_000 + MARKER_GAS] * 2
+
+
+async def test_unknown_ethereum_method_names_the_remedy(client: EvmClient) -> None:
+    with pytest.raises(ResponseError, match="/evm/<rollup name>"):
+        await client.client.call("eth_chainId", [])
+    with pytest.raises(ResponseError, match="sign locally"):
+        await client.request("evm-a", "eth_sendTransaction", {})
+
+
 def test_devnet_reports_the_endpoints_and_a_bundle_from_the_command_line(devnet: DevnetProcess) -> None:
     endpoints = {rollup["chain_id"]: rollup["eth_rpc"] for rollup in devnet.ready["rollups"] if "eth_rpc" in rollup}
     assert {chain_id: devnet.call(url, "eth_chainId") for chain_id, url in endpoints.items()} == {
@@ -107,6 +130,7 @@ def test_devnet_reports_the_endpoints_and_a_bundle_from_the_command_line(devnet:
     legs = [word for name in ("evm-a", "902") for word in ("--leg", name, "0x" + OWNER.hex(), "--value", "1gwei")]
     result = devnet.run_json("evm", "bundle", "--private-key", KEY.hex(), *legs)
     assert (result["status"], [leg["rollup"] for leg in result["legs"]]) == ("committed", ["evm-a", "evm-b"])
+    assert "fee " not in devnet.run("bundle", "trace", result["id"]).stdout
     while (block := devnet.wait_for_event("block"))["height"] < result["height"]:
         pass
     assert block["bundles"] == [f"{result['id'][2:8]}… evm-a+evm-b committed"]
