@@ -181,7 +181,7 @@ async def _build_block(chain: _Chain, timestamp: int, transactions: Sequence[byt
         if (await chain.call("eth_getTransactionReceipt", transaction_hash))["status"] == "0x1":
             results.append(api.TransactionResult(True))
         else:
-            trace = await chain.call("trace_transaction", transaction_hash)
-            output = trace[0].get("result") or {} if trace else {}
-            results.append(api.TransactionResult(False, read_hex(output.get("output", "0x"), "output")))
+            # A trace has the revert data too, but a transaction can make its trace exceed any response limit.
+            output = await chain.call("ots_getTransactionError", transaction_hash)
+            results.append(api.TransactionResult(False, read_hex(output or "0x", "output")))
     return api.Built(chain.hashes[-1], read_hex(block["stateRoot"], "stateRoot"), tuple(results))

@@ -21,6 +21,7 @@ from sequencer.node.client_reader import ClientReader
 from sequencer.node.gateway import Gateway
 from sequencer.rpc.backend import NotExecutedError, RpcBackend
 from sequencer.rpc.dispatch import CallContext, Handler, Handlers
+from sequencer.rpc.eth.objects import format_transaction
 from sequencer.types.client_bundle import check_client_transactions
 from sequencer.types.genesis import Rollup
 from sequencer.types.outcome import Rejection
@@ -86,6 +87,10 @@ class ClientEndpoint:
                 return hex(await self._reader.get_final_number())
             case "eth_getTransactionCount", [address, "pending"]:
                 return hex(await self._gateway.get_pending_nonce(read_address(address, "$[0]")))
+            case "eth_getTransactionByHash", [transaction_hash]:
+                # The gateway is asked first, so that a commit during the read is not missed.
+                pending = self._gateway.get_pending_transaction(read_data(transaction_hash, "$[0]", 32, 32))
+                return await self._reader.read(method, params) or (pending and format_transaction(pending))
             case "eth_feeHistory", _:  # The client does not know that the next block has the same base fee.
                 history = await self._reader.read(method, params)
                 return history | {"baseFeePerGas": [hex(BASE_FEE)] * len(history.get("baseFeePerGas", ()))}

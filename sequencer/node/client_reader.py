@@ -13,6 +13,7 @@ import trio
 from sequencer.adapter.server import convert_error
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum import read_quantity
+from sequencer.api.execution import BLOCK_GAS_LIMIT
 from sequencer.errors import DecodeError
 from sequencer.execution.vm.client import read_head_number
 from sequencer.node.execution_client import ExecutionClient
@@ -81,6 +82,8 @@ class ClientReader:
     async def _read(self, method: str, params: list[Any], final: int) -> Any:
         if method == "eth_getLogs":
             return await self._get_logs(params, final)
+        if method in ("eth_call", "eth_estimateGas"):
+            params = _limit_call(params)
         if (position := _BLOCK_PARAMETERS.get(method)) is None:
             found = await self._client.adapter.call(method, params)
             number = found and found.get("number" if method == "eth_getBlockByHash" else "blockNumber")
@@ -117,3 +120,20 @@ class ClientReader:
         pinned = {name: query[name] for name in ("address", "topics") if name in query}
         pinned |= {"fromBlock": hex(first), "toBlock": hex(last)}
         return await self._client.adapter.call("eth_getLogs", [pinned]) if first <= last else []
+
+
+def _limit_call(params: list[Any]) -> list[Any]:
+    """Cap a call's gas, which anvil does not do, and refuse block overrides.
+
+    An override could raise the default gas limit, or choose a number at which BLOCKHASH reaches tentative blocks.
+    """
+    if not params or not isinstance(call := params[0], dict):
+        raise DecodeError("$[0]", "must be a transaction object")
+    if any(each is not None for each in params[3:]):
+        raise DecodeError("$[3]", "block overrides are not supported on external rollups; omit them")
+    limits = {
+        name: hex(min(read_quantity(call[name], f"$[0].{name}"), BLOCK_GAS_LIMIT))
+        for name in ("gas", "gasLimit")
+        if call.get(name) is not None
+    }
+    return [call | limits, *params[1:3]]

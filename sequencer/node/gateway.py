@@ -75,6 +75,13 @@ class Gateway:
         entry = self._in_flight.get(bundle_hash)
         return entry is not None and (self._is_undecided(entry[1]) or self._needs_retry(*entry))
 
+    def get_pending_transaction(self, transaction_hash: Digest) -> Transaction | None:
+        """Return a plain transaction that is in flight. The legs of bundles are not revealed."""
+        if not self.is_in_flight(transaction_hash):
+            return None
+        bundle, _ = self._in_flight[transaction_hash]
+        return bundle.transactions[0] if bundle.is_plain else None
+
     def _is_undecided(self, record: Record) -> bool:
         replica = self._replica
         return replica.is_pending(record.envelope_id) or replica.engine.get_pending(record.envelope_id) is not None

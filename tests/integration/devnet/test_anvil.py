@@ -147,6 +147,42 @@ async def test_A39_endpoint_sends_bundles_and_hides_the_client(tmp_path: Path, m
 
 
 @needs_foundry
+async def test_A39_calls_cannot_raise_their_gas_limit_or_override_the_block(tmp_path: Path) -> None:
+    async with open_cluster(tmp_path, "a:anvil:executors=1") as cluster:
+        await cluster.start("val0", "a-0")
+        async with connect(cluster) as client:
+            gas_left = {"data": "0x5a5f5260205ff3"}
+            for field in ("gas", "gasLimit"):
+                result = await retry(partial(client.request, "a", "eth_call", gas_left | {field: hex(2**48)}))
+                assert int(result, 16) < api.BLOCK_GAS_LIMIT
+            for method in ("eth_call", "eth_estimateGas"):
+                error = await get_error(client.request("a", method, gas_left, "latest", {}, {"number": "0x9"}))
+                assert error.code == ErrorCode.INVALID_PARAMS
+
+
+@needs_foundry
+async def test_A39_transaction_in_flight_is_found_by_its_hash(tmp_path: Path) -> None:
+    async with open_cluster(tmp_path, "a:anvil:executors=3") as cluster:
+        await cluster.start("val0", "a-0")  # One executor of three cannot commit it.
+        async with connect(cluster, "a-0") as client:
+            await client.submit(item := await client.sign_transaction(Call("a", bytes(20), key=ALICE, value=1)))
+            found = await client.request("a", "eth_getTransactionByHash", item.hashes[0])
+            assert (found["value"], found["blockNumber"]) == ("0x1", None)
+
+
+@needs_foundry
+async def test_A37_failed_transaction_with_a_huge_trace_gets_a_result() -> None:
+    evm = EvmHarness()
+    genesis = api.OpenParams(api.make_client_genesis(evm.genesis, evm.genesis.get_rollup_by_name("evm-a")))
+    # The code passes 128 KiB to each of 300 calls, and then reverts with one byte.
+    code = bytes.fromhex("5f5f620200005f60ff5afa50" * 300 + "60015ffd")
+    params = api.ExecuteParams(1, evm.genesis.time_ms // 1_000, (sign(evm.make(to=b"", data=code, gas=10**6)).raw,))
+    async with trio.open_nursery() as nursery, AnvilAdapter(nursery) as adapter:
+        await adapter.call(api.OPEN, [genesis])
+        assert (await adapter.call(api.EXECUTE, [params]))["results"] == [{"success": False, "revertData": "0x00"}]
+
+
+@needs_foundry
 async def test_A39_sender_whose_bundles_abort_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(gateway, "ABORT_BURST", 1)
     monkeypatch.setattr(gateway, "ABORTS_PER_SECOND", 1e-6)
