@@ -42,6 +42,8 @@ def test_ready_file_has_stable_fields(devnet: DevnetProcess) -> None:
         ("alpha", "transfer"),
         ("beta", "amm"),
         ("gamma", "key_value"),
+        ("evm-a", "evm"),
+        ("evm-b", "evm"),
     ]
     assert all(Path(account["key_file"]).is_file() for account in ready["accounts"])
 

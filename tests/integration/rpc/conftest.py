@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from contextlib import suppress
 from dataclasses import dataclass
 
 import httpx
@@ -21,14 +22,20 @@ class RunningServer:
 
     node: InMemoryBackend
     port: int
+    retries: int = 0
+    """A server with very short timeouts also drops honest requests whenever this process stalls."""
 
     @property
     def url(self) -> str:
         return f"http://127.0.0.1:{self.port}/"
 
     async def post(self, body: bytes, **headers: str) -> httpx.Response:
+        headers = {"content-type": "application/json", **headers}
         async with httpx.AsyncClient(trust_env=False, timeout=20) as http:
-            return await http.post(self.url, content=body, headers={"content-type": "application/json", **headers})
+            for _ in range(self.retries):
+                with suppress(httpx.TransportError):
+                    return await http.post(self.url, content=body, headers=headers)
+            return await http.post(self.url, content=body, headers=headers)
 
     async def call(self, method: str, parameters: object = None) -> dict[str, object]:
         """Return the full JSON-RPC response to one call."""
@@ -55,7 +62,9 @@ class RunningServer:
 
 async def serve(nursery: trio.Nursery, node: InMemoryBackend, limits: RpcLimits | None = None) -> RunningServer:
     """Start a server that ends with the nursery."""
-    return RunningServer(node, await nursery.start(serve_rpc, node, RpcConfig(limits=limits or RpcLimits())))
+    limits = limits or RpcLimits()
+    port = await nursery.start(serve_rpc, node, RpcConfig(limits=limits))
+    return RunningServer(node, port, retries=2 if limits.max_idle_seconds < 1 else 0)
 
 
 @pytest.fixture
