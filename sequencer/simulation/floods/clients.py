@@ -16,6 +16,13 @@ def _make_burst(harness: FloodHarness) -> list[bytes]:
     return [harness.make_item(0, 0, 5)] * 1_200 + [harness.make_item(1, 0, 5)] * 800
 
 
+def _isolate_victim(harness: FloodHarness) -> None:
+    victim = harness.victim.index
+    harness.simulation.network.partition(
+        [(min(victim, peer), max(victim, peer)) for peer in harness.lanes if peer != victim]
+    )
+
+
 def submit_burst(harness: FloodHarness) -> None:
     """Submit 2,000 requests before any of them can be validated."""
     for request, item in enumerate(_make_burst(harness), 1):
@@ -37,6 +44,7 @@ def submit_with_sequence_gaps(harness: FloodHarness) -> None:
 
 def submit_faster_than_batching(harness: FloodHarness) -> None:
     """Repeat transactions faster than the victim seals batches. Each response waits until its batch is durable."""
+    _isolate_victim(harness)  # The batch interval applies only while a batch is not finalized (L1).
     items = [harness.make_item(account, 0, 0) for account in range(ACCOUNTS)]
     for request in range(9_000):
         harness.victim.submit(request + 1, (items[request % ACCOUNTS],))
@@ -46,10 +54,7 @@ def submit_faster_than_batching(harness: FloodHarness) -> None:
 
 def submit_large_transactions(harness: FloodHarness) -> None:
     """Isolate the victim, so that it finalizes nothing, and submit transactions close to the size limit."""
-    victim = harness.victim.index
-    harness.simulation.network.partition(
-        [(min(victim, peer), max(victim, peer)) for peer in harness.lanes if peer != victim]
-    )
+    _isolate_victim(harness)
     request = 0
     for sequence in (1, 2, 0):  # Parked transactions fill the mempool, and number 0 releases them into the lane.
         for account in range(ACCOUNTS):
