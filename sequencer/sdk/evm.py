@@ -223,19 +223,25 @@ class EvmClient(trio.abc.AsyncResource):
             raise RevertedError(error.message, read_data(error.data.get("data", "0x"), "$.data")) from None
 
     async def _call_executor(self, method: str, parameters: list[Any], path: str) -> Any:
-        """Call an executor, preferring the last one that answered because only it knows its own submissions."""
+        """Call an executor, preferring the last one that answered because only it knows its own submissions.
+
+        After a failover an earlier submission is known to another one, so the search for a bundle tries them all.
+        """
         failures: list[ClientError] = []
         for endpoint in sorted(self.client.endpoints, key=lambda each: each is not self._executors.get(path)):
             try:
                 result = await endpoint.call(method, parameters, path)
-                self._executors[path] = endpoint
-                return result
+                if result is not None or method != "seq_getRawBundle":
+                    self._executors[path] = endpoint
+                    return result
             except UnreachableError as error:
                 failures.insert(0, error)
             except ResponseError as error:
                 if error.code != ErrorCode.NOT_EXECUTED:
                     raise
                 failures.append(error)
+        if len(failures) < len(self.client.endpoints):
+            return None
         raise failures[0]
 
     async def get_balance(self, rollup: str | int, address: bytes) -> int:

@@ -305,6 +305,17 @@ async def test_A38_executor_with_a_tampered_anvil_freezes_and_the_others_continu
 
 
 @needs_foundry
+async def test_client_finds_the_outcome_after_it_has_switched_to_another_gateway(tmp_path: Path) -> None:
+    async with open_cluster(tmp_path, "a:anvil:executors=2") as cluster:
+        await cluster.start("val0", "a-0", "a-1")
+        async with connect(cluster, "a-1") as second:
+            item = await retry(partial(second.sign_transaction, Call("a", bytes(20), key=ALICE)))
+            await second.submit(item)
+            async with connect(cluster, "a-0", "a-1") as both:
+                assert (await both.wait(item, 20)).is_committed
+
+
+@needs_foundry
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 async def test_200_bundles_stay_atomic_while_anvils_are_killed(tmp_path: Path) -> None:

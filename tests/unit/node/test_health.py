@@ -29,7 +29,10 @@ HEALTHY = {"role": "validator", "peers": (1, 2), "is_behind": False, "is_halted"
         ({"role": "full", "peers": (1,), "is_behind": True}, {"catching_up"}),
         ({"alarm": "diverged"}, {"alarm"}),
         ({"role": "observer", "observer_reason": "lost votes"}, {"not_signing"}),
-        ({"role": "executor", "executor": SimpleNamespace(client_error=None, is_frozen=True, dispute=None)}, {"frozen"}),
+        (
+            {"role": "executor", "executor": SimpleNamespace(client_error=None, is_frozen=True, dispute=None)},
+            {"frozen"},
+        ),
         (
             {"role": "executor", "executor": SimpleNamespace(client_error=None, is_frozen=False, dispute="a false NO")},
             {"alarm"},
