@@ -17,6 +17,7 @@ IO_PACKAGES = {
     "api",
     "cli",
     "contracts",
+    "conformance",
     "devnet",
     "examples",
     "keys.py",

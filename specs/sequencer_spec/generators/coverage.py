@@ -1,0 +1,84 @@
+"""Build the table that says what checks each requirement.
+
+Vectors name their requirements themselves. The files in `specs/coverage/` list the other checks by requirement id, as
+`simulator: MODULE`, `rpc: CHECK` or `test: PATH::NAME`.
+"""
+
+from __future__ import annotations
+
+import json
+import tomllib
+from collections import Counter, defaultdict
+from dataclasses import dataclass
+
+from sequencer_spec.generators.requirements import SPECS, Section, read_sections
+
+KINDS = ("vector", "simulator", "rpc", "test", "uncovered")
+"""The ways in which a requirement can be checked, from the most to the least portable."""
+
+
+@dataclass(frozen=True)
+class Coverage:
+    """The requirements and their checks."""
+
+    sections: list[Section]
+    vectors: dict[str, Counter[str]]
+    """For each requirement or section id, the number of cases in each vector file."""
+    checks: dict[str, str]
+
+    def get_kind(self, requirement: str) -> str:
+        """Return one of `KINDS`."""
+        return "vector" if requirement in self.vectors else self.checks.get(requirement, "uncovered").partition(":")[0]
+
+    def list_uncovered(self) -> list[str]:
+        """Return the ids of the requirements that nothing checks."""
+        return [
+            each for section in self.sections for each in section.requirements if self.get_kind(each) == "uncovered"
+        ]
+
+    def list_unknown(self) -> list[str]:
+        """Return the ids that vectors or checks name although the documents do not define them."""
+        known = {each for section in self.sections for each in (section.id, *section.requirements)}
+        return sorted({*self.vectors, *self.checks} - known)
+
+    def render(self) -> str:
+        """Return the contents of `specs/coverage.md`."""
+        lines = [
+            "# Coverage",
+            "",
+            "`python -m sequencer_spec.generators` generates this file. It names what checks each sentence with MUST.",
+            "Any implementation can run the vectors and the RPC checks. The simulator and tests check only this node.",
+            "",
+            f"| Document | {' | '.join(KINDS)} |",
+            "|---|" + "--:|" * len(KINDS),
+        ]
+        documents: defaultdict[str, dict[str, str]] = defaultdict(dict)
+        for section in self.sections:
+            if section.requirements:
+                documents[section.document] |= section.requirements
+        for document, requirements in documents.items():
+            counts = Counter(map(self.get_kind, requirements))
+            lines.append(f"| [{document}]({document}.md) | {' | '.join(str(counts[kind]) for kind in KINDS)} |")
+        for document, requirements in documents.items():
+            lines += ["", f"## {document}", "", "| Id | Requirement | Checked by |", "|---|---|---|"]
+            for requirement, text in requirements.items():
+                text = text.replace("|", "\\|")
+                lines.append(f"| {requirement} | {text} | {self._describe(requirement)} |")
+        return "\n".join(lines) + "\n"
+
+    def _describe(self, requirement: str) -> str:
+        files = [f"[{name}](vectors/{name}.json) ({n})" for name, n in self.vectors.get(requirement, {}).items()]
+        return ", ".join(files) or self.checks.get(requirement, "**uncovered**")
+
+
+def read_coverage() -> Coverage:
+    """Read the documents, the vectors and the lists of other checks."""
+    vectors: defaultdict[str, Counter[str]] = defaultdict(Counter)
+    for path in sorted(SPECS.glob("vectors/*.json")):
+        for case in json.loads(path.read_text())["cases"]:
+            for rule in case["rules"]:
+                vectors[rule][path.stem] += 1
+    checks: dict[str, str] = {}
+    for path in sorted(SPECS.glob("coverage/*.toml")):
+        checks |= tomllib.loads(path.read_text())
+    return Coverage(list(read_sections()), dict(vectors), checks)

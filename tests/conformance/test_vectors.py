@@ -1,0 +1,37 @@
+"""The node passes every vector, and the vectors are what the specification generates."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from sequencer.conformance.handlers import find_handlers
+from sequencer.conformance.vectors import DEFAULT_DIRECTORY, VectorCase, read_vectors
+from sequencer_spec.generators import discovery
+from sequencer_spec.generators.case import render_vectors
+
+FILES = read_vectors()
+CASES = [(file.handler, case) for file in FILES for case in file.cases]
+NODE_HANDLERS, SPEC_HANDLERS = find_handlers(), discovery.find_handlers()
+
+
+@pytest.mark.parametrize(("handler", "case"), CASES, ids=[f"{handler}: {case.name}" for handler, case in CASES])
+def test_node_computes_the_expected_output(handler: str, case: VectorCase) -> None:
+    assert json.loads(json.dumps(NODE_HANDLERS[handler](case.input))) == case.expected
+
+
+@pytest.mark.parametrize("name", SPEC_HANDLERS)
+def test_regenerating_a_vector_file_changes_no_byte(name: str) -> None:
+    is_current = render_vectors(SPEC_HANDLERS[name]) == (DEFAULT_DIRECTORY / f"{name}.json").read_text()
+    assert is_current, f"run `python -m sequencer_spec.generators {name}`"
+
+
+def test_every_handler_has_a_generator_a_vector_file_and_an_implementation() -> None:
+    assert set(SPEC_HANDLERS) == {file.handler for file in FILES} == set(NODE_HANDLERS)
+
+
+def test_cases_are_distinct_and_name_their_rules() -> None:
+    assert len({(handler, case.name) for handler, case in CASES}) == len(CASES)
+    assert len({(handler, json.dumps(case.input, sort_keys=True)) for handler, case in CASES}) == len(CASES)
+    assert all(case.rules for _, case in CASES)
