@@ -7,6 +7,7 @@ WORKDIR /src
 COPY pyproject.toml README.md LICENSE ./
 COPY p2p p2p
 COPY sequencer sequencer
+COPY specs specs
 RUN UV_PROJECT_ENVIRONMENT=/opt/sequencer uv sync --no-dev --no-editable --compile-bytecode
 
 FROM python:3.13-slim
