@@ -1,9 +1,13 @@
 """Check that the simulator's checkers kill every mutant (a deliberate bug in the product).
 
     uv run python scripts/mutants.py [--only NAME,NAME] [--seeds N] [--workers N] [--diff] [--json]
+    uv run python scripts/mutants.py --vectors [--only NAME,NAME] [--handlers NAME,NAME] [--json]
 
 The exit status is 1 if a mutant survives, if it violates an unexpected rule, or if the unmodified product fails the
 same run.
+
+With --vectors, the conformance vectors take the place of the simulator. The exit status is then 1 if they catch
+less than 90 % of the mutants in voting, ordering and execution, or if the unmodified product fails a vector.
 """
 
 from __future__ import annotations
@@ -15,9 +19,15 @@ from concurrent.futures import ProcessPoolExecutor
 from dataclasses import asdict
 from functools import partial
 
+from sequencer.conformance.mutation import find_failing_case, run_controls, select_cases
+from sequencer.conformance.vectors import Json, VectorFile, read_vectors
 from sequencer.simulation.mutants.catalogue import GROUPS, MUTANTS
 from sequencer.simulation.mutants.edits import format_diff
 from sequencer.simulation.mutants.runner import DEFAULT_MAX_SEEDS, Mutant, MutantResult, run_mutant
+
+TARGET_RULES = tuple("GPVCFTOERA")
+"""The first letters of the rules of voting, ordering and execution."""
+TARGET_SHARE = 0.9
 
 
 def main() -> int:
@@ -27,6 +37,8 @@ def main() -> int:
     parser.add_argument("--workers", type=int, default=1, help="number of processes (default: 1)")
     parser.add_argument("--diff", action="store_true", help="print each mutant's diff instead of running it")
     parser.add_argument("--json", action="store_true", help="print the results as JSON")
+    parser.add_argument("--vectors", action="store_true", help="run the conformance vectors instead of the simulator")
+    parser.add_argument("--handlers", metavar="NAMES", help="with --vectors: comma-separated handlers (default: all)")
     arguments = parser.parse_args()
     choices = GROUPS | {name: (mutant,) for name, mutant in MUTANTS.items()}
     names = arguments.only.split(",") if arguments.only else list(GROUPS)
@@ -37,6 +49,12 @@ def main() -> int:
         for mutant in mutants:
             print(f"{mutant.name} ({mutant.rule})\n{format_diff(mutant.edits)}\n")
         return 0
+    if arguments.vectors:
+        files = {file.handler: file for file in read_vectors()}
+        handlers = arguments.handlers.split(",") if arguments.handlers else list(files)
+        if unknown := [name for name in handlers if name not in files]:
+            parser.error(f"--handlers: unknown name {unknown[0]!r}; choose from {', '.join(files)}")
+        return run_vectors(mutants, [files[name] for name in handlers], arguments.json)
     results = run_all(mutants, arguments.seeds, arguments.workers)
     killed = len(mutants) - len({result.name for result in results if not result.passed})
     if arguments.json:
@@ -56,6 +74,35 @@ def run_all(mutants: list[Mutant], max_seeds: int, workers: int) -> list[MutantR
                 run = f"n={result.validators}" + ("" if result.seed is None else f" seed={result.seed}")
                 print(f"{result.name:34}{result.status:15}{run:15}{result.rule:5}{result.detail[:90]}", file=sys.stderr)
     return results
+
+
+def run_vectors(mutants: list[Mutant], files: list[VectorFile], as_json: bool) -> int:
+    """Run the vectors under each mutant, print the results, and return the exit status."""
+    controls = run_controls(files)
+    broken = [str(control) for control in controls if not control.passed]
+    for name in broken:
+        print(f"fails without a mutant: {name}", file=sys.stderr)
+    caught_by = {}
+    for mutant in mutants:
+        reaching = select_cases(mutant, controls)
+        failing = find_failing_case(mutant, reaching)
+        if failing is not None:
+            caught_by[mutant.name] = str(failing)
+        outcome = f"caught by {failing}" if failing else f"SURVIVED {len(reaching)} cases that call the edited function"
+        print(f"{mutant.name:34}{mutant.rule:5}{outcome[:120]}", file=sys.stderr)
+
+    targets = [mutant for mutant in mutants if mutant.rule.startswith(TARGET_RULES)]
+    summary: dict[str, Json] = {"caught_by": caught_by, "failing_without_mutant": broken}
+    for key, title, group in (("target", "voting, ordering and execution", targets), ("all", "all rules", mutants)):
+        survivors = [mutant.name for mutant in group if mutant.name not in caught_by]
+        caught = len(group) - len(survivors)
+        summary[key] = {"mutants": len(group), "caught": caught, "survivors": survivors}
+        if group and not as_json:
+            print(f"{title}: {caught} of {len(group)} mutants caught ({caught / len(group):.1%})")
+            print(f"  survivors: {', '.join(survivors) or 'none'}")
+    if as_json:
+        print(json.dumps(summary))
+    return 0 if not broken and summary["target"]["caught"] >= TARGET_SHARE * len(targets) else 1
 
 
 if __name__ == "__main__":

@@ -1,0 +1,103 @@
+"""Measure which mutants the conformance vectors catch without the simulator.
+
+A control run records the functions that each case calls. A mutant is then run only on the cases that call a function
+that it edits, starting with those that carry its rule. Each run has a process of its own, so that neither a cache nor a
+hang outlasts it.
+"""
+
+from __future__ import annotations
+
+import json
+import multiprocessing
+import signal
+import sys
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ProcessPoolExecutor
+from dataclasses import dataclass
+
+from sequencer.conformance.comparison import find_difference
+from sequencer.conformance.handlers import find_handlers
+from sequencer.conformance.vectors import Json, VectorCase, VectorFile
+from sequencer.simulation.mutants.edits import list_edited_functions
+from sequencer.simulation.mutants.runner import Mutant
+
+MAX_CASE_SECONDS = 300
+"""Bounds a case that blocks. One that loops is stopped much earlier by its CPU limit."""
+
+_FORK = multiprocessing.get_context("fork")
+
+
+@dataclass(frozen=True, slots=True)
+class Control:
+    """How a case behaves without a mutant."""
+
+    handler: str
+    case: VectorCase
+    passed: bool
+    cpu_seconds: float
+    functions: frozenset[str]
+    """The qualified names of the functions that the case called."""
+
+    def __str__(self) -> str:
+        return f"{self.handler}: {self.case.name}"
+
+
+def run_controls(files: list[VectorFile]) -> list[Control]:
+    """Run all cases on the unmodified node."""
+    find_handlers()  # Child processes inherit the imports.
+    with ProcessPoolExecutor(1, _FORK) as pool:
+        return [control for batch in pool.map(_run_file, files) for control in batch]
+
+
+def select_cases(mutant: Mutant, controls: list[Control]) -> list[Control]:
+    """Return the passing cases that the mutant can affect. Those that carry its rule come first, then the fastest."""
+    functions, rules = list_edited_functions(mutant.edits), {mutant.rule, *mutant.killed_by}
+    return sorted(
+        (control for control in controls if control.passed and functions & control.functions),
+        key=lambda each: (rules.isdisjoint(rule.split(".")[0] for rule in each.case.rules), each.cpu_seconds),
+    )
+
+
+def _run_file(file: VectorFile) -> list[Control]:
+    return list(_trace_cases(file, find_handlers()[file.handler]))
+
+
+def _trace_cases(file: VectorFile, handler: Callable[[Json], Json]) -> Iterator[Control]:
+    called: set[str] = set()
+    for case in file.cases:
+        called.clear()
+        started = time.process_time()
+        sys.settrace(lambda frame, _event, _argument: called.add(frame.f_code.co_qualname))
+        passed = _passes(handler, case)
+        sys.settrace(None)
+        yield Control(file.handler, case, passed, time.process_time() - started, frozenset(called))
+
+
+def find_failing_case(mutant: Mutant, controls: list[Control]) -> Control | None:
+    """Return the first case that gives a wrong output, raises an exception or hangs under the mutant."""
+    handlers, passed = find_handlers(), _FORK.RawValue("i", 0)
+
+    def run() -> None:
+        for number in (signal.SIGPROF, signal.SIGALRM):
+            signal.signal(number, signal.SIG_DFL)  # The timers end the process.
+        for control in controls:
+            signal.setitimer(signal.ITIMER_PROF, 5 + 5 * control.cpu_seconds)
+            signal.alarm(MAX_CASE_SECONDS)
+            if not _passes(handlers[control.handler], control.case):
+                return
+            passed.value += 1
+
+    with mutant.apply():
+        process = _FORK.Process(target=run)
+        process.start()
+    process.join()
+    return next(iter(controls[passed.value :]), None)
+
+
+def _passes(handler: Callable[[Json], Json], case: VectorCase) -> bool:
+    try:
+        output = json.loads(json.dumps(handler(json.loads(json.dumps(case.input)))))
+    except Exception:  # noqa: BLE001
+        return False
+    return find_difference(case.expected, output) is None
