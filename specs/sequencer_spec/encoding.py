@@ -1,0 +1,175 @@
+"""The canonical encoding (objects.md, "Encoding").
+
+An object is a dataclass, and its encoding is the MessagePack array of its fields. A class attribute `KIND` precedes the
+fields. The annotations state each field's bounds, and a `validate` method states the rules that span several fields.
+"""
+
+import dataclasses
+import enum
+import re
+import types
+import typing
+from functools import cache
+from typing import Annotated, Any, TypeAlias
+
+import msgpack
+
+MAX_ARRAY_LENGTH = 65_536
+MAX_TEXT_BYTES = 1_024
+U32_MAX = 2**32 - 1
+U64_MAX = 2**64 - 1
+
+
+class InvalidError(Exception):
+    """An object violates a requirement of the specification."""
+
+
+class DecodeError(InvalidError):
+    """Bytes are not the canonical encoding of an object of the expected type."""
+
+
+def require(condition: object, requirement: str, error: type[InvalidError] = InvalidError) -> None:
+    """Raise `error` unless the condition holds."""
+    if not condition:
+        raise error(requirement)
+
+
+@dataclasses.dataclass(frozen=True)
+class Range:
+    """Inclusive bounds on an integer, on the elements of an array, or on the bytes of a byte string or text."""
+
+    low: int
+    high: int
+
+    def allows(self, value: Any) -> bool:
+        size = value if isinstance(value, int) else len(value.encode() if isinstance(value, str) else value)
+        return self.low <= size <= self.high
+
+
+@dataclasses.dataclass(frozen=True)
+class Pattern:
+    """A regular expression that must match the whole text."""
+
+    expression: str
+
+    def allows(self, value: str) -> bool:
+        return re.fullmatch(self.expression, value) is not None
+
+
+U8: TypeAlias = Annotated[int, Range(0, 2**8 - 1)]
+U16: TypeAlias = Annotated[int, Range(0, 2**16 - 1)]
+U32: TypeAlias = Annotated[int, Range(0, U32_MAX)]
+U64: TypeAlias = Annotated[int, Range(0, U64_MAX)]
+
+
+def encode(value: object) -> bytes:
+    """Return the canonical encoding. Bounds are not checked, so that tests can encode invalid objects."""
+    data: bytes = msgpack.packb(value, default=to_array)
+    return data
+
+
+def to_array(value: Any) -> tuple[Any, ...]:
+    """Return the elements of an object's array: its `KIND`, if it has one, and then its fields."""
+    fields = tuple(getattr(value, field.name) for field in dataclasses.fields(value))
+    return (value.KIND, *fields) if hasattr(value, "KIND") else fields
+
+
+def decode(data: bytes, annotation: Any) -> Any:
+    """Return the value of the given type that `data` canonically encodes, or raise `DecodeError`."""
+    return convert(decode_value(data), annotation)
+
+
+def decode_value(data: bytes) -> Any:
+    """Return the nested tuples and scalars that `data` canonically encodes, or raise `DecodeError`."""
+    try:
+        value = msgpack.unpackb(data, use_list=False)
+        is_canonical = encode(value) == data
+    except (ValueError, TypeError, msgpack.UnpackException) as error:
+        raise DecodeError("not one complete MessagePack value") from error
+    require(is_canonical, "not the shortest form", DecodeError)
+    unchecked = [value]
+    while unchecked:
+        element = unchecked.pop()
+        require(_is_allowed(element), "not a value of the MessagePack subset", DecodeError)
+        if type(element) is tuple:
+            unchecked += element
+    return value
+
+
+def _is_allowed(value: object) -> bool:
+    if type(value) is tuple:
+        return len(value) <= MAX_ARRAY_LENGTH
+    if type(value) is str:
+        return len(value.encode()) <= MAX_TEXT_BYTES
+    if type(value) is int:
+        return value >= 0
+    return value is None or type(value) in (bool, bytes)
+
+
+def convert(value: Any, annotation: Any) -> Any:
+    """Return a result of `decode_value` as the given type, or raise `DecodeError`."""
+    origin, arguments = typing.get_origin(annotation), typing.get_args(annotation)
+    if annotation is Any:
+        return value
+    if origin is Annotated:
+        result = convert(value, arguments[0])
+        require(all(bound.allows(result) for bound in arguments[1:]), "out of bounds", DecodeError)
+        return result
+    if origin in (typing.Union, types.UnionType):
+        return _convert_union(value, arguments)
+    if origin is tuple:
+        require(type(value) is tuple, "not an array", DecodeError)
+        return _convert_array(value, arguments[:1] * len(value) if ... in arguments else arguments)
+    if issubclass(annotation, enum.Enum):
+        members = [member for member in annotation if _is_same(value, member.value)]
+        require(members, f"not a {annotation.__name__}", DecodeError)
+        return members[0]
+    if dataclasses.is_dataclass(annotation) or issubclass(annotation, tuple):
+        return _convert_object(value, annotation)
+    require(type(value) is annotation, f"not of type {annotation.__name__}", DecodeError)
+    return value
+
+
+def _is_same(value: object, constant: Any) -> bool:
+    """Compare without Python's rule that True equals 1."""
+    return type(value) is not bool and bool(value == constant)
+
+
+def _convert_union(value: Any, alternatives: tuple[Any, ...]) -> Any:
+    for alternative in alternatives:
+        try:
+            return convert(value, alternative)
+        except DecodeError:
+            continue
+    raise DecodeError("matches no alternative")
+
+
+def _convert_array(value: tuple[Any, ...], annotations: tuple[Any, ...]) -> tuple[Any, ...]:
+    require(len(value) == len(annotations), "wrong number of elements", DecodeError)
+    return tuple(map(convert, value, annotations))
+
+
+def _convert_object(value: Any, cls: Any) -> Any:
+    require(type(value) is tuple, "not an array", DecodeError)
+    if hasattr(cls, "KIND"):
+        require(value and _is_same(value[0], cls.KIND), "wrong kind", DecodeError)
+        value = value[1:]
+    result = cls(*_convert_array(value, _get_field_types(cls)))
+    if hasattr(result, "validate"):
+        try:
+            result.validate()
+        except InvalidError as error:
+            raise DecodeError(str(error)) from error
+    return result
+
+
+@cache
+def _get_field_types(cls: Any) -> tuple[Any, ...]:
+    hints = typing.get_type_hints(cls, include_extras=True)
+    return tuple(hint for name, hint in hints.items() if name != "KIND")
+
+
+def is_ascending(values: typing.Iterable[Any]) -> bool:
+    """Return whether the values are strictly ascending."""
+    listed = list(values)
+    return listed == sorted(set(listed))

@@ -1,0 +1,41 @@
+"""Domain-separated hashes (objects.md, "Hashes")."""
+
+import enum
+from hashlib import sha256
+
+ZERO_DIGEST = bytes(32)
+
+
+class Tag(bytes, enum.Enum):
+    """The first 8 bytes of every hash input."""
+
+    GENESIS = b"ssq-gene"
+    GENESIS_BLOCK = b"ssq-gblk"
+    BLOCK = b"ssq-blck"
+    BATCH_HEADER = b"ssq-bhdr"
+    BATCH_PAYLOAD = b"ssq-bpay"
+    BUNDLE = b"ssq-bndl"
+    LEG = b"ssq-leg0"
+    ITEM = b"ssq-item"
+    COMMITMENT = b"ssq-cmmt"
+    VALIDATORS = b"ssq-vals"
+    EVIDENCE = b"ssq-evid"
+    ATTESTATION = b"ssq-stmt"
+    ASSUMPTION = b"ssq-asmp"
+    MESSAGE = b"ssq-mesg"
+    PENDING = b"ssq-pend"
+    ORDER = b"ssq-ordr"
+    SCHEDULE = b"ssq-schd"
+    RANK = b"ssq-rank"
+    MERKLE_LEAF = b"ssq-mlef"
+    MERKLE_NODE = b"ssq-mnod"
+    MERKLE_ROOT = b"ssq-mrot"
+    STATE_BUCKET = b"ssq-sbkt"
+    STATE_NODE = b"ssq-snod"
+    STATE_KEY = b"ssq-skey"
+    SNAPSHOT_CHUNK = b"ssq-snap"
+
+
+def hash_tagged(tag: Tag, *parts: bytes | int) -> bytes:
+    """Return H(tag ‖ parts). An integer part is 8 bytes in big-endian order."""
+    return sha256(tag.value + b"".join(part.to_bytes(8) if isinstance(part, int) else part for part in parts)).digest()

@@ -1,0 +1,70 @@
+"""Signatures, the bytes that they cover, and signer bitmaps (objects.md, "Signatures")."""
+
+import enum
+from collections.abc import Iterable
+
+from nacl.bindings import crypto_core_ed25519_is_valid_point
+from nacl.exceptions import BadSignatureError
+from nacl.signing import SigningKey, VerifyKey
+
+from sequencer_spec.encoding import DecodeError, require
+
+SCHEME = "ed25519-libsodium-1"
+
+
+class SignatureKind(enum.IntEnum):
+    """The purpose of a protocol signature (G2)."""
+
+    PROPOSAL = 1
+    NOTARIZE = 2
+    NULLIFY = 3
+    FINALIZE = 4
+    BATCH_HEADER = 5
+    COMMITMENT = 6
+    EXECUTOR = 7
+
+
+def get_public_key(seed: bytes) -> bytes:
+    """Return the public key of a 32-byte seed (RFC 8032)."""
+    return bytes(SigningKey(seed).verify_key)
+
+
+def sign(seed: bytes, message: bytes) -> bytes:
+    """Return the deterministic signature of RFC 8032."""
+    return SigningKey(seed).sign(message).signature
+
+
+def verify(public_key: bytes, message: bytes, signature: bytes) -> bool:
+    """Return whether libsodium accepts the signature (G3)."""
+    try:
+        VerifyKey(public_key).verify(message, signature)
+    except (BadSignatureError, ValueError):
+        return False
+    return True
+
+
+def is_valid_public_key(public_key: bytes) -> bool:
+    """Return whether the key canonically encodes a point of prime order, as those in a genesis must."""
+    return crypto_core_ed25519_is_valid_point(public_key)
+
+
+def compute_signing_bytes(chain_id: bytes, epoch: int, kind: int, number: int, digest: bytes) -> bytes:
+    """Return the 85 bytes that a validator or executor signs (G2)."""
+    return b"SSQ1" + chain_id + epoch.to_bytes(8) + kind.to_bytes(1) + number.to_bytes(8) + digest
+
+
+def compute_client_signing_bytes(bundle_id: bytes) -> bytes:
+    """Return the 36 bytes that the signers of a bundle sign (A1)."""
+    return b"SSQT" + bundle_id
+
+
+def encode_signers(signers: Iterable[int]) -> bytes:
+    """Return the shortest bitmap in which bit i is set for each signer i."""
+    bits = sum(1 << signer for signer in set(signers))
+    return bits.to_bytes((bits.bit_length() + 7) // 8, "little")
+
+
+def decode_signers(bitmap: bytes) -> tuple[int, ...]:
+    """Return the signers in ascending order, or raise `DecodeError`."""
+    require(not bitmap.endswith(b"\0"), "a bitmap must not end with a zero byte", DecodeError)
+    return tuple(signer for signer in range(8 * len(bitmap)) if bitmap[signer // 8] >> signer % 8 & 1)

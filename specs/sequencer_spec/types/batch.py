@@ -1,0 +1,62 @@
+"""Batches, of which each validator's lane is a chain (objects.md, "BatchHeader" and "Batch")."""
+
+from dataclasses import dataclass
+from typing import Annotated, TypeAlias
+
+from sequencer_spec.encoding import U32, U64_MAX, DecodeError, Range, decode, encode
+from sequencer_spec.hashing import Tag, hash_tagged
+from sequencer_spec.signatures import SignatureKind, compute_signing_bytes
+from sequencer_spec.types.primitives import MAX_ITEM_BYTES, Digest, Epoch, Signature, ValidatorIndex
+
+MAX_BATCH_ITEMS = 4_096
+MAX_BATCH_PAYLOAD_BYTES = 1 << 20
+
+Payload: TypeAlias = Annotated[bytes, Range(0, MAX_BATCH_PAYLOAD_BYTES)]
+Items: TypeAlias = Annotated[tuple[Annotated[bytes, Range(0, MAX_ITEM_BYTES)], ...], Range(0, MAX_BATCH_ITEMS)]
+
+
+@dataclass(frozen=True)
+class BatchHeader:
+    """The part of a batch that the lane's owner signs."""
+
+    epoch: Epoch
+    lane: ValidatorIndex
+    position: Annotated[int, Range(1, U64_MAX)]
+    parent: Digest
+    payload_hash: Digest
+    payload_bytes: U32
+    item_count: Annotated[int, Range(0, MAX_BATCH_ITEMS)]
+
+    @property
+    def digest(self) -> Digest:
+        return hash_tagged(Tag.BATCH_HEADER, encode(self))
+
+    def compute_signing_bytes(self, chain_id: Digest) -> bytes:
+        return compute_signing_bytes(chain_id, self.epoch, SignatureKind.BATCH_HEADER, self.position, self.digest)
+
+
+@dataclass(frozen=True)
+class Batch:
+    """A signed header and its payload."""
+
+    header: BatchHeader
+    signature: Signature
+    payload: Payload
+
+    @property
+    def digest(self) -> Digest:
+        return self.header.digest
+
+
+def compute_payload_hash(payload: bytes) -> Digest:
+    """Return the `payload_hash` of a batch header."""
+    return hash_tagged(Tag.BATCH_PAYLOAD, payload)
+
+
+def decode_payload(payload: bytes) -> tuple[bytes, ...]:
+    """Return the items of a payload. A malformed payload contains none."""
+    try:
+        items: tuple[bytes, ...] = decode(payload, Items)
+    except DecodeError:
+        return ()
+    return items

@@ -1,0 +1,110 @@
+"""Commitments, their certificates, and the elements under their roots (objects.md, "Commitments")."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from sequencer_spec.encoding import U64, encode, require
+from sequencer_spec.hashing import Tag, hash_tagged
+from sequencer_spec.merkle import compute_root
+from sequencer_spec.signatures import SignatureKind, compute_signing_bytes, decode_signers
+from sequencer_spec.types.committee import Committee
+from sequencer_spec.types.primitives import Digest, Epoch, Height, LegIndex, RollupId, Signature, SignerBitmap
+
+
+@dataclass(frozen=True)
+class Commitment:
+    """The result of executing the chain up to `height`."""
+
+    chain_id: Digest
+    epoch: Epoch
+    height: Height
+    block_digest: Digest
+    time_ms: U64
+    parent: Digest
+    validators_hash: Digest
+    batch_root: Digest
+    pending_root: Digest
+    outcome_root: Digest
+    exec_root: Digest
+
+    @property
+    def digest(self) -> Digest:
+        return hash_tagged(Tag.COMMITMENT, encode(self))
+
+
+@dataclass(frozen=True)
+class CommitmentVote:
+    """The sending peer's signature on a commitment."""
+
+    epoch: Epoch
+    height: Height
+    digest: Digest
+    signature: Signature
+
+
+@dataclass(frozen=True)
+class CommitmentCertificate:
+    """A quorum's signatures on a commitment."""
+
+    epoch: Epoch
+    height: Height
+    digest: Digest
+    signer_bitmap: SignerBitmap
+    signatures: tuple[Signature, ...]
+
+    def validate(self) -> None:
+        require(len(self.signatures) == len(self.signers), "there must be one signature per signer")
+
+    @property
+    def signers(self) -> tuple[int, ...]:
+        return decode_signers(self.signer_bitmap)
+
+    def verify(self, chain_id: Digest, committee: Committee) -> None:
+        """Raise `InvalidError` unless a quorum of the committee signed the commitment."""
+        message = compute_signing_bytes(chain_id, self.epoch, SignatureKind.COMMITMENT, self.height, self.digest)
+        committee.verify_quorum(self.epoch, self.signers, self.signatures, message)
+
+
+class EnvelopeLeaf(NamedTuple):
+    """An item's leaf in namespace 0."""
+
+    kind: U64
+    item_id: Digest
+
+
+class LegLeaf(NamedTuple):
+    """A leg's leaf in the namespace of its rollup (A2)."""
+
+    bundle_id: Digest
+    leg_index: LegIndex
+    leg_count: U64
+    leg_digest: Digest
+
+
+class NamespaceEntry(NamedTuple):
+    """An element under the batch root."""
+
+    namespace: RollupId
+    length: U64
+    root: Digest
+
+
+class ExecutionEntry(NamedTuple):
+    """An element under the exec root."""
+
+    namespace: RollupId
+    resolved_height: Height
+    state_root: Digest
+    receipt_root: Digest
+    outbox_root: Digest
+
+
+def list_namespace_entries(leaves: Mapping[RollupId, Sequence[bytes]]) -> list[NamespaceEntry]:
+    """Return the elements under the batch root, given the encoded leaves of each namespace."""
+    return [NamespaceEntry(key, len(leaves[key]), compute_root(leaves[key])) for key in sorted(leaves) if leaves[key]]
+
+
+def compute_batch_root(leaves: Mapping[RollupId, Sequence[bytes]]) -> Digest:
+    """Return the batch root, given the encoded leaves of each namespace."""
+    return compute_root([encode(entry) for entry in list_namespace_entries(leaves)])

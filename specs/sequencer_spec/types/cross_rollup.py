@@ -1,0 +1,47 @@
+"""Messages that move an asset between rollups (objects.md, "Cross-rollup messages")."""
+
+from dataclasses import dataclass
+from typing import Annotated
+
+from sequencer_spec.encoding import U64_MAX, Pattern, Range, encode, require
+from sequencer_spec.hashing import Tag, hash_tagged
+from sequencer_spec.merkle import MerklePath
+from sequencer_spec.types.bundle import MAX_OPERATIONS_PER_LEG
+from sequencer_spec.types.primitives import Address, Digest, Height, LegIndex, RollupId
+
+DELIVER_KIND = 5
+
+
+@dataclass(frozen=True)
+class CrossRollupMessage:
+    """An amount in transit (A19). Its encoding is an element under the source's outbox root."""
+
+    source: RollupId
+    destination: RollupId
+    asset: Annotated[str, Pattern(r"[A-Za-z0-9]{1,16}")]
+    sender: Address
+    to: Address
+    amount: Annotated[int, Range(1, U64_MAX)]
+    bundle_id: Digest
+    leg: LegIndex
+    operation: Annotated[int, Range(0, MAX_OPERATIONS_PER_LEG - 1)]
+
+    def validate(self) -> None:
+        require(self.source != self.destination, "the destination must differ from the source")
+
+    @property
+    def id(self) -> Digest:
+        return hash_tagged(Tag.MESSAGE, encode(self))
+
+
+@dataclass(frozen=True)
+class MessageDelivery:
+    """The body of an item that delivers a message."""
+
+    message: CrossRollupMessage
+    height: Height
+    path: MerklePath
+
+    @property
+    def item_bytes(self) -> bytes:
+        return encode((DELIVER_KIND, self, ()))

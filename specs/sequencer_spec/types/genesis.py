@@ -1,0 +1,157 @@
+"""The genesis, which defines a network (objects.md, "Genesis")."""
+
+import enum
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Annotated, TypeAlias
+
+from sequencer_spec.encoding import U32_MAX, U64, Pattern, Range, encode, is_ascending, require
+from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
+from sequencer_spec.signatures import SCHEME, is_valid_public_key
+from sequencer_spec.types.block import BlockHeader, Tip
+from sequencer_spec.types.bundle import MAX_DECIDE_WITHIN
+from sequencer_spec.types.committee import Committee, Validator
+from sequencer_spec.types.parameters import Parameters
+from sequencer_spec.types.primitives import (
+    MAX_COMMITTEE_SIZE,
+    MAX_EXECUTORS,
+    SYSTEM_NAME,
+    Address,
+    Digest,
+    PublicKey,
+    RollupId,
+    StateKey,
+    StoredValue,
+)
+
+DATA_VM = "data"
+EVM_VM = "evm"
+ANVIL_VM = "anvil"
+
+Name: TypeAlias = Annotated[str, Pattern(r"[a-z][a-z0-9-]{0,31}")]
+PeerId: TypeAlias = Annotated[str, Range(0, 128)]
+
+
+@dataclass(frozen=True)
+class GenesisValidator:
+    """A validator and the peer ids of its three hosts."""
+
+    name: Name
+    public_key: PublicKey
+    power: Annotated[int, Range(1, U32_MAX)]
+    votes: PeerId
+    data: PeerId
+    open: PeerId
+
+
+@dataclass(frozen=True)
+class GenesisExecutor:
+    """An executor of an external rollup."""
+
+    name: Name
+    public_key: PublicKey
+
+
+class RollupKind(enum.StrEnum):
+    """Whether every node executes a rollup, or only its executors."""
+
+    EMBEDDED = "embedded"
+    EXTERNAL = "external"
+
+
+@dataclass(frozen=True)
+class Plugin:
+    """A VM that is not built in (A40)."""
+
+    version: Annotated[str, Pattern(r"[A-Za-z0-9.+_-]{1,32}")]
+    has_balances: bool
+
+
+@dataclass(frozen=True)
+class Rollup:
+    """A rollup and its initial state."""
+
+    id: Annotated[int, Range(1, U32_MAX)]
+    name: Name
+    vm: Annotated[str, Range(0, 32)]
+    kind: RollupKind
+    state: tuple[tuple[StateKey, StoredValue], ...]
+    executors: Annotated[tuple[GenesisExecutor, ...], Range(0, MAX_EXECUTORS)] = ()
+    chain_id: Annotated[int, Range(0, 2**53 - 1)] = 0
+    plugin: Plugin | None = None
+
+    def validate(self) -> None:
+        is_external = self.kind == RollupKind.EXTERNAL
+        require(self.name != SYSTEM_NAME, "the name of namespace 0 is reserved")
+        require(is_ascending(key for key, _ in self.state), "state entries must be strictly ascending")
+        require(is_ascending(executor.name for executor in self.executors), "executors must be strictly ascending")
+        require(bool(self.executors) == is_external, "exactly the external rollups have executors")
+        require(self.vm not in ((DATA_VM, EVM_VM) if is_external else (ANVIL_VM,)), "the VM requires the other kind")
+        require(bool(self.chain_id) == (self.vm in (EVM_VM, ANVIL_VM)), "exactly the Ethereum rollups have a chain id")
+
+    @property
+    def executor_threshold(self) -> int:
+        """f + 1, the fewest signatures in an executor certificate (A9)."""
+        return (len(self.executors) - 1) // 2 + 1
+
+
+@dataclass(frozen=True)
+class Genesis:
+    """A network's configuration and its state at height 0."""
+
+    name: Annotated[str, Range(0, 64)]
+    time_ms: U64
+    scheme: str
+    validators: Annotated[tuple[GenesisValidator, ...], Range(1, MAX_COMMITTEE_SIZE)]
+    rollups: Annotated[tuple[Rollup, ...], Range(1, 256)]
+    fee_balances: tuple[tuple[Address, U64], ...]
+    parameters: Parameters
+
+    def validate(self) -> None:
+        keys = [validator.public_key for validator in self.validators]
+        keys += [executor.public_key for rollup in self.rollups for executor in rollup.executors]
+        require(self.scheme == SCHEME, "the signature scheme is unknown")
+        require(is_ascending(rollup.id for rollup in self.rollups), "rollups must be strictly ascending")
+        require(is_ascending(account for account, _ in self.fee_balances), "fee balances must be strictly ascending")
+        require(_are_distinct(keys), "public keys must be distinct")
+        require(all(map(is_valid_public_key, keys)), "public keys must have prime order")
+        require(_are_distinct([validator.name for validator in self.validators]), "validator names must be distinct")
+        require(_are_distinct([rollup.name for rollup in self.rollups]), "rollup names must be distinct")
+        require(_are_distinct([each.chain_id for each in self.rollups if each.chain_id]), "chain ids must be distinct")
+        lane_share = (64 << 20) // len(self.validators)
+        require(self.parameters.max_batch_bytes + 1_024 <= lane_share, "a batch must fit in its lane's memory (L3)")
+
+    @cached_property
+    def chain_id(self) -> Digest:
+        return hash_tagged(Tag.GENESIS, encode(self))
+
+    @cached_property
+    def committee(self) -> Committee:
+        """The validators of epoch 0, whose seed is the chain id."""
+        validators = tuple(Validator(each.name, each.public_key, each.power) for each in self.validators)
+        return Committee(0, validators, self.chain_id)
+
+    @property
+    def header(self) -> BlockHeader:
+        """The genesis block."""
+        cut = (Tip(0, ZERO_DIGEST),) * len(self.validators)
+        return BlockHeader(0, 0, 0, 0, hash_tagged(Tag.GENESIS_BLOCK, self.chain_id), self.time_ms, 0, cut)
+
+    @property
+    def min_decide_within(self) -> int:
+        """The shortest timeout of a bundle that touches an external rollup (A21)."""
+        return min(MAX_DECIDE_WITHIN, self.committee.max_faulty_leader_run + 5)
+
+    @property
+    def blocking_heights(self) -> int:
+        """The number of heights for which a pending bundle may delay another item (A25)."""
+        return max(self.parameters.max_blocking_heights, self.min_decide_within)
+
+    def get_rollup(self, rollup: RollupId) -> Rollup:
+        """Return the rollup with this id, or raise `KeyError`."""
+        return {each.id: each for each in self.rollups}[rollup]
+
+
+def _are_distinct(values: Sequence[object]) -> bool:
+    return len(set(values)) == len(values)

@@ -1,0 +1,81 @@
+"""Reason codes and outcomes (objects.md, "Reason" and "OutcomeLeaf")."""
+
+import enum
+from dataclasses import dataclass
+from typing import Annotated
+
+from sequencer_spec.encoding import U32, U64, Range, require
+from sequencer_spec.types.primitives import Digest
+
+
+class Reason(enum.StrEnum):
+    """Why an item is rejected or inadmissible (A4)."""
+
+    MALFORMED = "MALFORMED"
+    OVERSIZE = "OVERSIZE"
+    UNKNOWN_KIND = "UNKNOWN_KIND"
+    WRONG_CHAIN = "WRONG_CHAIN"
+    UNKNOWN_ROLLUP = "UNKNOWN_ROLLUP"
+    BAD_WINDOW = "BAD_WINDOW"
+    BAD_DECIDE_WITHIN = "BAD_DECIDE_WITHIN"
+    BAD_REFERENCE = "BAD_REFERENCE"
+    UNBALANCED = "UNBALANCED"
+    ACCESS_REQUIRED = "ACCESS_REQUIRED"
+    BAD_SIGNATURE = "BAD_SIGNATURE"
+    SEQUENCE_USED = "SEQUENCE_USED"
+    SEQUENCE_GAP = "SEQUENCE_GAP"
+    NOT_YET_VALID = "NOT_YET_VALID"
+    EXPIRED = "EXPIRED"
+    UNFUNDED = "UNFUNDED"
+    PENDING_FULL = "PENDING_FULL"
+    OUTBOX_FULL = "OUTBOX_FULL"
+    STATE_FULL = "STATE_FULL"
+    STALE = "STALE"
+    NO_PROOF = "NO_PROOF"
+    DELIVERED = "DELIVERED"
+    RESERVE = "RESERVE"
+    BAD_BINDING = "BAD_BINDING"
+    UNDERPRICED = "UNDERPRICED"
+    CONDITION_FAILED = "CONDITION_FAILED"
+    GAS_FULL = "GAS_FULL"
+    DUPLICATE = "DUPLICATE"
+    QUEUE_FULL = "QUEUE_FULL"
+
+
+@dataclass(frozen=True)
+class Rejection:
+    """The result of an item that fails a stateless check (A3)."""
+
+    reason: Reason
+
+
+class Status(enum.IntEnum):
+    """The status of an ordered item."""
+
+    COMMIT = 1
+    ABORT = 2
+    INADMISSIBLE = 3
+    PENDING = 4
+
+
+@dataclass(frozen=True)
+class ItemResult:
+    """The status of an item in the block that ordered it."""
+
+    index: U32
+    item_id: Digest
+    status: Status
+    reason: str
+    fee: U64
+
+
+@dataclass(frozen=True, order=True)
+class OutcomeLeaf:
+    """An element under the outcome root."""
+
+    bundle_id: Digest
+    status: Status
+    reason: Annotated[str, Range(0, 640)]
+
+    def validate(self) -> None:
+        require(self.status in (Status.COMMIT, Status.ABORT), "an outcome must be COMMIT or ABORT")

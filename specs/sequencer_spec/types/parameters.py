@@ -1,0 +1,59 @@
+"""The parameters that the genesis fixes, with their ranges and defaults (ordering.md, "Parameters")."""
+
+from dataclasses import dataclass
+from typing import Annotated
+
+from sequencer_spec.encoding import U64, Range, require
+from sequencer_spec.types.batch import MAX_BATCH_PAYLOAD_BYTES
+from sequencer_spec.types.primitives import MAX_ITEM_BYTES
+
+
+@dataclass(frozen=True)
+class Parameters:
+    """The values of the parameter table, in table order."""
+
+    view_timeout_base_ms: Annotated[int, Range(1, 60_000)] = 300
+    max_view_timeout_ms: Annotated[int, Range(1, 3_600_000)] = 2_000
+    pace_ms: U64 = 150
+    idle_ms: Annotated[int, Range(1, 60_000)] = 500
+    batch_interval_ms: Annotated[int, Range(1, 10_000)] = 100
+    have_interval_ms: Annotated[int, Range(1, 10_000)] = 200
+    batch_target_bytes: Annotated[int, Range(1, MAX_BATCH_PAYLOAD_BYTES)] = 430_000
+    max_batch_bytes: Annotated[int, Range(MAX_ITEM_BYTES + 16, MAX_BATCH_PAYLOAD_BYTES)] = 500_000
+    lane_window: Annotated[int, Range(1, 256)] = 64
+    lane_window_slack: Annotated[int, Range(1, 256)] = 16
+    max_lane_advance: Annotated[int, Range(1, 16)] = 4
+    inclusion_views: Annotated[int, Range(0, 1_000)] = 4
+    tip_age_ms: Annotated[int, Range(0, 60_000)] = 0
+    max_clock_drift_ms: Annotated[int, Range(1, 3_600_000)] = 500
+    max_justification_certificates: Annotated[int, Range(1, 64)] = 32
+    fetch_retry_ms: Annotated[int, Range(1, 60_000)] = 500
+    gossip_delay_ms: Annotated[int, Range(1, 3_600_000)] = 2_000
+    rank_delay_ms: Annotated[int, Range(0, 3_600_000)] = 1_000
+    commitment_interval_ms: Annotated[int, Range(1, 3_600_000)] = 200
+    max_uncertified_commitments: Annotated[int, Range(1, 256)] = 32
+    retain_heights: Annotated[int, Range(1, 10**9)] = 10_000
+    max_delivery_lag: Annotated[int, Range(1, 1_024)] = 32
+    snapshot_interval_heights: Annotated[int, Range(1, 10**9)] = 1_000
+    fee_base: U64 = 1_000
+    fee_per_rollup_height: U64 = 10
+    fee_per_operation: U64 = 1
+    fee_per_byte: U64 = 1
+    fee_per_work: U64 = 250
+    fee_per_state_byte: U64 = 100
+    max_state_bytes: Annotated[int, Range(1, 512 << 20)] = 256 << 20
+    max_joint_bundles_per_rollup: Annotated[int, Range(1, 65_535)] = 256
+    max_pending_items_per_rollup: Annotated[int, Range(1, 65_535)] = 4_096
+    max_blocking_heights: Annotated[int, Range(1, 256)] = 10
+    fee_per_key_height: U64 = 1_000
+    evm_gas_per_second: Annotated[int, Range(1, 10**9)] = 2_000_000
+    evm_gas_burst: Annotated[int, Range(1, 10**9)] = 8_000_000
+    evm_slow_precompiles: bool = False
+
+    def validate(self) -> None:
+        require(self.pace_ms <= 2 * self.view_timeout_base_ms, "T_PACE must be at most twice T_BASE")
+        require(self.max_view_timeout_ms >= self.view_timeout_base_ms, "T_MAX must be at least T_BASE")
+        require(
+            self.max_pending_items_per_rollup >= self.max_joint_bundles_per_rollup,
+            "the limit on pending items must be at least that on joint bundles",
+        )

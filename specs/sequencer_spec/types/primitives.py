@@ -1,0 +1,32 @@
+"""The scalar types of objects.md, "Encoding"."""
+
+from typing import Annotated, TypeAlias
+
+from sequencer_spec.encoding import U16, U32, U64, U64_MAX, Pattern, Range
+
+MAX_ITEM_BYTES = 65_536
+MAX_LEGS = 16
+MAX_COMMITTEE_SIZE = 128
+MAX_EXECUTORS = 16
+MAX_KEY_BYTES = 128
+MAX_VALUE_BYTES = 1_024
+SYSTEM_NAMESPACE = 0
+SYSTEM_NAME = "system"
+
+Digest: TypeAlias = Annotated[bytes, Range(32, 32)]
+PublicKey: TypeAlias = Annotated[bytes, Range(32, 32)]
+Address: TypeAlias = PublicKey
+Signature: TypeAlias = Annotated[bytes, Range(64, 64)]
+ValidatorIndex: TypeAlias = U16
+Epoch: TypeAlias = U64
+View: TypeAlias = U64
+Height: TypeAlias = U64
+Position: TypeAlias = U64
+RollupId: TypeAlias = U32
+LegIndex: TypeAlias = Annotated[int, Range(0, MAX_LEGS - 1)]
+Identifier: TypeAlias = Annotated[str, Pattern(r"[a-z][a-z0-9_]{0,31}")]
+StateKey: TypeAlias = Annotated[str, Pattern(r"[A-Za-z0-9._:/-]{1,128}")]
+StateValue: TypeAlias = int | bytes
+StoredValue: TypeAlias = Annotated[int, Range(1, U64_MAX)] | Annotated[bytes, Range(1, MAX_VALUE_BYTES)]
+"""The value of a key that is present."""
+SignerBitmap: TypeAlias = Annotated[bytes, Range(0, MAX_COMMITTEE_SIZE // 8)]
