@@ -1,0 +1,184 @@
+"""The stateless checks of an item, in their order of precedence (objects.md, "Stateless checks")."""
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import Annotated, Any
+
+from sequencer_spec.encoding import U64, U64_MAX, DecodeError, Range, convert, decode_value, require
+from sequencer_spec.ethereum import BASE_FEE, MAX_ITEM_GAS, EvmTerms, decode_transaction, is_bound
+from sequencer_spec.signatures import decode_signers, verify
+from sequencer_spec.types.attestation import (
+    Attestation,
+    ExecutorBitmap,
+    ExecutorCertificate,
+    ExecutorSignatures,
+    compute_attestation_signing_bytes,
+)
+from sequencer_spec.types.bundle import Bundle, HeightWindow, Leg, OutputReference, TimeWindow
+from sequencer_spec.types.cross_rollup import MessageDelivery
+from sequencer_spec.types.genesis import ANVIL_VM, DATA_VM, EVM_VM, Genesis
+from sequencer_spec.types.item import CheckedItem, EvmBundle, SignedBundle
+from sequencer_spec.types.outcome import Reason, Rejection
+from sequencer_spec.types.primitives import MAX_ITEM_BYTES, MAX_LEGS, RollupId
+
+
+class RejectedError(Exception):
+    """A stateless check has failed for this reason."""
+
+    def __init__(self, reason: Reason) -> None:
+        self.reason = reason
+
+
+def check(condition: object, reason: Reason) -> None:
+    """Reject the item unless the condition holds."""
+    if not condition:
+        raise RejectedError(reason)
+
+
+def check_item(item: bytes, genesis: Genesis) -> CheckedItem:
+    """Return the decoded item, or the reason of the first check that it fails (A3)."""
+    try:
+        check(len(item) <= MAX_ITEM_BYTES, Reason.OVERSIZE)
+        return _check_array(decode_value(item), genesis)
+    except DecodeError:
+        return Rejection(Reason.MALFORMED)
+    except RejectedError as error:
+        return Rejection(error.reason)
+
+
+def _check_array(value: Any, genesis: Genesis) -> CheckedItem:
+    require(type(value) is tuple and value, "an item is an array that starts with its kind", DecodeError)
+    match convert(value[0], U64):
+        case 1:
+            signed: SignedBundle = convert(value, SignedBundle)
+            check_bundle(signed.bundle, genesis)
+            _check_signatures(signed.bundle.signers, signed.bundle.signing_bytes, signed.signatures)
+            return signed
+        case 2 | 3 | 4:
+            layout = tuple[U64, tuple[tuple[Any, ...], ExecutorBitmap], ExecutorSignatures]
+            kind, (fields, bitmap), signatures = convert(value, layout)
+            certificate = ExecutorCertificate(convert((kind, *fields), Attestation), decode_signers(bitmap), signatures)
+            check_certificate(certificate, genesis)
+            return certificate
+        case 5:
+            delivery: MessageDelivery = convert(value, tuple[U64, MessageDelivery, tuple[()]])[1]
+            known = {rollup.id for rollup in genesis.rollups}
+            check({delivery.message.source, delivery.message.destination} <= known, Reason.UNKNOWN_ROLLUP)
+            return delivery
+        case 7:
+            _, terms, raws = convert(value, tuple[U64, EvmTerms, Annotated[tuple[bytes, ...], Range(1, MAX_LEGS)]])
+            return check_transactions(raws, terms, genesis, EVM_VM)
+        case _:
+            raise RejectedError(Reason.UNKNOWN_KIND)
+
+
+def _check_signatures(keys: Sequence[bytes], message: bytes, signatures: Sequence[bytes]) -> None:
+    check(len(signatures) == len(keys), Reason.BAD_SIGNATURE)
+    for key, signature in zip(keys, signatures, strict=True):
+        check(verify(key, message, signature), Reason.BAD_SIGNATURE)
+
+
+def check_certificate(certificate: ExecutorCertificate, genesis: Genesis) -> None:
+    """Raise `RejectedError` unless f + 1 of the rollup's executors signed the attestation (A9)."""
+    check(certificate.attestation.rollup in _get_external_rollups(genesis), Reason.UNKNOWN_ROLLUP)
+    rollup, signers = genesis.get_rollup(certificate.attestation.rollup), certificate.signers
+    check(len(signers) >= rollup.executor_threshold and max(signers) < len(rollup.executors), Reason.BAD_SIGNATURE)
+    message = compute_attestation_signing_bytes(genesis.chain_id, certificate.attestation)
+    _check_signatures([rollup.executors[signer].public_key for signer in signers], message, certificate.signatures)
+
+
+def _get_external_rollups(genesis: Genesis) -> set[RollupId]:
+    return {rollup.id for rollup in genesis.rollups if rollup.executors}
+
+
+def check_bundle(bundle: Bundle, genesis: Genesis) -> None:
+    """Raise `RejectedError` or `DecodeError` if a bundle fails a check other than that of its signatures."""
+    vms, external = {rollup.id: rollup.vm for rollup in genesis.rollups}, _get_external_rollups(genesis)
+    check(bundle.chain_id == genesis.chain_id, Reason.WRONG_CHAIN)
+    check(bundle.valid_from <= bundle.valid_until, Reason.BAD_WINDOW)
+    if any(vms.get(leg.rollup) == ANVIL_VM for leg in bundle.legs):
+        _check_envelope(bundle, genesis)
+    else:
+        for leg in bundle.legs:
+            check(vms.get(leg.rollup) != EVM_VM, Reason.UNKNOWN_ROLLUP)
+            check(vms.get(leg.rollup) == DATA_VM or not leg.entries, Reason.UNKNOWN_ROLLUP)
+    if bundle.is_system:
+        _check_system_item(bundle)
+        check(not bundle.legs[0].references, Reason.BAD_REFERENCE)
+        return
+    check(all(leg.rollup in vms for leg in bundle.legs), Reason.UNKNOWN_ROLLUP)
+    is_external = any(leg.rollup in external for leg in bundle.legs)
+    is_timely = bundle.decide_within >= genesis.min_decide_within if is_external else bundle.decide_within == 0
+    check(is_timely, Reason.BAD_DECIDE_WITHIN)
+    for index, leg in enumerate(bundle.legs):
+        check(all(reference.leg < index for reference in leg.references), Reason.BAD_REFERENCE)
+    _check_balance(bundle)
+    check(not any(_flows_back(bundle, rollup) for rollup in external), Reason.BAD_REFERENCE)
+    if is_external:
+        check(all(leg.access is not None or leg.rollup in external for leg in bundle.legs), Reason.ACCESS_REQUIRED)
+
+
+def _check_system_item(bundle: Bundle) -> None:
+    """A27."""
+    leg = bundle.legs[0]
+    check(len(bundle.legs) == 1 and not bundle.deps and bundle.decide_within == 0, Reason.MALFORMED)
+    check(leg.signer == bundle.payer and len(leg.operations) == 1 and leg.access is None, Reason.MALFORMED)
+    check(all(isinstance(condition, HeightWindow | TimeWindow) for condition in leg.conditions), Reason.MALFORMED)
+
+
+def _check_balance(bundle: Bundle) -> None:
+    """A20. A reference has no value yet, so each occurrence counts as one unit of an unknown amount."""
+    surplus: Counter[tuple[str, OutputReference | None]] = Counter()
+    for operation in (operation for leg in bundle.legs for operation in leg.operations):
+        sign = 1 if operation.name == "burn" else -1
+        match operation.name, *operation.arguments:
+            case ("burn", str(asset), int(amount)) | ("mint", str(asset), _, int(amount)):
+                surplus[asset, None] += sign * amount
+            case ("burn", str(asset), OutputReference() as output) | (
+                "mint",
+                str(asset),
+                _,
+                OutputReference() as output,
+            ):
+                surplus[asset, output] += sign
+            case ("burn" | "mint", *_):
+                raise RejectedError(Reason.UNBALANCED)
+    check(not any(surplus.values()), Reason.UNBALANCED)
+
+
+def _flows_back(bundle: Bundle, rollup: RollupId) -> bool:
+    """Return whether references lead from the rollup through other rollups back to it (A15)."""
+    flows = {(bundle.legs[reference.leg].rollup, leg.rollup) for leg in bundle.legs for reference in leg.references}
+    reached: set[RollupId] = set()
+    for _ in bundle.legs:
+        reached |= {target for source, target in flows if source != target and source in {rollup, *reached}}
+    return rollup in reached
+
+
+def _check_envelope(bundle: Bundle, genesis: Genesis) -> None:
+    """A36."""
+    check(all(len(leg.entries) == 1 for leg in bundle.legs), Reason.MALFORMED)
+    windows = [condition for condition in bundle.legs[0].conditions if isinstance(condition, TimeWindow)]
+    valid_until = max((window.high_ms // 1_000 for window in windows), default=0)
+    check(1_000 * valid_until + 999 <= U64_MAX, Reason.MALFORMED)
+    inner = check_transactions([leg.entries[0] for leg in bundle.legs], EvmTerms(valid_until), genesis, ANVIL_VM)
+    conditions = (TimeWindow(0, 1_000 * valid_until + 999),) if valid_until else ()
+    for leg, rollup in zip(bundle.legs, inner.rollups, strict=True):
+        check(leg == Leg(rollup, bundle.payer, conditions, (), None, leg.entries), Reason.MALFORMED)
+
+
+def check_transactions(raws: Sequence[bytes], terms: EvmTerms, genesis: Genesis, vm: str) -> EvmBundle:
+    """Apply the four steps of A29 with the chain ids of the rollups that have the given VM."""
+    rollups: dict[int | None, RollupId] = {rollup.chain_id: rollup.id for rollup in genesis.rollups if rollup.vm == vm}
+    legs = tuple(decode_transaction(raw) for raw in raws)
+    for index, leg in enumerate(legs):
+        check(leg.chain_id in rollups, Reason.WRONG_CHAIN)
+        check(sum(each.gas for each in legs[: index + 1]) <= MAX_ITEM_GAS, Reason.OVERSIZE)
+        check(leg.max_fee >= BASE_FEE, Reason.UNDERPRICED)
+    check(all(condition.chain_id in rollups for condition in terms.conditions), Reason.WRONG_CHAIN)
+    next_nonces: dict[tuple[int | None, bytes], int] = {}
+    for leg in legs:
+        check(next_nonces.get((leg.chain_id, leg.sender), leg.nonce) == leg.nonce, Reason.BAD_BINDING)
+        next_nonces[leg.chain_id, leg.sender] = leg.nonce + 1
+    check(is_bound(genesis.chain_id, terms, legs), Reason.BAD_BINDING)
+    return EvmBundle(terms, legs, tuple(rollups[leg.chain_id] for leg in legs))
