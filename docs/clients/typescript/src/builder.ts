@@ -1,0 +1,132 @@
+/** Builds bundles from rollup names, and fills in the timeout and the access sets. */
+import type { Hex } from "viem";
+import {
+  bundleCodec,
+  isBytes,
+  type Access,
+  type Argument,
+  type Bundle,
+  type Condition,
+  type Operation,
+} from "./bundle.js";
+import { check } from "./codec.js";
+import { getNamespace, type Genesis } from "./genesis.js";
+
+const DEFAULT_VALID_HEIGHTS = 1000n;
+const DEFAULT_DECIDE_WITHIN = 64;
+const BUILT_IN_VMS = ["key_value", "transfer", "amm", "data"];
+
+export interface LegRequest {
+  /** A rollup's name, or `system` for a system item (A27). */
+  rollup: string;
+  /** Defaults to the payer. */
+  signer?: Hex;
+  conditions?: Condition[];
+  operations?: Operation[];
+  /** The keys that the leg may touch, in any order. If the bundle needs them (A7), they are derived for a built-in VM. */
+  access?: Access[];
+  /** The byte strings to publish on a data rollup (A22). */
+  entries?: Hex[];
+}
+
+export interface BundleRequest {
+  payer: Hex;
+  legs: LegRequest[];
+  channel?: number;
+  sequence: bigint;
+  /** The first and last heights that may include the bundle. The window defaults to 1,000 heights. */
+  validFrom: bigint;
+  validUntil?: bigint;
+  /** The timeout in blocks. Defaults to 64 if the bundle touches an external rollup (A21). */
+  decideWithin?: number;
+  deps?: Hex[];
+  noWait?: boolean;
+}
+
+/** Returns an operation, such as `operation("transfer", "gold", bob.address, 7n)`. specs/rpc.md lists the built-in ones. */
+export const operation = (name: string, ...args: Argument[]): Operation => ({ name, arguments: args });
+
+/** Returns the state key of an account's balance on a built-in VM. */
+export const balanceKey = (asset: string, address: Hex) => `balance/${asset}/${address.slice(2).toLowerCase()}`;
+
+/** Builds an unsigned bundle offline. Throws a MalformedError that names the first invalid field. */
+export function buildBundle(genesis: Genesis, request: BundleRequest): Bundle {
+  const { payer, sequence, validFrom, channel = 0, deps = [], noWait = false } = request;
+  const rollups = request.legs.map((leg) => genesis.rollups.find(({ name }) => name === leg.rollup));
+  const touchesExternal = rollups.some((rollup) => rollup?.kind === "external");
+  const legs = request.legs.map((leg, i) => {
+    const { signer = payer, conditions = [], operations = [], entries = [] } = leg;
+    const rollup = getNamespace(genesis, leg.rollup, `bundle.legs[${i}].rollup`);
+    const isBuiltIn = BUILT_IN_VMS.includes(rollups[i]?.vm ?? "");
+    const access = leg.access ?? (touchesExternal && isBuiltIn ? impliedAccess(signer, conditions, operations) : null);
+    const needsAccess = touchesExternal && rollups[i]?.kind === "embedded";
+    check(access || !needsAccess, `bundle.legs[${i}].access`, "given, because the bundle touches an external rollup");
+    return { rollup, signer, conditions, operations, access: access && mergeAccess(access), entries };
+  });
+  const validUntil = request.validUntil ?? validFrom + DEFAULT_VALID_HEIGHTS;
+  const decideWithin = request.decideWithin ?? (touchesExternal ? DEFAULT_DECIDE_WITHIN : 0);
+  const bundle = {
+    chainId: genesis.chainId,
+    payer,
+    channel,
+    sequence,
+    validFrom,
+    validUntil,
+    decideWithin,
+    deps,
+    legs,
+    noWait,
+  };
+  return bundleCodec.read(bundleCodec.write(bundle, "bundle"), "bundle");
+}
+
+/** Sorts an access set and lists each key once, for writing if any entry writes it. */
+function mergeAccess(access: Access[]): Access[] {
+  const written = new Set(access.filter(({ mode }) => mode === "write").map(({ key }) => key));
+  const merged = new Map(access.map((entry) => [entry.key, written.has(entry.key) ? write(entry.key) : entry]));
+  return [...merged.values()].sort((a, b) => (a.key < b.key ? -1 : 1));
+}
+
+const read = (key: string): Access => ({ key, mode: "read" });
+const write = (key: string): Access => ({ key, mode: "write" });
+
+/** Returns the keys that a leg on a built-in VM touches if it succeeds (specs/atomicity.md, "Built-in VMs"). */
+function impliedAccess(signer: Hex, conditions: Condition[], operations: Operation[]): Access[] {
+  const conditionKeys = conditions.flatMap((condition) => {
+    if (condition.kind === "nonceIs") return [write(`nonce/${signer.slice(2).toLowerCase()}`)];
+    return "key" in condition ? [read(condition.key)] : [];
+  });
+  return [...conditionKeys, ...operations.flatMap((entry) => operationKeys(signer, entry))];
+}
+
+/** An argument of the wrong type yields a wrong key, which is harmless because the operation then reverts. */
+function operationKeys(signer: Hex, { name, arguments: args }: Operation): Access[] {
+  const text = (i: number, value = args[i]) =>
+    typeof value === "object" && "text" in value ? value.text : String(value);
+  const address = (i: number, value = args[i]) => (isBytes(value) ? value : signer);
+  const balance = (asset: number, owner = signer) => write(balanceKey(text(asset), owner));
+  const reserve = (asset: number) => write(`pool/${[text(0), text(1)].sort().join("-")}/${text(asset)}`);
+  switch (name) {
+    case "set":
+    case "delete":
+    case "add":
+      return [write(text(0))];
+    case "read":
+      return [read(text(0))];
+    case "transfer":
+      return [balance(0), balance(0, address(1))];
+    case "burn":
+      return [balance(0)];
+    case "mint":
+      return [balance(0, address(1))];
+    case "read_balance":
+      return [read(balanceKey(text(0), address(1)))];
+    case "send":
+      return [balance(1)];
+    case "swap":
+    case "add_liquidity":
+      return [balance(0), balance(1), reserve(0), reserve(1)];
+    default:
+      return [];
+  }
+}

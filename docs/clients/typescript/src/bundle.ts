@@ -1,0 +1,110 @@
+/** The encoding, id and signatures of a bundle (specs/objects.md, "Bundles and items"). */
+import { bytesToHex, type Hex } from "viem";
+import * as c from "./codec.js";
+import { clientSigningBytes, hash, type Account } from "./crypto.js";
+import { MAX_U64 } from "./encoding.js";
+import { encodeItem, ItemKind, type SignedBundle } from "./item.js";
+
+const counter = c.bigUint(0n, MAX_U64 - 1n);
+
+const condition = c.union({
+  equals: [1n, c.struct({ key: c.stateKey, value: c.nullable(c.stateValue) })],
+  atLeast: [2n, c.struct({ key: c.stateKey, low: c.u64 })],
+  inRange: [3n, c.struct({ key: c.stateKey, low: c.u64, high: c.u64 })],
+  nonceIs: [4n, c.struct({ account: c.publicKey, nonce: counter })],
+  heightWindow: [5n, c.struct({ low: c.u64, high: c.u64 })],
+  timeWindow: [6n, c.struct({ lowMs: c.u64, highMs: c.u64 })],
+});
+export type Condition = c.Decoded<typeof condition>;
+
+/** The output of an earlier leg (A15). */
+export interface Reference {
+  leg: number;
+  output: string;
+}
+
+/** As in the JSON-RPC API, a string is bytes if it starts with `0x` and text otherwise. `{ text }` is always text. */
+export type Argument = bigint | string | { text: string } | Reference;
+
+export const isReference = (value: Argument): value is Reference => typeof value === "object" && "leg" in value;
+export const isBytes = (value: Argument | undefined): value is Hex =>
+  typeof value === "string" && value.startsWith("0x");
+
+const reference = c.struct<Reference>({ leg: c.u8, output: c.name });
+const [argumentText, argumentBytes] = [c.text(128), c.bytes(0, 1024)];
+const argument: c.Codec<Argument> = {
+  write(value, path) {
+    if (typeof value === "string")
+      return isBytes(value) ? argumentBytes.write(value, path) : argumentText.write(value, path);
+    if (typeof value !== "object" || value === null) return c.u64.write(value, path);
+    return isReference(value) ? reference.write(value, path) : argumentText.write(value.text, path);
+  },
+  read(value, path) {
+    if (typeof value === "bigint") return value;
+    if (typeof value !== "string") return (Array.isArray(value) ? reference : argumentBytes).read(value, path);
+    const text = argumentText.read(value, path);
+    return isBytes(text) ? { text } : text;
+  },
+};
+
+const operation = c.struct({ name: c.name, arguments: c.list(argument, 8) });
+export type Operation = c.Decoded<typeof operation>;
+
+const access = c.struct({ key: c.stateKey, mode: c.enumeration({ read: 0, write: 1 }) });
+export type Access = c.Decoded<typeof access>;
+
+export const leg = c.struct({
+  rollup: c.u32,
+  signer: c.publicKey,
+  conditions: c.list(condition, 64),
+  operations: c.refine(
+    c.list(operation, 64),
+    (operations) => operations.flatMap((entry) => entry.arguments).filter(isReference).length <= 32,
+    "limited to 32 references",
+  ),
+  access: c.nullable(c.ascending(c.list(access, 256), ({ key }) => key)),
+  entries: c.list(c.bytes(1, 65_536), 1024),
+});
+export type Leg = c.Decoded<typeof leg>;
+
+const header = {
+  payer: c.publicKey,
+  channel: c.uint(15),
+  sequence: counter,
+  validFrom: c.u64,
+  validUntil: c.u64,
+  decideWithin: c.uint(256),
+  deps: c.list(c.digest, 16),
+};
+export const bundleCodec = c.struct({ chainId: c.digest, ...header, legs: c.list(leg, 16, 1), noWait: c.bool });
+const idPreimage = c.struct({ ...header, legs: c.list(c.digest), noWait: c.bool });
+export type Bundle = c.Decoded<typeof bundleCodec>;
+
+export const legDigest = (fields: Leg): Hex => hash("LEG", c.serialize(leg, fields, "leg"));
+
+/** Returns the id, which covers everything except the signatures (A1). */
+export const bundleId = (bundle: Bundle): Hex =>
+  hash("BUNDLE", bundle.chainId, c.serialize(idPreimage, { ...bundle, legs: bundle.legs.map(legDigest) }, "bundle"));
+
+/** Returns the accounts that have to sign, in the order of their signatures. */
+export const requiredSigners = ({ payer, legs }: Bundle): Hex[] => [
+  ...new Set([payer, ...legs.map(({ signer }) => signer)].map((address) => address.toLowerCase() as Hex)),
+];
+
+/** Signs a bundle. `accounts` has to include the payer and the signer of every leg, in any order. */
+export async function signBundle(bundle: Bundle, accounts: Account[]): Promise<SignedBundle> {
+  const body = bundleCodec.write(bundle, "bundle");
+  const id = bundleId(bundle);
+  const signatures = [];
+  for (const address of requiredSigners(bundle)) {
+    const account = accounts.find((candidate) => candidate.address.toLowerCase() === address);
+    c.check(account, "accounts", `a list that includes the signer ${address}`);
+    signatures.push(
+      c.signature.write(bytesToHex(await account.sign(clientSigningBytes(id))), `signature of ${address}`),
+    );
+  }
+  const item = encodeItem(ItemKind.BUNDLE, body, signatures);
+  if (bundle.legs.some(({ rollup }) => rollup === 0)) return { id, kind: ItemKind.SYSTEM, legs: [], item };
+  const legs = bundle.legs.map((entry) => ({ rollup: entry.rollup, digest: legDigest(entry) }));
+  return { id, kind: ItemKind.BUNDLE, legs, item };
+}

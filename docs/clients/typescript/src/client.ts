@@ -1,0 +1,195 @@
+/** Talks to a node over JSON-RPC (specs/rpc.md) and verifies the outcomes that it reports. */
+import { toHex, type Hex } from "viem";
+import { buildBundle, type BundleRequest } from "./builder.js";
+import type { Bundle } from "./bundle.js";
+import { bytes } from "./codec.js";
+import { DroppedError, ensure, NotFinalError, RpcError, SimulationError, TransportError } from "./errors.js";
+import { getEvmRollup, type EvmBundle, type EvmLeg } from "./evm.js";
+import { decodeGenesis, type Genesis } from "./genesis.js";
+import type { SignedBundle } from "./item.js";
+import { verifyReceipt, verifyState, type ProvenState, type Receipt, type StateQuery } from "./proofs.js";
+
+const UNAVAILABLE = -32002;
+const LIMIT_EXCEEDED = -32005;
+const DROPPED_STATUSES = ["replaced", "expired", "evicted", "inadmissible"];
+const REQUEST_TIMEOUT_MS = 15_000;
+const POLL_INTERVAL_MS = 100;
+const MAX_BACKOFF_MS = 2000;
+const EVM_VALID_SECONDS = 120n;
+
+type Optional<T, Keys extends keyof T> = Omit<T, Keys> & Partial<Pick<T, Keys>>;
+
+export interface EvmBundleRequest extends Optional<Omit<EvmBundle, "legs">, "validUntil"> {
+  legs: Optional<EvmLeg, "nonce" | "gas">[];
+}
+
+interface StatusReport {
+  status: string;
+  reason: string | null;
+  proof: Hex | null;
+}
+
+interface Simulation {
+  status: string;
+  reason: string;
+  legs: { gasEstimate: Hex; error?: string | null }[];
+}
+
+async function post<T>(url: string, method: string, params: object, signal = AbortSignal.timeout(REQUEST_TIMEOUT_MS)) {
+  const body = JSON.stringify({ jsonrpc: "2.0", id: 1, method, params });
+  let response: { result?: T; error?: { code: number; message: string; data?: unknown } } | null;
+  try {
+    const headers = { "content-type": "application/json" };
+    response = await (await fetch(url, { method: "POST", headers, body, signal })).json();
+  } catch (cause) {
+    throw new TransportError(`${method} got no response from ${url}`, { cause });
+  }
+  if (response?.error) throw new RpcError(response.error.code, response.error.message, response.error.data);
+  if (response?.result === undefined) throw new TransportError(`${method} got no JSON-RPC response from ${url}`);
+  return response.result;
+}
+
+const parseBytes = (hex: Hex, path: string) => bytes(0, Infinity).write(hex, path) as Uint8Array;
+const hasCode = (error: unknown, code: number): error is RpcError => error instanceof RpcError && error.code === code;
+const mayHaveBeenProcessed = (error: unknown) => error instanceof TransportError || hasCode(error, UNAVAILABLE);
+const isTransient = (error: unknown) => mayHaveBeenProcessed(error) || hasCode(error, LIMIT_EXCEEDED);
+
+function suggestedDelayMs(error: unknown): number {
+  if (!hasCode(error, LIMIT_EXCEEDED)) return 0;
+  const data = error.data as { retry_after_ms?: number; retry_after_seconds?: number } | undefined;
+  return Number(data?.retry_after_ms ?? 1000 * (data?.retry_after_seconds ?? 0)) || 0;
+}
+
+export class Client {
+  /** `url` is the node's root, such as `http://127.0.0.1:8600`. Every proof is verified against `genesis`. */
+  constructor(
+    readonly url: string,
+    readonly genesis: Genesis,
+  ) {}
+
+  /** Fetches the genesis from the node. Without a `chainId` from a trusted source, the node could supply a false one. */
+  static async connect(url: string, { chainId }: { chainId?: Hex } = {}): Promise<Client> {
+    const result = await post<{ genesis: Hex }>(url, "seq_genesis", {});
+    const genesis = decodeGenesis(parseBytes(result.genesis, "genesis"));
+    ensure(
+      genesis.chainId === (chainId?.toLowerCase() ?? genesis.chainId),
+      `the node is on the network ${genesis.chainId}`,
+    );
+    return new Client(url, genesis);
+  }
+
+  /** Calls any method and returns its unverified result. Throws an RpcError or a TransportError. */
+  request<T>(method: string, params: object = {}): Promise<T> {
+    return post<T>(this.url, method, params);
+  }
+
+  /** Builds a bundle with the payer's next sequence number and the current height, unless they are given. */
+  async prepareBundle(request: Optional<BundleRequest, "sequence" | "validFrom">): Promise<Bundle> {
+    // Building first reports an invalid field by its own path.
+    const { payer, channel } = buildBundle(this.genesis, { ...request, sequence: 0n, validFrom: 0n });
+    const account = await this.request<{ height: number; pending_sequences: number[] }>("seq_getAccount", {
+      address: payer,
+    });
+    const { sequence = BigInt(account.pending_sequences[channel]!), validFrom = BigInt(account.height) } = request;
+    return buildBundle(this.genesis, { ...request, sequence, validFrom });
+  }
+
+  /**
+   * Fills in the missing nonces and gas limits of an EVM bundle, and a deadline of two minutes.
+   *
+   * Throws a SimulationError if a gas limit is missing and the legs would abort. The simulation ignores the conditions.
+   */
+  async prepareEvmBundle({ legs: requests, validUntil, conditions }: EvmBundleRequest): Promise<EvmBundle> {
+    const txs = requests.map(({ rollup, account, to, data, value = 0n, gas }, i) => {
+      const chainId = toHex(getEvmRollup(this.genesis, rollup, `bundle.legs[${i}].rollup`).evmChainId);
+      return {
+        chainId,
+        from: account.address,
+        to,
+        data,
+        value: toHex(value),
+        gas: gas === undefined ? gas : toHex(gas),
+      };
+    });
+    // eth_estimateGas would run each leg alone, without the effects and messages of the earlier legs.
+    const needsGas = requests.some(({ gas }) => gas === undefined);
+    const simulation = needsGas ? await this.request<Simulation>("seq_simulateRawBundle", [{ txs }]) : null;
+    if (simulation && simulation.status !== "committed") {
+      throw new SimulationError(
+        `${simulation.reason}: ${simulation.legs.find(({ error }) => error)?.error ?? "aborted"}`,
+      );
+    }
+
+    const legs: EvmLeg[] = [];
+    const nextNonces = new Map<string, number>();
+    for (const [i, leg] of requests.entries()) {
+      const sender = `${leg.rollup}/${leg.account.address.toLowerCase()}`;
+      const endpoint = `${this.url.replace(/\/$/, "")}/evm/${leg.rollup}`;
+      const count = () => post<Hex>(endpoint, "eth_getTransactionCount", [leg.account.address, "pending"]);
+      const nonce = leg.nonce ?? nextNonces.get(sender) ?? Number(await count());
+      nextNonces.set(sender, nonce + 1);
+      legs.push({ ...leg, nonce, gas: leg.gas ?? BigInt(simulation!.legs[i]!.gasEstimate) });
+    }
+    // The deadline is compared with block time, and the user's clock may be wrong.
+    validUntil ??=
+      BigInt((await this.request<{ time_ms: number }>("seq_getBlock")).time_ms) / 1000n + EVM_VALID_SECONDS;
+    return { legs, validUntil, conditions };
+  }
+
+  /**
+   * Sends a bundle and returns its verified receipt, whose status is `committed` or `aborted`.
+   *
+   * It retries while the node is overloaded or unreachable, and resends the bundle if the node has lost it. Calling it
+   * again with the same bundle is safe, on any node.
+   *
+   * @throws RpcError if the node rejects the bundle. `data.reason` is a code from specs/objects.md.
+   * @throws DroppedError if the node reports it as replaced, expired, evicted or inadmissible.
+   * @throws NotFinalError after `timeoutMs`. The bundle may still commit.
+   * @throws VerificationError or MalformedError if the node's proof is false.
+   */
+  async sendAndWait(bundle: SignedBundle, { timeoutMs = 60_000 } = {}): Promise<Receipt> {
+    const deadline = performance.now() + timeoutMs;
+    const remainingMs = () => Math.max(0, Math.ceil(deadline - performance.now()));
+    const call = <T>(method: string, params: object) =>
+      post<T>(this.url, method, params, AbortSignal.timeout(Math.min(remainingMs(), REQUEST_TIMEOUT_MS)));
+
+    let [needsSending, mayBeInFlight, failures] = [true, false, 0];
+    let lastError: unknown;
+    while (remainingMs() > 0) {
+      let sendError: unknown;
+      try {
+        if (needsSending) {
+          sendError = await call("seq_sendTransaction", { transaction: { item: bundle.item } }).then(
+            () => undefined,
+            (error: unknown) => error,
+          );
+          mayBeInFlight ||= sendError === undefined || mayHaveBeenProcessed(sendError);
+        }
+        // A node also rejects a bundle that it has already executed, so only the status tells whether a rejection is final.
+        const { status, reason, proof } = await call<StatusReport>("seq_getTransactionReceipt", { id: bundle.id });
+        if (proof) return verifyReceipt(this.genesis, parseBytes(proof, "proof"), bundle);
+        const isDropped = DROPPED_STATUSES.includes(status);
+        needsSending = isDropped || status === "unknown";
+        if (needsSending && sendError) throw sendError;
+        if (isDropped) throw new DroppedError(bundle.id, status, reason ?? "");
+        failures = 0;
+      } catch (error) {
+        // An earlier copy may still be ordered although the node rejects this one.
+        if (!isTransient(error) && !(error === sendError && mayBeInFlight)) throw error;
+        [lastError, failures] = [error, failures + 1];
+      }
+      const backoffMs = Math.min(POLL_INTERVAL_MS * 2 ** failures, MAX_BACKOFF_MS);
+      const delayMs = Math.max(backoffMs, failures > 0 ? suggestedDelayMs(lastError) : 0);
+      await new Promise((resolve) => setTimeout(resolve, Math.min(delayMs, remainingMs())));
+    }
+    throw new NotFinalError(bundle.id, { cause: lastError });
+  }
+
+  /** Returns the verified value of a state key. Without a height, check that the result's `height` is recent enough. */
+  async getState(query: StateQuery): Promise<ProvenState> {
+    const { rollup, key } = query;
+    const height = query.height === undefined ? undefined : Number(query.height);
+    const { proof } = await this.request<{ proof: Hex }>("seq_getProof", { kind: "state", rollup, key, height });
+    return verifyState(this.genesis, parseBytes(proof, "proof"), query);
+  }
+}

@@ -1,0 +1,66 @@
+import type { Hex } from "viem";
+
+/** A value or its encoding violates specs/objects.md. `path` names the field, as in `bundle.legs[0].signer`. */
+export class MalformedError extends Error {
+  override name = "MalformedError";
+  constructor(
+    readonly path: string,
+    detail: string,
+  ) {
+    super(`${path}: ${detail}`);
+  }
+}
+
+/** A well-formed proof is false, or proves something other than what was asked for. */
+export class VerificationError extends Error {
+  override name = "VerificationError";
+}
+
+/** A node answered with an error. specs/rpc.md lists the codes and their `data`. */
+export class RpcError extends Error {
+  override name = "RpcError";
+  constructor(
+    readonly code: number,
+    message: string,
+    readonly data?: unknown,
+  ) {
+    super(message);
+  }
+}
+
+/** A request got no JSON-RPC response. The node may have processed it. */
+export class TransportError extends Error {
+  override name = "TransportError";
+}
+
+/** The node gave up on a bundle. This is the node's word and has no proof. */
+export class DroppedError extends Error {
+  override name = "DroppedError";
+  constructor(
+    readonly id: Hex,
+    readonly status: string,
+    readonly reason: string,
+  ) {
+    super(`bundle ${id} is ${status}${reason ? `: ${reason}` : ""}`);
+  }
+}
+
+/** The wait ended without an outcome. The bundle may still commit, so send the same one again rather than a new one. */
+export class NotFinalError extends Error {
+  override name = "NotFinalError";
+  constructor(
+    readonly id: Hex,
+    options?: ErrorOptions,
+  ) {
+    super(`bundle ${id} is not final yet and may still commit`, options);
+  }
+}
+
+/** The simulation that estimates the gas of an EVM bundle aborted. Nothing was sent. */
+export class SimulationError extends Error {
+  override name = "SimulationError";
+}
+
+export function ensure(condition: unknown, message: string): asserts condition {
+  if (!condition) throw new VerificationError(message);
+}

@@ -1,0 +1,136 @@
+/** Binds and signs bundles of Ethereum transactions (specs/evm.md). */
+import { concat, encodeAbiParameters, keccak256, pad, parseAbiParameters, toHex, zeroAddress, zeroHash } from "viem";
+import type { Address, Hex, LocalAccount } from "viem";
+import * as c from "./codec.js";
+import { MAX_U64 } from "./encoding.js";
+import type { Genesis, Rollup } from "./genesis.js";
+import { encodeItem, ItemKind, type SignedBundle } from "./item.js";
+
+export const MARKER = "0x000000000000000000000000000000000000b0d1";
+const BASE_FEE = 10n ** 9n;
+const BINDING = parseAbiParameters(
+  "bytes32, uint64, bytes32, (uint256 chainId, address from, uint64 nonce, uint64 gas, bytes to, uint256 value, bytes32 dataHash)[]",
+);
+
+const CONDITION_KINDS = {
+  blockNumberMin: 1,
+  blockNumberMax: 2,
+  timestampMin: 3,
+  timestampMax: 4,
+  storage: 5,
+  balance: 6,
+  nonce: 7,
+  codeHash: 8,
+};
+
+/** A condition that aborts the bundle unless it holds before the first leg (A31). */
+export type EvmCondition = { rollup: string; value: bigint | Hex } & (
+  | { kind: "blockNumberMin" | "blockNumberMax" | "timestampMin" | "timestampMax" }
+  | { kind: "balance" | "nonce" | "codeHash"; address: Address }
+  | { kind: "storage"; address: Address; slot: bigint | Hex }
+);
+
+const condition = c.struct({
+  chainId: c.u64,
+  kind: c.uint(8, 1),
+  value: c.digest,
+  address: c.bytes(20),
+  slot: c.digest,
+});
+export const evmBody = c.struct({ validUntil: c.u64, conditions: c.list(condition, 256) });
+export type EvmBody = c.Decoded<typeof evmBody>;
+const transactions = c.list(c.bytes(1, 65_536), 16, 1);
+
+export interface EvmLeg {
+  /** The name of an embedded EVM rollup. */
+  rollup: string;
+  account: Pick<LocalAccount, "address" | "signTransaction">;
+  nonce: number;
+  gas: bigint;
+  /** Omitted for a contract creation. */
+  to?: Address;
+  data?: Hex;
+  value?: bigint;
+}
+
+export interface EvmBundle {
+  legs: EvmLeg[];
+  /** The last block timestamp, in seconds, at which the bundle may execute. */
+  validUntil: bigint;
+  conditions?: EvmCondition[];
+}
+
+/** The fields of a transaction that the binding covers. */
+export interface BoundFields extends Omit<EvmLeg, "rollup" | "account" | "nonce"> {
+  chainId: bigint;
+  from: Address;
+  nonce: bigint;
+}
+
+export function getEvmRollup({ rollups }: Genesis, name: string, path: string): Rollup {
+  const candidates = rollups.filter(({ vm, kind }) => vm === "evm" && kind === "embedded");
+  const found = candidates.find((rollup) => rollup.name === name);
+  c.check(found, path, `an embedded EVM rollup (${candidates.map((rollup) => rollup.name).join(", ")})`);
+  return found;
+}
+
+const word = (value: bigint | number | Hex) => (typeof value === "string" ? pad(value) : toHex(value, { size: 32 }));
+
+/** Returns the hash that every leg signs, which makes the leg invalid outside this bundle and this network (A30). */
+export function evmBinding(networkId: Hex, { validUntil, conditions }: EvmBody, legs: BoundFields[]): Hex {
+  const words = conditions.flatMap(({ chainId, kind, value, address, slot }) =>
+    [chainId, kind, value, address, slot].map(word),
+  );
+  const extra = conditions.length > 0 ? keccak256(concat(words)) : zeroHash;
+  const bound = legs.map((leg) => ({
+    ...leg,
+    to: leg.to ?? "0x",
+    value: leg.value ?? 0n,
+    dataHash: keccak256(leg.data ?? "0x"),
+  }));
+  return keccak256(encodeAbiParameters(BINDING, [networkId, validUntil, extra, bound]));
+}
+
+/** Signs every leg offline, at the fixed base fee. Throws a MalformedError that names the first invalid field. */
+export async function signEvmBundle(genesis: Genesis, bundle: EvmBundle): Promise<SignedBundle> {
+  // A deadline of 0 would denote a plain transaction.
+  c.bigUint(1n, MAX_U64).write(bundle.validUntil, "bundle.validUntil");
+  c.check(bundle.legs.length >= 1 && bundle.legs.length <= 16, "bundle.legs", "a list of 1..16 elements");
+  const conditions = (bundle.conditions ?? []).map((entry, i) => ({
+    chainId: getEvmRollup(genesis, entry.rollup, `bundle.conditions[${i}].rollup`).evmChainId,
+    kind: CONDITION_KINDS[entry.kind],
+    value: word(entry.value),
+    address: "address" in entry ? entry.address : zeroAddress,
+    slot: "slot" in entry ? word(entry.slot) : zeroHash,
+  }));
+  const fields = { validUntil: bundle.validUntil, conditions };
+  const body = evmBody.write(fields, "bundle");
+  const legs = bundle.legs.map((leg, i) => {
+    const { id, evmChainId } = getEvmRollup(genesis, leg.rollup, `bundle.legs[${i}].rollup`);
+    return { ...leg, namespace: id, chainId: evmChainId, from: leg.account.address, nonce: BigInt(leg.nonce) };
+  });
+
+  const accessList = [{ address: MARKER, storageKeys: [evmBinding(genesis.chainId, fields, legs)] }] as const;
+  const common = { type: "eip1559", maxFeePerGas: BASE_FEE, maxPriorityFeePerGas: 0n, accessList } as const;
+  const signed: Hex[] = [];
+  for (const { account, chainId, nonce, gas, to, data, value } of legs) {
+    signed.push(
+      await account.signTransaction({
+        ...common,
+        chainId: Number(chainId),
+        nonce: Number(nonce),
+        gas,
+        to,
+        data,
+        value,
+      }),
+    );
+  }
+  const hashes = signed.map((transaction) => keccak256(transaction));
+  return {
+    id: keccak256(concat(hashes)),
+    kind: ItemKind.EVM_BUNDLE,
+    legs: legs.map(({ namespace }, i) => ({ rollup: namespace, digest: hashes[i]! })),
+    item: encodeItem(ItemKind.EVM_BUNDLE, body, transactions.write(signed, "bundle.legs")),
+  };
+}

@@ -1,0 +1,12 @@
+export { balanceKey, buildBundle, operation, type BundleRequest, type LegRequest } from "./builder.js";
+export { bundleId, requiredSigners, signBundle } from "./bundle.js";
+export type { Access, Argument, Bundle, Condition, Leg, Operation, Reference } from "./bundle.js";
+export { Client, type EvmBundleRequest } from "./client.js";
+export type { StateValue } from "./codec.js";
+export { seedToAccount, type Account } from "./crypto.js";
+export { DroppedError, MalformedError, NotFinalError, RpcError, SimulationError } from "./errors.js";
+export { TransportError, VerificationError } from "./errors.js";
+export { signEvmBundle, type EvmBundle, type EvmCondition, type EvmLeg } from "./evm.js";
+export { decodeGenesis, type Genesis, type Rollup } from "./genesis.js";
+export type { ItemIdentity, SignedBundle } from "./item.js";
+export { verifyReceipt, verifyState, type ProvenState, type Receipt, type StateQuery } from "./proofs.js";

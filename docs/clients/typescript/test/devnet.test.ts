@@ -1,0 +1,176 @@
+/** Needs RPC, the URL of a devnet with the rollups that tests/integration/applications/test_typescript_client.py names. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { createPublicClient, http, parseEther, toHex, zeroHash, type Hex } from "viem";
+import { privateKeyToAccount } from "viem/accounts";
+import {
+  balanceKey,
+  Client,
+  MalformedError,
+  operation,
+  seedToAccount,
+  signBundle,
+  signEvmBundle,
+} from "sequencer-client";
+import { VerificationError, verifyReceipt, verifyState } from "sequencer-client";
+import type { Account, EvmBundleRequest, EvmCondition, LegRequest, Receipt } from "sequencer-client";
+
+const url = process.env.RPC!;
+const client = await Client.connect(url);
+const { genesis } = client;
+const seeds = await client.request<{ seed: Hex }[]>("dev_accounts");
+const [alice, bob] = seeds.map(({ seed }) => seedToAccount(seed)) as [Account, Account];
+const account = privateKeyToAccount("0xac0974bec39a17e36ba4a6b4d238ff944bacb478cbed5efcae784d7bf4f2ff80"); // anvil's first
+
+const newAddress = (size = 32) => toHex(crypto.getRandomValues(new Uint8Array(size)));
+const sign = async (...legs: LegRequest[]) =>
+  signBundle(await client.prepareBundle({ payer: alice.address, legs }), [bob, alice]);
+const send = async (...legs: LegRequest[]) => client.sendAndWait(await sign(...legs));
+const sendEvm = async (request: EvmBundleRequest) =>
+  client.sendAndWait(await signEvmBundle(genesis, await client.prepareEvmBundle(request)));
+const pay = (rollup: string, to: Hex, amount: bigint) => ({
+  rollup,
+  operations: [operation("transfer", "gold", to, amount)],
+});
+const goldAfter = async ({ decidedHeight: height }: Receipt, rollup: string, owner: Hex) =>
+  (await client.getState({ rollup, key: balanceKey("gold", owner), height })).value;
+const ether = (rollup: string, address: Hex) =>
+  createPublicClient({ transport: http(`${url}/evm/${rollup}`) }).getBalance({ address });
+const isRefusal = (error: unknown) => error instanceof VerificationError || error instanceof MalformedError;
+
+function* withOneBitFlipped(data: Uint8Array) {
+  for (let i = 0; i < data.length; i++) yield data.map((byte, j) => (i === j ? byte ^ (1 << (i % 8)) : byte));
+}
+
+test("a bundle with two signers, conditions and a reference commits on both rollups", async () => {
+  const carol = newAddress();
+  const receipt = await send(
+    {
+      ...pay("alpha", carol, 7n),
+      conditions: [
+        { kind: "equals", key: balanceKey("gold", carol), value: null },
+        { kind: "inRange", key: balanceKey("gold", alice.address), low: 7n, high: 2n ** 64n - 1n },
+        { kind: "heightWindow", low: 0n, high: 2n ** 32n },
+        { kind: "timeWindow", lowMs: genesis.timeMs, highMs: 2n ** 63n },
+      ],
+    },
+    {
+      rollup: "beta",
+      signer: bob.address,
+      operations: [operation("transfer", "gold", carol, { leg: 0, output: "amount" })],
+    },
+  );
+  assert.equal(receipt.status, "committed");
+  assert.deepEqual([await goldAfter(receipt, "alpha", carol), await goldAfter(receipt, "beta", carol)], [7n, 7n]);
+});
+
+test("a false condition aborts every leg", async () => {
+  const carol = newAddress();
+  const conditions = [{ kind: "atLeast", key: balanceKey("gold", carol), low: 1n } as const];
+  const receipt = await send(pay("alpha", carol, 7n), { rollup: "beta", conditions });
+  assert.deepEqual([receipt.status, receipt.reason], ["aborted", "NO:beta:TOO_LOW@legs[1].conditions[0]"]);
+  assert.equal(await goldAfter(receipt, "alpha", carol), null);
+});
+
+test("derived access sets suffice for every built-in operation in a bundle with an external rollup", async () => {
+  const gamma = BigInt(genesis.rollups.find(({ name }) => name === "gamma")!.id);
+  const operations = [
+    operation("set", "kv/a", "0x01"),
+    operation("delete", "kv/b"),
+    operation("add", "kv/c", 1n),
+    operation("read", { text: "kv/d" }),
+    operation("transfer", "gold", newAddress(), 1n),
+    operation("read_balance", "gold", newAddress()),
+    operation("burn", "gold", 2n),
+    operation("mint", "gold", newAddress(), 2n),
+    operation("send", gamma, "gold", newAddress(), 1n),
+    operation("swap", "silver", "gold", 100n, 1n),
+    operation("add_liquidity", "gold", "silver", 5n, 5n),
+  ];
+  // One leg per operation keeps the keys of one from hiding a key that another lacks.
+  const receipt = await send(
+    ...operations.map((entry) => ({ rollup: "beta", operations: [entry] })),
+    { rollup: "alpha", conditions: [{ kind: "nonceIs", account: alice.address, nonce: 0n }] },
+    { rollup: "alpha", conditions: [{ kind: "equals", key: "kv/e", value: null }] },
+    pay("gamma", newAddress(), 1n),
+  );
+  assert.deepEqual([receipt.status, receipt.reason], ["committed", ""]);
+  assert.ok(receipt.decidedHeight > receipt.height);
+});
+
+test("a data leg and a system item commit", async () => {
+  assert.equal((await send({ rollup: "blobs", entries: ["0xc0ffee"] })).status, "committed");
+  const receipt = await send({ rollup: "system", operations: [operation("pay", bob.address, 1n)] });
+  assert.deepEqual([receipt.status, receipt.legs], ["committed", []]);
+});
+
+test("sending a bundle again returns its outcome, and a rival with its sequence number is rejected", async () => {
+  const [bundle, rival] = [await sign(pay("alpha", bob.address, 1n)), await sign(pay("alpha", bob.address, 2n))];
+  const { height } = await client.sendAndWait(bundle);
+  assert.equal((await client.sendAndWait(bundle)).height, height);
+  await assert.rejects(client.sendAndWait(rival), { name: "RpcError", code: -32003, message: /SEQUENCE_USED/ });
+});
+
+test("a bundle behind a gap in the sequence numbers times out", async () => {
+  const bundle = await client.prepareBundle({
+    payer: alice.address,
+    channel: 3,
+    sequence: 1n,
+    legs: [{ rollup: "alpha" }],
+  });
+  await assert.rejects(client.sendAndWait(await signBundle(bundle, [alice]), { timeoutMs: 300 }), {
+    name: "NotFinalError",
+  });
+});
+
+test("a proof is refused for another request or network, and after a change to any byte", async () => {
+  const bundle = await sign(pay("alpha", bob.address, 1n), pay("beta", bob.address, 1n));
+  const { proof } = await client.sendAndWait(bundle);
+  assert.throws(() => verifyReceipt(genesis, proof, { ...bundle, id: zeroHash }), /another item/);
+  assert.throws(() => verifyReceipt(genesis, proof, { ...bundle, legs: bundle.legs.slice(1) }), /other legs/);
+  assert.throws(() => verifyReceipt({ ...genesis, chainId: zeroHash }, proof, bundle), /another network/);
+  for (const changed of withOneBitFlipped(proof))
+    assert.throws(() => verifyReceipt(genesis, changed, bundle), isRefusal);
+
+  const query = { rollup: "alpha", key: balanceKey("gold", bob.address) };
+  const state = await client.getState(query);
+  assert.throws(() => verifyState(genesis, state.proof, { ...query, rollup: "beta" }), /another key/);
+  assert.throws(() => verifyState(genesis, state.proof, { ...query, key: "kv/a" }), /another key/);
+  assert.throws(() => verifyState(genesis, state.proof, { ...query, height: state.height + 1n }), /another height/);
+  await assert.rejects(Client.connect(url, { chainId: zeroHash }), VerificationError);
+});
+
+test("an EVM bundle with true conditions commits on both chains, also when it is sent again", async () => {
+  const to = newAddress(20);
+  const conditions: EvmCondition[] = [
+    { rollup: "evm-b", kind: "balance", address: to, value: 0n },
+    { rollup: "evm-a", kind: "storage", address: to, slot: 1n, value: zeroHash },
+    { rollup: "evm-a", kind: "timestampMin", value: 1n },
+  ];
+  const legs = ["evm-a", "evm-b", "evm-a"].map((rollup) => ({ rollup, account, to, value: 5n }));
+  const bundle = await signEvmBundle(
+    genesis,
+    await client.prepareEvmBundle({ legs: [...legs, { rollup: "evm-b", account }], conditions }),
+  );
+  assert.equal((await client.sendAndWait(bundle)).status, "committed");
+  assert.equal((await client.sendAndWait(bundle)).status, "committed");
+  assert.deepEqual([await ether("evm-a", to), await ether("evm-b", to)], [10n, 5n]);
+});
+
+test("an EVM bundle that would abort is sent only with explicit gas limits, and then aborts on both chains", async () => {
+  const to = newAddress(20);
+  const legs = [
+    { rollup: "evm-a", account, to, value: parseEther("1") },
+    { rollup: "evm-b", account, data: "0x5f5ffd" as const }, // The constructor reverts.
+  ];
+  await assert.rejects(sendEvm({ legs }), { name: "SimulationError", message: /NO:evm-b:REVERT@legs\[1\]/ });
+  const receipt = await sendEvm({ legs: legs.map((leg) => ({ ...leg, gas: 100_000n })) });
+  assert.deepEqual([receipt.status, receipt.reason], ["aborted", "NO:evm-b:REVERT@legs[1]"]);
+  assert.equal(await ether("evm-a", to), 0n);
+});
+
+test("a false EVM condition aborts the bundle", async () => {
+  const conditions = [{ rollup: "evm-b", kind: "blockNumberMax", value: 0n } as const];
+  const receipt = await sendEvm({ legs: [{ rollup: "evm-a", account, to: account.address }], conditions });
+  assert.deepEqual([receipt.status, receipt.reason], ["aborted", "NO:evm-b:CONDITION@conditions[0]"]);
+});

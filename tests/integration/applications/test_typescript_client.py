@@ -1,0 +1,82 @@
+"""The TypeScript client in docs/clients/typescript, which is a second implementation of the client's rules."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.support.devnet import COMMAND_TIMEOUT_SECONDS, start_devnet
+from tests.support.repository import ROOT
+from tests.support.tools import NODE_MODULES, needs_node
+
+pytestmark = needs_node
+
+SOURCE = ROOT / "docs/clients/typescript"
+TSC = NODE_MODULES / "typescript/bin/tsc"
+ROLLUPS = "alpha:transfer,beta:amm,gamma:transfer:executors=1,blobs:data,evm-a:evm,evm-b:evm"
+
+
+def run_node(directory: Path, *arguments: str | Path, **environment: str) -> str:
+    """Return the output of a Node.js program, which must succeed."""
+    result = subprocess.run(
+        ["node", *arguments],
+        cwd=directory,
+        env={**os.environ, **environment},
+        capture_output=True,
+        text=True,
+        timeout=COMMAND_TIMEOUT_SECONDS,
+        check=False,
+    )
+    assert result.returncode == 0, result.stdout + result.stderr
+    return result.stdout
+
+
+@pytest.fixture(scope="module")
+def package(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A compiled copy of the package and its tests."""
+    directory = tmp_path_factory.mktemp("typescript") / "package"
+    shutil.copytree(SOURCE, directory, ignore=shutil.ignore_patterns("dist", "node_modules"))
+    (directory / "node_modules").symlink_to(NODE_MODULES)
+    run_node(directory, TSC, "-p", "test")
+    return directory
+
+
+@pytest.fixture(scope="module")
+def rpc_url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    with start_devnet(tmp_path_factory.mktemp("devnet"), "--validators", "1", "--rollups", ROLLUPS) as devnet:
+        yield devnet.ready["validators"][0]["rpc"]
+
+
+def test_library_type_checks_with_only_the_apis_of_a_browser(package: Path) -> None:
+    run_node(package, TSC, "--noEmit")
+
+
+def test_package_pins_the_versions_that_are_tested() -> None:
+    manifest = json.loads((SOURCE / "package.json").read_text())
+    installed = json.loads((ROOT / "package.json").read_text())["devDependencies"]
+    assert {**manifest["dependencies"], **manifest["devDependencies"]}.items() <= installed.items()
+
+
+def test_wait_ends_correctly_when_a_node_fails_or_lies(package: Path) -> None:
+    run_node(package, "dist/test/waiting.test.js")
+
+
+@pytest.mark.slow
+def test_bundles_commit_and_abort_on_a_devnet_with_verified_receipts(package: Path, rpc_url: str) -> None:
+    run_node(package, "dist/test/devnet.test.js", RPC=rpc_url)
+
+
+@pytest.mark.slow
+def test_examples_in_the_readme_commit(package: Path, rpc_url: str) -> None:
+    program = "".join(re.findall(r"```js\n(.*?)```", (SOURCE / "README.md").read_text(), re.DOTALL))
+    (package / "readme.js").write_text(program.replace("http://127.0.0.1:8600", rpc_url))
+    *statuses, balance = run_node(package, "readme.js", NO_COLOR="1").split()
+    assert statuses == ["committed"] * 3
+    assert re.fullmatch(r"\d+n", balance)
