@@ -12,7 +12,7 @@ import json
 import re
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, TypeAlias, TypeVar
 
 import msgspec
 
@@ -177,6 +177,11 @@ def read_text(value: object, path: str, max_bytes: int = MAX_KEY_BYTES) -> str:
     return value
 
 
+def documented_as(*forms: object) -> msgspec.Meta:
+    """Annotate a loosely typed field with the types that its JSON can have. Only the OpenRPC document uses them."""
+    return msgspec.Meta(extra={"forms": forms})
+
+
 class StrictStruct(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     """Base class of the structs that clients send. Unknown fields are rejected, so a typo is never ignored."""
 
@@ -229,3 +234,5 @@ else:
     ReasonText = make_scalar("ReasonText", read_text, max_bytes=MAX_REASON_BYTES)
     StateKey = make_scalar("StateKey", validate_key)
     Identifier = make_scalar("Identifier", validate_name)
+
+StateValueText: TypeAlias = Annotated[str, documented_as(Amount, Hex)]

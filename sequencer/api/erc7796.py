@@ -8,11 +8,11 @@ log (A10). Options that have no equivalent are rejected, so that a client never 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from typing import Annotated, Any
 
 import msgspec
 
-from sequencer.api.encoding import Hex32, StateKey, StrictStruct, from_json, read_amount, read_hex
+from sequencer.api.encoding import Hex32, StateKey, StrictStruct, documented_as, from_json, read_amount, read_hex
 from sequencer.api.ethereum import read_address, read_data, read_quantity
 from sequencer.codec import U64_MAX
 from sequencer.errors import DecodeError
@@ -38,7 +38,7 @@ class ConditionLimitError(DecodeError):
 class ConditionalOptions(StrictStruct, frozen=True, rename="camel"):
     """The ERC-7796 options object. Bounds are inclusive, and are numbers, decimal strings or hex quantities."""
 
-    known_accounts: dict[str, Any] = msgspec.field(default_factory=dict)
+    known_accounts: dict[str, Annotated[Any, documented_as(dict[str, Any])]] = msgspec.field(default_factory=dict)
     """Maps an address to the expected `balance`, `nonce` and state keys."""
     block_number_min: int | str | None = None
     block_number_max: int | str | None = None

@@ -1,10 +1,13 @@
-"""JSON-RPC error codes and the exception that carries one. `specs/rpc.md` lists the `data` of each code."""
+"""JSON-RPC error codes, the `data` of each, and the exception that carries them."""
 
 from __future__ import annotations
 
 import enum
 from collections.abc import Mapping
+from typing import Literal, NotRequired, TypedDict
 
+from sequencer.api.encoding import Hex32
+from sequencer.api.results import BundleStatus, FailureInfo, TransactionInfo
 from sequencer.errors import SequencerError
 
 
@@ -12,12 +15,15 @@ class ErrorCode(enum.IntEnum):
     """The five standard JSON-RPC 2.0 codes, followed by the codes of this API."""
 
     PARSE_ERROR = -32700
+    """The body is not one strict JSON text within the limits."""
     INVALID_REQUEST = -32600
     """The body is not a JSON-RPC 2.0 request, or the HTTP request was rejected."""
     METHOD_NOT_FOUND = -32601
+    """The method does not exist on this network or endpoint."""
     INVALID_PARAMS = -32602
     """`data.path` names the missing, unknown or invalid field."""
     INTERNAL_ERROR = -32603
+    """The node failed."""
     SERVER_ERROR = -32000
     """An Ethereum method failed. The message starts with geth's wording."""
     NOT_FOUND = -32001
@@ -27,6 +33,7 @@ class ErrorCode(enum.IntEnum):
     REJECTED = -32003
     """The transaction was rejected for `data.reason` at the field `data.path`."""
     UNSUPPORTED = -32004
+    """This version does not support the request."""
     LIMIT_EXCEEDED = -32005
     """`data.limit` names the limit."""
     NOT_EXECUTED = -32006
@@ -39,6 +46,90 @@ class ErrorCode(enum.IntEnum):
     """The transaction `data.id` was submitted but did not become final in time."""
     PRUNED_HISTORY = 4444
     """The node does not have an old block of an EVM rollup."""
+
+
+class FieldData(TypedDict):
+    """The invalid field and what is wrong with it."""
+
+    path: str
+    detail: NotRequired[str]
+
+
+class NotFoundData(TypedDict):
+    """Why the node does not have the data, and the range of heights that it has."""
+
+    reason: Literal["unknown", "pruned", "future"]
+    oldest_height: NotRequired[int]
+    height: NotRequired[int]
+
+
+class RejectedData(TypedDict):
+    """Why a transaction was rejected. After a preflight, the fields from `rollup` on describe the failures."""
+
+    reason: str
+    path: str
+    detail: str
+    id: NotRequired[Hex32]
+    record: NotRequired[TransactionInfo]
+    """Present if the node already knows the transaction."""
+    rollup: NotRequired[str]
+    code: NotRequired[str]
+    expected: NotRequired[str]
+    actual: NotRequired[str]
+    other_failures: NotRequired[list[FailureInfo]]
+
+
+class UnsupportedData(TypedDict):
+    """The route to use instead, and its query parameter."""
+
+    path: str
+    query: str
+
+
+class LimitData(TypedDict):
+    """The limit that was exceeded and, if waiting helps, the suggested delay."""
+
+    limit: str
+    retry_after_seconds: NotRequired[int]
+    retry_after_ms: NotRequired[int]
+    reason: NotRequired[str]
+    path: NotRequired[str]
+    detail: NotRequired[str]
+
+
+class NotExecutedData(TypedDict):
+    """An external rollup and the names of its executors."""
+
+    reason: Literal["not_executed"]
+    rollup: str
+    executors: list[str]
+
+
+class NotFinalData(TypedDict):
+    """The transaction that was submitted."""
+
+    id: Hex32
+
+
+class DroppedData(NotFinalData):
+    """The transaction that the node gave up on."""
+
+    status: BundleStatus
+    reason: str | None
+
+
+ERROR_DATA: Mapping[ErrorCode, type] = {
+    ErrorCode.INVALID_REQUEST: FieldData,
+    ErrorCode.INVALID_PARAMS: FieldData,
+    ErrorCode.NOT_FOUND: NotFoundData,
+    ErrorCode.REJECTED: RejectedData,
+    ErrorCode.UNSUPPORTED: UnsupportedData,
+    ErrorCode.LIMIT_EXCEEDED: LimitData,
+    ErrorCode.NOT_EXECUTED: NotExecutedData,
+    ErrorCode.DROPPED: DroppedData,
+    ErrorCode.NOT_FINAL: NotFinalData,
+}
+"""The type of `data` in the errors of the root endpoint that have it."""
 
 
 class RpcError(SequencerError):

@@ -1,4 +1,4 @@
-"""The parameters of the Ethereum JSON-RPC methods (`specs/eth-rpc.md`).
+"""The parameters of the Ethereum JSON-RPC methods, and the results of those for bundles (`specs/eth-rpc.md`).
 
 Ethereum's conventions differ from those of the `seq_` methods: names are in camel case, integers are hexadecimal
 *quantities*, hex digits may have either case, and null stands for an omitted value.
@@ -7,11 +7,12 @@ Ethereum's conventions differ from those of the `seq_` methods: names are in cam
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
+from typing import TYPE_CHECKING, Annotated, Any, Literal, NotRequired, TypeAlias, TypedDict
 
 from msgspec import Meta, Struct, field
 
-from sequencer.api.encoding import StrictStruct, make_scalar, read_hex, read_number
+from sequencer.api.encoding import Hex, Hex32, StrictStruct, documented_as, make_scalar, read_hex, read_number
+from sequencer.api.results import BundleStatus
 from sequencer.codec import U64_MAX
 from sequencer.errors import DecodeError
 from sequencer.ethereum.transaction import ADDRESS_BYTES, MAX_INITCODE_BYTES
@@ -144,14 +145,30 @@ class LogCriteria(Struct, frozen=True, rename="camel"):
     topics: Annotated[tuple[Topics | None, ...], Meta(max_length=MAX_TOPICS)] | None = None
 
 
+class ChainConditions(TypedDict):
+    """The ERC-7796 options for one chain (A31). Bounds are inclusive, and timestamps are in seconds."""
+
+    chainId: int | str
+    knownAccounts: NotRequired[dict[str, dict[str, int | str | None]]]
+    """Maps an address to the expected `balance`, `nonce`, `code`, `codeHash` and storage slots."""
+    blockNumberMin: NotRequired[int | str | None]
+    blockNumberMax: NotRequired[int | str | None]
+    timestampMin: NotRequired[int | str | None]
+    timestampMax: NotRequired[int | str | None]
+
+
+_Leg: TypeAlias = Annotated[Any, documented_as(Data, CallObject)]
+_Conditions: TypeAlias = Annotated[dict[str, Any], documented_as(ChainConditions)]
+
+
 class RawBundle(StrictStruct, frozen=True, rename="camel"):
     """Transactions that take effect together or not at all (A30)."""
 
-    txs: Annotated[tuple[Any, ...], Meta(min_length=1, max_length=MAX_LEGS)]
+    txs: Annotated[tuple[_Leg, ...], Meta(min_length=1, max_length=MAX_LEGS)]
     """Signed raw transactions. A simulation also accepts call objects."""
     valid_until: Quantity64 | None = None
     """The last block timestamp, in seconds, at which the bundle may execute. Only a simulation may omit it."""
-    conditions: Annotated[tuple[dict[str, Any], ...], Meta(max_length=MAX_CONDITIONS)] | None = None
+    conditions: Annotated[tuple[_Conditions, ...], Meta(max_length=MAX_CONDITIONS)] | None = None
 
 
 class DataParams(StrictStruct, frozen=True):
@@ -247,3 +264,70 @@ class SubscribeParams(StrictStruct, frozen=True):
 
     kind: str
     filter: LogCriteria | None = None
+
+
+QuantityText: TypeAlias = Annotated[str, Meta(pattern="^0x(0|[1-9a-f][0-9a-f]*)$")]
+
+
+class SentBundle(TypedDict):
+    """The hash of a submitted bundle."""
+
+    bundleHash: Hex32
+
+
+class LegOutcome(TypedDict):
+    """How a leg ran."""
+
+    status: Literal["succeeded", "failed", "skipped"] | None
+    """None if the leg is not included. In an aborted bundle, a leg that succeeded has been undone."""
+    gasUsed: QuantityText | None
+    error: NotRequired[str]
+    """The decoded reason, if this leg failed."""
+    revertData: NotRequired[Hex]
+
+
+class LegReport(LegOutcome):
+    """A leg of a submitted bundle. Its results are None unless it is included in a block."""
+
+    chainId: QuantityText
+    hash: Hex32
+    blockNumber: QuantityText | None
+
+
+class BundleReport(TypedDict):
+    """The status of a bundle of Ethereum transactions."""
+
+    bundleHash: Hex32
+    status: BundleStatus
+    reason: str
+    height: QuantityText | None
+    """The sequencer's height that ordered the bundle."""
+    legs: list[LegReport]
+
+
+class LogFields(TypedDict):
+    """A log without its position."""
+
+    address: Hex
+    topics: tuple[Hex32, ...]
+    data: Hex
+
+
+class SimulatedLeg(LegOutcome):
+    """A leg of a simulated bundle."""
+
+    chainId: QuantityText
+    hash: NotRequired[Hex32]
+    """Absent for an unsigned leg."""
+    gasEstimate: QuantityText
+    """The leg's gas limit or, if it has none, a limit that gives the same outcome."""
+    output: Hex
+    logs: list[LogFields]
+
+
+class SimulatedBundle(TypedDict):
+    """The outcome that a bundle would have as the only item of the next block."""
+
+    status: Literal["committed", "aborted"]
+    reason: str
+    legs: list[SimulatedLeg]

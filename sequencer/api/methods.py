@@ -2,18 +2,21 @@
 
 The server binds a handler to each `Method` below, and the SDK passes the same object to `Client.request`, so both
 sides are type-checked against one definition. Positional parameters follow the order of the struct's fields.
+
+The docstrings of methods, types and fields become the descriptions in `specs/openrpc.json`.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Annotated, Any, Generic, TypeAlias, TypeVar, cast, get_args
 
 from msgspec import Meta, Struct, field
 
-from sequencer.api import results
-from sequencer.api.encoding import U64, BlockHeight, Hex32, StateKey, StrictStruct, Text, from_json
-from sequencer.api.transactions import Channel
+from sequencer.api import ethereum, results
+from sequencer.api.encoding import U64, BlockHeight, Hex32, StateKey, StrictStruct, Text, documented_as, from_json
+from sequencer.api.errors import ErrorCode
+from sequencer.api.transactions import Channel, RawTransaction, TransactionObject
 from sequencer.errors import DecodeError
 
 MAX_ITEMS_PER_CALL = 1_000
@@ -21,7 +24,7 @@ MAX_EVIDENCE_PER_QUERY = 100
 MAX_WAIT_MS = 9_000
 """The longest wait for finality. It is below the server's request deadline of 10 s."""
 
-Transaction: TypeAlias = Any
+Transaction: TypeAlias = Annotated[Any, documented_as(RawTransaction, TransactionObject)]
 """A `RawTransaction` or a `TransactionObject`.
 
 Handlers decode it separately, because the two forms have no tag and because one invalid transaction must not fail a
@@ -39,6 +42,8 @@ class Method(Generic[ParamsT, ResultT]):
     name: str
     params: type[ParamsT]
     result: type[ResultT]
+    errors: tuple[ErrorCode, ...] = ()
+    """The errors that it can return besides `COMMON_ERRORS`."""
 
     def read_params(self, value: object) -> ParamsT:
         """Decode named or positional parameters, or raise `DecodeError`."""
@@ -96,6 +101,7 @@ class BlockParams(StrictStruct, frozen=True):
 
     height: BlockHeight | None = None
     items: bool | None = None
+    """Whether to include the bytes of every item."""
 
 
 class BlocksParams(StrictStruct, frozen=True):
@@ -103,6 +109,9 @@ class BlocksParams(StrictStruct, frozen=True):
 
     start: BlockHeight = field(name="from")
     until: U64 | None = None
+    """The exclusive end."""
+    items: bool | None = None
+    """Whether to include the bytes of every item."""
 
 
 class StateParams(StrictStruct, frozen=True):
@@ -211,24 +220,66 @@ ProofParams: TypeAlias = (
     | VerdictProofParams
 )
 
-SEND_TRANSACTION = Method("seq_sendTransaction", SendParams, results.TransactionStatus)
-SEND_BUNDLE = Method("seq_sendBundle", SendParams, results.TransactionStatus)
-SEND_TRANSACTIONS = Method("seq_sendTransactions", SendManyParams, results.SubmissionsResponse)
-SIMULATE_BUNDLE = Method("seq_simulateBundle", SimulateParams, results.SimulationResponse)
-GET_TRANSACTION_RECEIPT = Method("seq_getTransactionReceipt", IdParams, results.ReceiptResponse)
-GET_BUNDLE_RECEIPT = Method("seq_getBundleReceipt", IdParams, results.BundleReceiptResponse)
-GET_BLOCK = Method("seq_getBlock", BlockParams, results.BlockResponse)
-GET_BLOCKS = Method("seq_getBlocks", BlocksParams, results.BlocksResponse)
-GET_STATE = Method("seq_getState", StateParams, results.StateResponse)
-GET_ACCOUNT = Method("seq_getAccount", AccountParams, results.AccountResponse)
-GET_PROOF: Method[ProofParams, results.ProofResponse] = Method(
-    "seq_getProof", cast(Any, ProofParams), results.ProofResponse
+COMMON_ERRORS = (ErrorCode.INVALID_PARAMS, ErrorCode.INTERNAL_ERROR, ErrorCode.UNAVAILABLE, ErrorCode.LIMIT_EXCEEDED)
+"""The errors that every method can return."""
+_SEND_ERRORS = (ErrorCode.REJECTED, ErrorCode.DROPPED, ErrorCode.NOT_FINAL)
+_STATE_ERRORS = (ErrorCode.NOT_FOUND, ErrorCode.NOT_EXECUTED)
+_OPTIONAL = (ErrorCode.METHOD_NOT_FOUND,)
+_RAW_BUNDLE_ERRORS = (*_OPTIONAL, ErrorCode.SERVER_ERROR, ErrorCode.REJECTED)
+
+SEND_TRANSACTION: Method[SendParams, results.TransactionStatus] = Method(
+    "seq_sendTransaction", SendParams, cast(Any, results.SendResponse), _SEND_ERRORS
 )
+"""Submits one signed transaction. With `wait_ms`, waits until it is final and returns its receipt."""
+SEND_BUNDLE = replace(SEND_TRANSACTION, name="seq_sendBundle")
+"""An alias of `seq_sendTransaction`."""
+SEND_TRANSACTIONS = Method("seq_sendTransactions", SendManyParams, results.SubmissionsResponse)
+"""Submits signed transactions in bulk. An invalid transaction does not cause the call to fail."""
+SIMULATE_BUNDLE = Method("seq_simulateBundle", SimulateParams, results.SimulationResponse)
+"""Dry-runs a transaction, which may be unsigned, as the only item of the next block."""
+GET_TRANSACTION_RECEIPT = Method("seq_getTransactionReceipt", IdParams, results.ReceiptResponse)
+"""Returns the status of a transaction and, once it is final, a proof of its outcome."""
+GET_BUNDLE_RECEIPT = Method("seq_getBundleReceipt", IdParams, results.BundleReceiptResponse)
+"""Returns the full trace of a bundle, with the verdict of each rollup."""
+GET_BLOCK = Method("seq_getBlock", BlockParams, results.BlockResponse, (ErrorCode.NOT_FOUND,))
+"""Returns one executed block, by default the latest."""
+GET_BLOCKS = Method("seq_getBlocks", BlocksParams, results.BlocksResponse, (ErrorCode.NOT_FOUND,))
+"""Returns up to 100 consecutive blocks. The page ends early at the latest height or the response size limit."""
+GET_STATE = Method("seq_getState", StateParams, results.StateResponse, _STATE_ERRORS)
+"""Returns the value of a state key without a proof, by default at the latest height."""
+GET_ACCOUNT = Method("seq_getAccount", AccountParams, results.AccountResponse)
+"""Returns a payer's fee balance and sequence numbers."""
+GET_PROOF: Method[ProofParams, results.ProofResponse] = Method(
+    "seq_getProof", cast(Any, ProofParams), results.ProofResponse, _STATE_ERRORS
+)
+"""Returns a proof file that can be verified with only the genesis. `height` defaults to the latest certified one."""
 STATUS = Method("seq_status", NoParams, results.StatusResponse)
+"""Returns the status of the node."""
 VALIDATORS = Method("seq_validators", NoParams, results.ValidatorsResponse)
+"""Returns the validator set from the genesis."""
 ROLLUPS = Method("seq_rollups", NoParams, list[results.RollupInfo])
+"""Returns the rollups from the genesis."""
 GENESIS = Method("seq_genesis", NoParams, results.GenesisResponse)
+"""Returns the canonical bytes of the genesis."""
 GET_EVIDENCE = Method("seq_getEvidence", EvidenceParams, list[results.EvidenceInfo])
-SUBSCRIBE = Method("seq_subscribe", SubscribeParams, type(None))
-DEV_ACCOUNTS = Method("dev_accounts", NoParams, list[results.DevAccount])
-DEV_GET_ENTRIES = Method("dev_getEntries", EntriesParams, results.EntriesResponse)
+"""Returns a page of the node's evidence of misbehaviour, oldest first. An empty list marks the end."""
+SUBSCRIBE = Method("seq_subscribe", SubscribeParams, type(None), (ErrorCode.UNSUPPORTED,))
+"""Always fails, and points to the server-sent events at `/events`."""
+NETWORK_ID = Method("seq_networkId", NoParams, Hex32, _OPTIONAL)
+"""Returns the chain id that the binding of a raw bundle covers (A30). It needs an embedded EVM rollup."""
+SEND_RAW_BUNDLE = Method("seq_sendRawBundle", ethereum.BundleParams, ethereum.SentBundle, _RAW_BUNDLE_ERRORS)
+"""Submits a bundle of signed Ethereum transactions, which may already be pending. It needs an embedded EVM rollup."""
+SIMULATE_RAW_BUNDLE = Method(
+    "seq_simulateRawBundle", ethereum.BundleParams, ethereum.SimulatedBundle, _RAW_BUNDLE_ERRORS
+)
+"""Dry-runs a bundle of Ethereum transactions and estimates the gas of its legs. It needs an embedded EVM rollup."""
+GET_RAW_BUNDLE: Method[ethereum.HashParams, ethereum.BundleReport | None] = Method(
+    "seq_getRawBundle", ethereum.HashParams, cast(Any, ethereum.BundleReport | None), _OPTIONAL
+)
+"""Returns the status of a bundle by its hash or that of a leg, or None. It needs an embedded EVM rollup."""
+DISCOVER = Method("rpc.discover", NoParams, dict[str, Any])
+"""Returns the OpenRPC document of this endpoint."""
+DEV_ACCOUNTS = Method("dev_accounts", NoParams, list[results.DevAccount], _OPTIONAL)
+"""Returns the funded accounts with their private keys. Only devnets have this method."""
+DEV_GET_ENTRIES = Method("dev_getEntries", EntriesParams, results.EntriesResponse, (*_OPTIONAL, *_STATE_ERRORS))
+"""Returns a page of a rollup's state in key order. Only devnets have this method."""

@@ -16,7 +16,7 @@ from typing import Annotated, Literal, TypeAlias
 
 from msgspec import UNSET, Meta, Struct, UnsetType, field
 
-from sequencer.api.encoding import U64, Amount, Hex, Hex32, ReasonText
+from sequencer.api.encoding import U64, Amount, Hex, Hex32, ReasonText, StateValueText, documented_as
 from sequencer.types.executed import VerdictSource
 from sequencer.types.genesis import RollupKind
 
@@ -25,6 +25,7 @@ MAX_BLOCKS_PER_QUERY = 100
 ItemStatus: TypeAlias = Literal["committed", "aborted", "inadmissible", "pending"]
 """The status of an ordered item. An inadmissible item has no effect and pays no fee."""
 PredictedStatus: TypeAlias = Literal["commit", "abort", "inadmissible", "unknown"]
+VerdictText: TypeAlias = Annotated[str, documented_as(Literal["yes", "no"])]
 DROPPED_STATUSES = {
     "replaced": "was replaced by another with the same payer, channel and sequence number",
     "expired": "expired before it was included",
@@ -63,7 +64,7 @@ class SubmissionResponse(Struct, frozen=True, omit_defaults=True):
 
     id: Hex32 | None
     """None if the transaction's JSON was invalid."""
-    status: str
+    status: Annotated[str, documented_as(Literal["accepted", "held", "rejected"])]
     """`accepted` (in a durable batch), `held` (waiting in the mempool) or `rejected`."""
     reason: str = ""
     path: str = ""
@@ -102,13 +103,13 @@ class TransactionStatus(_SubmissionFlags, frozen=True):
     """A transaction's id and status."""
 
     id: Hex32
-    status: str
-    """`accepted` or `held` after a submission. In a receipt, a `BundleStatus`."""
+    status: Annotated[str, documented_as(Literal["accepted", "held"])]
 
 
 class TransactionInfo(TransactionStatus, frozen=True):
-    """Adds the transaction's position in the log and its result, which are None until it is ordered."""
+    """A transaction's status, with its position in the log and its result, which are None until it is ordered."""
 
+    status: Annotated[str, documented_as(BundleStatus)]
     height: U64 | None = None
     index: U64 | None = None
     reason: str | None = None
@@ -124,12 +125,15 @@ class LegPosition(Struct, frozen=True):
 
 
 class ReceiptResponse(TransactionInfo, frozen=True, kw_only=True):
-    """Adds diagnostics and, once a certificate covers the outcome, the leg positions and the proof file."""
+    """A transaction's status and diagnostics and, once it is final, the positions of its legs and the proof file."""
 
     failures: tuple[FailureInfo, ...]
     is_final: bool
     legs: tuple[LegPosition, ...] | None
     proof: Hex | None
+
+
+SendResponse: TypeAlias = Annotated[TransactionStatus, documented_as(TransactionStatus, ReceiptResponse)]
 
 
 class BundleStatus(str, enum.Enum):
@@ -177,8 +181,8 @@ class LegTrace(Struct, frozen=True):
     leg_hash: Hex32
     position: int | None
     """The index among the rollup's legs in the block, once the bundle is final."""
-    verdict: str | None
-    """`yes` or `no`, or None if no verdict has counted."""
+    verdict: VerdictText | None
+    """None if no verdict has counted."""
     source: VerdictSource | None
     reason: str | None
     expected: str | None
@@ -204,7 +208,7 @@ class VerdictCertificateInfo(Struct, frozen=True):
     index: int
     id: Hex32
     rollup: str
-    verdict: str
+    verdict: VerdictText
     reason: str
     assumption: Hex32
     """A digest of the earlier outcomes that the verdict assumes."""
@@ -334,7 +338,7 @@ class StateResponse(Struct, frozen=True):
     resolved_height: U64
     is_resolved: bool
     """Whether `resolved_height` equals `height`."""
-    value: str | None
+    value: StateValueText | None
     """A decimal amount, hex bytes, or None if the key is absent."""
 
 
@@ -343,7 +347,7 @@ class EntriesResponse(Struct, frozen=True):
 
     height: U64
     resolved_height: U64
-    entries: tuple[tuple[str, str | None], ...]
+    entries: tuple[tuple[str, StateValueText | None], ...]
     next: str | None
 
 
@@ -365,7 +369,7 @@ class ProofResponse(Struct, frozen=True):
     height: int | UnsetType = UNSET
     certified_height: int | UnsetType = UNSET
     key: str | UnsetType = UNSET
-    value: str | UnsetType | None = UNSET
+    value: StateValueText | UnsetType | None = UNSET
 
 
 class RollupStatus(Struct, frozen=True):
@@ -400,7 +404,7 @@ class StatusResponse(Struct, frozen=True):
     name: str
     chain_id: Hex32
     network: str
-    role: str
+    role: Annotated[str, documented_as(Literal["validator", "observer", "executor", "full"])]
     """`validator`, `observer` (has a validator key but does not sign), `executor` or `full`."""
     problems: dict[str, str]
     """The reasons why `/health` fails, as descriptions by code. Empty on a healthy node."""
@@ -431,7 +435,7 @@ class StatusResponse(Struct, frozen=True):
     executes: str | None
     """The external rollup that an executor attests."""
     rollups: tuple[RollupStatus, ...]
-    durability: str
+    durability: Annotated[str, documented_as(Literal["fsync", "os"])]
     """`fsync`, or `os` if flushing is left to the operating system."""
     gossip: GossipCounts
 

@@ -21,6 +21,7 @@ from sequencer.api.encoding import (
     ItemHex,
     Nonce,
     StateKey,
+    StateValueText,
     StrictStruct,
     Text,
     from_json,
@@ -51,7 +52,7 @@ class EqualsObject(_ConditionObject, frozen=True, tag="equals"):
     """Requires a key to hold an amount (decimal string) or bytes (hex), or to be absent (null)."""
 
     key: StateKey
-    value: str | None
+    value: StateValueText | None
 
 
 class AtLeastObject(_ConditionObject, frozen=True, tag="at_least"):
@@ -103,11 +104,19 @@ class ArgumentObject(StrictStruct, frozen=True):
     output: Identifier | UnsetType = UNSET
 
 
+_ARGUMENT_FORMS = Meta(
+    extra_json_schema={
+        "oneOf": [{"required": ["text"], "maxProperties": 1}, {"required": ["leg", "output"], "maxProperties": 2}]
+    }
+)
+_Argument: TypeAlias = str | Annotated[ArgumentObject, _ARGUMENT_FORMS]
+
+
 class OperationObject(StrictStruct, frozen=True):
     """A call to the rollup's VM. A decimal string is an amount, `0x…` is bytes and any other string is text."""
 
     name: Identifier
-    arguments: Annotated[list[str | ArgumentObject], Meta(max_length=bundles.MAX_ARGUMENTS_PER_OPERATION)]
+    arguments: Annotated[list[_Argument], Meta(max_length=bundles.MAX_ARGUMENTS_PER_OPERATION)]
 
 
 class AccessObject(StrictStruct, frozen=True):
@@ -133,7 +142,7 @@ class LegObject(StrictStruct, frozen=True):
 
 
 class TransactionObject(StrictStruct, frozen=True):
-    """The object form of a transaction: the fields of `Bundle` and the signatures."""
+    """The object form of a transaction: the fields of its bundle and the signatures."""
 
     chain_id: Hex32
     payer: Hex32
@@ -147,6 +156,7 @@ class TransactionObject(StrictStruct, frozen=True):
     signatures: Annotated[tuple[Hex64, ...], Meta(min_length=1, max_length=MAX_LEGS + 1)] = ()
     """May be omitted only in a simulation."""
     no_wait: bool = False
+    """Whether to abort with `CONTENDED` instead of waiting for another item (A26)."""
 
 
 class RawTransaction(StrictStruct, frozen=True):

@@ -35,7 +35,7 @@ from sequencer.rpc.config import RpcConfig
 from sequencer.rpc.connections import HttpConnection
 from sequencer.rpc.dispatch import Handlers, RpcDispatcher
 from sequencer.rpc.eth.backend import EvmBackend
-from sequencer.rpc.eth.endpoint import NETWORK_METHODS, Endpoint, make_endpoints
+from sequencer.rpc.eth.endpoint import Endpoint, make_endpoints
 from sequencer.rpc.eth.websocket import Session
 from sequencer.rpc.events import read_start_height, stream_events
 from sequencer.rpc.guard import EVM_PATH_PREFIX, LOCAL_ORIGINS, HttpError, RequestGuard, check_json_content
@@ -73,7 +73,7 @@ class RpcApplication:
         endpoints = {} if evm is None else make_endpoints(backend, evm)
         handlers = dict(HANDLERS)
         if first := next(iter(endpoints.values()), None):
-            handlers |= {name: first.handlers[name] for name in NETWORK_METHODS}
+            handlers |= first.network_handlers
         self._routes: dict[str, dict[str, RouteHandler]] = {
             "/": {"POST": partial(self._handle_rpc, RpcDispatcher(backend, handlers, limits, metrics))},
             "/events": dict.fromkeys(("GET", "HEAD"), self._handle_events),

@@ -9,7 +9,7 @@ from typing import Any, Generic, TypeAlias
 
 from sequencer.api.erc7796 import ConditionLimitError
 from sequencer.api.errors import ErrorCode, RpcError
-from sequencer.api.methods import Method, ParamsT, ResultT
+from sequencer.api.methods import DISCOVER, Method, ParamsT, ResultT
 from sequencer.errors import DecodeError, InvariantViolation, LocalError
 from sequencer.rpc.backend import HeightNotRetainedError, NotExecutedError, RpcBackend, UnavailableError
 from sequencer.rpc.cpu_budget import attribute_cpu, wait_for_cpu
@@ -56,6 +56,8 @@ class RpcDispatcher:
 
     def _describe_unknown(self, method: str) -> str:
         message = f"unknown method {method[:64]!r}"
+        if method == DISCOVER.name:
+            return f"{message}; it is served at /, and ethereum/execution-apis describes the Ethereum methods"
         if method.startswith(("eth_sendTransaction", "eth_sign")):
             return f"{message}; nodes hold no keys, so sign locally and use eth_sendRawTransaction"
         if method.startswith(("eth_", "net_", "web3_")) and "eth_chainId" not in self._handlers:

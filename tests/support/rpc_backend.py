@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from hashlib import sha256
 
@@ -117,6 +118,14 @@ def make_evidence(genesis: Genesis, view: int, signer: int = 1) -> Evidence:
     found = find_equivocation(first, second)
     assert found is not None
     return found
+
+
+@contextmanager
+def _reading_history() -> Iterator[None]:
+    try:
+        yield
+    except LocalError as error:
+        raise HeightNotRetainedError(str(error)) from None
 
 
 class InMemoryBackend:
@@ -302,16 +311,12 @@ class InMemoryBackend:
     async def get_state(self, rollup: int, key: str, height: int | None) -> StateReading:
         if rollup not in self.engine.local_rollups:
             raise NotExecutedError(self._genesis.get_rollup(rollup))
-        try:
+        with _reading_history():
             return self.engine.read_state(self.engine.height if height is None else height, rollup, key)
-        except LocalError as error:
-            raise HeightNotRetainedError(str(error)) from None
 
     async def list_state(self, rollup: int, height: int | None, prefix: str) -> StateListing:
-        try:
+        with _reading_history():
             return self.engine.list_entries(self.engine.height if height is None else height, rollup, prefix)
-        except LocalError as error:
-            raise HeightNotRetainedError(str(error)) from None
 
     async def get_account(self, address: bytes) -> AccountResponse:
         sequences = tuple(self.engine.get_sequence(address, channel) for channel in range(16))
@@ -322,16 +327,19 @@ class InMemoryBackend:
         )
 
     async def prove_state(self, height: int, rollup: int, key: str) -> bytes:
-        return self.engine.prove_state(height, rollup, key)
+        with _reading_history():
+            return self.engine.prove_state(height, rollup, key)
 
     async def prove_message(self, source: int, message_id: bytes, max_height: int) -> MessageDelivery | None:
         return self.engine.prove_sent(source, message_id, max_height)
 
     async def prove_sequence(self, height: int, payer: bytes, channel: int) -> bytes:
-        return self.engine.prove_sequence(height, payer, channel)
+        with _reading_history():
+            return self.engine.prove_sequence(height, payer, channel)
 
     async def prove_fee_balance(self, height: int, payer: bytes) -> bytes:
-        return self.engine.prove_fee_balance(height, payer)
+        with _reading_history():
+            return self.engine.prove_fee_balance(height, payer)
 
     def get_evidence(self) -> tuple[Evidence, ...]:
         return self.evidence

@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from sequencer import __version__
 from sequencer.api import ethereum as api
-from sequencer.api.methods import Method, NoParams
+from sequencer.api.methods import GET_RAW_BUNDLE, NETWORK_ID, SEND_RAW_BUNDLE, SIMULATE_RAW_BUNDLE, Method, NoParams
 from sequencer.ethereum.block import BASE_FEE, COINBASE
 from sequencer.ethereum.hashing import keccak
 from sequencer.rpc.backend import RpcBackend
@@ -21,9 +21,6 @@ from sequencer.rpc.eth.chain import Chain
 from sequencer.rpc.eth.filters import FilterTable
 from sequencer.rpc.guard import EVM_PATH_PREFIX
 from sequencer.types.genesis import Rollup
-
-NETWORK_METHODS = ("seq_sendRawBundle", "seq_simulateRawBundle", "seq_getRawBundle", "seq_networkId")
-"""The methods that do not depend on the rollup. The node's root endpoint has them too."""
 
 _Function: TypeAlias = Callable[[Chain, Any], Awaitable[object]]
 
@@ -45,7 +42,6 @@ class Endpoint:
             "eth_gasPrice": hex(BASE_FEE),
             "eth_maxPriorityFeePerGas": "0x0",  # Blocks are not ordered by fee.
             "eth_blobBaseFee": "0x1",
-            "seq_networkId": node.genesis.chain_id,
         }
         self.handlers = self.bind(
             *[(name, NoParams, partial(_get_constant, value)) for name, value in constants.items()],
@@ -81,10 +77,16 @@ class Endpoint:
             ("eth_getFilterChanges", api.FilterParams, filters.get_changes),
             ("eth_getFilterLogs", api.FilterParams, filters.get_logs),
             ("eth_uninstallFilter", api.FilterParams, filters.uninstall),
-            ("seq_sendRawBundle", api.BundleParams, partial(submission.send_bundle, node)),
-            ("seq_simulateRawBundle", api.BundleParams, partial(simulation.simulate_bundle, slots)),
-            ("seq_getRawBundle", api.HashParams, partial(submission.get_bundle, node)),
         )
+        network_methods: list[tuple[Method[Any, Any], _Function]] = [
+            (NETWORK_ID, partial(_get_constant, node.genesis.chain_id)),
+            (SEND_RAW_BUNDLE, partial(submission.send_bundle, node)),
+            (SIMULATE_RAW_BUNDLE, partial(simulation.simulate_bundle, slots)),
+            (GET_RAW_BUNDLE, partial(submission.get_bundle, node)),
+        ]
+        self.network_handlers = {each.name: Handler(each, partial(self._run, run)) for each, run in network_methods}
+        """The methods that do not depend on the rollup. The node's root endpoint has them too."""
+        self.handlers |= self.network_handlers
 
     def bind(self, *methods: tuple[str, type[Struct], _Function]) -> dict[str, Handler[Any, Any]]:
         """Return a handler for each method name, parameter struct and function."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TypeAlias, TypeVar
 
+from sequencer.api.ethereum import LogFields
 from sequencer.ethereum import rlp
 from sequencer.ethereum.block import BASE_FEE, BLOOM_BYTES, EvmBlock, Header, Log, compute_bloom
 from sequencer.ethereum.transaction import DYNAMIC_FEE, LEGACY, Transaction, decode_transaction
@@ -84,7 +85,7 @@ def format_transaction(transaction: Transaction) -> Json:
     return fields
 
 
-def format_log(log: Log) -> Json:
+def format_log(log: Log) -> LogFields:
     """Return a log without its position."""
     return {"address": log.address, "topics": log.topics, "data": log.data}
 

@@ -25,7 +25,7 @@ from sequencer.execution.atomicity.evm_bundles import EvmResult, EvmRunner
 from sequencer.execution.vm.interface import BlockContext
 from sequencer.rpc.eth.calls import ExecutionSlots, add_call_margin, check_call, read_call, run_sliced
 from sequencer.rpc.eth.chain import Chain, make_error
-from sequencer.rpc.eth.objects import Json, format_log
+from sequencer.rpc.eth.objects import format_log
 from sequencer.rpc.eth.submission import describe_leg, encode_bundle, make_rejection_error
 from sequencer.state.journal import Journal
 from sequencer.types.evm_bundle import EvmBundle, EvmTerms, make_evm_bundle
@@ -38,7 +38,7 @@ TIME_ADVANCE_MS = 1_000
 """Some contracts use more gas once the timestamp has advanced, so the simulated block is a second after the last."""
 
 
-async def simulate_bundle(slots: ExecutionSlots, chain: Chain, params: api.BundleParams) -> Json:
+async def simulate_bundle(slots: ExecutionSlots, chain: Chain, params: api.BundleParams) -> api.SimulatedBundle:
     """Return the outcome of a bundle and of each leg. An inadmissible bundle raises the error of a submission."""
     async with slots.hold():
         base = chain.backend.make_runner()
@@ -48,15 +48,19 @@ async def simulate_bundle(slots: ExecutionSlots, chain: Chain, params: api.Bundl
     legs = []
     for index, (transaction, receipt) in enumerate(zip(bundle.transactions, result.receipts, strict=True)):
         execution = result.executions[index] if index < len(result.executions) else None
-        fields: Json = {"chainId": hex(transaction.chain_id or 0)}
-        if transaction.hash:
-            fields["hash"] = transaction.hash
-        fields |= describe_leg(index, receipt, result.failure)
-        fields["gasEstimate"] = hex(estimates.get(index, transaction.gas))
-        fields["output"] = execution.output if execution else b""
-        legs.append(fields | {"logs": [format_log(log) for log in execution.logs] if execution else []})
-    status = "committed" if result.outcome.status is Status.COMMIT else "aborted"
-    return {"status": status, "reason": result.outcome.reason, "legs": legs}
+        leg: api.SimulatedLeg = {
+            "chainId": hex(transaction.chain_id or 0),
+            "hash": transaction.hash,
+            **describe_leg(index, receipt, result.failure),
+            "gasEstimate": hex(estimates.get(index, transaction.gas)),
+            "output": execution.output if execution else b"",
+            "logs": [format_log(log) for log in execution.logs] if execution else [],
+        }
+        if not transaction.hash:
+            del leg["hash"]
+        legs.append(leg)
+    is_committed = result.outcome.status is Status.COMMIT
+    return {"status": "committed" if is_committed else "aborted", "reason": result.outcome.reason, "legs": legs}
 
 
 def _read_bundle(raw: api.RawBundle, runner: EvmRunner, rules: ItemRules) -> tuple[EvmBundle, list[int]]:

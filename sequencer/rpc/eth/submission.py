@@ -15,7 +15,6 @@ from sequencer.execution.vm.interface import LegFailure
 from sequencer.rpc.backend import RpcBackend
 from sequencer.rpc.cpu_budget import wait_for_cpu
 from sequencer.rpc.eth.chain import Chain, make_error
-from sequencer.rpc.eth.objects import Json
 from sequencer.types.effects import SubmissionResult
 from sequencer.types.evm_bundle import EvmCondition, encode_evm_item
 from sequencer.types.outcome import Reason, Rejection
@@ -85,24 +84,26 @@ def encode_bundle(bundle: api.RawBundle) -> bytes:
     return encode_evm_item(legs, bundle.valid_until, conditions)
 
 
-async def send_bundle(node: RpcBackend, chain: Chain, params: api.BundleParams) -> Json:
+async def send_bundle(node: RpcBackend, chain: Chain, params: api.BundleParams) -> api.SentBundle:
     """Submit a bundle. Sending a pending bundle again is not an error."""
     return {"bundleHash": (await _submit(node, encode_bundle(params.bundle), is_bundle=True)).item_id}
 
 
-async def get_bundle(node: RpcBackend, chain: Chain, params: api.HashParams) -> Json | None:
+async def get_bundle(node: RpcBackend, chain: Chain, params: api.HashParams) -> api.BundleReport | None:
     """Return the status of a bundle and its legs. The hash may also be that of a leg or a plain transaction."""
     trace = await node.get_bundle_trace(params.hash)
     if trace.status is BundleStatus.UNKNOWN or trace.bundle is not None:
         return None
     await chain.backend.wait_until_stored()  # The client may next ask for the receipts or the new state.
-    legs = []
+    legs: list[api.LegReport] = []
     for index, transaction in enumerate(trace.evm_bundle.transactions if trace.evm_bundle else ()):
-        fields: Json = {"chainId": hex(transaction.chain_id or 0), "hash": transaction.hash}
+        block_number = None
+        outcome: api.LegOutcome = {"status": None, "gasUsed": None}
         if trace.evm_receipts:
             number, receipt = trace.evm_receipts[index]
-            fields |= {"blockNumber": hex(number), **describe_leg(index, receipt, next(iter(trace.failures), None))}
-        legs.append({**dict.fromkeys(("blockNumber", "status", "gasUsed")), **fields})
+            block_number, outcome = hex(number), describe_leg(index, receipt, next(iter(trace.failures), None))
+        chain_id = hex(transaction.chain_id or 0)
+        legs.append({"chainId": chain_id, "hash": transaction.hash, "blockNumber": block_number, **outcome})
     return {
         "bundleHash": trace.bundle_id,
         "status": trace.status,
@@ -112,9 +113,9 @@ async def get_bundle(node: RpcBackend, chain: Chain, params: api.HashParams) -> 
     }
 
 
-def describe_leg(index: int, receipt: IncludedTransaction, failure: LegFailure | None) -> Json:
+def describe_leg(index: int, receipt: IncludedTransaction, failure: LegFailure | None) -> api.LegOutcome:
     """Return how a leg ran. If the bundle aborted, a leg that succeeded has been undone."""
-    fields: Json = {"status": "succeeded", "gasUsed": hex(receipt.gas_used)}
+    fields: api.LegOutcome = {"status": "succeeded", "gasUsed": hex(receipt.gas_used)}
     if failure is None:
         return fields
     kind, _, position = failure.path.removesuffix("]").partition("[")

@@ -27,6 +27,7 @@ _BINDINGS = (
     Handler(methods.GENESIS, network.get_genesis),
     Handler(methods.GET_EVIDENCE, network.get_evidence),
     Handler(methods.SUBSCRIBE, network.subscribe),
+    Handler(methods.DISCOVER, network.discover),
     Handler(methods.DEV_ACCOUNTS, state.get_dev_accounts),
     Handler(methods.DEV_GET_ENTRIES, state.get_entries),
 )

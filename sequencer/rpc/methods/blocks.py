@@ -49,7 +49,8 @@ async def get_block(call: CallContext, params: BlockParams) -> results.BlockResp
 async def get_blocks(call: CallContext, params: BlocksParams) -> results.BlocksResponse:
     """Return a page of consecutive blocks and the latest certificate."""
     page_end = params.start + results.MAX_BLOCKS_PER_QUERY
-    blocks = await _read_page(call, params.start, page_end if params.until is None else min(params.until, page_end))
+    until = page_end if params.until is None else min(params.until, page_end)
+    blocks = await _read_page(call, params.start, until, with_items=bool(params.items))
     status = await call.backend.get_status()
     if not blocks and status.oldest_height > params.start:
         await raise_not_found(call, params.start)
@@ -57,7 +58,7 @@ async def get_blocks(call: CallContext, params: BlocksParams) -> results.BlocksR
     return results.BlocksResponse(tuple(blocks), params.start + len(blocks), make_certificate_info(certificate))
 
 
-async def _read_page(call: CallContext, start: Height, until: Height) -> list[results.BlockResponse]:
+async def _read_page(call: CallContext, start: Height, until: Height, with_items: bool) -> list[results.BlockResponse]:
     """Read blocks up to `until`, the first missing height or the response size limit."""
     blocks = []
     size = 0
@@ -65,7 +66,12 @@ async def _read_page(call: CallContext, start: Height, until: Height) -> list[re
         count = min(BLOCKS_PER_READ, until - height)
         records = await call.backend.get_blocks(height, height + count)
         for record in records:
-            blocks.append(make_block_response(record, call.backend.genesis))
+            block = make_block_response(record, call.backend.genesis)
+            if with_items:
+                items = await call.backend.get_items(block.height) if block.results else ()
+                block = replace(block, items=items)
+                size += sum(8 + 2 * len(item) for item in items or ())
+            blocks.append(block)
             size += _estimate_json_bytes(record.block)
             if size > call.limits.max_response_bytes:
                 return blocks

@@ -1,17 +1,22 @@
-"""Handlers that describe the node and its network: status, validators, rollups, genesis and evidence."""
+"""Handlers that describe the node and its network: status, validators, rollups, genesis, evidence and the API."""
 
 from __future__ import annotations
 
-from sequencer.api import results
+from typing import Any
+
+from sequencer.api import openrpc, results
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import MAX_EVIDENCE_PER_QUERY, EvidenceParams, NoParams, SubscribeParams
 from sequencer.execution.atomicity.audit import Dispute
 from sequencer.light import describe_evidence
+from sequencer.rpc.cpu_budget import run_metered_thread
 from sequencer.rpc.dispatch import CallContext
 from sequencer.types.attestation import EXECUTOR_EPOCH, VerdictAttestation
 from sequencer.types.evidence import Evidence, encode_evidence
 from sequencer.types.genesis import Genesis, GenesisValidator
 
+DISCOVER_UNITS = 64
+"""The rate-limit cost of the OpenRPC document, which is about one unit per KiB."""
 _EVIDENCE_OVERHEAD_BYTES = 1_024
 """An upper bound on the JSON size of an `EvidenceInfo`, excluding its `bytes`."""
 
@@ -111,3 +116,9 @@ async def subscribe(call: CallContext, params: SubscribeParams) -> None:
     """Point the client to the event stream, because JSON-RPC over HTTP cannot push notifications."""
     message = "subscriptions are not supported; use server-sent events at GET /events?from=HEIGHT"
     raise RpcError(ErrorCode.UNSUPPORTED, message, {"path": "/events", "query": "from"})
+
+
+async def discover(call: CallContext, params: NoParams) -> dict[str, Any]:
+    """Return the OpenRPC document. The first call builds it, which takes too long for the event loop."""
+    call.charge(DISCOVER_UNITS)
+    return await run_metered_thread(openrpc.build_document)

@@ -10,10 +10,11 @@ import httpx
 import pytest
 import trio
 
-from sequencer.api.encoding import encode_json
+from sequencer.api.encoding import encode_json, to_json
 from sequencer.ethereum.transaction import Transaction
 from tests.support.evm import EvmHarness, make_evm_genesis, sign
 from tests.support.node_cluster import NodeCluster
+from tests.support.openrpc import validate_call
 
 ROLLUPS = "alpha,evm-a:evm,evm-b:evm"
 LOGGER = bytes.fromhex("5f355f555f355f5fa1")
@@ -41,10 +42,13 @@ class EthNode:
         return addresses.rpc
 
     async def ask(self, method: str, *params: object, path: str = "/evm/evm-a") -> Any:
-        """Return a whole response. Bytes in the parameters are sent as hex."""
+        """Return a whole response, validated against the OpenRPC document. Bytes are sent as hex."""
         body = encode_json({"jsonrpc": "2.0", "id": 1, "method": method, "params": params})
         headers = {"content-type": "application/json"}
-        return (await self.http.post(self.url + path, content=body, headers=headers)).json()
+        response = (await self.http.post(self.url + path, content=body, headers=headers)).json()
+        if method != "rpc.discover" or path == "/":
+            validate_call(method, to_json(params), response)
+        return response
 
     async def call(self, method: str, *params: object, path: str = "/evm/evm-a") -> Any:
         response = await self.ask(method, *params, path=path)

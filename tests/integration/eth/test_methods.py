@@ -9,8 +9,10 @@ import pytest
 import trio
 
 from sequencer.api.encoding import to_json
-from sequencer.ethereum.block import BASE_FEE
+from sequencer.ethereum.block import BASE_FEE, Header
+from sequencer.ethereum.state import read_head
 from sequencer.rpc.eth import filters, logs
+from sequencer.rpc.eth.chain import Chain
 from tests.integration.eth.conftest import LOGGER, LOOP, NO_WAY, REVERTER, EthNode
 from tests.support.eth_schemas import load_result_validators
 from tests.support.evm import ALICE, BOB, CHAIN_B, FOREVER, sign
@@ -245,3 +247,31 @@ async def test_only_a_devnets_ethereum_endpoints_accept_local_pages(node: EthNod
     assert await get_allowed_origin(node.url + path, "http://localhost.example.org") is None
     assert await get_allowed_origin(node.url, local) is None
     assert await get_allowed_origin(EthNode(node.cluster, node.http, "full").url + path, local) is None
+
+
+async def test_stored_block_above_the_head_is_not_returned(node: EthNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The store can have a block before the node publishes it as the head."""
+    logger = await node.deploy(LOGGER)
+    receipt = await node.transact(node.wallet.make(to=logger, data=bytes(32)))
+    number, digest = receipt["blockNumber"], receipt["blockHash"]
+    queries: list[tuple[Any, ...]] = [
+        ("eth_getBlockByNumber", number, False),
+        ("eth_getBlockByHash", digest, False),
+        ("eth_getBlockReceipts", number),
+        ("eth_getTransactionReceipt", receipt["transactionHash"]),
+        ("eth_getLogs", {"fromBlock": "0x0", "toBlock": number}),
+        ("eth_getLogs", {"blockHash": digest}),
+    ]
+    for query in queries:
+        assert digest in str(await node.call(*query))
+
+    def get_earlier_head(chain: Chain) -> Header:
+        state = chain.backend.get_state(chain.rollup.id, int(number, 16) - 1)
+        assert state is not None
+        return read_head(state)
+
+    monkeypatch.setattr(Chain, "head", property(get_earlier_head))
+    for query in queries:
+        response = await node.ask(*query)
+        assert not response.get("result"), query
+        assert response.get("error", {}).get("code") != -32603

@@ -13,6 +13,7 @@ import trio
 from sequencer.rpc.config import RpcConfig
 from sequencer.rpc.limits import RpcLimits
 from sequencer.rpc.server import serve_rpc
+from tests.support.openrpc import validate_call
 from tests.support.rpc_backend import InMemoryBackend
 
 
@@ -38,11 +39,12 @@ class RunningServer:
             return await http.post(self.url, content=body, headers=headers)
 
     async def call(self, method: str, parameters: object = None) -> dict[str, object]:
-        """Return the full JSON-RPC response to one call."""
+        """Return the full JSON-RPC response to one call, which must match the OpenRPC document."""
         request = {"jsonrpc": "2.0", "id": 7, "method": method, "params": parameters or {}}
         response = (await self.post(json.dumps(request).encode())).json()
         assert response["jsonrpc"] == "2.0"
         assert response["id"] == 7
+        validate_call(method, request["params"], response)
         return dict(response)
 
     async def result(self, method: str, parameters: object = None) -> object:

@@ -59,6 +59,24 @@ async def test_invalid_envelope_gets_invalid_request(server: RunningServer, kind
     assert response["error"]["code"] == -32600
 
 
+@pytest.mark.parametrize(
+    ("params", "code"),
+    [
+        (f'{{"id":"0x{"ab" * 32}","extra":1}}', -32602),
+        ('{"from":1,"from":1}', -32700),
+        (f'{{"id":"0x{"AB" * 32}"}}', -32602),
+        ('{"id":1}', -32602),
+        ('{"from":1.0}', -32602),
+        ('{"from":NaN}', -32700),
+    ],
+    ids=["unknown field", "duplicate key", "upper-case hex", "wrong type", "float", "NaN"],
+)
+async def test_loosely_written_request_is_rejected(server: RunningServer, params: str, code: int) -> None:
+    method = "seq_getBlocks" if "from" in params else "seq_getTransactionReceipt"
+    response = await server.post(f'{{"jsonrpc":"2.0","id":1,"method":"{method}","params":{params}}}'.encode())
+    assert response.json()["error"]["code"] == code
+
+
 async def test_unknown_method_gets_method_not_found(server: RunningServer) -> None:
     assert (await server.error("seq_doesNotExist"))["code"] == -32601
 

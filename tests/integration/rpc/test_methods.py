@@ -29,6 +29,7 @@ from sequencer.light import (
     verify_receipt,
     verify_state_proof,
 )
+from sequencer.rpc.limits import RpcLimits
 from sequencer.rpc.methods import state as state_methods
 from sequencer.state.state_proof import StateProof
 from sequencer.types.attestation import (
@@ -43,7 +44,7 @@ from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.genesis import GenesisExecutor, RollupKind
 from sequencer.types.item import SignedBundle
 from sequencer.types.leaves import encode_namespace_entry
-from sequencer.types.outcome import OutcomeLeaf, Status
+from sequencer.types.outcome import OutcomeLeaf, Reason, Rejection, Status
 from tests.integration.rpc.conftest import RunningServer, serve
 from tests.support.external_rollups import EXTERNAL_GENESIS
 from tests.support.rpc_backend import ALICE, BOB, InMemoryBackend, make_evidence, make_genesis, make_transfer
@@ -164,6 +165,37 @@ async def test_blocks_are_paginated_with_an_exclusive_end(server: RunningServer)
     assert (len(first["blocks"]), first["next"]) == (100, 101)
     assert [block["height"] for block in short["blocks"]] == [101, 102]
     assert (head["blocks"], head["next"], head["certificate"]["height"]) == ([], 106, 105)
+
+
+async def test_blocks_include_their_items_on_request(server: RunningServer) -> None:
+    items = [make_transfer(server.node.genesis, sequence).item_bytes for sequence in range(3)]
+    for batch in (items[:2], [], items[2:]):
+        await server.node.submit_items(batch)
+        server.node.advance()
+    page = await get(server, "seq_getBlocks", **{"from": 1, "items": True})
+    first, second, third = map(to_hex, items)
+    assert [block["items"] for block in page["blocks"]] == [[first, second], [], [third]]
+    assert "items" not in (await get(server, "seq_getBlocks", **{"from": 1}))["blocks"][0]
+
+
+async def test_items_count_towards_the_size_of_a_page(nursery: trio.Nursery) -> None:
+    server = await serve(nursery, InMemoryBackend(), RpcLimits(max_response_bytes=100_000))
+    for _ in range(3):
+        server.node.pending.append((bytes(30_000), Rejection(Reason.MALFORMED, "item")))
+        server.node.advance()
+    pages = [await get(server, "seq_getBlocks", **{"from": 1, "items": items}) for items in (False, True)]
+    assert [page["next"] for page in pages] == [4, 3]
+
+
+async def test_value_proof_needs_a_retained_height(server: RunningServer) -> None:
+    for _ in range(260):
+        server.node.advance(is_certified=False)
+    server.node.certify(260)
+    address = to_hex(ALICE.public_key)
+    for params in (["state", "alpha", GOLD], ["sequence", address, 0], ["fee_balance", address]):
+        await server.result("seq_getProof", [*params, 5])
+        error = await server.error("seq_getProof", [*params, 1])
+        assert (error["code"], error["data"]) == (-32001, {"reason": "pruned"})
 
 
 @pytest.mark.parametrize(("height", "reason"), [(1, "pruned"), (9, "future")])

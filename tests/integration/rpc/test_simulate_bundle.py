@@ -138,6 +138,16 @@ async def test_erc_7796_conditions_are_evaluated_and_limited(server: RunningServ
     assert (error["code"], error["data"]["limit"]) == (-32005, "conditions")
 
 
+async def test_access_set_must_include_the_keys_of_erc_7796_conditions(server: RunningServer) -> None:
+    draft: Any = transaction_to_json(make_transfer(server.node.genesis, 0), server.node.genesis)
+    del draft["signatures"]
+    draft["legs"][0] |= {"operations": [], "conditional": {"knownAccounts": {to_hex(BOB.public_key): {"kv/a": None}}}}
+    for key, codes in (("kv/a", []), ("kv/b", ["ACCESS"])):
+        draft["legs"][0]["access"] = [{"key": key, "mode": "read"}]
+        prediction: Any = await server.result("seq_simulateBundle", {"transaction": draft})
+        assert (prediction["rejection"], [failure["code"] for failure in prediction["failures"]]) == (None, codes)
+
+
 async def test_large_simulation_exceeds_the_rate_limit(nursery: trio.Nursery) -> None:
     """A thousand operations block the consensus thread for about 15 ms."""
     server = await serve(nursery, InMemoryBackend(), RpcLimits(rate_per_second=0.01, rate_burst=300))

@@ -10,17 +10,16 @@ from dataclasses import fields
 from pathlib import Path
 from typing import Any
 
-import msgspec
 import pytest
 import trio
 
-from sequencer.api import methods
 from sequencer.api.encoding import from_json, to_json
 from sequencer.api.errors import ErrorCode
 from sequencer.execution.vm.registry import BUILTIN_VMS
 from sequencer.rpc.limits import RpcLimits
 from sequencer.rpc.methods import HANDLERS
 from tests.integration.rpc.conftest import RunningServer
+from tests.support.openrpc import METHODS, validate_params, validate_response
 from tests.support.rpc_backend import make_transfer
 from tests.unit.specs.markdown import get_section, read_document, read_fenced, read_tables, split_sections, strip_code
 
@@ -49,12 +48,20 @@ def test_every_method_has_a_section_with_an_example() -> None:
     assert all(request["method"] == name for name, request in examples.items())
 
 
-def test_every_declared_method_has_a_handler_and_a_json_schema() -> None:
-    declared = [method for method in vars(methods).values() if isinstance(method, methods.Method)]
-    assert {method.name for method in declared} == HANDLERS.keys()
-    types = [schema for method in declared for schema in (method.params, method.result)]
-    schemas, _ = msgspec.json.schema_components(types, schema_hook=lambda scalar: {"title": scalar.__name__})
-    assert all(schemas)
+def test_openrpc_document_has_every_method_of_the_root_endpoint() -> None:
+    table = read_tables(get_section(read_document("specs/eth-rpc.md"), "Bundles"))[0]
+    assert METHODS.keys() == HANDLERS.keys() | {strip_code(row[0]) for row in table}
+
+
+def test_example_of_the_object_form_matches_the_openrpc_document() -> None:
+    (text,) = [block for block in read_fenced(DOCUMENT, "json") if '"legs"' in block]
+    text = text.replace('["0x…"]', f'["0x{"00" * 64}"]').replace("…", "00" * 32)
+    validate_params("seq_sendTransaction", {"transaction": json.loads(text)})
+
+
+def test_example_of_an_error_matches_the_openrpc_document() -> None:
+    (text,) = [block for block in read_fenced(DOCUMENT, "json") if '"error"' in block]
+    validate_response("seq_sendTransaction", json.loads(text))
 
 
 def test_documented_operations_match_the_vms() -> None:
@@ -82,8 +89,10 @@ async def test_example_returns_the_documented_error_or_the_declared_result_type(
 ) -> None:
     await server.node.submit_items((make_transfer(server.node.genesis, 0).item_bytes,))
     server.node.advance()
+    validate_params(method, get_examples()[method].get("params", []))
     response = (await server.post(json.dumps(get_examples()[method]).encode())).json()
     assert response.get("error", {}).get("code") == EXPECTED_ERRORS.get(method)
+    validate_response(method, response)
     if "result" in response:
         assert to_json(from_json(response["result"], HANDLERS[method].method.result)) == response["result"]
 

@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 import json
+from typing import Any
 
 import pytest
+import trio
 
+from sequencer.api import methods
+from sequencer.api.encoding import to_json
 from sequencer.api.methods import GET_PROOF, OutcomeProofParams
-from tests.integration.rpc.conftest import RunningServer
+from sequencer.sdk import Client
+from tests.integration.rpc.conftest import RunningServer, serve
 from tests.integration.rpc.test_http import STATUS, connect, make_post, read_to_end
+from tests.support.rpc_backend import InMemoryBackend
 
 CALL = {"jsonrpc": "2.0", "method": "seq_status"}
 HOST = " HTTP/1.1\nHost: localhost\n"
@@ -78,3 +84,14 @@ async def test_batch_answers_calls_and_invalid_requests_but_not_notifications(se
 
 def test_positional_proof_parameters_follow_their_kind() -> None:
     assert GET_PROOF.read_params(["outcome", "0x" + "00" * 32]) == OutcomeProofParams(bytes(32))
+
+
+async def test_client_ignores_result_fields_that_it_does_not_know(nursery: trio.Nursery) -> None:
+    class NewerNode(InMemoryBackend):
+        async def get_status(self) -> Any:
+            status = to_json(await super().get_status())
+            return status | {"added": 1, "gossip": status["gossip"] | {"added": 2}}
+
+    server = await serve(nursery, NewerNode())
+    async with Client(server.url) as client:
+        assert await client.request(methods.STATUS, methods.NoParams()) == await InMemoryBackend().get_status()

@@ -165,6 +165,13 @@ async def test_namespace_filter_selects_the_leaves(server: RunningServer) -> Non
             assert (await connection.receive(BlockMessage)).leaves == leaves
 
 
+async def test_subscriber_that_sends_a_message_gets_an_error(server: RunningServer) -> None:
+    async with connect(server, "/blocks") as connection:
+        await connection.send(SubmitRequest(1, ()))
+        error = await receive_error(connection)
+    assert (error.code, error.data["path"]) == (ErrorCode.INVALID_PARAMS, "message")
+
+
 async def test_subscriber_that_pruning_overtakes_gets_the_oldest_height(server: RunningServer) -> None:
     server.node.advance()
     async with connect(server, "/blocks") as connection:

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+import msgpack
 import pytest
 from msgspec.structs import replace
 
 from sequencer.api.stream import BlockMessage, UndecidedItem
 from sequencer.codec import decode, encode
 from sequencer.crypto.signatures import verify_ed25519
-from sequencer.errors import VerificationError
+from sequencer.errors import DecodeError, VerificationError
 from sequencer.rpc.block_feed import make_block_message
 from sequencer.sdk.finality import FinalBlock, FinalityVerifier
 from sequencer.types.bundle import AtLeast
@@ -135,11 +136,37 @@ async def test_certificate_without_a_valid_quorum_is_rejected(signers: tuple[int
     assert get_failed_check(make_verifier(), block).startswith("certificate.")
 
 
-async def test_block_with_the_wrong_height_or_chain_id_is_rejected() -> None:
-    (first, _, third), verifier = list_blocks(await make_chain()), make_verifier()
-    verifier.add(first)
-    assert get_failed_check(verifier, third) == "chain.height"
-    assert get_failed_check(FinalityVerifier(make_genesis(name="other"), verify_ed25519), first) == "chain.chain_id"
+@pytest.mark.parametrize(
+    ("change", "check"),
+    [
+        ({"height": 2}, "chain.height"),
+        ({"chain_id": bytes(32)}, "chain.chain_id"),
+        ({"epoch": 1}, "epoch"),
+        ({"validators_hash": bytes(32)}, "chain.committee"),
+    ],
+)
+async def test_commitment_of_another_height_chain_or_committee_is_rejected(change: dict[str, Any], check: str) -> None:
+    block = list_blocks(await make_chain())[0]
+    block = certify(replace(block, commitment=replace(block.commitment, **change)))
+    assert get_failed_check(make_verifier(), block) == check
+
+
+async def test_commitment_without_exactly_eleven_fields_is_rejected() -> None:
+    tag, fields, *rest = msgpack.unpackb(encode(list_blocks(await make_chain())[0]))
+    assert len(fields) == 11
+    decode(msgpack.packb([tag, fields, *rest]), BlockMessage, "block")
+    for changed in (fields[:-1], [*fields, 0]):
+        with pytest.raises(DecodeError):
+            decode(msgpack.packb([tag, changed, *rest]), BlockMessage, "block")
+
+
+async def test_certificate_with_one_signature_for_another_block_is_rejected() -> None:
+    first, second, _ = (certify(block, (0, 1, 2, 3)) for block in list_blocks(await make_chain()))
+    assert first.certificate is not None
+    assert second.certificate is not None
+    signatures = (*first.certificate.signatures[:3], second.certificate.signatures[3])
+    forged = replace(first, certificate=replace(first.certificate, signatures=signatures))
+    assert "signature" in get_failed_check(make_verifier(), forged)
 
 
 async def test_block_from_a_different_fork_is_rejected() -> None:
