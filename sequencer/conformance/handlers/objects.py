@@ -1,0 +1,209 @@
+"""The handlers for the encodings, signatures, trees and proofs of specs/objects.md, messages.md and evm.md."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from sequencer import light
+from sequencer.codec import decode, encode
+from sequencer.conformance.vectors import Json
+from sequencer.crypto.merkle import compute_root
+from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
+from sequencer.errors import DecodeError, PeerError, VerificationError
+from sequencer.ethereum.binding import compute_binding
+from sequencer.ethereum.transaction import Transaction
+from sequencer.light.data import verify_data
+from sequencer.state.state_tree import build_tree
+from sequencer.state.tree_proof import TreeProof, prove
+from sequencer.types.bundle import Bundle
+from sequencer.types.commitment import Commitment, CommitmentCertificate
+from sequencer.types.data_proof import DataProof
+from sequencer.types.evm_bundle import EvmCondition, EvmConditionKind, hash_conditions
+from sequencer.types.genesis import Genesis
+from sequencer.types.item import SignedBundle
+from sequencer.types.leaves import MerklePath
+from sequencer.types.primitives import StateValue
+from sequencer.types.signing import SignatureKind, compute_signing_bytes
+from sequencer.types.vote import Certificate
+
+
+def _to_hex(data: bytes) -> str:
+    return "0x" + data.hex()
+
+
+def _from_hex(text: str) -> bytes:
+    return bytes.fromhex(text[2:])
+
+
+def _read(given: Json, field: str, schema: object) -> Any:
+    return decode(_from_hex(given[field]), schema, field)
+
+
+def _read_genesis(given: Json) -> Genesis:
+    return Genesis.from_bytes(_from_hex(given["genesis"]))
+
+
+def _format_value(value: StateValue | None) -> Json:
+    return _to_hex(value) if isinstance(value, bytes) else value and str(value)
+
+
+def _report_validity(describe: Callable[[Json], Json], given: Json) -> Json:
+    try:
+        return {"valid": True, **describe(given)}
+    except (DecodeError, PeerError, VerificationError):
+        return {"valid": False}
+
+
+def _sign_bundle(given: Json) -> Json:
+    bundle: Bundle = _read(given, "bundle", Bundle)
+    signers = {signer.public_key: signer for signer in map(Ed25519Signer, map(_from_hex, given["seeds"]))}
+    signed = SignedBundle(bundle, tuple(signers[key].sign(bundle.signing_bytes) for key in bundle.signers))
+    return {
+        "leg_digests": [_to_hex(leg.digest) for leg in bundle.legs],
+        "bundle_id": _to_hex(bundle.id),
+        "signers": [_to_hex(key) for key in bundle.signers],
+        "signing_bytes": _to_hex(bundle.signing_bytes),
+        "item": _to_hex(signed.item_bytes),
+    }
+
+
+def _compute_binding(given: Json) -> Json:
+    conditions = [
+        EvmCondition(
+            each["chain_id"],
+            EvmConditionKind(each["kind"]),
+            *(_from_hex(each[key]) for key in ("value", "address", "slot")),
+        )
+        for each in given["conditions"]
+    ]
+    legs = [
+        Transaction(
+            chain_id=leg["chain_id"],
+            sender=_from_hex(leg["from"]),
+            nonce=int(leg["nonce"]),
+            gas=int(leg["gas"]),
+            to=_from_hex(leg["to"]),
+            value=int(leg["value"]),
+            data=_from_hex(leg["data"]),
+        )
+        for leg in given["legs"]
+    ]
+    binding = compute_binding(
+        _from_hex(given["chain_id"]), int(given["valid_until"]), hash_conditions(conditions), legs
+    )
+    return {"binding": _to_hex(binding)}
+
+
+def _sign_digest(given: Json) -> Json:
+    fields = (int(given["epoch"]), SignatureKind(given["kind"]), int(given["number"]), _from_hex(given["digest"]))
+    message = compute_signing_bytes(_from_hex(given["chain_id"]), *fields)
+    signature = Ed25519Signer(_from_hex(given["seed"])).sign(message)
+    return {"signing_bytes": _to_hex(message), "signature": _to_hex(signature)}
+
+
+def _verify_signature(given: Json) -> Json:
+    return {"valid": verify_ed25519(*(_from_hex(given[key]) for key in ("public_key", "message", "signature")))}
+
+
+def _verify_certificate(schema: object, given: Json) -> Json:
+    genesis, certificate = _read_genesis(given), _read(given, "certificate", schema)
+    certificate.verify(genesis.chain_id, genesis.committee, verify_ed25519)
+    return {"signers": list(certificate.signers)}
+
+
+def _build_list(given: Json) -> Json:
+    elements = tuple(map(_from_hex, given["elements"]))
+    paths = [_to_hex(encode(MerklePath.build(elements, index))) for index in range(len(elements))]
+    return {"root": _to_hex(compute_root(elements)), "paths": paths}
+
+
+def _follow_path(given: Json) -> Json:
+    root = _read(given, "path", MerklePath).compute_root(_from_hex(given["element"]))
+    return {"valid": False} if root is None else {"root": _to_hex(root)}
+
+
+def _build_tree(given: Json) -> Json:
+    tree = build_tree(
+        (key, _from_hex(text) if text.startswith("0x") else int(text)) for key, text in given["state"].items()
+    )
+    return {"root": _to_hex(tree.root), "proof": _to_hex(encode(prove(tree, given["key"])))}
+
+
+def _follow_tree_proof(given: Json) -> Json:
+    proof: TreeProof = _read(given, "proof", TreeProof)
+    return {"root": _to_hex(proof.compute_root(given["key"])), "value": _format_value(proof.get_value(given["key"]))}
+
+
+def _verify_file(verify: Callable[..., light.VerifiedFile], given: Json) -> Json:
+    match proven := verify(_from_hex(given["file"]), _read_genesis(given), verify_ed25519):
+        case light.VerifiedCertificate():
+            return {"attestation_digest": _to_hex(proven.attestation.digest), "executors": list(proven.executors)}
+        case light.EvidenceSummary():
+            return {"evidence_id": _to_hex(proven.evidence_id), "rule": proven.rule, "signer": proven.signer}
+        case light.VerifiedInclusion():
+            facts = _describe_position(proven.item_id, proven)
+        case light.VerifiedReceipt():
+            facts = _describe_position(proven.bundle_id, proven)
+            facts |= {
+                "status": proven.status.name,
+                "reason": proven.reason,
+                "decided_height": str(proven.decided_height),
+            }
+        case light.VerifiedList():
+            facts = {"namespace": proven.namespace, "leaves": [_to_hex(leaf) for leaf in proven.leaves]}
+        case light.VerifiedAbsence():
+            facts = {"namespaces": list(proven.namespaces)}
+        case light.VerifiedState():
+            facts = {"namespace": proven.namespace, "key": proven.key, "value": _format_value(proven.value)}
+            facts["resolved_height"] = str(proven.resolved_height)
+        case light.VerifiedMessage():
+            facts = {"message_id": _to_hex(proven.message.id)}
+    return {"height": str(proven.height), **facts}
+
+
+def _describe_position(item_id: bytes, proven: light.VerifiedInclusion | light.VerifiedReceipt) -> Json:
+    legs = [
+        {"rollup": rollup, "digest": _to_hex(digest), "index": index}
+        for rollup, digest, index in zip(proven.rollups, proven.leg_digests, proven.leg_positions, strict=True)
+    ]
+    return {"item_id": _to_hex(item_id), "index": proven.index, "legs": legs}
+
+
+def _verify_data(given: Json) -> Json:
+    publications = verify_data(
+        _read(given, "proof", DataProof), given["rollup"], _read(given, "commitment", Commitment)
+    )
+    published = [
+        {"bundle_id": _to_hex(each.bundle_id), "leg": each.leg_index, "entries": [*map(_to_hex, each.entries)]}
+        for each in publications
+    ]
+    return {"published": published}
+
+
+_VERIFIERS: dict[str, Callable[[Json], Json]] = {
+    "vote_certificate": partial(_verify_certificate, Certificate),
+    "commitment_certificate": partial(_verify_certificate, CommitmentCertificate),
+    "merkle_path": _follow_path,
+    "tree_proof": _follow_tree_proof,
+    "receipt_proof": partial(_verify_file, light.verify_receipt),
+    "inclusion_proof": partial(_verify_file, light.verify_inclusion),
+    "list_proof": partial(_verify_file, light.verify_list),
+    "absence_proof": partial(_verify_file, light.verify_absence),
+    "state_proof": partial(_verify_file, light.verify_state_proof),
+    "message_proof": partial(_verify_file, light.verify_message),
+    "executor_certificate": partial(_verify_file, light.verify_certificate),
+    "data_proof": _verify_data,
+}
+"""The handlers that raise an error for invalid input."""
+
+HANDLERS: dict[str, Callable[[Json], Json]] = {
+    "bundle_signing": _sign_bundle,
+    "evm_binding": _compute_binding,
+    "protocol_signing": _sign_digest,
+    "signature_verification": _verify_signature,
+    "merkle_list": _build_list,
+    "state_tree": _build_tree,
+    **{name: partial(_report_validity, describe) for name, describe in _VERIFIERS.items()},
+}

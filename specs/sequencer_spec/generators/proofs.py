@@ -1,0 +1,477 @@
+"""Vectors for proof files and data proofs. A forgery differs from a valid file only in what its name states."""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import Any, TypeAlias
+
+from sequencer_spec.encoding import decode, encode, to_array
+from sequencer_spec.ethereum import EvmTerms
+from sequencer_spec.generators import samples
+from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.samples import ALPHA, BETA, DATA, EXTERNAL, GENESIS, MESSAGE, fill, make_leg, to_wire
+from sequencer_spec.item_checks import check_item
+from sequencer_spec.merkle import MerklePath, compute_root
+from sequencer_spec.proofs import (
+    AbortedBundle,
+    AbsenceProof,
+    CertificateFile,
+    CertifiedChain,
+    CommittedBundle,
+    DataProof,
+    EntryProof,
+    InclusionProof,
+    KeyProof,
+    ListProof,
+    MessageProof,
+    Position,
+    Receipt,
+    StateProof,
+    verify_file,
+)
+from sequencer_spec.signatures import SignatureKind, decode_signers, encode_signers
+from sequencer_spec.state_tree import TreeProof, compute_state_root
+from sequencer_spec.types.attestation import HeartbeatAttestation, RootAttestation, Verdict, VerdictAttestation
+from sequencer_spec.types.bundle import Operation
+from sequencer_spec.types.commitment import (
+    Commitment,
+    CommitmentCertificate,
+    EnvelopeLeaf,
+    ExecutionEntry,
+    LegLeaf,
+    compute_batch_root,
+    list_namespace_entries,
+)
+from sequencer_spec.types.cross_rollup import MessageDelivery
+from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.item import compute_item_id, get_item_kind, list_leaves, list_legs
+from sequencer_spec.types.outcome import OutcomeLeaf, Status
+
+Rows: TypeAlias = list[tuple[str, str, Any]]
+Leaves: TypeAlias = Mapping[int, Sequence[bytes]]
+
+EMPTY_ROOT = compute_root([])
+TERMS = EvmTerms(1_800_000_000)
+TRANSACTIONS = samples.bind(TERMS, samples.make_transaction(), samples.make_transaction("bob", chain_id=902))
+SWAP, TIMED_OUT, SYSTEM, DELIVERY, EVM_BUNDLE, GARBAGE = range(6)
+ITEMS = [
+    encode(samples.sign_bundle(samples.make_bundle(make_leg(), make_leg(BETA, signer=samples.BOB), make_leg()))),
+    encode(samples.sign_bundle(samples.make_bundle(make_leg(EXTERNAL), sequence=1, decide_within=6))),
+    encode(samples.sign_bundle(samples.make_bundle(make_leg(0, Operation("pay", (samples.BOB, 9))), sequence=2))),
+    MessageDelivery(MESSAGE, 2, MerklePath(0, 1, ())).item_bytes,
+    encode((7, TERMS, [transaction.raw for transaction in TRANSACTIONS])),
+    b"garbage",
+]
+"""The block at height 5. The rollups 4 and 7 have no legs in it."""
+CHECKED = [(item, check_item(item, GENESIS)) for item in ITEMS]
+IDS = [compute_item_id(*each) for each in CHECKED]
+LEAVES = list_leaves(CHECKED)
+COMMITS = sorted(OutcomeLeaf(IDS[index], Status.COMMIT, "") for index in (SWAP, SYSTEM, DELIVERY, EVM_BUNDLE))
+TIMEOUT = OutcomeLeaf(IDS[TIMED_OUT], Status.ABORT, "TIMEOUT:gamma")
+STATE: dict[str, int | bytes] = {"kv/color": b"blue", **{f"kv/{number}": number + 1 for number in range(20)}}
+OUTBOX = [encode(replace(MESSAGE, operation=index)) for index in range(3)]
+
+
+def _make_commitment(**changes: Any) -> Commitment:
+    names = (GENESIS.chain_id, 0, 5, fill(0x22), GENESIS.time_ms + 5_000, fill(0x21), GENESIS.committee.digest)
+    return replace(Commitment(*names, EMPTY_ROOT, EMPTY_ROOT, EMPTY_ROOT, fill(0x88)), **changes)
+
+
+def _extend(commitments: list[Commitment], count: int = 1, **changes: Any) -> list[Commitment]:
+    """Append commitments of empty blocks, and apply the changes to the last."""
+    result = list(commitments)
+    for _ in range(count):
+        last = result[-1]
+        result.append(_make_commitment(height=last.height + 1, parent=last.digest, time_ms=last.time_ms + 1))
+    return [*result[:-1], replace(result[-1], **changes)]
+
+
+def _certify(commitments: list[Commitment], kind: int = SignatureKind.COMMITMENT, **options: Any) -> CertifiedChain:
+    height, digest = options.pop("height", commitments[-1].height), commitments[-1].digest
+    signatures = samples.sign_quorum(kind, height, digest, **options)
+    certificate = CommitmentCertificate(options.get("epoch", 0), height, digest, *signatures)
+    return CertifiedChain(tuple(commitments), certificate)
+
+
+def _compute_root(elements: Iterable[object]) -> bytes:
+    return compute_root([encode(element) for element in elements])
+
+
+def _build_path(elements: Sequence[object], element: object) -> MerklePath:
+    return MerklePath.build([encode(each) for each in elements], elements.index(element))
+
+
+FIRST = _make_commitment(batch_root=compute_batch_root(LEAVES), outcome_root=_compute_root(COMMITS))
+CHAIN = _certify([FIRST])
+
+
+def _prove_entry(namespace: int, leaves: Leaves = LEAVES) -> EntryProof:
+    entries = list_namespace_entries(leaves)
+    (entry,) = (entry for entry in entries if entry.namespace == namespace)
+    return EntryProof(*entry, _build_path(entries, entry))
+
+
+def _locate(namespace: int, leaf: object, leaves: Leaves = LEAVES) -> Position:
+    path = MerklePath.build(leaves[namespace], leaves[namespace].index(encode(leaf)))
+    return Position(namespace, path, _prove_entry(namespace, leaves).path)
+
+
+def _prove_inclusion(index: int) -> InclusionProof:
+    kind, item_id, legs = get_item_kind(CHECKED[index][1]), IDS[index], list_legs(CHECKED[index][1])
+    located = [(leg, _locate(rollup, LegLeaf(item_id, i, len(legs), leg))) for i, (rollup, leg) in enumerate(legs)]
+    return InclusionProof(CHAIN, kind, item_id, _locate(0, EnvelopeLeaf(kind, item_id)), tuple(located))
+
+
+def _prove_misplaced(kind: int, envelope_namespace: int, leg_namespace: int) -> InclusionProof:
+    """Return a proof from a certified block that no correct node builds, so that only the layout rules reject it."""
+    envelope, leg = EnvelopeLeaf(kind, fill(1)), LegLeaf(fill(1), 0, 1, fill(2))
+    leaves = {envelope_namespace: [encode(envelope)]}
+    leaves.setdefault(leg_namespace, []).append(encode(leg))
+    chain = _certify([_make_commitment(batch_root=compute_batch_root(leaves))])
+    legs = ((fill(2), _locate(leg_namespace, leg, leaves)),)
+    return InclusionProof(chain, kind, fill(1), _locate(envelope_namespace, envelope, leaves), legs)
+
+
+def _prove_outcome(index: int, decided_after: int = 0) -> Receipt:
+    outcomes, proof = [TIMEOUT] if decided_after else COMMITS, _prove_inclusion(index)
+    (outcome,) = (each for each in outcomes if each.bundle_id == IDS[index])
+    chain = _certify(_extend([FIRST], decided_after, outcome_root=_compute_root(outcomes)))
+    return Receipt(
+        chain, decided_after, proof.kind, outcome, _build_path(outcomes, outcome), proof.envelope, proof.legs
+    )
+
+
+def _list_receipts() -> tuple[Rows, Rows]:
+    good, late = _prove_outcome(SWAP), _prove_outcome(TIMED_OUT, 6)
+    other_network = replace(GENESIS, name="other")
+
+    def chain(commitments: list[Commitment], **options: Any) -> Receipt:
+        return replace(good, chain=_certify(commitments, **options))
+
+    return [
+        ("A receipt of a committed bundle with three legs", "1 8 11 12 14", good),
+        ("A receipt of a bundle that timed out six heights later", "3 4 14", late),
+        ("A receipt that a later height's certificate covers", "3 4 5", chain(_extend([FIRST], 2))),
+        ("A receipt that all validators signed", "6 7", chain([FIRST], signers=range(4))),
+        ("A receipt of a system item without legs", "10", _prove_outcome(SYSTEM)),
+        ("A receipt of a delivery with two legs", "9 11", _prove_outcome(DELIVERY)),
+        ("A receipt of an Ethereum bundle", "9 11", _prove_outcome(EVM_BUNDLE)),
+    ], [
+        ("A receipt with a trailing byte", "1", encode(good) + b"\0"),
+        ("A receipt with a longer array header than necessary", "1", b"\xdc\0\x08" + encode(good)[1:]),
+        ("A receipt with another format string", "1", ("ssq-receipt-1", *to_array(good)[1:])),
+        ("A receipt without commitments", "1", replace(good, chain=replace(CHAIN, commitments=()))),
+        ("A commitment with another chain id", "2", chain([replace(FIRST, chain_id=fill(1))])),
+        ("A commitment with another validators hash", "2", chain([replace(FIRST, validators_hash=fill(1))])),
+        ("A later commitment of epoch 1", "2", chain(_extend([FIRST], epoch=1))),
+        ("A chain that skips a height", "3", chain(_extend([FIRST], height=7))),
+        ("A chain whose second commitment names another parent", "4", chain(_extend([FIRST], parent=fill(1)))),
+        ("A certificate that names another height", "5", chain([FIRST], height=6)),
+        ("A certificate of epoch 1", "5", chain([FIRST], epoch=1)),
+        (
+            "An uncertified commitment",
+            "5",
+            replace(good, chain=replace(CHAIN, commitments=(replace(FIRST, time_ms=1),))),
+        ),
+        ("A certificate by two of four validators", "6", chain([FIRST], signers=(0, 1))),
+        ("A certificate of FINALIZE signatures", "7", chain([FIRST], kind=SignatureKind.FINALIZE)),
+        ("A certificate that was signed for another network", "7", chain([FIRST], genesis=other_network)),
+        ("A receipt that omits the last leg", "11 12", replace(good, legs=good.legs[:2])),
+        ("A receipt that omits all legs", "9 12", replace(good, legs=())),
+        ("A receipt that passes a bundle off as a system item", "8 12", replace(good, kind=6, legs=())),
+        ("A receipt with another item's position", "12", replace(good, envelope=late.envelope, legs=late.legs)),
+        ("A receipt of a decision after 257 heights", "13", _prove_outcome(TIMED_OUT, 257)),
+        ("An abort that is changed to a commit", "14", replace(late, outcome=OutcomeLeaf(IDS[1], Status.COMMIT, ""))),
+        ("An abort with another reason", "14", replace(late, outcome=replace(TIMEOUT, reason="CONTENDED"))),
+        ("A receipt that claims an earlier decision", "14", replace(late, decided_after=5)),
+        ("A receipt whose chain ends before the decision", "14", replace(good, decided_after=1)),
+    ]
+
+
+def _list_inclusions() -> tuple[Rows, Rows]:
+    good = _prove_inclusion(SWAP)
+    first, second, third = good.legs
+    return [
+        ("The inclusion of a bundle with two legs on one rollup", "8 9 11", good),
+        ("The inclusion of an Ethereum bundle", "9 11", _prove_inclusion(EVM_BUNDLE)),
+        ("The inclusion of a malformed item with kind 0", "8 10", _prove_inclusion(GARBAGE)),
+    ], [
+        ("The inclusion of another item id", "8", replace(_prove_inclusion(GARBAGE), item_id=fill(1))),
+        ("An envelope outside namespace 0", "8", _prove_misplaced(1, BETA, ALPHA)),
+        ("A delivery without legs", "9", replace(_prove_inclusion(DELIVERY), legs=())),
+        ("An Ethereum bundle without legs", "9", replace(_prove_inclusion(EVM_BUNDLE), legs=())),
+        ("An executor certificate with a leg", "10", _prove_misplaced(2, 0, ALPHA)),
+        ("A leg in namespace 0", "11", _prove_misplaced(1, 0, 0)),
+        ("A proof with reordered legs", "11", replace(good, legs=(third, second, first))),
+        ("A leg with another digest", "11", replace(good, legs=((fill(1), first[1]), second, third))),
+        (
+            "A leg on another rollup",
+            "11",
+            replace(good, legs=((first[0], replace(first[1], namespace=2)), second, third)),
+        ),
+    ]
+
+
+def _list_lists() -> tuple[Rows, Rows]:
+    good, envelopes = (ListProof(CHAIN, key, tuple(LEAVES[key]), _prove_entry(key).path) for key in (ALPHA, 0))
+    empty = _certify([_make_commitment(batch_root=_compute_root([(ALPHA, 0, EMPTY_ROOT)]))])
+    return [("The list of a rollup's legs", "15 16", good), ("The list of all envelopes", "15 16", envelopes)], [
+        ("An empty list under a certified root", "15", ListProof(empty, ALPHA, (), MerklePath(0, 1, ()))),
+        ("A list without its last leaf", "16", replace(good, leaves=good.leaves[:-1])),
+        ("A list in reverse order", "16", replace(good, leaves=good.leaves[::-1])),
+        ("A list that is attributed to another rollup", "16", replace(good, namespace=BETA)),
+        ("A list without a quorum", "6", replace(good, chain=_certify([FIRST], signers=(0, 1)))),
+    ]
+
+
+def _list_absences() -> tuple[Rows, Rows]:
+    def gap(before: int | None, after: int | None) -> AbsenceProof:
+        return AbsenceProof(CHAIN, *(None if each is None else _prove_entry(each) for each in (before, after)))
+
+    return [
+        ("A gap between consecutive entries", "17 18 22", gap(3, 5)),
+        ("A gap after the last entry", "17 20", gap(6, None)),
+        (
+            "The absence of all namespaces from an empty block",
+            "21",
+            AbsenceProof(_certify([_make_commitment()]), None, None),
+        ),
+    ], [
+        (
+            "A gap that is widened by renaming an entry",
+            "17",
+            replace(gap(3, 5), before=replace(_prove_entry(3), namespace=2)),
+        ),
+        ("A gap that hides an entry", "18", gap(2, 5)),
+        ("A gap before an entry that is not the first", "19", gap(None, 2)),
+        ("A gap after an entry that is not the last", "20", gap(5, None)),
+        ("A claim that a block with items is empty", "21", gap(None, None)),
+        ("A gap that contains no rollup", "22", gap(1, 2)),
+        ("A gap without a quorum", "6", replace(gap(3, 5), chain=_certify([FIRST], signers=(0, 1)))),
+    ]
+
+
+def _commit_to(entry: ExecutionEntry) -> tuple[Commitment, MerklePath]:
+    """Return a commitment whose exec root includes the entry, and the entry's path."""
+    entries = [entry if key == entry.namespace else (key, 5, fill(0), EMPTY_ROOT, EMPTY_ROOT) for key in range(8)]
+    return _make_commitment(exec_root=_compute_root(entries)), _build_path(entries, entry)
+
+
+def _list_states() -> tuple[Rows, Rows]:
+    commitment, path = _commit_to(ExecutionEntry(ALPHA, 4, compute_state_root(STATE), fill(1), fill(2)))
+
+    def prove(key: str, state: Mapping[str, int | bytes] = STATE, **changes: Any) -> StateProof:
+        proof = KeyProof(ALPHA, key, state.get(key), TreeProof.build(state, key), 4, fill(1), fill(2), path)
+        return StateProof(_certify([commitment]), replace(proof, **changes))
+
+    return [
+        ("A proof of an amount", "23 24", prove("kv/3")),
+        ("A proof of bytes", "23 24", prove("kv/color")),
+        ("A proof that a key is absent", "23 24", prove("kv/none")),
+    ], [
+        ("A value that differs from the bucket's", "23", prove("kv/3", value=9)),
+        ("A claim that a listed key is absent", "23", prove("kv/3", value=None)),
+        ("A value from another state", "24", prove("kv/3", {**STATE, "kv/3": 9})),
+        (
+            "An absence that uses another key's bucket",
+            "24",
+            prove("kv/3", value=None, tree=TreeProof.build(STATE, "kv/0")),
+        ),
+        ("A value that is attributed to another rollup", "24", prove("kv/3", namespace=BETA)),
+        ("A proof with a later resolved height", "24", prove("kv/3", resolved_height=5)),
+        ("A state without a quorum", "6", replace(prove("kv/3"), chain=_certify([commitment], signers=(0, 1)))),
+    ]
+
+
+def _list_messages() -> tuple[Rows, Rows]:
+    commitment, path = _commit_to(ExecutionEntry(ALPHA, 4, fill(1), fill(2), compute_root(OUTBOX)))
+    good = MessageProof(_certify([commitment]), MESSAGE, MerklePath.build(OUTBOX, 0), 4, fill(1), fill(2), path)
+    foreign, foreign_path = _commit_to(ExecutionEntry(EXTERNAL, 4, fill(1), fill(2), compute_root(OUTBOX)))
+    return [("A message in its source's outbox", "25", good)], [
+        ("A message with a larger amount", "25", replace(good, message=replace(MESSAGE, amount=6))),
+        (
+            "A message in another rollup's outbox",
+            "25",
+            replace(good, chain=_certify([foreign]), entry_path=foreign_path),
+        ),
+        ("A message without a quorum", "6", replace(good, chain=_certify([commitment], signers=(0, 1)))),
+    ]
+
+
+def _list_certificates() -> tuple[Rows, Rows]:
+    verdict = VerdictAttestation(EXTERNAL, fill(1), Verdict.YES, "", ((0, "amount", 5),), fill(2))
+
+    def sign(attestation: Any, signers: tuple[int, ...] = (0, 2)) -> CertificateFile:
+        return CertificateFile(attestation, encode_signers(signers), samples.certify(attestation, signers).signatures)
+
+    return [
+        ("A verdict by two of three executors", "26 27", sign(verdict)),
+        ("A heartbeat by all executors", "26 27", sign(HeartbeatAttestation(EXTERNAL, 9), (0, 1, 2))),
+        ("A root by two of three executors", "26 27", sign(RootAttestation(EXTERNAL, 9, 8, fill(1), fill(2), fill(3)))),
+    ], [
+        ("A verdict by one of three executors", "26", sign(verdict, (1,))),
+        ("A verdict with a signer beyond the executors", "26", sign(verdict, (0, 3))),
+        ("A verdict for an embedded rollup", "26", sign(replace(verdict, rollup=ALPHA))),
+        ("A verdict whose output has changed", "27", replace(sign(verdict), attestation=replace(verdict, outputs=()))),
+    ]
+
+
+def _describe_inclusion(proof: InclusionProof, _: Genesis) -> Json:
+    legs = [
+        {"rollup": position.namespace, "digest": to_hex(digest), "index": position.leaf_path.index}
+        for digest, position in proof.legs
+    ]
+    return {"item_id": to_hex(proof.item_id), "index": proof.envelope.leaf_path.index, "legs": legs}
+
+
+def _describe_receipt(receipt: Receipt, genesis: Genesis) -> Json:
+    height = receipt.chain.commitments[receipt.decided_after].height
+    outcome = {"status": receipt.outcome.status.name, "reason": receipt.outcome.reason, "decided_height": str(height)}
+    return {**_describe_inclusion(receipt.inclusion, genesis), **outcome}
+
+
+def _describe_state(file: StateProof, _: Genesis) -> Json:
+    proof = file.key_proof
+    value = to_hex(proof.value) if isinstance(proof.value, bytes) else proof.value and str(proof.value)
+    return {
+        "namespace": proof.namespace,
+        "key": proof.key,
+        "value": value,
+        "resolved_height": str(proof.resolved_height),
+    }
+
+
+def _make_handler(
+    name: str,
+    layout: Any,
+    facts: str,
+    describe: Callable[[Any, Genesis], Json],
+    list_rows: Callable[[], tuple[Rows, Rows]],
+) -> Handler:
+    """Return the handler of one file format. The rules of a row are numbers within the section "Proof files"."""
+
+    @samples.report_validity
+    def run(given: Json) -> Json:
+        genesis = samples.read_genesis(given)
+        proof = verify_file(from_hex(given["file"]), layout, genesis)
+        height = {} if layout is CertificateFile else {"height": str(proof.chain.commitments[0].height)}
+        return {**height, **describe(proof, genesis)}
+
+    def list_cases() -> list[Case]:
+        cases = samples.list_validity_cases(
+            run, lambda file: {"genesis": to_wire(GENESIS), "file": to_wire(file)}, *list_rows()
+        )
+        return [replace(case, rules=" ".join(f"objects#proof-files.{n}" for n in case.rules.split())) for case in cases]
+
+    description = f"""Verify a file of the format {layout.KIND} (objects.md, "Proof files").
+        Input: {{genesis, file}}, both encoded. Output: {{valid: false}}, or {{valid: true}} with the proven facts:
+        {facts}"""
+    return Handler(name, description, run, list_cases)
+
+
+@samples.report_validity
+def _verify_data(given: Json) -> Json:
+    proof, commitment = decode(from_hex(given["proof"]), DataProof), decode(from_hex(given["commitment"]), Commitment)
+    published = [
+        {"bundle_id": to_hex(bundle_id), "leg": index, "entries": [to_hex(entry) for entry in leg.entries]}
+        for bundle_id, index, leg in proof.verify(given["rollup"], commitment)
+    ]
+    return {"published": published}
+
+
+def _list_data_cases() -> list[Case]:
+    leg = make_leg(DATA, operations=(), entries=(b"first", b"second"))
+    bundle = samples.make_bundle(make_leg(), leg)
+    committed = replace(CommittedBundle(*to_array(bundle)[1:]), legs=(make_leg().digest, leg))
+    aborted = AbortedBundle(fill(9), (0, 2))
+    receipts = [(fill(9), 0, Status.ABORT, ()), (fill(9), 2, Status.ABORT, ()), (bundle.id, 1, Status.COMMIT, ())]
+
+    def prove(*bundles: Any, root: bytes = _compute_root(receipts), rollup: int = DATA, **changes: Any) -> Json:
+        entry = ExecutionEntry(DATA, 5, fill(0), root, EMPTY_ROOT)
+        commitment, path = _commit_to(entry)
+        proof = DataProof(entry._replace(**changes), path, bundles)
+        return {"rollup": rollup, "commitment": to_wire(commitment), "proof": to_wire(proof)}
+
+    entry, ids, root = (f"objects#data-proofs.{number}" for number in (1, 2, 3))
+    forged = replace(committed, legs=(make_leg().digest, replace(leg, entries=(b"first",))))
+    valid = [
+        ("A proof of one aborted and one committed bundle", f"{entry} {ids} {root}", prove(aborted, committed)),
+        ("A proof that nothing was published", root, prove(root=EMPTY_ROOT)),
+    ]
+    invalid = [
+        ("A proof for another rollup", entry, prove(aborted, committed, rollup=ALPHA)),
+        ("A proof with a forged empty receipt root", entry, prove(receipt_root=EMPTY_ROOT)),
+        ("A proof that drops an entry", ids, prove(aborted, forged)),
+        ("A proof with another payer", ids, prove(aborted, replace(committed, payer=samples.BOB))),
+        ("A proof that omits a bundle", root, prove(aborted)),
+        ("A proof with reordered bundles", root, prove(committed, aborted)),
+        ("A proof that reports a commit as an abort", root, prove(aborted, AbortedBundle(bundle.id, (1,)))),
+        (
+            "A proof that hides a leg as a digest",
+            root,
+            prove(aborted, replace(committed, legs=(make_leg().digest, leg.digest))),
+        ),
+    ]
+    return samples.list_validity_cases(_verify_data, lambda given: given, valid, invalid)
+
+
+_POSITION = """height (decimal), item_id, index (the item's position in the block), and legs, a list of
+    {rollup, digest, index (the leg's position in that rollup's list)}"""
+HANDLERS = [
+    _make_handler(
+        "receipt_proof",
+        Receipt,
+        f"{_POSITION}, status (COMMIT or ABORT), reason and decided_height (decimal).",
+        _describe_receipt,
+        _list_receipts,
+    ),
+    _make_handler("inclusion_proof", InclusionProof, f"{_POSITION}.", _describe_inclusion, _list_inclusions),
+    _make_handler(
+        "list_proof",
+        ListProof,
+        "height (decimal), namespace, and leaves (each encoded).",
+        lambda proof, _: {"namespace": proof.namespace, "leaves": [to_hex(leaf) for leaf in proof.leaves]},
+        _list_lists,
+    ),
+    _make_handler(
+        "absence_proof",
+        AbsenceProof,
+        "height (decimal), and namespaces, which lists those of 0 and the genesis rollups that are in the gap.",
+        lambda proof, genesis: {"namespaces": proof.list_namespaces(genesis)},
+        _list_absences,
+    ),
+    _make_handler(
+        "state_proof",
+        StateProof,
+        "height and resolved_height (decimal), namespace, key, and value (a decimal amount, hex bytes or null).",
+        _describe_state,
+        _list_states,
+    ),
+    _make_handler(
+        "message_proof",
+        MessageProof,
+        "height (decimal) and message_id.",
+        lambda proof, _: {"message_id": to_hex(proof.message.id)},
+        _list_messages,
+    ),
+    _make_handler(
+        "executor_certificate",
+        CertificateFile,
+        "attestation_digest, and executors (the signers' names in index order).",
+        lambda file, genesis: {
+            "attestation_digest": to_hex(file.attestation.digest),
+            "executors": [
+                genesis.get_rollup(file.attestation.rollup).executors[signer].name
+                for signer in decode_signers(file.signer_bitmap)
+            ],
+        },
+        _list_certificates,
+    ),
+    Handler(
+        "data_proof",
+        """Verify a data proof under a trusted commitment (objects.md, "Data proofs").
+        Input: {rollup, commitment, proof}, of which the last two are encoded.
+        Output: {valid: false}, or {valid: true, published: [{bundle_id, leg, entries}]} for the legs with entries.""",
+        _verify_data,
+        _list_data_cases,
+    ),
+]

@@ -1,0 +1,164 @@
+"""A small network and signed objects on it, from which the vectors of objects.md, messages.md and evm.md are built."""
+
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from hashlib import sha256
+from typing import Any
+
+from sequencer_spec.encoding import InvalidError, decode, encode
+from sequencer_spec.ethereum import (
+    MARKER_ADDRESS,
+    EvmTerms,
+    Transaction,
+    compute_binding,
+    get_address,
+    sign_transaction,
+)
+from sequencer_spec.generators.case import Case, Json, from_hex, to_hex
+from sequencer_spec.signatures import SCHEME, compute_signing_bytes, encode_signers, get_public_key, sign
+from sequencer_spec.types.attestation import Attestation, ExecutorCertificate, compute_attestation_signing_bytes
+from sequencer_spec.types.bundle import Bundle, Leg, Operation
+from sequencer_spec.types.cross_rollup import CrossRollupMessage
+from sequencer_spec.types.genesis import Genesis, GenesisExecutor, GenesisValidator, Rollup, RollupKind
+from sequencer_spec.types.item import SignedBundle
+from sequencer_spec.types.parameters import Parameters
+
+
+def fill(byte: int) -> bytes:
+    """Return the byte repeated 32 times."""
+    return bytes([byte]) * 32
+
+
+def get_seed(name: str) -> bytes:
+    """Return the secret key of a validator, executor or account."""
+    return sha256(name.encode()).digest()
+
+
+def get_key(name: str) -> bytes:
+    """Return the Ed25519 public key of a validator, executor or account."""
+    return get_public_key(get_seed(name))
+
+
+def list_executors(prefix: str, count: int) -> tuple[GenesisExecutor, ...]:
+    """Return executors whose names consist of the prefix and a letter."""
+    return tuple(GenesisExecutor(name := prefix + chr(ord("a") + index), get_key(name)) for index in range(count))
+
+
+def list_validators(*powers: int) -> tuple[GenesisValidator, ...]:
+    """Return the validators v0, v1, … with these powers."""
+    return tuple(GenesisValidator(f"v{i}", get_key(f"v{i}"), power, "", "", "") for i, power in enumerate(powers))
+
+
+ALICE, BOB, CAROL = get_key("alice"), get_key("bob"), get_key("carol")
+ACCOUNT_SEEDS = {get_key(name): get_seed(name) for name in ("alice", "bob", "carol")}
+ALPHA, BETA, EXTERNAL, DATA, EVM, OTHER_EVM, CLIENT = range(1, 8)
+GENESIS = Genesis(
+    "vectors",
+    1_700_000_000_000,
+    SCHEME,
+    list_validators(1, 1, 1, 1),
+    (
+        Rollup(ALPHA, "alpha", "transfer", RollupKind.EMBEDDED, ()),
+        Rollup(BETA, "beta", "amm", RollupKind.EMBEDDED, ()),
+        Rollup(EXTERNAL, "gamma", "transfer", RollupKind.EXTERNAL, (), list_executors("gamma-", 3)),
+        Rollup(DATA, "blobs", "data", RollupKind.EMBEDDED, ()),
+        Rollup(EVM, "one", "evm", RollupKind.EMBEDDED, (), chain_id=901),
+        Rollup(OTHER_EVM, "two", "evm", RollupKind.EMBEDDED, (), chain_id=902),
+        Rollup(CLIENT, "client", "anvil", RollupKind.EXTERNAL, (), list_executors("client-", 1), 903),
+    ),
+    (),
+    Parameters(),
+)
+MESSAGE = CrossRollupMessage(ALPHA, BETA, "usd", ALICE, BOB, 5, fill(0x33), 0, 0)
+
+
+def make_leg(rollup: int = ALPHA, *operations: Operation, **changes: Any) -> Leg:
+    """Return a leg of Alice, which transfers 5 usd to Bob unless operations are given."""
+    return replace(Leg(rollup, ALICE, (), operations or (Operation("transfer", ("usd", BOB, 5)),), None), **changes)
+
+
+def make_bundle(*legs: Leg, **changes: Any) -> Bundle:
+    """Return a bundle that Alice pays for."""
+    return replace(Bundle(GENESIS.chain_id, ALICE, 0, 0, 1, 100, 0, (), legs or (make_leg(),)), **changes)
+
+
+def sign_bundle(bundle: Bundle) -> SignedBundle:
+    """Return the bundle with the signatures of all its signers."""
+    return SignedBundle(bundle, tuple(sign(ACCOUNT_SEEDS[signer], bundle.signing_bytes) for signer in bundle.signers))
+
+
+def sign_digest(
+    signer: int, kind: int, number: int, digest: bytes, epoch: int = 0, genesis: Genesis = GENESIS
+) -> bytes:
+    """Return a validator's protocol signature."""
+    return sign(get_seed(f"v{signer}"), compute_signing_bytes(genesis.chain_id, epoch, kind, number, digest))
+
+
+def sign_quorum(
+    kind: int, number: int, digest: bytes, signers: Iterable[int] = (0, 1, 3), **options: Any
+) -> tuple[bytes, tuple[bytes, ...]]:
+    """Return the bitmap and the signatures of a certificate. The options are those of `sign_digest`."""
+    return encode_signers(signers), tuple(sign_digest(signer, kind, number, digest, **options) for signer in signers)
+
+
+def certify(attestation: Attestation, signers: tuple[int, ...] = (0, 2)) -> ExecutorCertificate:
+    """Return a certificate by executors of the rollup gamma."""
+    message = compute_attestation_signing_bytes(GENESIS.chain_id, attestation)
+    seeds = [get_seed("gamma-" + chr(ord("a") + signer)) for signer in signers]
+    return ExecutorCertificate(attestation, signers, tuple(sign(seed, message) for seed in seeds))
+
+
+def make_transaction(sender: str = "alice", **changes: Any) -> Transaction:
+    """Return an unsigned ether transfer on chain 901."""
+    transfer = Transaction(chain_id=901, gas=50_000, to=b"\xbb" * 20, value=7, sender=get_address(get_seed(sender)))
+    return replace(transfer, **changes)
+
+
+def sign_as_sender(transaction: Transaction) -> Transaction:
+    """Sign a result of `make_transaction`."""
+    seeds = {get_address(seed): seed for seed in ACCOUNT_SEEDS.values()}
+    return sign_transaction(transaction, seeds[transaction.sender])
+
+
+def bind(terms: EvmTerms, *legs: Transaction, chain_id: bytes = GENESIS.chain_id) -> list[Transaction]:
+    """Add the marker to each leg and sign it (A30)."""
+    marker = (MARKER_ADDRESS, (compute_binding(chain_id, terms, legs),))
+    return [sign_as_sender(replace(leg, access_list=(*leg.access_list, marker))) for leg in legs]
+
+
+def to_wire(value: object) -> str:
+    """Return the JSON form of a wire object. Bytes count as already encoded."""
+    return to_hex(value if isinstance(value, bytes) else encode(value))
+
+
+def read_genesis(given: Json) -> Genesis:
+    """Return the `genesis` of an input."""
+    genesis: Genesis = decode(from_hex(given["genesis"]), Genesis)
+    return genesis
+
+
+def report_validity(describe: Callable[[Json], Json]) -> Callable[[Json], Json]:
+    """Return a handler that adds "valid" to the output of `describe`, which raises `InvalidError` for invalid input."""
+
+    def run(given: Json) -> Json:
+        try:
+            return {"valid": True, **describe(given)}
+        except InvalidError:
+            return {"valid": False}
+
+    return run
+
+
+def list_validity_cases(
+    run: Callable[[Json], Json],
+    make_input: Callable[[Any], Json],
+    valid: Iterable[tuple[str, str, Any]],
+    invalid: Iterable[tuple[str, str, Any]],
+) -> list[Case]:
+    """Turn rows of (subject, rules, value) into cases, and check that each has the outcome that its name states."""
+    cases = [Case(f"{subject} is valid", rules, make_input(value)) for subject, rules, value in valid]
+    cases += [Case(f"{subject} is invalid", rules, make_input(value), True) for subject, rules, value in invalid]
+    for case in cases:
+        if run(case.input)["valid"] == case.is_negative:
+            raise AssertionError(f"the specification contradicts the case: {case.name}")
+    return cases

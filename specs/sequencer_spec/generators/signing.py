@@ -1,0 +1,303 @@
+"""Vectors for what clients and validators sign: bundles, the binding, certificates and Ed25519 itself."""
+
+from dataclasses import replace
+from hashlib import sha512
+from itertools import count
+from typing import Any
+
+from nacl.bindings import crypto_core_ed25519_add, crypto_scalarmult_ed25519_base_noclamp
+
+from sequencer_spec.encoding import U64_MAX, decode, encode, require
+from sequencer_spec.ethereum import EvmCondition, EvmTerms, Transaction, compute_binding
+from sequencer_spec.generators import samples
+from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.samples import ALICE, BOB, CAROL, GENESIS, fill, make_bundle, make_leg, to_wire
+from sequencer_spec.signatures import SignatureKind, compute_signing_bytes, get_public_key, sign, verify
+from sequencer_spec.types import bundle as types
+from sequencer_spec.types.commitment import CommitmentCertificate
+from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.vote import Certificate
+
+GROUP_ORDER = 2**252 + 27742317777372353535851937790883648493
+IDENTITY = (1).to_bytes(32, "little")
+NON_CANONICAL_IDENTITY = (2**255 - 18).to_bytes(32, "little")
+ORDER_8_POINT = bytes.fromhex("c7176a703d4dd84fba3c0b760d10670f2a2053fa2c39ccc64ec7fd7792ac037a")
+
+
+def _sign_bundle(given: Json) -> Json:
+    bundle: types.Bundle = decode(from_hex(given["bundle"]), types.Bundle)
+    seeds = {get_public_key(seed): seed for seed in map(from_hex, given["seeds"])}
+    signatures = [sign(seeds[signer], bundle.signing_bytes) for signer in bundle.signers]
+    return {
+        "leg_digests": [to_hex(leg.digest) for leg in bundle.legs],
+        "bundle_id": to_hex(bundle.id),
+        "signers": [to_hex(signer) for signer in bundle.signers],
+        "signing_bytes": to_hex(bundle.signing_bytes),
+        "item": to_hex(encode((1, bundle, signatures))),
+    }
+
+
+def _list_bundle_cases() -> list[Case]:
+    conditions = (
+        *(types.Equals("kv/a", value) for value in (None, 7, b"blue")),
+        types.AtLeast("kv/b", 0),
+        types.InRange("kv/c", 1, U64_MAX),
+        types.NonceIs(ALICE, 3),
+        types.HeightWindow(1, 2**32),
+        types.TimeWindow(0, 1_700_000_000_000),
+    )
+    integers = types.Operation("put", (127, 128, 255, 256, 65_535, 65_536, 2**32 - 1, 2**53 + 1))
+    strings = types.Operation("put", ("", "x" * 31, "x" * 32, "é€😀", b"", bytes(255), bytes(256)))
+    reference = types.Operation("transfer", ("usd", BOB, types.OutputReference(0, "amount")))
+    access = (("kv/a", types.AccessMode.READ), ("kv/b", types.AccessMode.WRITE))
+    bundles = {
+        "A transfer has one signature, because the payer also signs the leg": make_bundle(),
+        "The payer signs first, and each other signer once": make_bundle(
+            make_leg(signer=BOB), make_leg(2), make_leg(signer=BOB), payer=CAROL
+        ),
+        "The id covers every kind of condition": make_bundle(make_leg(conditions=conditions)),
+        "Integers and strings at each length boundary use the shortest form": make_bundle(
+            make_leg(1, integers, strings)
+        ),
+        "The id covers references and access sets": make_bundle(
+            make_leg(access=access), make_leg(3, reference, access=()), decide_within=256
+        ),
+        "The id covers data entries": make_bundle(make_leg(4, operations=(), entries=(b"a", b"bc"))),
+        "The id covers deps, no_wait and the largest numbers": make_bundle(
+            channel=15, sequence=U64_MAX - 1, valid_until=U64_MAX, deps=(fill(2), fill(1)), no_wait=True
+        ),
+        "Sixteen legs use the 16-bit array header": make_bundle(*[make_leg()] * 16),
+    }
+    seeds = [to_hex(seed) for seed in samples.ACCOUNT_SEEDS.values()]
+    return [
+        Case(name, "A1 objects#encoding.2", {"bundle": to_wire(each), "seeds": seeds}) for name, each in bundles.items()
+    ]
+
+
+def _compute_binding(given: Json) -> Json:
+    conditions = tuple(
+        EvmCondition(each["chain_id"], each["kind"], *(from_hex(each[key]) for key in ("value", "address", "slot")))
+        for each in given["conditions"]
+    )
+    legs = [
+        Transaction(
+            chain_id=leg["chain_id"],
+            sender=from_hex(leg["from"]),
+            nonce=int(leg["nonce"]),
+            gas=int(leg["gas"]),
+            to=from_hex(leg["to"]),
+            value=int(leg["value"]),
+            data=from_hex(leg["data"]),
+        )
+        for leg in given["legs"]
+    ]
+    terms = EvmTerms(int(given["valid_until"]), conditions)
+    return {"binding": to_hex(compute_binding(from_hex(given["chain_id"]), terms, legs))}
+
+
+def _list_binding_cases() -> list[Case]:
+    first = {"chain_id": 901, "from": "0x" + "aa" * 20, "nonce": "0", "gas": "50000", "to": "0x" + "bb" * 20}
+    first |= {"value": "7", "data": "0x"}
+    second = {**first, "chain_id": 902, "nonce": str(U64_MAX - 1), "value": str(2**256 - 1), "data": "0xa9059cbb00"}
+    storage = {
+        "chain_id": 901,
+        "kind": 5,
+        "value": to_hex(fill(1)),
+        "address": "0x" + "cc" * 20,
+        "slot": to_hex(fill(2)),
+    }
+    base = {
+        "chain_id": to_hex(GENESIS.chain_id),
+        "valid_until": "1800000000",
+        "conditions": [],
+        "legs": [first, second],
+    }
+    changes: dict[str, Json] = {
+        "Two legs without conditions have an extra of zero": {},
+        "The order of the legs changes the binding": {"legs": [second, first]},
+        "A bundle of one leg has a binding": {"legs": [first]},
+        "A contract creation has an empty recipient": {"legs": [{**first, "to": "0x", "data": "0x6000"}, second]},
+        "The deadline changes the binding": {"valid_until": str(U64_MAX)},
+        "The network changes the binding": {"chain_id": to_hex(fill(1))},
+        "Conditions are hashed into extra": {"conditions": [storage, {**storage, "chain_id": 902, "kind": 6}]},
+    }
+    return [Case(name, "A30", {**base, **change}) for name, change in changes.items()]
+
+
+def _make_certificate_handler(name: str, layout: Any, kind: SignatureKind, rule: str) -> Handler:
+    @samples.report_validity
+    def run(given: Json) -> Json:
+        genesis, certificate = samples.read_genesis(given), decode(from_hex(given["certificate"]), layout)
+        certificate.verify(genesis.chain_id, genesis.committee)
+        return {"signers": list(certificate.signers)}
+
+    def make(
+        *signers: int, powers: tuple[int, ...] = (1, 1, 1, 1), signed_kind: int = kind, epoch: int = 0, **changes: Any
+    ) -> tuple[Genesis, Any]:
+        genesis = replace(GENESIS, validators=samples.list_validators(*powers), rollups=GENESIS.rollups[:1])
+        signatures = samples.sign_quorum(signed_kind, 7, fill(2), signers, epoch=epoch, genesis=genesis)
+        prefix = (kind,) if layout is Certificate else ()
+        return genesis, replace(layout(*prefix, epoch, 7, fill(2), *signatures), **changes)
+
+    def list_cases() -> list[Case]:
+        quorum, signed, bitmap = f"{rule} G1", f"{rule} G2", "objects#signer-bitmaps"
+        genesis, good = make(0, 1, 3)
+        valid = [
+            ("A certificate by three of four validators", f"{quorum} {bitmap}.2", (genesis, good)),
+            ("A certificate by the only validator", quorum, make(0, powers=(1,))),
+            ("A certificate by four of five validators", quorum, make(0, 1, 2, 4, powers=(1,) * 5)),
+            ("A certificate by one validator with 7 of 10 power", quorum, make(1, powers=(1, 7, 1, 1))),
+            ("A certificate with a bitmap of two bytes", f"{quorum} {bitmap}.1", make(*range(3, 10), powers=(1,) * 10)),
+        ]
+        invalid = [
+            ("A certificate without signers", quorum, make()),
+            ("A certificate by two of four validators", quorum, make(0, 1)),
+            ("A certificate by 2F + 1 of five validators", quorum, make(0, 1, 2, powers=(1,) * 5)),
+            ("A certificate by exactly two thirds of the power", quorum, make(0, 1, 2, 3, powers=(1,) * 6)),
+            ("A certificate by three validators with 3 of 10 power", quorum, make(0, 2, 3, powers=(1, 7, 1, 1))),
+            ("A certificate with a signer beyond the committee", quorum, make(0, 1, 2, 4)),
+            ("A certificate of epoch 1", signed, make(0, 1, 3, epoch=1)),
+            (
+                "A certificate of epoch 0 with signatures of epoch 1",
+                signed,
+                (genesis, replace(make(0, 1, 3, epoch=1)[1], epoch=0)),
+            ),
+            ("A certificate with NOTARIZE signatures", signed, make(0, 1, 3, signed_kind=SignatureKind.NOTARIZE)),
+            ("A certificate with signatures of another digest", signed, make(0, 1, 3, digest=fill(3))),
+            ("A certificate of another network", signed, (replace(genesis, name="other"), good)),
+            ("A bitmap that ends with a zero byte", f"{bitmap}.1", make(0, 1, 3, signer_bitmap=b"\x0b\0")),
+            ("A certificate with signatures in descending order", f"{bitmap}.2", make(3, 1, 0)),
+            ("A certificate with fewer signatures than signers", rule, make(0, 1, 2, signer_bitmap=b"\x0f")),
+            ("A quorum with an additional false signature", rule, make(0, 1, 2, 2, signer_bitmap=b"\x0f")),
+        ]
+        return samples.list_validity_cases(
+            run, lambda pair: {"genesis": to_wire(pair[0]), "certificate": to_wire(pair[1])}, valid, invalid
+        )
+
+    description = f"""Decode a {layout.__name__} (objects.md) and verify it against the genesis committee.
+        Input: {{genesis, certificate}}, both encoded.
+        Output: {{valid: false}}, or {{valid: true, signers: [index]}}."""
+    return Handler(name, description, run, list_cases)
+
+
+def _compute_signing_bytes(given: Json) -> Json:
+    fields = (int(given["epoch"]), given["kind"], int(given["number"]), from_hex(given["digest"]))
+    message = compute_signing_bytes(from_hex(given["chain_id"]), *fields)
+    return {"signing_bytes": to_hex(message), "signature": to_hex(sign(from_hex(given["seed"]), message))}
+
+
+def _list_signing_cases() -> list[Case]:
+    base = {
+        "seed": to_hex(fill(0x66)),
+        "chain_id": to_hex(fill(0x11)),
+        "number": str(2**56 + 7),
+        "digest": to_hex(fill(2)),
+    }
+    return [
+        Case(
+            f"A {kind.name} signature covers its kind and epoch",
+            "G2",
+            {**base, "epoch": str(kind - 1), "kind": kind.value},
+        )
+        for kind in SignatureKind
+    ]
+
+
+@samples.report_validity
+def _verify_signature(given: Json) -> Json:
+    require(verify(*(from_hex(given[key]) for key in ("public_key", "message", "signature"))), "invalid signature")
+    return {}
+
+
+def _multiply_base(scalar: int) -> bytes:
+    return crypto_scalarmult_ed25519_base_noclamp(scalar.to_bytes(32, "little"))
+
+
+def _sign_with(key: bytes, secret: int, point: bytes, nonce: int, remainder: int = 0) -> tuple[bytes, bytes, bytes]:
+    """Sign with arbitrary points A and R. The message is chosen so that the challenge has this remainder modulo 8."""
+    for number in count():
+        message = str(number).encode()
+        challenge = int.from_bytes(sha512(point + key + message).digest(), "little") % GROUP_ORDER
+        if challenge % 8 == remainder:
+            break
+    return key, message, point + ((nonce + challenge * secret) % GROUP_ORDER).to_bytes(32, "little")
+
+
+def _list_signature_cases() -> list[Case]:
+    secret, nonce, rule = 12_345, 67_890, "objects#signatures.1 G3"
+    key, point = _multiply_base(secret), _multiply_base(nonce)
+    mixed_key, mixed_point = (crypto_core_ed25519_add(each, ORDER_8_POINT) for each in (key, point))
+    _, message, signature = _sign_with(key, secret, point, nonce)
+    unreduced = point + (int.from_bytes(signature[32:], "little") + GROUP_ORDER).to_bytes(32, "little")
+    valid = [
+        ("An ordinary signature", rule, (key, message, signature)),
+        ("A signature of the empty message", rule, (get_public_key(fill(1)), b"", sign(fill(1), b""))),
+        (
+            "A mixed-order key that satisfies the cofactorless equation",
+            rule,
+            _sign_with(mixed_key, secret, point, nonce),
+        ),
+        ("A mixed-order key and R whose torsion cancels", rule, _sign_with(mixed_key, secret, mixed_point, nonce, 7)),
+    ]
+    invalid = [
+        ("A signature of another message", rule, (key, b"other", signature)),
+        ("A signature with S + L", rule, (key, message, unreduced)),
+        (
+            "A mixed-order key that satisfies only the cofactored equation",
+            rule,
+            _sign_with(mixed_key, secret, point, nonce, 1),
+        ),
+        (
+            "A mixed-order R that satisfies only the cofactored equation",
+            rule,
+            _sign_with(key, secret, mixed_point, nonce),
+        ),
+        ("The identity as the key", rule, _sign_with(IDENTITY, 0, point, nonce)),
+        ("A key of order 8", rule, _sign_with(ORDER_8_POINT, 0, point, nonce)),
+        ("A non-canonical key", rule, _sign_with(NON_CANONICAL_IDENTITY, 0, point, nonce)),
+        ("The identity as R", f"{rule} objects#signatures.2", _sign_with(key, secret, IDENTITY, 0)),
+        ("An R of order 8", rule, _sign_with(mixed_key, secret, ORDER_8_POINT, 0, 7)),
+        ("A non-canonical R", rule, _sign_with(key, secret, NON_CANONICAL_IDENTITY, 0)),
+    ]
+    names = ("public_key", "message", "signature")
+    return samples.list_validity_cases(
+        _verify_signature, lambda values: dict(zip(names, map(to_hex, values), strict=True)), valid, invalid
+    )
+
+
+HANDLERS = [
+    Handler(
+        "bundle_signing",
+        """Compute a bundle's id and sign it (objects.md, "Bundles and items").
+        Input: {bundle (encoded), seeds (Ed25519 seeds in any order, which include those of all signers)}.
+        Output: {leg_digests, bundle_id, signers (public keys in signing order), signing_bytes, item (encoded)}.""",
+        _sign_bundle,
+        _list_bundle_cases,
+    ),
+    Handler(
+        "evm_binding",
+        """Compute the binding of a bundle of Ethereum transactions (A30).
+        Input: {chain_id (the sequencer's), valid_until (decimal), conditions: [{chain_id, kind, value, address, slot}],
+        legs: [{chain_id, from, to (0x for a creation), data, and the decimal nonce, gas and value}]}.
+        Output: {binding}.""",
+        _compute_binding,
+        _list_binding_cases,
+    ),
+    _make_certificate_handler("vote_certificate", Certificate, SignatureKind.FINALIZE, "C2"),
+    _make_certificate_handler("commitment_certificate", CommitmentCertificate, SignatureKind.COMMITMENT, "E2"),
+    Handler(
+        "protocol_signing",
+        """Compute the 85 signing bytes of a validator or executor and sign them (objects.md, "Signatures").
+        Input: {seed, chain_id, epoch (decimal), kind, number (decimal), digest}.
+        Output: {signing_bytes, signature}.""",
+        _compute_signing_bytes,
+        _list_signing_cases,
+    ),
+    Handler(
+        "signature_verification",
+        """Verify a signature under the scheme ed25519-libsodium-1 (objects.md, "Signatures").
+        Input: {public_key, message, signature}. Output: {valid}.""",
+        _verify_signature,
+        _list_signature_cases,
+    ),
+]

@@ -1,0 +1,147 @@
+"""Vectors for Merkle lists and the state tree."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from sequencer_spec.encoding import U64_MAX, decode, require
+from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.samples import fill, list_validity_cases, report_validity, to_wire
+from sequencer_spec.merkle import MerklePath, compute_root
+from sequencer_spec.state_tree import TreeProof, compute_state_root, get_digit
+
+
+def _build_list(given: Json) -> Json:
+    elements = [from_hex(element) for element in given["elements"]]
+    paths = [to_wire(MerklePath.build(elements, index)) for index in range(len(elements))]
+    return {"root": to_hex(compute_root(elements)), "paths": paths}
+
+
+def _list_list_cases() -> list[Case]:
+    lists = {
+        f"A list of length {n} has one path per element": [bytes([97 + i]) for i in range(n)]
+        for n in (0, 1, 2, 3, 6, 8, 13)
+    }
+    lists["Repeating the last element changes the root"] = [b"a", b"b", b"c", b"c"]
+    lists["An empty element differs from no element"] = [b""]
+    return [Case(name, "objects#merkle-lists", {"elements": [*map(to_hex, each)]}) for name, each in lists.items()]
+
+
+@report_validity
+def _follow_path(given: Json) -> Json:
+    root = decode(from_hex(given["path"]), MerklePath).compute_root(from_hex(given["element"]))
+    require(root is not None, "the path is malformed")
+    return {"root": to_hex(root)}
+
+
+def _list_path_cases() -> list[Case]:
+    rule, elements = "objects#merkle-lists.1", [b"a", b"b", b"c", b"d", b"e"]
+    middle, last = MerklePath.build(elements, 2), MerklePath.build(elements, 4)
+    valid = [
+        ("The path of an only element", rule, MerklePath(0, 1, ())),
+        ("A path with siblings on both sides", rule, middle),
+        ("A path that skips two unpaired levels", rule, last),
+        ("A path with 40 siblings and an index beyond 32 bits", rule, MerklePath(2**39 + 5, 2**40, (fill(1),) * 40)),
+    ]
+    invalid = [
+        ("A path into an empty list", rule, MerklePath(0, 0, ())),
+        ("A path whose index equals its count", rule, MerklePath(1, 1, ())),
+        ("A path with a missing sibling", rule, replace(middle, siblings=middle.siblings[:-1])),
+        ("A path with a sibling left over", rule, replace(last, siblings=last.siblings * 2)),
+        ("A path with 41 siblings", rule, MerklePath(0, 2**41, (fill(1),) * 41)),
+    ]
+    return list_validity_cases(
+        _follow_path, lambda path: {"element": to_hex(b"c"), "path": to_wire(path)}, valid, invalid
+    )
+
+
+def _to_json(value: int | bytes | None) -> Json:
+    return to_hex(value) if isinstance(value, bytes) else value and str(value)
+
+
+def _build_tree(given: Json) -> Json:
+    state = {key: from_hex(value) if value.startswith("0x") else int(value) for key, value in given["state"].items()}
+    return {"root": to_hex(compute_state_root(state)), "proof": to_wire(TreeProof.build(state, given["key"]))}
+
+
+def _make_state(size: int) -> dict[str, int | bytes]:
+    return {f"kv/{number}": number + 1 for number in range(size)}
+
+
+def _list_tree_cases() -> list[Case]:
+    one_child = [key for key in _make_state(300) if get_digit(key, 0) == get_digit("kv/0", 0)][:9]
+    states: dict[str, Mapping[str, int | bytes]] = {
+        "An empty state has the zero digest": {},
+        "A bucket sorts its keys by their bytes": {"b": b"\0", "a/b": U64_MAX, "B": 1, "a": b"blue", "10": 1, "9": 1},
+        "Eight entries are one bucket": _make_state(8),
+        "Nine entries are a branch": _make_state(9),
+        "Nine entries with the same first digit are a branch with one child": dict.fromkeys(one_child, 1),
+        "A large state has buckets at several depths": _make_state(150),
+    }
+    return [
+        Case(name, "objects#state-tree", {"state": {key: _to_json(state[key]) for key in state}, "key": "kv/0"})
+        for name, state in states.items()
+    ]
+
+
+@report_validity
+def _follow_tree_proof(given: Json) -> Json:
+    proof = decode(from_hex(given["proof"]), TreeProof)
+    return {"root": to_hex(proof.compute_root(given["key"])), "value": _to_json(proof.get_value(given["key"]))}
+
+
+def _list_tree_proof_cases() -> list[Case]:
+    rule, good, nine = "objects#state-tree.1", TreeProof.build(_make_state(9), "kv/0"), tuple(_make_state(9).items())
+    ((bitmap, digests),), own = good.levels, 1 << get_digit("kv/0", 0)
+    valid = [
+        ("A proof of a present key", rule, good),
+        ("A proof of absence that ends in an empty subtree", rule, replace(good, entries=())),
+        ("A proof of absence from the empty state", rule, TreeProof((), ())),
+        ("A bucket of nine entries at depth 64", rule, TreeProof(nine, ((0, ()),) * 64)),
+    ]
+    invalid = [
+        ("A bucket with descending keys", rule, TreeProof((("kv/1", 1), ("kv/0", 1)), ())),
+        ("A bucket with a repeated key", rule, TreeProof((("kv/0", 1), ("kv/0", 2)), ())),
+        ("A bucket of nine entries at depth 63", rule, TreeProof(nine, ((0, ()),) * 63)),
+        ("A bitmap that includes the key's own child", rule, TreeProof((), ((bitmap | own, (*digests, fill(1))),))),
+        ("A level with a missing digest", rule, replace(good, levels=((bitmap, digests[1:]),))),
+        ("A level with a zero digest", rule, replace(good, levels=((bitmap, (fill(0), *digests[1:])),))),
+        ("A proof with 65 levels", rule, TreeProof((), ((0, ()),) * 65)),
+        ("A bucket that stores the amount zero", "objects#encoding", TreeProof((("kv/0", 0),), ())),
+    ]
+    return list_validity_cases(
+        _follow_tree_proof, lambda proof: {"key": "kv/0", "proof": to_wire(proof)}, valid, invalid
+    )
+
+
+HANDLERS = [
+    Handler(
+        "merkle_list",
+        """Build a Merkle list (objects.md, "Merkle lists").
+        Input: {elements}. Output: {root, paths (the encoded path of each element)}.""",
+        _build_list,
+        _list_list_cases,
+    ),
+    Handler(
+        "merkle_path",
+        """Compute the root to which a Merkle path leads (objects.md, "Merkle lists").
+        Input: {element, path (encoded)}. Output: {valid: false}, or {valid: true, root}.""",
+        _follow_path,
+        _list_path_cases,
+    ),
+    Handler(
+        "state_tree",
+        """Build a state tree and prove one key (objects.md, "State tree").
+        Input: {state (an object whose values are decimal amounts or hex bytes), key}.
+        Output: {root, proof (encoded)}.""",
+        _build_tree,
+        _list_tree_cases,
+    ),
+    Handler(
+        "tree_proof",
+        """Compute the root to which a tree proof leads (objects.md, "State tree").
+        Input: {key, proof (encoded)}.
+        Output: {valid: false}, or {valid: true, root, value (a decimal amount, hex bytes, or null if absent)}.""",
+        _follow_tree_proof,
+        _list_tree_proof_cases,
+    ),
+]

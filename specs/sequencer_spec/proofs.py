@@ -1,0 +1,315 @@
+"""Proof files and data proofs (objects.md, "Proof files" and "Data proofs").
+
+Each `verify` method raises `InvalidError` unless the proof is valid. The fields of a valid proof are the proven facts.
+"""
+
+from dataclasses import dataclass
+from itertools import pairwise
+from typing import Annotated, Any, ClassVar, TypeAlias
+
+from sequencer_spec.encoding import MAX_ARRAY_LENGTH, U64, InvalidError, Range, decode, encode, require
+from sequencer_spec.hashing import Tag, hash_tagged
+from sequencer_spec.item_checks import RejectedError, check_certificate
+from sequencer_spec.merkle import MerklePath, compute_root
+from sequencer_spec.signatures import decode_signers
+from sequencer_spec.state_tree import TreeProof
+from sequencer_spec.types.attestation import Attestation, ExecutorBitmap, ExecutorCertificate, ExecutorSignatures
+from sequencer_spec.types.bundle import Deps, Leg
+from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, EnvelopeLeaf, ExecutionEntry, LegLeaf
+from sequencer_spec.types.cross_rollup import CrossRollupMessage
+from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.outcome import OutcomeLeaf, Status
+from sequencer_spec.types.primitives import (
+    MAX_LEGS,
+    SYSTEM_NAMESPACE,
+    Address,
+    Digest,
+    Height,
+    LegIndex,
+    RollupId,
+    StateKey,
+    StoredValue,
+)
+
+MAX_PROOF_FILE_BYTES = 4 << 20
+KINDS_WITH_LEGS = (1, 5, 7)
+
+
+def verify_file(data: bytes, layout: Any, genesis: Genesis) -> Any:
+    """Decode a file of the given class, verify it and return it."""
+    require(len(data) <= MAX_PROOF_FILE_BYTES, "the file is too large")
+    proof = decode(data, layout)
+    proof.verify(genesis)
+    return proof
+
+
+@dataclass(frozen=True)
+class CertifiedChain:
+    """The commitments from the proven height to the certified one."""
+
+    commitments: Annotated[tuple[Commitment, ...], Range(1, 4_096)]
+    certificate: CommitmentCertificate
+
+    def verify(self, genesis: Genesis) -> Commitment:
+        """Return the first commitment."""
+        committee, certificate, last = genesis.committee, self.certificate, self.commitments[-1]
+        for each in self.commitments:
+            require(each.chain_id == genesis.chain_id, "a commitment belongs to another network")
+            require((each.epoch, each.validators_hash) == (0, committee.digest), "a commitment names another committee")
+        for parent, child in pairwise(self.commitments):
+            require(child.height == parent.height + 1, "the heights are not consecutive")
+            require(child.parent == parent.digest, "a commitment names another parent")
+        require((certificate.height, certificate.digest) == (last.height, last.digest), "the last is not certified")
+        certificate.verify(genesis.chain_id, committee)
+        return self.commitments[0]
+
+
+@dataclass(frozen=True)
+class Position:
+    """The paths from a leaf to its namespace's root, and from the namespace entry to the batch root."""
+
+    namespace: RollupId
+    leaf_path: MerklePath
+    entry_path: MerklePath
+
+    def verify(self, leaf: EnvelopeLeaf | LegLeaf, commitment: Commitment) -> None:
+        root = self.leaf_path.compute_root(encode(leaf))
+        require(root is not None, "the leaf's path is malformed")
+        entry = encode((self.namespace, self.leaf_path.count, root))
+        require(self.entry_path.compute_root(entry) == commitment.batch_root, "the leaf is not under the batch root")
+
+
+EnvelopeKind: TypeAlias = Annotated[int, Range(0, 7)]
+Legs: TypeAlias = Annotated[tuple[tuple[Digest, Position], ...], Range(0, MAX_LEGS)]
+
+
+@dataclass(frozen=True)
+class InclusionProof:
+    """A block lists an item and all its legs (A2)."""
+
+    KIND: ClassVar = "ssq-inclusion-1"
+    chain: CertifiedChain
+    kind: EnvelopeKind
+    item_id: Digest
+    envelope: Position
+    legs: Legs
+
+    def verify(self, genesis: Genesis) -> None:
+        commitment = self.chain.verify(genesis)
+        require(self.envelope.namespace == SYSTEM_NAMESPACE, "the envelope must be in namespace 0")
+        self.envelope.verify(EnvelopeLeaf(self.kind, self.item_id), commitment)
+        require(bool(self.legs) == (self.kind in KINDS_WITH_LEGS), "the kind determines whether there are legs")
+        for index, (digest, position) in enumerate(self.legs):
+            require(position.namespace != SYSTEM_NAMESPACE, "a leg must not be in namespace 0")
+            position.verify(LegLeaf(self.item_id, index, len(self.legs), digest), commitment)
+
+
+@dataclass(frozen=True)
+class Receipt:
+    """An item was included, and had this outcome `decided_after` heights later."""
+
+    KIND: ClassVar = "ssq-receipt-2"
+    chain: CertifiedChain
+    decided_after: Annotated[int, Range(0, 256)]
+    kind: EnvelopeKind
+    outcome: OutcomeLeaf
+    outcome_path: MerklePath
+    envelope: Position
+    legs: Legs
+
+    @property
+    def inclusion(self) -> InclusionProof:
+        return InclusionProof(self.chain, self.kind, self.outcome.bundle_id, self.envelope, self.legs)
+
+    def verify(self, genesis: Genesis) -> None:
+        self.inclusion.verify(genesis)
+        require(self.decided_after < len(self.chain.commitments), "the chain ends before the decision")
+        root = self.chain.commitments[self.decided_after].outcome_root
+        require(self.outcome_path.compute_root(encode(self.outcome)) == root, "the outcome is not under the root")
+
+
+@dataclass(frozen=True)
+class ListProof:
+    """These are all the leaves of a namespace in a block."""
+
+    KIND: ClassVar = "ssq-list-1"
+    chain: CertifiedChain
+    namespace: RollupId
+    leaves: Annotated[tuple[Annotated[bytes, Range(0, 128)], ...], Range(1, MAX_ARRAY_LENGTH)]
+    entry_path: MerklePath
+
+    def verify(self, genesis: Genesis) -> None:
+        entry = EntryProof(self.namespace, len(self.leaves), compute_root(self.leaves), self.entry_path)
+        entry.verify(self.chain.verify(genesis))
+        for leaf in self.leaves:
+            decode(leaf, EnvelopeLeaf if self.namespace == SYSTEM_NAMESPACE else LegLeaf)
+
+
+@dataclass(frozen=True)
+class EntryProof:
+    """A namespace entry and its path to the batch root."""
+
+    namespace: RollupId
+    count: U64
+    root: Digest
+    path: MerklePath
+
+    def verify(self, commitment: Commitment) -> None:
+        entry = encode((self.namespace, self.count, self.root))
+        require(self.path.compute_root(entry) == commitment.batch_root, "the entry is not under the batch root")
+
+
+@dataclass(frozen=True)
+class AbsenceProof:
+    """The namespaces between two adjacent entries are empty in a block."""
+
+    KIND: ClassVar = "ssq-absence-1"
+    chain: CertifiedChain
+    before: EntryProof | None
+    after: EntryProof | None
+
+    def verify(self, genesis: Genesis) -> None:
+        commitment, before, after = self.chain.verify(genesis), self.before, self.after
+        for entry in filter(None, (before, after)):
+            entry.verify(commitment)
+        if before and after:
+            require(after.path.index == before.path.index + 1, "the entries must be consecutive")
+        elif after:
+            require(after.path.index == 0, "the entry after the gap must be the first")
+        elif before:
+            require(before.path.index == before.path.count - 1, "the entry before the gap must be the last")
+        else:
+            require(commitment.batch_root == compute_root([]), "the block must be empty")
+        require(self.list_namespaces(genesis), "the gap must contain a namespace of the genesis")
+
+    def list_namespaces(self, genesis: Genesis) -> list[RollupId]:
+        """Return the network's namespaces within the gap."""
+        low, high = self.before.namespace if self.before else -1, self.after.namespace if self.after else 2**32
+        return [each for each in (SYSTEM_NAMESPACE, *(rollup.id for rollup in genesis.rollups)) if low < each < high]
+
+
+def _verify_execution_entry(entry: tuple[object, ...], path: MerklePath, commitment: Commitment) -> None:
+    require(path.compute_root(encode(entry)) == commitment.exec_root, "the entry is not under the exec root")
+
+
+@dataclass(frozen=True)
+class KeyProof:
+    """A key's value, and the rest of its namespace's execution entry."""
+
+    namespace: RollupId
+    key: StateKey
+    value: StoredValue | None
+    tree: TreeProof
+    resolved_height: Height
+    receipt_root: Digest
+    outbox_root: Digest
+    entry_path: MerklePath
+
+
+@dataclass(frozen=True)
+class StateProof:
+    """A key has a value, or is absent, at a height."""
+
+    KIND: ClassVar = "ssq-state-1"
+    chain: CertifiedChain
+    key_proof: KeyProof
+
+    def verify(self, genesis: Genesis) -> None:
+        proof = self.key_proof
+        require(proof.tree.get_value(proof.key) == proof.value, "the tree proof yields another value")
+        roots = (proof.tree.compute_root(proof.key), proof.receipt_root, proof.outbox_root)
+        entry = ExecutionEntry(proof.namespace, proof.resolved_height, *roots)
+        _verify_execution_entry(entry, proof.entry_path, self.chain.verify(genesis))
+
+
+@dataclass(frozen=True)
+class MessageProof:
+    """A message is in its source's outbox (A19)."""
+
+    KIND: ClassVar = "ssq-message-1"
+    chain: CertifiedChain
+    message: CrossRollupMessage
+    path: MerklePath
+    resolved_height: Height
+    state_root: Digest
+    receipt_root: Digest
+    entry_path: MerklePath
+
+    def verify(self, genesis: Genesis) -> None:
+        outbox_root = self.path.compute_root(encode(self.message))
+        require(outbox_root is not None, "the message's path is malformed")
+        entry = (self.message.source, self.resolved_height, self.state_root, self.receipt_root, outbox_root)
+        _verify_execution_entry(entry, self.entry_path, self.chain.verify(genesis))
+
+
+@dataclass(frozen=True)
+class CertificateFile:
+    """Enough executors have signed an attestation (A9)."""
+
+    KIND: ClassVar = "ssq-certificate-1"
+    attestation: Attestation
+    signer_bitmap: ExecutorBitmap
+    signatures: ExecutorSignatures
+
+    def verify(self, genesis: Genesis) -> None:
+        signers = decode_signers(self.signer_bitmap)
+        try:
+            check_certificate(ExecutorCertificate(self.attestation, signers, self.signatures), genesis)
+        except RejectedError as error:
+            raise InvalidError(error.reason) from error
+
+
+@dataclass(frozen=True)
+class CommittedBundle:
+    """A bundle whose legs on other rollups are replaced by their digests."""
+
+    KIND: ClassVar = 1
+    payer: Address
+    channel: U64
+    sequence: U64
+    valid_from: Height
+    valid_until: Height
+    decide_within: U64
+    deps: Deps
+    legs: Annotated[tuple[Leg | Digest, ...], Range(0, MAX_LEGS)]
+    no_wait: bool
+
+    def compute_id(self, chain_id: Digest) -> Digest:
+        terms = (self.payer, self.channel, self.sequence, self.valid_from, self.valid_until, self.decide_within)
+        digests = [leg.digest if isinstance(leg, Leg) else leg for leg in self.legs]
+        return hash_tagged(Tag.BUNDLE, chain_id, encode((*terms, self.deps, digests, self.no_wait)))
+
+
+@dataclass(frozen=True)
+class AbortedBundle:
+    """A bundle that published nothing, and its legs on the data rollup."""
+
+    KIND: ClassVar = 2
+    id: Digest
+    leg_indices: Annotated[tuple[LegIndex, ...], Range(1, MAX_LEGS)]
+
+
+@dataclass(frozen=True)
+class DataProof:
+    """These are all the bundles that were decided on a data rollup at one height (A23)."""
+
+    entry: ExecutionEntry
+    path: MerklePath
+    bundles: tuple[CommittedBundle | AbortedBundle, ...]
+
+    def verify(self, rollup: RollupId, commitment: Commitment) -> list[tuple[Digest, int, Leg]]:
+        """Return the bundle id, index and content of each leg that published entries under a trusted commitment."""
+        require(self.entry.namespace == rollup, "the entry names another rollup")
+        _verify_execution_entry(self.entry, self.path, commitment)
+        receipts, published = [], []
+        for bundle in self.bundles:
+            if isinstance(bundle, AbortedBundle):
+                receipts += [encode((bundle.id, index, Status.ABORT, ())) for index in bundle.leg_indices]
+                continue
+            bundle_id = bundle.compute_id(commitment.chain_id)
+            for index, leg in enumerate(bundle.legs):
+                if isinstance(leg, Leg):
+                    receipts.append(encode((bundle_id, index, Status.COMMIT, ())))
+                    published += [(bundle_id, index, leg)] if leg.entries else []
+        require(compute_root(receipts) == self.entry.receipt_root, "the receipts do not have the entry's root")
+        return published
