@@ -17,7 +17,7 @@ from typing import Annotated, Any, TypeAlias
 import msgspec
 from msgspec import Meta, field
 
-from sequencer.codec import U64, WireStruct, cached_property, convert, decode, decode_untyped, encode
+from sequencer.codec import WireStruct, cached_property, decode, encode
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError
@@ -62,7 +62,6 @@ SYSTEM_ITEM_KIND = 6
 
 _ITEM_OVERHEAD_BYTES = 1_024
 _OBJECT_BYTES = 112
-_KINDS_BY_PREFIX = {bytes((0x93, kind)): kind for kind in ItemKind}  # 0x93 starts an array of three elements.
 
 
 class SignedBundle(WireStruct, frozen=True, dict=True, tag=ItemKind.BUNDLE.value, tag_field="kind"):
@@ -203,7 +202,7 @@ def check_item(item: bytes, rules: ItemRules, verifier: Verifier) -> CheckedItem
     if len(item) > MAX_ITEM_BYTES:
         return Rejection(Reason.OVERSIZE, "item", f"has {len(item)} bytes, at most {MAX_ITEM_BYTES} are allowed")
     try:
-        kind = _KINDS_BY_PREFIX.get(item[:2]) or _decode_kind(item)
+        kind = _read_kind(item)
         if kind == ItemKind.BUNDLE:
             signed = decode(item, SignedBundle, "item")
             vars(signed)["item_bytes"] = item  # Fill the cache: the input is the canonical encoding.
@@ -221,13 +220,13 @@ def check_item(item: bytes, rules: ItemRules, verifier: Verifier) -> CheckedItem
     return Rejection(Reason.UNKNOWN_KIND, "item.kind", f"is {kind}")
 
 
-def _decode_kind(item: bytes) -> int:
-    """Return the kind of an item with an unexpected prefix, to distinguish an unknown kind from malformed bytes."""
-    value = decode_untyped(item, "item")
-    if not isinstance(value, tuple) or not value:
+def _read_kind(item: bytes) -> int:
+    """Return the kind. The first two bytes determine it, so the layout of an unknown kind does not matter."""
+    if len(item) < 2 or item[0] != 0x93:  # 0x93 starts an array of three elements.
         raise DecodeError("item", "must be the array [kind, body, signatures]")
-    kind: int = convert(value[0], U64, "item.kind")
-    return kind
+    if item[1] >= 0x80:
+        raise DecodeError("item.kind", "must be an integer below 128")
+    return item[1]
 
 
 def _check_signatures(signed: SignedBundle, verifier: Verifier) -> Rejection | None:

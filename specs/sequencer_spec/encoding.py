@@ -97,13 +97,11 @@ def decode_value(data: bytes) -> Any:
 
 
 def _is_allowed(value: object) -> bool:
-    if type(value) is tuple:
-        return len(value) <= MAX_ARRAY_LENGTH
     if type(value) is str:
         return len(value.encode()) <= MAX_TEXT_BYTES
     if type(value) is int:
         return value >= 0
-    return value is None or type(value) in (bool, bytes)
+    return value is None or type(value) in (bool, bytes, tuple)
 
 
 def convert(value: Any, annotation: Any) -> Any:

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Annotated, Any
 
-from sequencer_spec.encoding import U64, U64_MAX, DecodeError, Range, convert, decode_value, require
+from sequencer_spec.encoding import U64, U64_MAX, DecodeError, Range, convert, decode_value
 from sequencer_spec.ethereum import BASE_FEE, MAX_ITEM_GAS, EvmTerms, decode_transaction, is_bound
 from sequencer_spec.signatures import decode_signers, verify
 from sequencer_spec.types.attestation import (
@@ -39,6 +39,8 @@ def check_item(item: bytes, genesis: Genesis) -> CheckedItem:
     """Return the decoded item, or the reason of the first check that it fails (A3)."""
     try:
         check(len(item) <= MAX_ITEM_BYTES, Reason.OVERSIZE)
+        check(len(item) >= 2 and item[0] == 0x93 and item[1] < 0x80, Reason.MALFORMED)
+        check(item[1] in (1, 2, 3, 4, 5, 7), Reason.UNKNOWN_KIND)
         return _check_array(decode_value(item), genesis)
     except DecodeError:
         return Rejection(Reason.MALFORMED)
@@ -47,8 +49,7 @@ def check_item(item: bytes, genesis: Genesis) -> CheckedItem:
 
 
 def _check_array(value: Any, genesis: Genesis) -> CheckedItem:
-    require(type(value) is tuple and value, "an item is an array that starts with its kind", DecodeError)
-    match convert(value[0], U64):
+    match value[0]:
         case 1:
             signed: SignedBundle = convert(value, SignedBundle)
             check_bundle(signed.bundle, genesis)
@@ -65,11 +66,9 @@ def _check_array(value: Any, genesis: Genesis) -> CheckedItem:
             known = {rollup.id for rollup in genesis.rollups}
             check({delivery.message.source, delivery.message.destination} <= known, Reason.UNKNOWN_ROLLUP)
             return delivery
-        case 7:
+        case _:
             _, terms, raws = convert(value, tuple[U64, EvmTerms, Annotated[tuple[bytes, ...], Range(1, MAX_LEGS)]])
             return check_transactions(raws, terms, genesis, EVM_VM)
-        case _:
-            raise RejectedError(Reason.UNKNOWN_KIND)
 
 
 def _check_signatures(keys: Sequence[bytes], message: bytes, signatures: Sequence[bytes]) -> None:

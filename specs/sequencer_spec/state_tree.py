@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Annotated
 
-from sequencer_spec.encoding import U16, Range, encode, is_ascending, require
+from sequencer_spec.encoding import MAX_ARRAY_LENGTH, U16, Range, encode, is_ascending, require
 from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer_spec.types.primitives import Digest, StateKey, StateValue, StoredValue
 
@@ -43,7 +43,7 @@ def _split(state: Mapping[str, StateValue], depth: int) -> list[dict[str, StateV
 class TreeProof:
     """The bucket at the end of a key's path, and the other children of each branch from the root down."""
 
-    entries: tuple[tuple[StateKey, StoredValue], ...]
+    entries: Annotated[tuple[tuple[StateKey, StoredValue], ...], Range(0, MAX_ARRAY_LENGTH)]
     levels: Annotated[tuple[tuple[U16, tuple[Digest, ...]], ...], Range(0, MAX_DEPTH)]
 
     @classmethod

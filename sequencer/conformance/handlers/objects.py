@@ -17,14 +17,21 @@ from sequencer.ethereum.transaction import Transaction
 from sequencer.light.data import verify_data
 from sequencer.state.state_tree import build_tree
 from sequencer.state.tree_proof import TreeProof, prove
-from sequencer.types.bundle import Bundle
+from sequencer.types.attestation import Attestation
+from sequencer.types.batch import BatchHeader, compute_payload_hash, decode_payload
+from sequencer.types.block import BlockHeader
+from sequencer.types.bundle import Bundle, Leg, Operation
 from sequencer.types.commitment import Commitment, CommitmentCertificate
+from sequencer.types.cross_rollup import MessageDelivery
 from sequencer.types.data_proof import DataProof
-from sequencer.types.evm_bundle import EvmCondition, EvmConditionKind, hash_conditions
+from sequencer.types.evm_bundle import EvmBundle, EvmCondition, EvmConditionKind, hash_conditions
 from sequencer.types.genesis import Genesis
-from sequencer.types.item import SignedBundle
-from sequencer.types.leaves import MerklePath
+from sequencer.types.item import CheckedItem, SignedBundle, check_item, compute_item_id, get_item_kind
+from sequencer.types.leaves import MerklePath, decode_leg_leaf
+from sequencer.types.outcome import OutcomeLeaf, Rejection
+from sequencer.types.peer_messages import Channel, decode_message
 from sequencer.types.primitives import StateValue
+from sequencer.types.proofs import ListProof
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from sequencer.types.vote import Certificate
 
@@ -182,6 +189,57 @@ def _verify_data(given: Json) -> Json:
     return {"published": published}
 
 
+def _decode_object(given: Json) -> Json:
+    value = _read(given, "bytes", _TYPES[given["type"]])
+    return {"digest": _to_hex(value.digest)} if hasattr(value, "digest") else {}
+
+
+def _read_payload(given: Json) -> Json:
+    payload = _from_hex(given["payload"])
+    return {"payload_hash": _to_hex(compute_payload_hash(payload)), "items": [*map(_to_hex, decode_payload(payload))]}
+
+
+def _describe_genesis(given: Json) -> Json:
+    genesis = _read_genesis(given)
+    return {
+        "chain_id": _to_hex(genesis.chain_id),
+        "validators_hash": _to_hex(genesis.committee.digest),
+        "block_digest": _to_hex(genesis.header.digest),
+        "min_decide_within": genesis.item_rules.min_decide_within,
+    }
+
+
+def _decode_message(given: Json) -> Json:
+    return {"message": type(decode_message(_from_hex(given["bytes"]), Channel(given["channel"]))).__name__}
+
+
+def _check_item(given: Json) -> Json:
+    item = _from_hex(given["item"])
+    checked = check_item(item, _read_genesis(given).item_rules, verify_ed25519)
+    return {
+        "reason": checked.reason.value if isinstance(checked, Rejection) else None,
+        "kind": int(get_item_kind(checked)),
+        "item_id": _to_hex(compute_item_id(item, checked)),
+        "legs": [{"rollup": rollup, "digest": _to_hex(digest)} for rollup, digest in _list_legs(checked)],
+    }
+
+
+def _list_legs(checked: CheckedItem) -> list[tuple[int, bytes]]:
+    match checked:
+        case SignedBundle(bundle) if not bundle.is_system:
+            return [(leg.rollup, leg.digest) for leg in bundle.legs]
+        case EvmBundle(transactions, rollups):
+            return [(rollup, each.hash) for rollup, each in zip(rollups, transactions, strict=True)]
+        case MessageDelivery():
+            return [(rollup, decode_leg_leaf(leaf).leg_digest) for rollup, leaf in checked.leg_leaves]
+        case _:
+            return []
+
+
+_TYPES: dict[str, object] = {
+    "Attestation": Attestation,
+    **{cls.__name__: cls for cls in (Operation, Leg, BatchHeader, BlockHeader, Commitment, OutcomeLeaf, ListProof)},
+}
 _VERIFIERS: dict[str, Callable[[Json], Json]] = {
     "vote_certificate": partial(_verify_certificate, Certificate),
     "commitment_certificate": partial(_verify_certificate, CommitmentCertificate),
@@ -194,7 +252,11 @@ _VERIFIERS: dict[str, Callable[[Json], Json]] = {
     "state_proof": partial(_verify_file, light.verify_state_proof),
     "message_proof": partial(_verify_file, light.verify_message),
     "executor_certificate": partial(_verify_file, light.verify_certificate),
+    "evidence": partial(_verify_file, light.verify_evidence),
     "data_proof": _verify_data,
+    "object_decoding": _decode_object,
+    "genesis": _describe_genesis,
+    "peer_message": _decode_message,
 }
 """The handlers that raise an error for invalid input."""
 
@@ -203,6 +265,9 @@ HANDLERS: dict[str, Callable[[Json], Json]] = {
     "evm_binding": _compute_binding,
     "protocol_signing": _sign_digest,
     "signature_verification": _verify_signature,
+    "item_check": _check_item,
+    "evm_item_check": _check_item,
+    "batch_payload": _read_payload,
     "merkle_list": _build_list,
     "state_tree": _build_tree,
     **{name: partial(_report_validity, describe) for name, describe in _VERIFIERS.items()},

@@ -360,7 +360,7 @@ def _make_handler(
         cases = samples.list_validity_cases(
             run, lambda file: {"genesis": to_wire(GENESIS), "file": to_wire(file)}, *list_rows()
         )
-        return [replace(case, rules=" ".join(f"objects#proof-files.{n}" for n in case.rules.split())) for case in cases]
+        return samples.expand_rules("objects#proof-files", cases)
 
     description = f"""Verify a file of the format {layout.KIND} (objects.md, "Proof files").
         Input: {{genesis, file}}, both encoded. Output: {{valid: false}}, or {{valid: true}} with the proven facts:

@@ -162,3 +162,11 @@ def list_validity_cases(
         if run(case.input)["valid"] == case.is_negative:
             raise AssertionError(f"the specification contradicts the case: {case.name}")
     return cases
+
+
+def expand_rules(section: str, cases: Iterable[Case]) -> list[Case]:
+    """Replace each bare number among the rules of a case with the id of that requirement in the section."""
+    return [
+        replace(case, rules=" ".join(f"{section}.{rule}" if rule.isdigit() else rule for rule in case.rules.split()))
+        for case in cases
+    ]

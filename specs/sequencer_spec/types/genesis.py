@@ -25,6 +25,7 @@ from sequencer_spec.types.primitives import (
     StoredValue,
 )
 
+MAX_GENESIS_ENTRIES = 120_000
 DATA_VM = "data"
 EVM_VM = "evm"
 ANVIL_VM = "anvil"
@@ -76,7 +77,7 @@ class Rollup:
     name: Name
     vm: Annotated[str, Range(0, 32)]
     kind: RollupKind
-    state: tuple[tuple[StateKey, StoredValue], ...]
+    state: Annotated[tuple[tuple[StateKey, StoredValue], ...], Range(0, MAX_GENESIS_ENTRIES)]
     executors: Annotated[tuple[GenesisExecutor, ...], Range(0, MAX_EXECUTORS)] = ()
     chain_id: Annotated[int, Range(0, 2**53 - 1)] = 0
     plugin: Plugin | None = None
@@ -105,7 +106,7 @@ class Genesis:
     scheme: str
     validators: Annotated[tuple[GenesisValidator, ...], Range(1, MAX_COMMITTEE_SIZE)]
     rollups: Annotated[tuple[Rollup, ...], Range(1, 256)]
-    fee_balances: tuple[tuple[Address, U64], ...]
+    fee_balances: Annotated[tuple[tuple[Address, U64], ...], Range(0, MAX_GENESIS_ENTRIES)]
     parameters: Parameters
 
     def validate(self) -> None:

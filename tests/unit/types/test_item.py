@@ -139,7 +139,7 @@ def test_A6_counter_that_cannot_be_incremented_is_rejected(sequence: int, nonce:
         convert(Bundle(bytes(32), ALICE, 0, sequence, 0, 9, 0, (), (leg,)), Bundle, "bundle")
 
 
-@pytest.mark.parametrize("kind", [0, 6, 255])
+@pytest.mark.parametrize("kind", [0, 6, 127])
 def test_unknown_item_kind_is_rejected(kind: int) -> None:
     assert get_rejection(check(encode((kind, (), ())))) == (Reason.UNKNOWN_KIND, "item.kind")
 

@@ -1,0 +1,316 @@
+"""Vectors for the canonical encoding, hashes, batch payloads, the genesis and peer messages."""
+
+from dataclasses import replace
+from typing import Any
+
+from sequencer_spec import peer_messages as messages
+from sequencer_spec.encoding import U64_MAX, decode, encode
+from sequencer_spec.evidence import Equivocation, SignedDigest
+from sequencer_spec.generators import samples
+from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.samples import GENESIS, fill, make_leg, to_wire
+from sequencer_spec.merkle import MerklePath
+from sequencer_spec.proofs import CertifiedChain, ListProof
+from sequencer_spec.types.attestation import Attestation, RootAttestation, Verdict, VerdictAttestation
+from sequencer_spec.types.batch import Batch, BatchHeader, compute_payload_hash, decode_payload
+from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Proposal
+from sequencer_spec.types.bundle import AccessMode, AtLeast, Equals, Leg, NonceIs, Operation, OutputReference
+from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, CommitmentVote
+from sequencer_spec.types.genesis import Genesis, Plugin, RollupKind
+from sequencer_spec.types.outcome import OutcomeLeaf, Status
+from sequencer_spec.types.parameters import Parameters
+from sequencer_spec.types.vote import Certificate, Vote, VoteKind
+
+TYPES: dict[str, Any] = {
+    cls.__name__: cls for cls in (Operation, Leg, BatchHeader, BlockHeader, Commitment, OutcomeLeaf, ListProof)
+} | {"Attestation": Attestation}
+SIGNATURE = b"\x55" * 64
+HEADER = replace(GENESIS.header, view=2, height=1)
+BATCH = Batch(BatchHeader(0, 1, 1, fill(0), compute_payload_hash(b"\x90"), 1, 0), SIGNATURE, b"\x90")
+COMMITMENT = Commitment(fill(0x11), 0, 5, fill(0x22), 1_700_000_000_000, *(fill(0x11 * n) for n in range(3, 9)))
+CHAIN = CertifiedChain((COMMITMENT,), CommitmentCertificate(0, 5, COMMITMENT.digest, b"\1", (SIGNATURE,)))
+
+
+@samples.report_validity
+def _decode_object(given: Json) -> Json:
+    value = decode(from_hex(given["bytes"]), TYPES[given["type"]])
+    return {"digest": to_hex(value.digest)} if hasattr(value, "digest") else {}
+
+
+def _list_object_cases() -> list[Case]:
+    def argument(text: str) -> tuple[str, bytes]:
+        return "Operation", bytes.fromhex("92 a3707574 91" + text)
+
+    def operation(*arguments: Any, name: str = "put") -> tuple[str, Operation]:
+        return "Operation", Operation(name, arguments)
+
+    def leg(*operations: Operation, **changes: Any) -> tuple[str, Leg]:
+        return "Leg", replace(make_leg(1, *operations), **changes)
+
+    def verdict(**changes: Any) -> tuple[str, VerdictAttestation]:
+        return "Attestation", replace(VerdictAttestation(3, fill(1), Verdict.YES, "", (), fill(2)), **changes)
+
+    references, read = (Operation("put", (OutputReference(0, "a"),) * 8),) * 4, AccessMode.READ
+    no = {"verdict": Verdict.NO, "reason": "TOO_LOW@legs[1].conditions[0]"}
+    legs, attestations = "objects#leg", "objects#verdictattestation"
+    valid = [
+        ("The largest integer", "1 2", operation(U64_MAX)),
+        ("An operation with arguments of the largest sizes", "2", operation("é" * 64, bytes(1_024), *range(6))),
+        ("A leg with 32 references", legs, leg(*references)),
+        ("A leg with an access set", legs, leg(access=(("B", read), ("a", AccessMode.WRITE)))),
+        ("A batch header", "objects#batchheader", ("BatchHeader", BATCH.header)),
+        ("A block header with flags 7", "objects#blockheader", ("BlockHeader", replace(HEADER, flags=7))),
+        ("A commitment", "objects#commitment", ("Commitment", COMMITMENT)),
+        ("A YES with outputs", attestations, verdict(outputs=((0, "b", 1), (1, "a", 0)))),
+        ("A NO with a reason", attestations, verdict(**no)),
+    ]
+    invalid = [
+        ("A negative integer", "1", argument("ff")),
+        ("A float", "1", argument("cb3ff0000000000000")),
+        ("A map", "1", argument("80")),
+        ("An extension", "1", argument("d40100")),
+        ("A text that is not UTF-8", "1", argument("a1ff")),
+        ("A text with a surrogate", "1", argument("a3eda080")),
+        ("The integer 127 in two bytes", "2 6", argument("cc7f")),
+        ("The integer 65,535 in five bytes", "2 6", argument("ce0000ffff")),
+        ("A positive integer in a signed format", "2 6", argument("d10100")),
+        ("A short text with a length byte", "2 6", argument("d90161")),
+        ("A short byte string with a 16-bit length", "2 6", argument("c5000161")),
+        ("A short array with a 16-bit length", "2 6", argument("dc000200a161")),
+        ("An object with a trailing byte", "3", argument("00c0")),
+        ("A truncated object", "6", argument("c40261")),
+        ("An empty input", "6", ("Operation", b"")),
+        ("An array of 65,537 elements", "4", ("ListProof", ListProof(CHAIN, 1, (b"",) * 65_537, MerklePath(0, 1, ())))),
+        ("A text of 1,025 bytes", "5", ("OutcomeLeaf", OutcomeLeaf(fill(1), Status.ABORT, "x" * 1_025))),
+        ("An object with a surplus field", "objects#encoding", ("Operation", ("put", (), None))),
+        ("An object without its last field", "objects#encoding", ("Leg", (1, fill(1), (), (), None))),
+        ("A boolean in place of an integer", "objects#encoding", leg(rollup=True)),
+        ("A rollup id of 2^32", "objects#encoding", leg(rollup=2**32)),
+        ("A public key of 31 bytes", "objects#encoding", leg(signer=bytes(31))),
+        ("A name with a capital letter", "objects#encoding", operation(name="Put")),
+        ("A state key that ends with a newline", "objects#encoding", leg(conditions=(AtLeast("a\n", 1),))),
+        ("A state value of zero", "objects#encoding", leg(conditions=(Equals("a", 0),))),
+        ("A text argument of 65 characters in 130 bytes", "objects#operation", operation("é" * 65)),
+        ("A byte argument of 1,025 bytes", "objects#operation", operation(bytes(1_025))),
+        ("A nil argument", "objects#operation", operation(None)),
+        ("An operation with nine arguments", "objects#operation", operation(*range(9))),
+        ("A condition of kind 7", "objects#condition", leg(conditions=((7, 1, 2),))),
+        ("A nonce of 2^64 - 1", "objects#condition", leg(conditions=(NonceIs(fill(1), U64_MAX),))),
+        ("A leg with 33 references", legs, leg(*references, Operation("put", (OutputReference(0, "a"),)))),
+        ("A leg with 65 operations", legs, leg(*[Operation("a", ())] * 65)),
+        ("An access set with a repeated key", legs, leg(access=(("a", read), ("a", AccessMode.WRITE)))),
+        ("An empty entry", legs, leg(entries=(b"",))),
+        ("A batch at position 0", "objects#batchheader", ("BatchHeader", replace(BATCH.header, position=0))),
+        ("A block header with flags 8", "objects#blockheader", ("BlockHeader", replace(HEADER, flags=8))),
+        ("A block header without tips", "objects#blockheader", ("BlockHeader", replace(HEADER, cut=()))),
+        ("A pending outcome", "objects#outcomeleaf", ("OutcomeLeaf", OutcomeLeaf(fill(1), Status.PENDING, ""))),
+        ("A YES with a reason", attestations, verdict(reason=no["reason"])),
+        ("A NO whose reason has no path", attestations, verdict(verdict=Verdict.NO, reason="TOO_LOW")),
+        ("A NO with outputs", attestations, verdict(**no, outputs=((0, "a", 1),))),
+        ("A YES with a repeated output", attestations, verdict(outputs=((0, "a", 1), (0, "a", 2)))),
+        (
+            "A root that is resolved above its height",
+            "objects#rootattestation",
+            ("Attestation", RootAttestation(3, 5, 6, fill(1), fill(2), fill(3))),
+        ),
+    ]
+    cases = samples.list_validity_cases(
+        _decode_object, lambda pair: {"type": pair[0], "bytes": to_wire(pair[1])}, valid, invalid
+    )
+    return samples.expand_rules("objects#encoding", cases)
+
+
+def _read_payload(given: Json) -> Json:
+    payload = from_hex(given["payload"])
+    return {"payload_hash": to_hex(compute_payload_hash(payload)), "items": [*map(to_hex, decode_payload(payload))]}
+
+
+def _list_payload_cases() -> list[Case]:
+    malformed = {
+        "zero bytes": b"",
+        "a trailing byte": encode([b"a"]) + b"\0",
+        "a longer array header than necessary": b"\xdc\0\1" + encode(b"a"),
+        "a text among its byte strings": encode([b"a", "b"]),
+        "4,097 items": encode([b""] * 4_097),
+        "an item of 65,537 bytes": encode([b"a", bytes(65_537)]),
+    }
+    return [
+        Case(
+            "A well-formed payload has its items, even invalid ones", "objects#batch", {"payload": to_wire([b"a", b""])}
+        ),
+        *(
+            Case(f"A payload with {fault} has no items", "objects#batch.1", {"payload": to_hex(payload)}, True)
+            for fault, payload in malformed.items()
+        ),
+    ]
+
+
+@samples.report_validity
+def _describe_genesis(given: Json) -> Json:
+    genesis = samples.read_genesis(given)
+    return {
+        "chain_id": to_hex(genesis.chain_id),
+        "validators_hash": to_hex(genesis.committee.digest),
+        "block_digest": to_hex(genesis.header.digest),
+        "min_decide_within": genesis.min_decide_within,
+    }
+
+
+def _list_genesis_cases() -> list[Case]:
+    def rollup(index: int, **changes: Any) -> Genesis:
+        return replace(
+            GENESIS, rollups=tuple(replace(each, **changes) if each.id == index else each for each in GENESIS.rollups)
+        )
+
+    def validator(**changes: Any) -> Genesis:
+        return replace(GENESIS, validators=(*GENESIS.validators[:3], replace(GENESIS.validators[3], **changes)))
+
+    def parameters(**changes: Any) -> Genesis:
+        return replace(GENESIS, parameters=Parameters(**changes))
+
+    external, executors = samples.EXTERNAL, GENESIS.get_rollup(samples.EXTERNAL).executors
+    copied = replace(executors[0], public_key=GENESIS.validators[0].public_key)
+    crowded = replace(parameters(max_batch_bytes=1 << 20), validators=samples.list_validators(*[1] * 64))
+    valid = [
+        ("A genesis with every kind of rollup", "1 3 5 6 7", GENESIS),
+        ("A genesis with initial state", "2", rollup(1, state=(("B", 1), ("a", b"blue")))),
+        ("A genesis with fee balances", "4", replace(GENESIS, fee_balances=((fill(1), 5), (fill(2), 0)))),
+        ("A genesis with a plug-in", "objects#genesis", rollup(1, vm="counter", plugin=Plugin("1.0", True))),
+        ("A rollup with 16 executors", "5", rollup(external, executors=samples.list_executors("x", 16))),
+        ("A committee of ten", "A21", replace(GENESIS, validators=samples.list_validators(*[1] * 10))),
+        (
+            "A committee with unequal powers",
+            "A21",
+            replace(GENESIS, validators=samples.list_validators(9, 1, 1, 1, 1, 1, 1)),
+        ),
+    ]
+    invalid = [
+        ("A genesis with descending rollups", "1", replace(GENESIS, rollups=GENESIS.rollups[::-1])),
+        ("A repeated rollup id", "1", rollup(2, id=1)),
+        ("A repeated state key", "2", rollup(1, state=(("a", 1), ("a", 2)))),
+        ("A rollup with descending executors", "3", rollup(external, executors=executors[::-1])),
+        ("A repeated fee account", "4", replace(GENESIS, fee_balances=((fill(1), 5), (fill(1), 6)))),
+        ("An external rollup without executors", "5", rollup(external, executors=())),
+        ("A rollup with 17 executors", "5", rollup(external, executors=samples.list_executors("x", 17))),
+        ("An embedded rollup with executors", "6", rollup(external, kind=RollupKind.EMBEDDED)),
+        ("A key that two validators share", "7", validator(public_key=GENESIS.validators[0].public_key)),
+        ("An executor with a validator's key", "7", rollup(external, executors=(copied,))),
+        ("A key of small order", "8", validator(public_key=(1).to_bytes(32, "little"))),
+        ("A repeated validator name", "9", validator(name="v0")),
+        ("A repeated rollup name", "9", rollup(2, name="alpha")),
+        ("A repeated Ethereum chain id", "9", rollup(samples.CLIENT, chain_id=901)),
+        ("A rollup with id 0", "10", rollup(1, id=0)),
+        ("A rollup called system", "10", rollup(1, name="system")),
+        ("An external data rollup", "11", rollup(external, vm="data")),
+        ("An external evm rollup", "11", rollup(samples.CLIENT, vm="evm")),
+        ("An embedded anvil rollup", "11", rollup(samples.EVM, vm="anvil")),
+        ("An evm rollup without a chain id", "12", rollup(samples.EVM, chain_id=0)),
+        ("A transfer rollup with a chain id", "12", rollup(1, chain_id=5)),
+        ("Another signature scheme", "13", replace(GENESIS, scheme="ed25519-zip215")),
+        ("A lane advance of 17", "14", parameters(max_lane_advance=17)),
+        ("A pace above twice the base timeout", "14", parameters(pace_ms=601)),
+        ("A batch limit above a lane's share of memory", "15", crowded),
+        ("A validator without power", "objects#genesis", validator(power=0)),
+        ("A genesis without validators", "objects#genesis", replace(GENESIS, validators=())),
+    ]
+    cases = samples.list_validity_cases(_describe_genesis, lambda each: {"genesis": to_wire(each)}, valid, invalid)
+    return samples.expand_rules("objects#genesis", cases)
+
+
+@samples.report_validity
+def _decode_message(given: Json) -> Json:
+    return {"message": type(messages.decode_message(from_hex(given["bytes"]), given["channel"])).__name__}
+
+
+def _list_message_cases() -> list[Case]:
+    vote = Vote(VoteKind.NOTARIZE, 0, 2, HEADER.digest, SIGNATURE)
+    certificate = Certificate(VoteKind.FINALIZE, 0, 2, HEADER.digest, b"\5", (SIGNATURE,) * 2)
+    nullify = Vote(VoteKind.NULLIFY, 0, 3, fill(0), SIGNATURE, True, certificate)
+    have = messages.Have(((1, 1, BATCH.digest),), (0, 1, 0, 0), (0, 2))
+    equivocation = Equivocation(1, 0, 2, 7, (fill(1), SIGNATURE), (fill(2), SIGNATURE))
+    hello = messages.Hello(5, GENESIS.chain_id, 0, 3, 1, 2, HEADER.digest, (certificate,), (nullify,), have)
+    bodies = [
+        *(hello, have, Proposal(HEADER, (certificate,), SIGNATURE), vote, certificate, BATCH, CHAIN.certificate),
+        messages.GetBlockHeaders(HEADER.digest, 64),
+        messages.BlockHeaders((HEADER, GENESIS.header)),
+        CommitmentVote(0, 5, COMMITMENT.digest, SIGNATURE),
+        messages.GetBatches(1, BATCH.digest, 1, 16),
+        messages.Batches(1, (BATCH,)),
+        messages.SyncRequest(1, 32),
+        messages.SyncResponse((FinalizedBlock(HEADER, certificate, (BATCH,)),), CHAIN.certificate, 1, 9),
+        messages.GetSnapshot(4),
+        messages.SnapshotOffer(1, 9, messages.SnapshotManifest(HEADER, 3, (fill(1),), CHAIN)),
+        messages.GetSnapshotChunk(5, 0),
+        messages.SnapshotChunk(5, 0, b"abc"),
+        messages.EvidenceMessage(equivocation),
+        SignedDigest(2, 0, 1, 2, HEADER.digest, SIGNATURE),
+        messages.GetCertificates(1, 1),
+    ]
+    routes = {cls: (channel, number) for channel, table in messages.MESSAGES.items() for number, cls in table.items()}
+
+    def send(body: object) -> tuple[str, object]:
+        channel, number = routes[type(body)]
+        return channel, (number, body)
+
+    rule = "messages#peer-messages.1"
+    valid = [(f"The message {type(body).__name__} on its channel", rule, send(body)) for body in bodies]
+    violations = {
+        "The unknown number 19": ("data", (19, ())),
+        "A vote on the data channel": ("data", (4, vote)),
+        "A batch on the votes channel": ("votes", (10, BATCH)),
+        "A number that is not in its shortest form": ("votes", b"\x92\xcc\x04" + encode(vote)),
+        "A message with a trailing byte": ("votes", encode((4, vote)) + b"\0"),
+        "A request of more than 256 bytes": ("data", (15, (4, bytes(256)))),
+        "A Hello with 65 votes": send(replace(hello, votes=(vote,) * 65)),
+        "A Have with descending late lanes": send(replace(have, late=(2, 0))),
+        "A vote of kind PROPOSAL": ("votes", (4, (1, 0, 2, HEADER.digest, SIGNATURE, False, None))),
+        "A nullify vote with a block digest": send(replace(nullify, digest=HEADER.digest)),
+        "A notarize vote with an entry certificate": send(replace(vote, entry_certificate=certificate)),
+        "A nullification with a block digest": send(replace(certificate, kind=VoteKind.NULLIFY)),
+        "A request for 65 headers": send(messages.GetBlockHeaders(HEADER.digest, 65)),
+        "A request for 17 batches": send(messages.GetBatches(1, BATCH.digest, 1, 17)),
+        "A request for 33 blocks": send(messages.SyncRequest(1, 33)),
+        "A request for the certificates of view 0": send(messages.GetCertificates(0, 1)),
+        "A signed digest of kind EXECUTOR": send(SignedDigest(7, 0, 1, 2, HEADER.digest, SIGNATURE)),
+        "An equivocation with equal digests": send(
+            messages.EvidenceMessage(replace(equivocation, second=equivocation.first))
+        ),
+    }
+    invalid = [(subject, rule, sent) for subject, sent in violations.items()]
+    return samples.list_validity_cases(
+        _decode_message, lambda sent: {"channel": sent[0], "bytes": to_wire(sent[1])}, valid, invalid
+    )
+
+
+HANDLERS = [
+    Handler(
+        "object_decoding",
+        """Decode one object of objects.md without verifying it. Input: {type, bytes}, where type is Operation, Leg,
+        Attestation (including its kind), BatchHeader, BlockHeader, Commitment, OutcomeLeaf or ListProof (a List file).
+        Output: {valid: false}, or {valid: true} with the digest of a leg, attestation, header or commitment.""",
+        _decode_object,
+        _list_object_cases,
+    ),
+    Handler(
+        "batch_payload",
+        """Hash a batch payload and list its items (objects.md, "Batch"). Input: {payload}.
+        Output: {payload_hash, items}.""",
+        _read_payload,
+        _list_payload_cases,
+    ),
+    Handler(
+        "genesis",
+        """Decode and validate a genesis (objects.md, "Genesis"). Input: {genesis (encoded)}. Output: {valid: false}, or
+        {valid: true, chain_id, validators_hash, block_digest (of the genesis block), min_decide_within (A21)}.""",
+        _describe_genesis,
+        _list_genesis_cases,
+    ),
+    Handler(
+        "peer_message",
+        """Decode a peer message without verifying its signatures (messages.md).
+        Input: {channel (votes or data), bytes}.
+        Output: {valid: false} for a protocol violation, or {valid: true, message (its name in the table)}.""",
+        _decode_message,
+        _list_message_cases,
+    ),
+]

@@ -1,0 +1,198 @@
+"""The messages that nodes exchange, and the checks that precede their handling (messages.md)."""
+
+from dataclasses import dataclass
+from typing import Annotated, Any
+
+from sequencer_spec.encoding import U16, U32, U64, DecodeError, Range, convert, decode, is_ascending, require
+from sequencer_spec.evidence import Evidence, SignedDigest
+from sequencer_spec.proofs import CertifiedChain
+from sequencer_spec.types.batch import Batch
+from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Proposal
+from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVote
+from sequencer_spec.types.primitives import Digest, Epoch, Height, Position, ValidatorIndex, View
+from sequencer_spec.types.vote import Certificate, Vote
+
+
+@dataclass(frozen=True)
+class Have:
+    """Acknowledges the batches that the sender has stored (L4)."""
+
+    entries: Annotated[tuple[tuple[ValidatorIndex, Position, Digest], ...], Range(0, 128)]
+    delivered: Annotated[tuple[Position, ...], Range(0, 128)]
+    late: Annotated[tuple[ValidatorIndex, ...], Range(0, 128)]
+
+    def validate(self) -> None:
+        require(is_ascending(self.late), "late lanes must be strictly ascending")
+
+
+@dataclass(frozen=True)
+class Hello:
+    """The first message on a connection (F5)."""
+
+    version: U16
+    chain_id: Digest
+    epoch: Epoch
+    view: View
+    finalized_height: Height
+    finalized_view: View
+    finalized_digest: Digest
+    certificates: Annotated[tuple[Certificate, ...], Range(0, 64)]
+    votes: Annotated[tuple[Vote, ...], Range(0, 64)]
+    have: Have
+
+
+@dataclass(frozen=True)
+class GetBlockHeaders:
+    """Requests a header and its ancestors (C4)."""
+
+    digest: Digest
+    count: Annotated[int, Range(0, 64)]
+
+
+@dataclass(frozen=True)
+class BlockHeaders:
+    """The requested headers, newest first."""
+
+    headers: Annotated[tuple[BlockHeader, ...], Range(0, 64)]
+
+
+@dataclass(frozen=True)
+class GetCertificates:
+    """Requests the certificates of a range of views (P3)."""
+
+    low: View
+    high: View
+
+    def validate(self) -> None:
+        require(1 <= self.low <= self.high, "the range must start at 1 or above and must not be empty")
+
+
+@dataclass(frozen=True)
+class GetBatches:
+    """Requests a batch and its predecessors (L6)."""
+
+    lane: ValidatorIndex
+    tip_digest: Digest
+    low: Position
+    high: Position
+
+    def validate(self) -> None:
+        require(1 <= self.low <= self.high <= self.low + 15, "the range must have 1..16 positions")
+
+
+@dataclass(frozen=True)
+class Batches:
+    """The requested batches, newest first."""
+
+    lane: ValidatorIndex
+    batches: Annotated[tuple[Batch, ...], Range(0, 16)]
+
+
+@dataclass(frozen=True)
+class SyncRequest:
+    """Requests consecutive finalized blocks (R2)."""
+
+    from_height: Height
+    count: Annotated[int, Range(0, 32)]
+
+
+@dataclass(frozen=True)
+class SyncResponse:
+    """The requested blocks, and the range of heights that the sender stores."""
+
+    blocks: Annotated[tuple[FinalizedBlock, ...], Range(0, 513)]
+    commitment: CommitmentCertificate | None
+    oldest: Height
+    newest: Height
+
+
+@dataclass(frozen=True)
+class GetSnapshot:
+    """Requests the manifest of the newest certified snapshot (R2)."""
+
+    above: Height
+
+
+@dataclass(frozen=True)
+class SnapshotManifest:
+    """Describes a snapshot. The chain authenticates the header, but not the size or the chunks."""
+
+    header: BlockHeader
+    size: Annotated[int, Range(0, 1 << 30)]
+    chunks: Annotated[tuple[Digest, ...], Range(1, 4_096)]
+    chain: CertifiedChain
+
+
+@dataclass(frozen=True)
+class SnapshotOffer:
+    """The requested manifest, and the range of heights that the sender stores."""
+
+    oldest: Height
+    newest: Height
+    manifest: SnapshotManifest | None
+
+
+@dataclass(frozen=True)
+class GetSnapshotChunk:
+    """Requests one chunk of an offered snapshot."""
+
+    height: Height
+    index: U32
+
+
+@dataclass(frozen=True)
+class SnapshotChunk:
+    """The requested chunk."""
+
+    height: Height
+    index: U32
+    data: Annotated[bytes, Range(0, 262_144)]
+
+
+@dataclass(frozen=True)
+class EvidenceMessage:
+    """Evidence that the receiver must verify (X1-X7)."""
+
+    evidence: Evidence
+
+
+MESSAGES: dict[str, dict[int, type]] = {
+    "votes": {
+        1: Hello,
+        2: Have,
+        3: Proposal,
+        4: Vote,
+        5: Certificate,
+        6: GetBlockHeaders,
+        7: BlockHeaders,
+        8: CommitmentVote,
+        9: CommitmentCertificate,
+        21: SignedDigest,
+        22: GetCertificates,
+    },
+    "data": {
+        10: Batch,
+        11: GetBatches,
+        12: Batches,
+        13: SyncRequest,
+        14: SyncResponse,
+        15: GetSnapshot,
+        16: SnapshotOffer,
+        17: GetSnapshotChunk,
+        18: SnapshotChunk,
+        20: EvidenceMessage,
+    },
+}
+"""The body of each message, by channel and number."""
+SIZE_LIMITS = {"votes": 1 << 20, "data": 4 << 20}
+
+
+def decode_message(data: bytes, channel: str) -> Any:
+    """Return the body of a message, or raise `DecodeError` if sending it was a protocol violation.
+
+    The limit of 256 bytes on requests needs no check here, because no valid request is that long.
+    """
+    require(len(data) <= SIZE_LIMITS[channel], "the message exceeds the channel's limit", DecodeError)
+    number, body = decode(data, tuple[U64, Any])
+    require(number in MESSAGES[channel], "the channel has no message with this number", DecodeError)
+    return convert(body, MESSAGES[channel][number])
