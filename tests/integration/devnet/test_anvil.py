@@ -26,7 +26,7 @@ from sequencer.devnet.evm_genesis import derive_key
 from sequencer.ethereum.transaction import Transaction, get_address
 from sequencer.node import gateway
 from sequencer.node.home import change_setting
-from sequencer.sdk.errors import ResponseError
+from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.evm import Call, EvmClient, RevertedError, SignedItem
 from sequencer.sdk.transport import Endpoint
 from tests.support.anvil import GUARDED_COUNTER, find_anvils
@@ -180,6 +180,29 @@ async def test_A37_failed_transaction_with_a_huge_trace_gets_a_result() -> None:
     async with trio.open_nursery() as nursery, AnvilAdapter(nursery) as adapter:
         await adapter.call(api.OPEN, [genesis])
         assert (await adapter.call(api.EXECUTE, [params]))["results"] == [{"success": False, "revertData": "0x00"}]
+
+
+@needs_foundry
+async def test_A37_adapter_whose_client_died_fails_every_call_until_it_is_opened() -> None:
+    evm = EvmHarness()
+    genesis = api.OpenParams(api.make_client_genesis(evm.genesis, evm.genesis.get_rollup_by_name("evm-a")))
+    params = api.ExecuteParams(1, evm.genesis.time_ms // 1_000, (sign(evm.make()).raw,))
+    async with trio.open_nursery() as nursery, AnvilAdapter(nursery) as adapter:
+        first = await adapter.call(api.OPEN, [genesis])
+        block = {"number": 1, "hash": (await adapter.call(api.EXECUTE, [params]))["hash"]}
+        assert [await adapter.call(api.FINALIZE, [block]) for _ in range(2)] == [block, block]
+        for method in api.READ_METHODS:  # Anvil knows the method, although it may miss the parameters.
+            try:
+                await adapter.call(method, [])
+            except ResponseError as error:
+                assert error.code != ErrorCode.METHOD_NOT_FOUND, method  # noqa: PT017
+        for anvil in find_anvils(psutil.Process()):
+            anvil.kill()
+        following = api.ExecuteParams(2, params.timestamp, (sign(evm.make()).raw,), block["hash"])
+        for method, arguments in ((api.EXECUTE, [following]), (api.FINALIZE, [block]), ("eth_chainId", [])):
+            with pytest.raises((ResponseError, UnreachableError)):
+                await adapter.call(method, arguments)
+        assert await adapter.call(api.OPEN, [genesis]) == first
 
 
 @needs_foundry

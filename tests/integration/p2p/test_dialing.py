@@ -5,13 +5,19 @@ from __future__ import annotations
 import socket
 import threading
 from dataclasses import replace
+from typing import Any
 
 import pytest
 import trio
+from trio.testing import wait_all_tasks_blocked
 
+from p2p.connection import Connection
+from p2p.dialer import Dialer
 from p2p.network import PeerUp
+from p2p.protocols import ChannelName
+from p2p.session import STREAM_SECONDS
 from p2p.sockets import IsolatedResolver
-from tests.support.p2p_cluster import CHANNELS, make_config, run_node
+from tests.support.p2p_cluster import CHANNELS, SEEDS, TIMEOUT_SECONDS, get_peer, make_config, run_node, run_raw_host
 from tests.support.waiting import wait_until
 
 
@@ -44,3 +50,65 @@ async def test_hanging_lookups_leave_the_shared_threads_and_other_names_free(mon
         borrowed = trio.to_thread.current_default_thread_limiter().borrowed_tokens
         release.set()
     assert borrowed == 0
+
+
+async def wait_closed(connection: Connection) -> bool:
+    await connection.wait_closed()
+    return True
+
+
+async def test_connected_host_is_not_dialed_again(nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with run_node(make_config(1, 2, {})) as node, run_raw_host(SEEDS["open"][4], "open") as host:
+        remote = get_peer(1, "open", node.network.get_listen_addresses()["open"])
+        nursery.start_soon(host.dial, remote, wait_closed)
+        await wait_until(lambda: host.connections)
+        monkeypatch.setattr(host, "dial", lambda *_: pytest.fail("dialed"))
+        with trio.CancelScope() as scope:
+            async with trio.open_nursery() as dialing:
+                dialing.start_soon(
+                    Dialer(host, remote, wait_closed, lambda _: False, (1, 1), print, is_fallback=False).run
+                )
+                await wait_all_tasks_blocked()
+                scope.cancel()
+
+
+async def test_name_is_resolved_at_each_dial(monkeypatch: pytest.MonkeyPatch) -> None:
+    names, resolve = [], socket.getaddrinfo
+
+    def record(name: Any, *arguments: Any) -> Any:
+        results = resolve(name, *arguments)  # Trio first tries to parse the name as an address, which raises here.
+        names.append(name)
+        return results
+
+    monkeypatch.setattr(socket, "getaddrinfo", record)
+    async with run_raw_host(SEEDS["open"][4], "open") as host:
+        for _ in range(2):
+            assert not await host.dial(get_peer(1, "open", "/dns/localhost/tcp/9"), wait_closed)
+    assert names.count(b"localhost") == 2
+
+
+@pytest.mark.parametrize(("channel", "number"), [("votes", 0), ("open", 0), ("open", 4)])
+async def test_second_connection_of_a_peer_closes_both(channel: ChannelName, number: int) -> None:
+    """Peer 0 is a validator, and peer 4 is untrusted."""
+    async with (
+        run_node(replace(make_config(1, 2, {}), silence_seconds=1_000)) as node,
+        run_raw_host(SEEDS[channel][number], channel) as first,
+        run_raw_host(SEEDS[channel][number], channel) as second,
+    ):
+        remote = get_peer(1, channel, node.network.get_listen_addresses()[channel])
+        with trio.fail_after(STREAM_SECONDS):  # From then on, the node would close a connection without streams anyway.
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(first.dial, remote, wait_closed)
+                await wait_until(lambda: node.network._hosts[channel].connections)
+                nursery.start_soon(second.dial, remote, wait_closed)
+        assert node.count("duplicate_connection") == 1
+
+
+async def test_peer_that_opens_no_stream_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("p2p.session.STREAM_SECONDS", 0.1)
+    async with (
+        run_node(replace(make_config(1, 2, {}), silence_seconds=1_000)) as node,
+        run_raw_host(SEEDS["votes"][0], "votes") as host,
+    ):
+        with trio.fail_after(TIMEOUT_SECONDS):
+            assert await host.dial(get_peer(1, "votes", node.network.get_listen_addresses()["votes"]), wait_closed)

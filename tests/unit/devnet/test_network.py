@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from p2p.addresses import compute_peer_id
 from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.devnet import accounts
 from sequencer.devnet.configs import write_homes
@@ -59,6 +60,7 @@ def test_home_keys_match_the_genesis(tmp_path: Path) -> None:
         assert Ed25519Signer(home.keys.consensus).public_key == validator.public_key
         hosts = {"votes": validator.votes, "data": validator.data, "open": validator.open}
         assert compute_peer_ids(home.keys) == hosts
+        assert compute_peer_id(home.keys.consensus) not in hosts.values()
         assert (home.genesis, home.accounts) == (spec.genesis, spec.accounts)
 
 

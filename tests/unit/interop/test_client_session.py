@@ -307,6 +307,7 @@ def test_A38_roots_are_signed_only_after_the_client_has_confirmed_them() -> None
     network = Network(prompt := Executor(GAMMA), slow := Executor(GAMMA))
     network.order(network.make((GAMMA, ALICE, 0)))
     network.certify(*prompt.vote())
+    assert (slow.head, slow.head[0], len(slow.client.chain)) == (prompt.head, 1, 1)
     assert slow.run(1) == []
     (roots,) = slow.run()
     assert isinstance(roots, RootAttestation)

@@ -15,6 +15,7 @@ from sequencer.node.follower_server import (
     MAX_REQUESTS,
     MAX_REQUESTS_PER_FOLLOWER,
     MIN_RESPONSE_COST_BYTES,
+    RESPONSE_BYTES_PER_SECOND,
     FollowerServer,
 )
 from sequencer.types.evidence import Evidence, InvalidBatch, SignedDigest, find_equivocation
@@ -215,6 +216,21 @@ async def test_follower_with_a_full_queue_does_not_starve_others(nursery: trio.N
     harness.followers.receive("modest", GetSnapshot(0))
     await wait_until(lambda: len(harness.network.sent) == MAX_REQUESTS_PER_FOLLOWER + 1)
     assert [name for name, _ in harness.network.sent][:3] == ["greedy", "modest", "greedy"]
+    nursery.cancel_scope.cancel()
+
+
+async def test_responses_to_all_followers_share_one_rate(nursery: trio.Nursery, mock_clock: MockClock) -> None:
+    harness = ServerHarness(nursery, 0)
+    harness.store.snapshot = bytes(1 << 18)
+    for name in ("first", "second"):
+        harness.followers.receive(name, GetSnapshotChunk(800, 3))
+    await wait_until(lambda: harness.network.sent)
+    seconds_per_response = len(harness.store.snapshot) / RESPONSE_BYTES_PER_SECOND
+    mock_clock.jump(0.9 * seconds_per_response)
+    await wait_all_tasks_blocked(0.05)
+    assert len(harness.network.sent) == 1
+    mock_clock.jump(0.2 * seconds_per_response)
+    await wait_until(lambda: len(harness.network.sent) == 2)
     nursery.cancel_scope.cancel()
 
 

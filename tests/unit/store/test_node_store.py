@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import sqlite3
 from contextlib import closing
 from pathlib import Path
 
@@ -483,3 +484,36 @@ def test_L4_conflicting_batches_are_recovered_in_write_order(tmp_path: Path, tex
     store.perform([PersistBatch(batch) for batch in batches])
     store.close()
     assert open_store(home).load().batches == batches
+
+
+@pytest.mark.parametrize("has_vote", [False, True])
+def test_batch_that_fails_to_sync_is_not_indexed_and_its_vote_is_not_written(tmp_path: Path, has_vote: bool) -> None:
+    home = make_home(tmp_path)
+    store, sync = open_flaky_store(home)
+    vote_log = {path: path.read_bytes() for path in (home / "votes").iterdir()}
+    sync.failure = errno.EIO
+    with closing(store):
+        with pytest.raises(StoreError):
+            store.perform([*[VOTE] * has_vote, PersistBatch(make_batch(1, 1))])
+        with store._blocks.lock_index() as index:
+            assert index._db.execute("SELECT count(*) FROM batches").fetchone() == (0,)
+    assert {path: path.read_bytes() for path in vote_log} == vote_log
+
+
+@pytest.mark.parametrize("fault", ["version", "length"])
+def test_index_of_another_version_or_beyond_the_segments_is_rebuilt(tmp_path: Path, fault: str) -> None:
+    home, chain = make_home(tmp_path), ChainBuilder()
+    with closing(open_store(home)) as store:
+        store.perform([PersistBlock(chain.grow()[0])])
+    segment = get_segment_path(home / "blocks", 1)
+    first_block = segment.read_bytes()
+    with closing(open_store(home)) as store:
+        store.perform([PersistBlock(chain.grow()[0])])
+    if fault == "version":
+        with closing(sqlite3.connect(home / "index.sqlite")) as database:
+            database.execute("PRAGMA user_version = 1")
+    else:
+        segment.write_bytes(first_block)
+    with closing(open_store(home)) as store:
+        assert any(name.startswith("index_") for name in store.get_statistics().counters)
+        assert store.reader.get_block_heights() == (1, 2 if fault == "version" else 1)

@@ -347,3 +347,18 @@ def test_L7_newest_block_with_a_finalization_is_not_pruned(tmp_path: Path) -> No
     recovery = open_store(store.home, retain_heights=40).load()
     assert recovery.finalized_header == proven
     assert recovery.finalization is not None
+
+
+def test_L7_blocks_and_results_above_the_snapshots_outlast_the_retention_limit(tmp_path: Path) -> None:
+    store, chain = open_store(make_home(tmp_path), retain_heights=10), ChainBuilder()
+    for _ in range(2):
+        add_blocks(store, chain, 100)
+        store.save_snapshot(make_snapshot(chain.blocks[-1]))
+        certify(store, chain.header.height)
+    add_blocks(store, chain, 100)
+    store.maintain()
+    assert 1 < store.reader.get_block_heights()[0] <= 101
+    assert all(store.reader.get_block(height) for height in range(101, 301))
+    assert all(store.reader.get_executed(height) for height in range(201, 301))
+    store.close()
+    assert open_store(store.home).load().commitment == make_commitment_certificate(200)
