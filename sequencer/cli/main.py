@@ -14,6 +14,7 @@ from sequencer.cli import (
     adapter,
     bundle,
     config,
+    conformance,
     data,
     evm,
     init,
@@ -45,6 +46,7 @@ app.command()(workloads.example)
 app.command()(workloads.load)
 app.command()(workloads.bench)
 app.command()(simulate.simulate)
+app.command()(conformance.conformance)
 app.add_typer(keys.app, name="keys")
 app.add_typer(config.app, name="config")
 app.add_typer(bundle.tx_app, name="tx")

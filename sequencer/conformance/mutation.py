@@ -7,18 +7,16 @@ hang outlasts it.
 
 from __future__ import annotations
 
-import json
 import multiprocessing
 import signal
 import sys
 import time
-from collections.abc import Callable, Iterator
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass
 
-from sequencer.conformance.comparison import find_difference
 from sequencer.conformance.handlers import find_handlers
-from sequencer.conformance.vectors import Json, VectorCase, VectorFile
+from sequencer.conformance.results import bind_vector, call_node_handler, run_check
+from sequencer.conformance.vectors import VectorCase, VectorFile
 from sequencer.simulation.mutants.edits import list_edited_functions
 from sequencer.simulation.mutants.runner import Mutant
 
@@ -60,23 +58,21 @@ def select_cases(mutant: Mutant, controls: list[Control]) -> list[Control]:
 
 
 def _run_file(file: VectorFile) -> list[Control]:
-    return list(_trace_cases(file, find_handlers()[file.handler]))
-
-
-def _trace_cases(file: VectorFile, handler: Callable[[Json], Json]) -> Iterator[Control]:
+    controls = []
     called: set[str] = set()
     for case in file.cases:
         called.clear()
         started = time.process_time()
         sys.settrace(lambda frame, _event, _argument: called.add(frame.f_code.co_qualname))
-        passed = _passes(handler, case)
+        passed = _passes(file.handler, case)
         sys.settrace(None)
-        yield Control(file.handler, case, passed, time.process_time() - started, frozenset(called))
+        controls.append(Control(file.handler, case, passed, time.process_time() - started, frozenset(called)))
+    return controls
 
 
 def find_failing_case(mutant: Mutant, controls: list[Control]) -> Control | None:
     """Return the first case that gives a wrong output, raises an exception or hangs under the mutant."""
-    handlers, passed = find_handlers(), _FORK.RawValue("i", 0)
+    passed = _FORK.RawValue("i", 0)
 
     def run() -> None:
         for number in (signal.SIGPROF, signal.SIGALRM):
@@ -84,7 +80,7 @@ def find_failing_case(mutant: Mutant, controls: list[Control]) -> Control | None
         for control in controls:
             signal.setitimer(signal.ITIMER_PROF, 5 + 5 * control.cpu_seconds)
             signal.alarm(MAX_CASE_SECONDS)
-            if not _passes(handlers[control.handler], control.case):
+            if not _passes(control.handler, control.case):
                 return
             passed.value += 1
 
@@ -95,9 +91,5 @@ def find_failing_case(mutant: Mutant, controls: list[Control]) -> Control | None
     return next(iter(controls[passed.value :]), None)
 
 
-def _passes(handler: Callable[[Json], Json], case: VectorCase) -> bool:
-    try:
-        output = json.loads(json.dumps(handler(json.loads(json.dumps(case.input)))))
-    except Exception:  # noqa: BLE001
-        return False
-    return find_difference(case.expected, output) is None
+def _passes(handler: str, case: VectorCase) -> bool:
+    return run_check(bind_vector(handler, case, call_node_handler)).status == "passed"

@@ -1,0 +1,93 @@
+"""The `conformance` command, which checks an implementation against the specification."""
+
+from __future__ import annotations
+
+import signal
+import sys
+from contextlib import ExitStack, closing, redirect_stdout
+from pathlib import Path
+from typing import Annotated
+
+from typer import Exit, Option
+
+from sequencer.cli.common import CommandError, ExitCode, JsonFlag, reject_options
+from sequencer.cli.output import print_json, print_line
+
+DEFAULT_TIMEOUT_SECONDS = 20
+
+
+def conformance(
+    command: Annotated[
+        str | None, Option(metavar="COMMAND", help="Send the vectors to this shell command as JSON lines.")
+    ] = None,
+    rpc: Annotated[
+        str | None, Option(metavar="URL", help="Check a running devnet through its API instead of running vectors.")
+    ] = None,
+    handler: Annotated[list[str] | None, Option(metavar="NAME", help="Run only this handler. Repeatable.")] = None,
+    rule: Annotated[
+        list[str] | None, Option(metavar="ID", help="Run only the cases of a rule, such as A8 or A8.2. Repeatable.")
+    ] = None,
+    case: Annotated[str | None, Option(metavar="TEXT", help="Run only the cases whose name contains TEXT.")] = None,
+    vectors: Annotated[
+        Path | None, Option(metavar="DIR", help="Read the vectors from DIR instead of using the installed ones.")
+    ] = None,
+    timeout: Annotated[
+        int | None,
+        Option(metavar="SECONDS", min=1, max=86_400, help="Time limit for each answer or outcome (default 20)."),
+    ] = None,
+    junit: Annotated[Path | None, Option(metavar="FILE", help="Also write the results as JUnit XML.")] = None,
+    serve: Annotated[bool, Option("--serve", help="Act as this node's adapter on stdin and stdout.")] = False,
+    as_json: JsonFlag = False,
+) -> None:
+    """Check an implementation against the specification.
+
+    Runs the conformance vectors against this node by default. Exits with 1 if a case fails or if none passes.
+    """
+    from sequencer.conformance import adapter, report, results
+    from sequencer.conformance.vectors import DEFAULT_DIRECTORY, read_vectors
+
+    if serve:
+        others = {"handler": handler, "rule": rule, "case": case, "vectors": vectors, "timeout": timeout}
+        reject_options("cannot be used with --serve", command=command, rpc=rpc, junit=junit, **others)
+        output = sys.stdout
+        with redirect_stdout(sys.stderr):
+            adapter.serve(sys.stdin.buffer, output)
+        return
+    with ExitStack() as stack:
+        if rpc is not None:
+            from sequencer.conformance.rpc.checks import bind_checks
+            from sequencer.conformance.rpc.client import Client
+
+            reject_options("cannot be used with --rpc", command=command, vectors=vectors)
+            checks = bind_checks(stack.enter_context(closing(Client(rpc, timeout or DEFAULT_TIMEOUT_SECONDS))))
+        else:
+            implementation: results.Implementation = results.call_node_handler
+            if command is None:
+                reject_options("requires --command or --rpc", timeout=timeout)
+            else:
+                for number in (signal.SIGTERM, signal.SIGHUP):  # The adapter must not outlive the runner.
+                    stack.callback(signal.signal, number, signal.signal(number, signal.default_int_handler))
+                process = adapter.Adapter(command, timeout or DEFAULT_TIMEOUT_SECONDS)
+                implementation = stack.enter_context(closing(process))
+            files = read_vectors(vectors or DEFAULT_DIRECTORY)
+            if not files:
+                raise CommandError(f"--vectors: {vectors or DEFAULT_DIRECTORY} has no vector files")
+            checks = [results.bind_vector(file.handler, each, implementation) for file in files for each in file.cases]
+        known = dict.fromkeys(check.handler for check in checks)
+        if unknown := [name for name in handler or () if name not in known]:
+            raise CommandError(f"--handler: unknown name {unknown[0]!r}; choose from {', '.join(known)}")
+        if unknown := [name for name in rule or () if not results.select_checks(checks, [], [name], "")]:
+            raise CommandError(f"--rule: no case has the rule {unknown[0]!r}; specs/coverage.md lists the ids")
+        selected = results.select_checks(checks, handler or [], rule or [], case or "")
+        if not selected:
+            raise CommandError("no case matches --handler, --rule and --case")
+        junit_file = None if junit is None else stack.enter_context(junit.open("wb"))
+        outcomes = [results.run_check(check) for check in selected]
+        if junit_file is not None:
+            junit_file.write(report.format_junit(outcomes))
+    if as_json:
+        print_json(report.summarize(outcomes))
+    else:
+        print_line("\n".join(report.format_text(outcomes)))
+    if not report.is_success(outcomes):
+        raise Exit(ExitCode.CHECK_FAILED)
