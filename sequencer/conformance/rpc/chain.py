@@ -23,7 +23,7 @@ def verify_block(client: Client, block: Json, height: int) -> Commitment:
     digests = {
         "chain_id": client.genesis.chain_id,
         "block_digest": decode(from_hex(block["header"]), BlockHeader).digest,
-        "validators_hash": client.genesis.committee.HASH,
+        "validators_hash": client.genesis.committee.digest,
         "batch_root": compute_batch_root(leaves),
         "outcome_root": compute_root(outcomes),
     }
@@ -49,7 +49,7 @@ def _check_members(client: Client) -> None:
         "epoch": 0,
         "total_power": total,
         "quorum_power": total - (total - 1) // 3,
-        "validators_hash": to_hex(genesis.committee.HASH),
+        "validators_hash": to_hex(genesis.committee.digest),
         "validators": [
             {"index": index, "name": each.name, "public_key": to_hex(each.public_key), "power": each.power}
             for index, each in enumerate(genesis.validators)

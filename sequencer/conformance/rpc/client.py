@@ -15,6 +15,7 @@ from sequencer.conformance.vectors import Json
 from sequencer.errors import LocalError
 from sequencer_spec.encoding import decode
 from sequencer_spec.generators.case import from_hex, to_hex
+from sequencer_spec.proofs import Receipt, StateProof, verify_file
 from sequencer_spec.types.genesis import Genesis, Rollup
 
 MAX_RESPONSE_BYTES = 64 << 20
@@ -127,32 +128,58 @@ class Client:
 
     def wait_for_certificate(self, height: int = 1) -> int:
         """Return the certified height once it is at least `height`."""
-        return int(self.poll("a certificate", lambda: self.call("seq_status")["certified_height"], height.__le__))
+        status = self.poll("a certificate", lambda: self.call("seq_status"), lambda each: each["certified_height"] >= height)
+        return int(status["certified_height"])
 
-    def read_proven(self, namespace: int, key: str, at: int, **query: Json) -> int | bytes | None:
+    def read_proven(self, namespace: int, key: str, height: int, query: Json) -> int | bytes | None:
         """Return the value of a key at a height, as proven by the answer to a `seq_getProof` query."""
-        result = self.call("seq_getProof", query | {"height": at})
-        proven = PROVE_STATE
-        require_equal("subject of the proof", [at, namespace, key], [proven.height, proven.namespace, proven.key])
-        require_fields("result of seq_getProof", {"height": at, "key": key, "value": to_json(proven.value)}, result)
+        result = self.call("seq_getProof", query | {"height": height})
+        proof: StateProof = verify_file(from_hex(result["proof"]), StateProof, self.genesis)
+        proven = proof.key_proof
+        subject = [proof.chain.commitments[0].height, proven.namespace, proven.key]
+        require_equal("height, namespace and key in the proof", [height, namespace, key], subject)
+        require_fields("result of seq_getProof", {"height": height, "key": key, "value": to_json(proven.value)}, result)
         return proven.value
 
     def read_state(self, rollup: Rollup, key: str, height: int) -> int | bytes | None:
         """Return a proven value, which `seq_getState` must also report."""
-        value = self.read_proven(rollup.id, key, height, **{"kind": "state", "rollup": rollup.name, "key": key})
+        value = self.read_proven(rollup.id, key, height, {"kind": "state", "rollup": rollup.name, "key": key})
         result = self.call("seq_getState", {"rollup": rollup.name, "key": key, "height": height})
         require_fields("result of seq_getState", {"height": height, "value": to_json(value)}, result)
         return value
 
     def require_outcome(self, item_id: bytes, legs: list[tuple[int, bytes]], reason: str) -> Outcome:
-        """Wait for a receipt that proves the legs (rollup and digest) and the abort reason, which is empty for a commit."""
+        """Wait for a receipt that proves these legs (rollup and digest), and a commit or else this abort reason."""
         receipt = self.poll(
             "a final receipt",
             lambda: self.call("seq_getTransactionReceipt", {"id": item_id}),
             lambda receipt: receipt["is_final"],
         )
-        proven = PROVE_RECEIPT
-        return Outcome(proven.height, receipt)
+        proof: Receipt = verify_file(from_hex(receipt["proof"]), Receipt, self.genesis)
+        outcome = proof.outcome
+        expected = {
+            "id": to_hex(item_id),
+            "status": "ABORT" if reason else "COMMIT",
+            "reason": reason,
+            "legs": [[rollup, to_hex(digest)] for rollup, digest in legs],
+        }
+        proven = {
+            "id": to_hex(outcome.bundle_id),
+            "status": outcome.status.name,
+            "reason": outcome.reason,
+            "legs": [[position.namespace, to_hex(digest)] for digest, position in proof.legs],
+        }
+        require_equal("outcome in the proof", expected, proven)
+        fields = {
+            "id": to_hex(item_id),
+            "status": "aborted" if reason else "committed",
+            "reason": reason,
+            "height": proof.chain.commitments[0].height,
+            "index": proof.envelope.leaf_path.index,
+            "legs": [{"leg_hash": to_hex(digest), "position": place.leaf_path.index} for digest, place in proof.legs],
+        }
+        require_fields("receipt", fields, receipt)
+        return Outcome(proof.chain.commitments[proof.decided_after].height, receipt)
 
 
 def to_json(value: int | bytes | None) -> Json:

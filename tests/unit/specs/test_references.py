@@ -6,10 +6,12 @@ import re
 
 import pytest
 
-from scripts.rule_coverage import RULE_ID, read_rules
+from sequencer_spec.generators.requirements import read_sections
 from tests.support.repository import ROOT, get_sources, get_tracked
 
 DOCUMENTS = [name for name in get_tracked() if name.endswith(".md")]
+RULE_ID = re.compile(r"(?<![A-Za-z0-9])[GLPVCFTODREXAI][1-4]?\db?(?![A-Za-z0-9])")  # P50 and P99 are percentiles.
+RULES = [section.id for section in read_sections() if RULE_ID.fullmatch(section.id)]
 
 
 def find_cited_rules(*directories: str) -> set[str]:
@@ -32,8 +34,8 @@ def test_checkers_named_in_the_invariants_exist() -> None:
 
 
 def test_rule_ids_are_unique() -> None:
-    assert len(read_rules()) == len(dict(read_rules()))
+    assert len(RULES) == len(set(RULES))
 
 
 def test_rules_cited_in_code_are_exactly_those_specified() -> None:
-    assert find_cited_rules("sequencer", "p2p", "scripts", "tests") == set(dict(read_rules()))
+    assert find_cited_rules("sequencer", "p2p", "scripts", "tests") == set(RULES)

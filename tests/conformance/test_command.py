@@ -1,0 +1,180 @@
+"""`sequencer conformance` with this node's handlers and with working and broken adapters."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, TypeAlias
+from xml.etree import ElementTree
+
+import psutil
+import pytest
+
+from sequencer.cli.main import main
+from sequencer.conformance.comparison import find_difference
+from sequencer.conformance.vectors import read_vectors
+from tests.support.repository import ROOT
+
+PYTHON = shlex.quote(sys.executable)
+Run: TypeAlias = Callable[..., tuple[int, Any]]
+
+
+def make_adapter(statement: str) -> str:
+    """Return a command that runs a Python statement for each request `r`. `say` answers it."""
+    source = (
+        "import json, sys\n"
+        "def say(**fields): print(json.dumps({'id': r['id'], **fields}), flush=True)\n"
+        f"for r in map(json.loads, sys.stdin):\n    {statement}"
+    )
+    return f"{PYTHON} -Ic {shlex.quote(source)}"
+
+
+def write_vectors(directory: Path, handler: str, cases: dict[str, Any]) -> None:
+    """Write one case per rule, whose expected output is its input."""
+    rows = [
+        {"name": f"case {rule}", "rules": [rule], "negative": False, "input": value, "expected": value}
+        for rule, value in cases.items()
+    ]
+    document = {"format": 1, "handler": handler, "description": [], "cases": rows}
+    (directory / f"{handler}.json").write_text(json.dumps(document))
+
+
+@pytest.fixture
+def run(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Run:
+    """Return a function that runs an adapter on five cases, and returns the exit code and the JSON result."""
+    write_vectors(tmp_path, "first", {"A1.1": 1, "A1.2": {"legs": [0, 1]}, "A10": None})
+    write_vectors(tmp_path, "second", {"V1": "a", "V2": "b"})
+
+    def run(command: str, *arguments: str) -> tuple[int, Any]:
+        code = main(["conformance", "--vectors", str(tmp_path), "--command", command, "--json", *arguments])
+        return code, json.loads(capsys.readouterr().out)
+
+    return run
+
+
+def get_counts(result: Any) -> tuple[int, int, int]:
+    return result["passed"], result["failed"], result["skipped"]
+
+
+ECHO = make_adapter("say(output=r['input'])")
+
+
+@pytest.mark.parametrize("arguments", [(), ("--command", f"{PYTHON} -m sequencer conformance --serve")])
+def test_node_passes_a_case_of_every_handler_directly_and_as_an_adapter(
+    arguments: tuple[str, ...], tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    for path in ROOT.glob("specs/vectors/*.json"):
+        document = json.loads(path.read_text())
+        (tmp_path / path.name).write_text(json.dumps(document | {"cases": document["cases"][:1]}))
+    write_vectors(tmp_path, "unknown", {"V1": 0})
+    code = main(["conformance", "--json", "--vectors", str(tmp_path), *arguments])
+    assert (code, get_counts(json.loads(capsys.readouterr().out))) == (0, (len(read_vectors()), 0, 1))
+
+
+def test_adapter_in_the_guide_passes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    (source,) = re.findall(r"```python\n(.*?)```", (ROOT / "docs/guides/conformance.md").read_text(), re.DOTALL)
+    (tmp_path / "adapter.py").write_text(source)
+    code = main(["conformance", "--json", "--command", f"{PYTHON} {shlex.quote(str(tmp_path / 'adapter.py'))}"])
+    assert (code, json.loads(capsys.readouterr().out)["failed"]) == (0, 0)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "passed"),
+    [((), 5), (("--handler", "second"), 2), (("--rule", "A1"), 2), (("--rule", "A1.2", "--rule", "V1"), 2), (("--case", "CASE v"), 2)],
+)
+def test_filters_select_cases(run: Run, arguments: tuple[str, ...], passed: int) -> None:
+    code, result = run(ECHO, *arguments)
+    assert (code, get_counts(result)) == (0, (passed, 0, 0))
+
+
+@pytest.mark.parametrize("arguments", [("--handler", "third"), ("--rule", "V3"), ("--case", "none"), ("--serve",)])
+def test_filter_without_a_match_or_conflicting_option_is_a_usage_error(run: Run, arguments: tuple[str, ...]) -> None:
+    code, result = run(ECHO, *arguments)
+    assert (code, result["error"]) == (2, "usage")
+
+
+def test_run_in_which_everything_is_skipped_fails(run: Run) -> None:
+    code, result = run(make_adapter("say(unsupported=True)"))
+    assert (code, get_counts(result)) == (1, (0, 0, 5))
+
+
+@pytest.mark.parametrize(
+    ("command", "message"),
+    [
+        ("cat", "instead of"),
+        ("true", "status 0"),
+        ("./no-such-adapter", "status 127"),
+        ("echo last words >&2; exit 3", "last words"),
+        ("kill -9 $$", "signal 9"),
+        ("yes", "wrote 'y'"),
+        ("cat /dev/zero", "without a newline"),
+        (make_adapter("say(output=r['input'], id=True)"), "instead of"),
+        (make_adapter("say(output=r['input'], unsupported=True)"), "instead of"),
+        (make_adapter("say(unsupported=False)"), "instead of"),
+        (make_adapter("print('[' * 100_000, flush=True)"), "instead of"),
+        (make_adapter("say(error='not today')"), "not today"),
+    ],
+)
+def test_broken_adapter_fails_every_case(run: Run, command: str, message: str) -> None:
+    code, result = run(command)
+    assert (code, get_counts(result)) == (1, (0, 5, 0))
+    assert message in result["failures"][0]["message"]
+
+
+@pytest.mark.parametrize("work", ["sleep 1000", "yes >&2"])
+def test_adapter_that_never_reads_times_out_once_and_leaves_no_process(run: Run, tmp_path: Path, work: str) -> None:
+    write_vectors(tmp_path, "a_large_one", {"V1": "x" * (1 << 20)})
+    pids = shlex.quote(str(tmp_path / "pids"))
+    code, result = run(f"trap '' TERM; {work} & echo $$ $! >> {pids}; wait", "--timeout", "1")
+    assert (code, get_counts(result)) == (1, (0, 6, 0))
+    assert "did not read" in result["failures"][0]["message"]
+    started = list(map(int, (tmp_path / "pids").read_text().split()))
+    assert len(started) == 2
+    _, alive = psutil.wait_procs([each for each in psutil.process_iter() if each.pid in started], timeout=3)
+    assert [each for each in alive if each.status() != psutil.STATUS_ZOMBIE] == []
+
+
+def test_adapter_is_restarted_after_a_crash(run: Run) -> None:
+    code, result = run(make_adapter("assert r['input'] != 1; say(output=r['input'])"))
+    assert (code, get_counts(result)) == (1, (4, 1, 0))
+
+
+def test_reports_point_at_the_first_difference(tmp_path: Path, run: Run, capsys: pytest.CaptureFixture[str]) -> None:
+    command = make_adapter(
+        "say(**{2: {'output': {'legs': [0, True]}}, 3: {'unsupported': True}, 4: {'error': '\\0<\\ud800'}}"
+        ".get(r['id'], {'output': r['input']}))"
+    )
+    code, result = run(command, "--junit", str(tmp_path / "junit.xml"))
+    assert (code, get_counts(result), get_counts(result["rules"]["A1"])) == (1, (2, 2, 1), (1, 1, 0))
+    assert result["failures"][0]["difference"] == {"path": "$.legs[1]", "expected": "1", "actual": "true"}
+    junit = ElementTree.parse(tmp_path / "junit.xml")
+    assert [len(junit.findall(f".//{tag}")) for tag in ("testcase", "failure", "skipped")] == [5, 2, 1]
+    assert main(["conformance", "--vectors", str(tmp_path), "--command", command]) == 1
+    assert re.search(r"A1 +1 +1 +0 +FAILED.*at \$\.legs\[1]\s+expected 1\s+actual +true", capsys.readouterr().out, re.S)
+
+
+@pytest.mark.parametrize(
+    ("expected", "actual", "path"),
+    [
+        ({"a": 1, "b": [None]}, {"b": [None], "a": 1}, None),
+        *((1, other, "$") for other in (True, "1", 1.0, [1], None)),
+        ({"a": None}, {}, "$.a"),
+        ({}, {"a": None}, "$.a"),
+        ([0], [0, None], "$[1]"),
+        ([0, 0], [0], "$[1]"),
+        ([], {}, "$"),
+    ],
+)
+def test_comparison_is_strict(expected: Any, actual: Any, path: str | None) -> None:
+    difference = find_difference(expected, actual)
+    assert (difference and difference.path) == path
+
+
+def test_long_values_are_cut_around_their_difference() -> None:
+    difference = find_difference("0" * 5_000 + "a" + "0" * 5_000, "0" * 5_000 + "b" + "0" * 5_000)
+    assert difference is not None
+    assert ("a" in difference.expected, "b" in difference.actual, len(str(difference)) < 500) == (True, True, True)
