@@ -84,7 +84,13 @@ def test_adapter_in_the_guide_passes(tmp_path: Path, capsys: pytest.CaptureFixtu
 
 @pytest.mark.parametrize(
     ("arguments", "passed"),
-    [((), 5), (("--handler", "second"), 2), (("--rule", "A1"), 2), (("--rule", "A1.2", "--rule", "V1"), 2), (("--case", "CASE v"), 2)],
+    [
+        ((), 5),
+        (("--handler", "second"), 2),
+        (("--rule", "A1"), 2),
+        (("--rule", "A1.2", "--rule", "V1"), 2),
+        (("--case", "CASE v"), 2),
+    ],
 )
 def test_filters_select_cases(run: Run, arguments: tuple[str, ...], passed: int) -> None:
     code, result = run(ECHO, *arguments)

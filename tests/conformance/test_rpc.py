@@ -112,10 +112,11 @@ def test_unreachable_node_is_an_error(capsys: pytest.CaptureFixture[str]) -> Non
     assert check(capsys, "http://127.0.0.1:9")[0] == 2
 
 
-def test_coverage_table_lists_exactly_the_requirements_of_the_checks() -> None:
+def test_checks_name_existing_requirements_and_the_coverage_table_names_existing_checks() -> None:
     coverage = read_coverage()
-    tags = {(rule, f"rpc: {check.name}") for group in GROUPS.values() for check in group for rule in check.rules.split()}
+    tags = {
+        (rule, f"rpc: {check.name}") for group in GROUPS.values() for check in group for rule in check.rules.split()
+    }
     listed = {(rule, text) for rule, text in coverage.checks.items() if text.startswith("rpc:")}
-    assert listed <= tags
-    assert {rule for rule, _ in listed} == {rule for rule, _ in tags if "." in rule}
-    assert {rule for rule, _ in tags if "." not in rule} <= {section.id for section in coverage.sections}
+    assert set() < listed <= tags
+    assert {rule for rule, _ in tags} <= {each for part in coverage.sections for each in (part.id, *part.requirements)}

@@ -39,7 +39,9 @@ class _Sender:
             Leg(self.rollups[1].id, self.address, conditions, (Operation("set", (key, self.value)),), None),
         )
         sequence, height = account["sequences"][CHANNEL], account["height"]
-        return Bundle(self.client.genesis.chain_id, self.address, CHANNEL, sequence, height, height + 1_000, 0, (), legs)
+        return Bundle(
+            self.client.genesis.chain_id, self.address, CHANNEL, sequence, height, height + 1_000, 0, (), legs
+        )
 
     def sign(self, bundle: Bundle) -> Json:
         """Return the parameters of `seq_sendTransaction`."""
@@ -158,12 +160,22 @@ CHECKS = (
         "rpc#operations.1 A8",
         partial(_check_abort, is_condition=False),
     ),
-    RpcCheck("A commit pays the fee and uses a sequence number", "rpc#seq_getproof A17", partial(_check_fee, is_abort=False)),
-    RpcCheck("An abort pays the fee and uses a sequence number", "rpc#seq_getproof A17", partial(_check_fee, is_abort=True)),
+    RpcCheck(
+        "A commit pays the fee and uses a sequence number", "rpc#seq_getproof A17", partial(_check_fee, is_abort=False)
+    ),
+    RpcCheck(
+        "An abort pays the fee and uses a sequence number", "rpc#seq_getproof A17", partial(_check_fee, is_abort=True)
+    ),
     RpcCheck("A replayed bundle is refused and costs nothing", "rpc#errors A6", _check_replay),
-    RpcCheck("A bundle with another key's signature is refused", "rpc#signing", partial(_check_rejection, reason="BAD_SIGNATURE")),
+    RpcCheck(
+        "A bundle with another key's signature is refused",
+        "rpc#signing",
+        partial(_check_rejection, reason="BAD_SIGNATURE"),
+    ),
     RpcCheck("A bundle for another chain is refused", "rpc#signing", partial(_check_rejection, reason="WRONG_CHAIN")),
     RpcCheck(
-        "A timeout on embedded rollups is refused", "rpc#signing.1", partial(_check_rejection, reason="BAD_DECIDE_WITHIN")
+        "A timeout on embedded rollups is refused",
+        "rpc#signing.1",
+        partial(_check_rejection, reason="BAD_DECIDE_WITHIN"),
     ),
 )

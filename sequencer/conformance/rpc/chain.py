@@ -89,7 +89,9 @@ def _check_future(client: Client) -> None:
 
 CHECKS = (
     RpcCheck("The chain id is the hash of a valid genesis", "rpc#seq_genesis", _check_genesis),
-    RpcCheck("The validators and rollups are those of the genesis", "rpc#seq_validators rpc#seq_rollups", _check_members),
+    RpcCheck(
+        "The validators and rollups are those of the genesis", "rpc#seq_validators rpc#seq_rollups", _check_members
+    ),
     RpcCheck(
         "The latest commitments are linked and certified by a quorum",
         " ".join(f"rpc#verifying-finality.{number}" for number in range(1, 10)),

@@ -128,7 +128,9 @@ class Client:
 
     def wait_for_certificate(self, height: int = 1) -> int:
         """Return the certified height once it is at least `height`."""
-        status = self.poll("a certificate", lambda: self.call("seq_status"), lambda each: each["certified_height"] >= height)
+        status = self.poll(
+            "a certificate", lambda: self.call("seq_status"), lambda each: each["certified_height"] >= height
+        )
         return int(status["certified_height"])
 
     def read_proven(self, namespace: int, key: str, height: int, query: Json) -> int | bytes | None:

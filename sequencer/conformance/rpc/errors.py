@@ -53,7 +53,12 @@ _CODES = (
     ("Deep nesting is a parse error", "rpc#limits.1", _format_call(parameters="[" * 33 + "]" * 33), PARSE_ERROR),
     ("Too many commas are a parse error", "rpc#limits.2", _format_call(parameters=str([0] * 20_001)), PARSE_ERROR),
     ("An unknown parameter is invalid", "rpc#json.2", _format_call(parameters='{"other":1}'), INVALID_PARAMS),
-    ("A duplicate key is a parse error", "rpc#json.2", _format_call("seq_getBlocks", '{"from":1,"from":1}'), PARSE_ERROR),
+    (
+        "A duplicate key is a parse error",
+        "rpc#json.2",
+        _format_call("seq_getBlocks", '{"from":1,"from":1}'),
+        PARSE_ERROR,
+    ),
     ("NaN is a parse error", "rpc#json.2", _format_call("seq_getBlock", "[NaN]"), PARSE_ERROR),
     ("A height in a string is invalid", "rpc#json.2", _format_call("seq_getBlock", '["1"]'), INVALID_PARAMS),
     ("Upper-case hex is invalid", "rpc#json.2", _format_call("seq_getAccount", f'["0x{"AB" * 32}"]'), INVALID_PARAMS),

@@ -78,7 +78,15 @@ def _check_lifted_leg(client: Client) -> None:
 
 
 CHECKS = (
-    RpcCheck("A bundle commits on two EVM rollups, with proofs", "eth-rpc#bundles A32", partial(_check_outcome, reverts=False)),
-    RpcCheck("A reverting leg aborts a bundle on both EVM rollups", "eth-rpc#bundles A32", partial(_check_outcome, reverts=True)),
+    RpcCheck(
+        "A bundle commits on two EVM rollups, with proofs",
+        "eth-rpc#bundles A32",
+        partial(_check_outcome, reverts=False),
+    ),
+    RpcCheck(
+        "A reverting leg aborts a bundle on both EVM rollups",
+        "eth-rpc#bundles A32",
+        partial(_check_outcome, reverts=True),
+    ),
     RpcCheck("A leg is refused alone and in another order", "eth-rpc#bundles A30", _check_lifted_leg),
 )
