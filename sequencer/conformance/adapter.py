@@ -50,8 +50,8 @@ class _ProtocolError(Exception):
 class Adapter:
     """Runs a shell command as an `Implementation`. The caller must call `close`.
 
-    After a crash or a malformed response, the case fails and the next one gets a new process. After a timeout or several
-    such faults in a row, all remaining cases fail without being sent.
+    After a crash or a malformed response, the case fails and the next one gets a new process. After a timeout or
+    several such faults in a row, all remaining cases fail without being sent.
     """
 
     def __init__(self, command: str, timeout_seconds: float) -> None:
