@@ -17,7 +17,7 @@ def run_mutants(*arguments: str) -> subprocess.CompletedProcess[str]:
 
 
 def test_mutant_that_no_vector_reaches_survives_and_fails_the_run() -> None:
-    result = run_mutants("--handlers", "signing_bytes", "--only", "epoch_unsigned,pace_ignored")
+    result = run_mutants("--handlers", "protocol_signing", "--only", "epoch_unsigned,pace_ignored")
     assert json.loads(result.stdout)["target"] == {"mutants": 2, "caught": 1, "survivors": ["pace_ignored"]}
     assert result.returncode == 1
 

@@ -7,6 +7,7 @@ from functools import partial
 
 from sequencer.conformance.results import require_equal
 from sequencer.conformance.rpc.client import Client, RpcCheck, require_fields
+from sequencer.conformance.vectors import Json
 
 PARSE_ERROR, INVALID_REQUEST, METHOD_NOT_FOUND, INVALID_PARAMS = -32700, -32600, -32601, -32602
 
@@ -34,7 +35,7 @@ def _check_large_body(client: Client) -> None:
 
 
 def _check_batch(client: Client) -> None:
-    calls = [{"id": "a", "method": "seq_rollups"}, {"method": "seq_rollups"}, {"id": 7, "method": "seq_unknown"}]
+    calls: Json = [{"id": "a", "method": "seq_rollups"}, {"method": "seq_rollups"}, {"id": 7, "method": "seq_unknown"}]
     _, responses = client.send(json.dumps([{"jsonrpc": "2.0", **call} for call in calls]))
     require_fields("responses", [{"id": "a"}, {"id": 7, "error": {"code": METHOD_NOT_FOUND}}], responses)
     require_equal("response to a notification", [204, None], [*client.send('{"jsonrpc":"2.0","method":"seq_status"}')])

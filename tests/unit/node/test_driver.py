@@ -16,6 +16,7 @@ from sequencer.rpc.cpu_budget import CURRENT_METER
 from sequencer.store.interface import StoreEffect
 from sequencer.types.effects import (
     BanPeer,
+    CallClient,
     CheckItems,
     Continue,
     Effect,
@@ -36,6 +37,7 @@ from sequencer.types.events import (
     PeerConnected,
     TimerFired,
 )
+from sequencer.types.execution_api import FinalizeBlock
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.recovery import RecordKind, VoteRecord
 from tests.support.node_fakes import GatedStore, RecordingSink, ScriptedCore, make_driver, make_send
@@ -57,6 +59,20 @@ async def test_D2_send_after_a_persist_waits_for_the_write(nursery: trio.Nursery
 
     store.gate.set()
     await wait_until(lambda: sink.lines == ["send 1", "send 2"])
+
+
+async def test_A37_client_finalizes_a_block_only_after_the_preceding_writes(nursery: trio.Nursery) -> None:
+    store, call = GatedStore(), FinalizeBlock(1, bytes(32))
+    store.gate.clear()
+    driver = make_driver(ScriptedCore(first=[make_persist(1), CallClient(call)]), store, RecordingSink())
+    driver.call_client = client = Mock()
+    nursery.start_soon(driver.run)
+
+    await wait_until(lambda: store.entered)
+    client.assert_not_called()
+
+    store.gate.set()
+    await wait_until(lambda: client.called)
 
 
 async def test_effects_submitted_during_a_write_form_one_group_in_order(nursery: trio.Nursery) -> None:

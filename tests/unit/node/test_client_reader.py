@@ -1,0 +1,31 @@
+"""Reads from an execution client that lags behind the committed blocks."""
+
+from __future__ import annotations
+
+from unittest.mock import Mock
+
+import pytest
+import trio
+from trio.testing import MockClock
+
+from sequencer.node import client_reader
+from sequencer.rpc.backend import UnavailableError
+
+
+async def test_A39_read_waits_for_the_last_committed_block_and_fails_if_the_client_stays_behind(
+    nursery: trio.Nursery, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(client_reader, "read_head_number", lambda _: 2)
+    replica = Mock()
+    replica.get_alarm.return_value, replica.engine.is_frozen.return_value = None, False
+    replica.client.final_number = 1
+    reader = client_reader.ClientReader(Mock(), replica, Mock())
+    with pytest.raises(UnavailableError):
+        await reader.get_final_number()
+
+    async def catch_up() -> None:
+        await trio.sleep(1)
+        replica.client.final_number = 2
+
+    nursery.start_soon(catch_up)
+    assert await reader.get_final_number() == 2
