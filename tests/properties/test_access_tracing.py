@@ -9,10 +9,13 @@ import pytest
 
 from sequencer.execution.vm.interface import BlockContext, LegFailure
 from sequencer.execution.vm.registry import BUILTIN_VMS, make_vm_factories
-from sequencer.simulation.reference.access import read_access
-from sequencer.simulation.reference.legs import RollupTable
+from sequencer.simulation.reference import translate
 from sequencer.state.state_tree import build_tree
 from sequencer.types.bundle import Argument, Operation, OutputReference
+from sequencer_spec.execution.access import read_access
+from sequencer_spec.execution.legs import RollupTable
+from sequencer_spec.types.bundle import Bundle
+from sequencer_spec.types.genesis import Genesis
 from tests.support.execution import BETA, BOB, GENESIS, EngineHarness, make_leg
 
 VALUES: tuple[Argument, ...] = (0, 1, OutputReference(0, "out"), "USD", "ETH", "kv/x", BOB)
@@ -21,12 +24,13 @@ VALUES: tuple[Argument, ...] = (0, 1, OutputReference(0, "out"), "USD", "ETH", "
 @pytest.mark.parametrize("name", BUILTIN_VMS["amm"].operations)
 def test_A7_declaring_the_traced_keys_never_changes_a_result(name: str) -> None:
     vm = make_vm_factories(GENESIS)[BETA](build_tree(GENESIS.get_rollup(BETA).state))
-    chain, rollups, successes = EngineHarness(), RollupTable.from_genesis(GENESIS), 0
+    chain, rollups, successes = EngineHarness(), RollupTable.from_genesis(translate(GENESIS, Genesis)), 0
     for arguments in (each for count in range(5) for each in product(VALUES, repeat=count)):
         leg = make_leg(BETA, Operation(name, arguments))
         traced = vm.trace_access(leg)
         assert traced is not None
-        assert {key: bool(mode) for key, mode in traced.items()} == read_access(chain.make_bundle(leg), rollups)[BETA]
+        implied = read_access(translate(chain.make_bundle(leg), Bundle), rollups)[BETA]
+        assert {key: bool(mode) for key, mode in traced.items()} == implied
         results = []
         for variant in (leg, replace(leg, access=tuple(sorted(traced.items())))):
             checkpoint = vm.checkpoint()

@@ -14,10 +14,10 @@ from sequencer.execution.atomicity import decisions, system_state
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.vm.builtin import amm, conditions, context
 from sequencer.execution.vm.evaluation import Evaluation
-from sequencer.simulation.reference import interpreter
 from sequencer.state.journal import Journal
 from sequencer.types import fees
 from sequencer.types.outcome import Status
+from sequencer_spec.execution import interpreter
 from tests.support.execution import GENESIS, EngineHarness
 from tests.support.random_log import check_log, make_log
 

@@ -18,6 +18,7 @@ from sequencer.types.attestation import Verdict, VerdictAttestation
 from sequencer.types.block import BlockHeader
 from sequencer.types.outcome import ItemResult, Status
 from sequencer.types.primitives import Digest, RollupId
+from sequencer_spec.execution.legs import get_inputs
 
 CASES = 14
 BLOCKS = 12
@@ -73,7 +74,7 @@ class CheckedExecutors:
         bundle = next(e.bundle for e in self._generator.reference.entries if e.item_id == attestation.bundle_id)
         if bundle is None:
             return False
-        producers = {bundle.legs[leg].rollup for leg, _ in bundle.inputs.get(attestation.rollup, ())}
+        producers = {bundle.legs[leg].rollup for leg, _ in get_inputs(bundle, attestation.rollup)}
         by_rollup = {other.rollup: other for other in expected if other.bundle_id == attestation.bundle_id}
         return all(
             rollup in by_rollup

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from sequencer.simulation.reference.interpreter import ReferenceInterpreter
+from sequencer.simulation.reference import ReferenceInterpreter
 from sequencer.types.executed import ExecutedBlock
 from tests.support.external_rollups import ExternalHarness, Item
 
 
 class ComparedHarness(ExternalHarness):
-    """Asserts that both implementations agree on results, decisions, fees and reserves."""
+    """Asserts that both implementations agree on results, decisions, fees, reserves and commitments."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -21,4 +21,5 @@ class ComparedHarness(ExternalHarness):
         assert [(each.item_id, each.reason, each.fee) for each in block.decisions] == expected
         counts = reference.reserves.entries | {"state_bytes": reference.state_bytes}
         assert {key: self.get(0, key) or 0 for key in counts} == counts
+        assert block.commitment.digest == reference.compute_commitment_digest(block.commitment.parent)
         return block

@@ -10,15 +10,18 @@ from typing import NamedTuple
 
 from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.checkers.log import LogObserver
-from sequencer.simulation.reference.access import read_access
-from sequencer.simulation.reference.entry import Access
-from sequencer.simulation.reference.legs import RollupTable
+from sequencer.simulation.reference import translate
 from sequencer.types.bundle import Bundle
 from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.item import CheckedItem
 from sequencer.types.outcome import Status
 from sequencer.types.primitives import Digest, Height, RollupId
+from sequencer_spec.execution.access import read_access
+from sequencer_spec.execution.entry import Access
+from sequencer_spec.execution.legs import RollupTable
+from sequencer_spec.types import bundle as spec_bundle
+from sequencer_spec.types import genesis as spec_genesis
 
 
 class _Wait(NamedTuple):
@@ -33,7 +36,7 @@ class WaitChecker(LogObserver):
     def __init__(self, history: RunHistory, check: Callable[[bytes], CheckedItem]) -> None:
         super().__init__(history, check)
         genesis = history.genesis
-        self._rollups = RollupTable.from_genesis(genesis)
+        self._rollups = RollupTable.from_genesis(translate(genesis, spec_genesis.Genesis))
         self._max_blocked = max(genesis.parameters.max_blocking_heights, genesis.item_rules.min_decide_within)
         self._waits: dict[Digest, _Wait] = {}
         self._undecided: set[Digest] = set()
@@ -54,7 +57,7 @@ class WaitChecker(LogObserver):
     def _add(self, item: Bundle | CrossRollupMessage) -> None:
         causes: set[Digest] = set()
         if isinstance(item, Bundle):
-            access, deps = read_access(item, self._rollups), item.deps
+            access, deps = read_access(translate(item, spec_bundle.Bundle), self._rollups), item.deps
             if item.decide_within:
                 causes.add(item.id)
                 self._deadlines[item.id] = self._height + item.decide_within

@@ -11,13 +11,13 @@ from collections.abc import Iterable
 
 from sequencer.codec import decode
 from sequencer.simulation.external.generator import Items, LogGenerator
-from sequencer.simulation.reference.vm import OUTBOX
 from sequencer.types.block import BlockHeader
 from sequencer.types.bundle import Bundle
 from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.types.item import SignedBundle
 from sequencer.types.outcome import ItemResult, Status
 from sequencer.types.primitives import Digest, Height, RollupId, StateValue
+from sequencer_spec.execution.vm import OUTBOX
 
 MARKER = "kv/mark/"
 State = dict[str, StateValue]
@@ -111,7 +111,7 @@ class LogChecker:
         self.recent = [bundle_id for bundle_id in self.bundles if bundle_id not in self.decided]
         for decision in self._generator.reference.decisions:
             require(decision.item_id not in self.decided, "A8", "a bundle was decided twice")
-            self.decided[decision.item_id] = decision.status
+            self.decided[decision.item_id] = Status(decision.status)
         for bundle_id, bundle in self.bundles.items():
             if bundle.decide_within and bundle_id not in self.decided:
                 require(

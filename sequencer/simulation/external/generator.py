@@ -17,8 +17,6 @@ from sequencer.interop import faulty_executor
 from sequencer.simulation.external.oracle import VerdictOracle
 from sequencer.simulation.external.workload import EXECUTOR_SIGNERS, EXECUTORS, VERIFIER, make_genesis, make_workload
 from sequencer.simulation.reference import ReferenceInterpreter
-from sequencer.simulation.reference.entry import LogEntry
-from sequencer.simulation.reference.messages import get_outbox
 from sequencer.types.attestation import (
     Attestation,
     ExecutorCertificate,
@@ -37,6 +35,8 @@ from sequencer.types.leaves import MerklePath
 from sequencer.types.outcome import ItemResult, Status
 from sequencer.types.parameters import MAX_LEGS
 from sequencer.types.primitives import Height, RollupId
+from sequencer_spec.execution.entry import LogEntry
+from sequencer_spec.execution.messages import get_outbox
 
 Items = list[tuple[bytes, CheckedItem]]
 ROOT_INTERVAL = 3
@@ -210,9 +210,9 @@ class LogGenerator:
                 self._count_vote(attestation)
             self.votes.attest(attestation, self.height)
 
-    def _predict_randomly(self, entry: LogEntry) -> Status | None:
+    def _predict_randomly(self, entry: LogEntry) -> bool | None:
         """Predict an outcome at random, to produce votes whose assumptions turn out to be false."""
-        return self.random.choice((None, None, Status.ABORT, Status.COMMIT))
+        return self.random.choice((None, None, False, True))
 
     def _make_root(self, rollup: RollupId) -> RootAttestation:
         """Return a roots attestation. Only the outbox root affects execution, so the other roots are zero."""

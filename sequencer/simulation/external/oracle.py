@@ -9,17 +9,18 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 
 from sequencer.simulation.reference import ReferenceInterpreter
-from sequencer.simulation.reference.entry import LogEntry
-from sequencer.simulation.reference.interpreter import write_all
-from sequencer.simulation.reference.legs import get_inputs, get_outputs, run_legs, select_outputs
-from sequencer.simulation.reference.vm import Exports, State
-from sequencer.types.attestation import Verdict, VerdictAttestation, compute_assumption
-from sequencer.types.bundle import Bundle
-from sequencer.types.outcome import Status
+from sequencer.types.attestation import Verdict, VerdictAttestation
 from sequencer.types.primitives import Digest, RollupId
+from sequencer_spec.execution.entry import LogEntry
+from sequencer_spec.execution.interpreter import write_all
+from sequencer_spec.execution.legs import get_inputs, get_outputs, run_legs, select_outputs
+from sequencer_spec.execution.vm import Exports, State
+from sequencer_spec.types.attestation import compute_assumption
+from sequencer_spec.types.bundle import Bundle
+from sequencer_spec.types.outcome import Status
 
-Predictor = Callable[[LogEntry], Status | None]
-"""Predicts an undecided bundle's outcome, or returns None to use the result of running it."""
+Predictor = Callable[[LogEntry], bool | None]
+"""Predicts whether an undecided bundle commits, or returns None to use the result of running it."""
 
 
 class VerdictOracle:
@@ -90,9 +91,9 @@ class VerdictOracle:
     ) -> Status:
         if not entry.is_undecided:
             return entry.status
-        predict = self._predict(entry)
-        if predict is not None and (predict is Status.ABORT or not rejections):
-            return predict
+        commits = self._predict(entry)
+        if commits is not None and not (commits and rejections):
+            return Status.COMMIT if commits else Status.ABORT
         waits = [self._statuses.get(dep, Status.COMMIT) for dep, _ in entry.pending_deps]
         can_commit = not rejections and len(post_states) == len(bundle.rollups) and entry.failed_dep is None
         return Status.COMMIT if can_commit and Status.ABORT not in waits else Status.ABORT

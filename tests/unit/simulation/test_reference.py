@@ -8,13 +8,12 @@ from random import Random
 
 import pytest
 
-from sequencer.simulation import reference
 from sequencer.simulation.workload import Workload
 from tests.support.execution import ACCOUNTS, GENESIS, sign_token
 from tests.support.repository import ROOT
 
-ALLOWED = ("sequencer.types", "sequencer.codec", "sequencer.errors", reference.__name__)
-SOURCES = [*sorted((ROOT / "sequencer/simulation/reference").glob("*.py")), ROOT / "sequencer/simulation/workload.py"]
+ALLOWED = ("sequencer_spec", "sequencer.types", "sequencer.codec", "sequencer.errors")
+SOURCES = [ROOT / "sequencer/simulation/reference.py", ROOT / "sequencer/simulation/workload.py"]
 
 
 @pytest.mark.parametrize("path", SOURCES, ids=lambda path: path.stem)

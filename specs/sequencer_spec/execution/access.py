@@ -1,6 +1,6 @@
-"""Derive a bundle's access sets, the keys that it may read or write, for the reference interpreter (A7).
+"""Derive a bundle's access sets, the keys that it may read or write (A7).
 
-The product finds the keys of a leg that declares none by simulating it. This module reads them off the arguments.
+The keys of a leg that declares none follow from the arguments of its conditions and operations.
 """
 
 from __future__ import annotations
@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from sequencer.simulation.reference.entry import Access
-from sequencer.simulation.reference.legs import RollupTable
-from sequencer.simulation.reference.vm import OPERATIONS, LegView, ReferenceRevert, check_arguments
-from sequencer.types.bundle import AccessMode, AtLeast, Bundle, Equals, InRange, Leg, NonceIs, OutputReference
-from sequencer.types.primitives import RollupId
+from sequencer_spec.execution.entry import Access
+from sequencer_spec.execution.legs import RollupTable
+from sequencer_spec.execution.vm import OPERATIONS, LegView, Revert, check_arguments
+from sequencer_spec.types.bundle import AccessMode, AtLeast, Bundle, Equals, InRange, Leg, NonceIs, OutputReference
+from sequencer_spec.types.primitives import RollupId
 
 
 def read_access(bundle: Bundle, rollups: RollupTable) -> dict[RollupId, Access]:
@@ -39,7 +39,7 @@ def _list_implied_access(leg: Leg, rollups: RollupTable) -> Iterator[tuple[str, 
         try:
             _, pattern = OPERATIONS[rollups.vms[leg.rollup]][operation.name]
             check_arguments(LegView({}, leg, b"", 0, rollups.vms), arguments, pattern.replace("d", "i"))
-        except (KeyError, ReferenceRevert):
+        except (KeyError, Revert):
             continue
         for key in _list_keys(operation.name, arguments, leg.signer.hex()):
             yield key, AccessMode.READ if operation.name in ("read", "read_balance") else AccessMode.WRITE

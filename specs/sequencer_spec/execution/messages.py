@@ -1,4 +1,4 @@
-"""Track cross-rollup messages for the reference interpreter (A19).
+"""Track cross-rollup messages (A19).
 
 A `send` operation puts a message into the source rollup's outbox. A later delivery item proves the message against a
 recent outbox root and credits the recipient. The `check_*` methods return a reason code or an empty string.
@@ -12,13 +12,15 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping
 
-from sequencer.simulation.reference.legs import RollupTable
-from sequencer.simulation.reference.vm import OUTBOX, State
-from sequencer.types.bundle import Bundle
-from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
-from sequencer.types.leaves import MerklePath
-from sequencer.types.primitives import Digest, Height, RollupId, StateValue
+from sequencer_spec.encoding import encode
+from sequencer_spec.execution.legs import RollupTable
+from sequencer_spec.execution.vm import OUTBOX, State
+from sequencer_spec.merkle import compute_root
+from sequencer_spec.types.bundle import Bundle
+from sequencer_spec.types.cross_rollup import CrossRollupMessage, MessageDelivery
+from sequencer_spec.types.primitives import Digest, Height, RollupId, StateValue
 
+EMPTY_ROOT = compute_root(())
 MAX_ROOTS = 256
 """Size of each rollup's ring buffer of outbox roots, which is indexed by height."""
 MAX_IN_FLIGHT = 1_024
@@ -30,11 +32,21 @@ class MessageTracker:
 
     def __init__(self, rollups: RollupTable) -> None:
         self._rollups = rollups
-        self.delivered: set[Digest] = set()
+        self.delivered: dict[Digest, Height] = {}
+        """The height at which each delivery was admitted."""
         self.in_flight: Counter[RollupId] = Counter()
         self.roots: dict[tuple[RollupId, int], tuple[Height, Digest]] = {}
         """The height and outbox root in each slot, keyed by (source rollup, ring buffer index)."""
-        self._newest: dict[RollupId, Digest | None] = {}
+        self._newest: dict[RollupId, Digest] = {}
+
+    @property
+    def entries(self) -> State:
+        """The keys of the system state that track messages, where zero stands for an absent key."""
+        entries: State = {f"inbox/{message.hex()}": height for message, height in self.delivered.items()}
+        entries |= {f"in_flight/{rollup}": count for rollup, count in self.in_flight.items()}
+        for (rollup, slot), (height, root) in sorted(self.roots.items(), key=lambda each: each[1]):
+            entries |= {f"outbox_root/{rollup}/{slot}": height.to_bytes(8) + root, f"outbox_root/{rollup}": height}
+        return entries
 
     def check_capacity(self, bundle: Bundle, is_waiting: bool) -> str:
         """Check that the outboxes can take the bundle's messages. A bundle that must wait has to leave 1/4 free."""
@@ -57,13 +69,13 @@ class MessageTracker:
             return "DELIVERED"
         source = delivery.message.source
         known = self.roots.get((source, delivery.height % MAX_ROOTS))
-        if known is None or known != (delivery.height, delivery.path.compute_root(delivery.message.to_bytes())):
+        if known is None or known != (delivery.height, delivery.path.compute_root(encode(delivery.message))):
             return "NO_PROOF"
         return "" if self.in_flight[source] > 0 else "DELIVERED"
 
-    def mark_delivered(self, message: CrossRollupMessage) -> None:
+    def mark_delivered(self, message: CrossRollupMessage, height: Height) -> None:
         """Record a delivery and free the message's outbox capacity."""
-        self.delivered.add(message.id)
+        self.delivered[message.id] = height
         self.in_flight[message.source] -= 1
 
     def compute_writes(self, message: CrossRollupMessage, destination: State) -> dict[RollupId, dict[str, StateValue]]:
@@ -77,15 +89,16 @@ class MessageTracker:
         }
 
     def record_root(self, rollup: RollupId, height: Height, root: Digest) -> None:
-        """Store an outbox root for later deliveries to be proven against."""
-        self.roots[rollup, height % MAX_ROOTS] = (height, root)
+        """Store an outbox root for later deliveries to be proven against, unless the outbox is empty."""
+        if root != EMPTY_ROOT:
+            self.roots[rollup, height % MAX_ROOTS] = (height, root)
 
     def end_block(self, height: Height, states: Mapping[RollupId, State]) -> None:
         """Store the outbox roots of embedded rollups that changed in this block."""
         for rollup, state in states.items():
             if rollup not in self._rollups.external:
                 root = compute_outbox_root(state)
-                if root is not None and root != self._newest.get(rollup):
+                if root != self._newest.get(rollup):
                     self.record_root(rollup, height, root)
                 self._newest[rollup] = root
 
@@ -101,7 +114,6 @@ def get_outbox(state: State) -> tuple[bytes, ...]:
     return tuple(bytes(state[key]) for key in waiting if state[key])
 
 
-def compute_outbox_root(state: State) -> Digest | None:
-    """Return the Merkle root of the outbox, or None if it is empty."""
-    outbox = get_outbox(state)
-    return MerklePath.build(outbox, 0).compute_root(outbox[0]) if outbox else None
+def compute_outbox_root(state: State) -> Digest:
+    """Return the Merkle root of the outbox."""
+    return compute_root(get_outbox(state))

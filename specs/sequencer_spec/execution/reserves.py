@@ -1,27 +1,34 @@
-"""Count how much of each asset every rollup holds, for the reference interpreter (A24)."""
+"""Count how much of each asset every rollup holds (A24)."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping
 
-from sequencer.simulation.reference.vm import Exports
-from sequencer.types.bundle import Bundle, OutputReference
-from sequencer.types.cross_rollup import CrossRollupMessage
-from sequencer.types.genesis import Genesis
-from sequencer.types.primitives import RollupId
+from sequencer_spec.encoding import U64_MAX, require
+from sequencer_spec.execution.vm import OUTBOX, Exports
+from sequencer_spec.types.bundle import Bundle, OutputReference
+from sequencer_spec.types.cross_rollup import CrossRollupMessage
+from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.primitives import RollupId
 
 
 class Reserves:
     """The amounts held by each rollup, and those of admitted deliveries that have not committed."""
 
     def __init__(self, genesis: Genesis) -> None:
+        """Count the genesis assets, or raise `InvalidError` if they could make a delivery fail (A19)."""
         self.held: Counter[tuple[RollupId, str]] = Counter()
         self.in_transit: Counter[str] = Counter()
         for rollup in genesis.rollups:
             for key, value in rollup.state:
+                require(not key.startswith(OUTBOX), "a genesis has no messages")
                 if key.startswith(("balance/", "pool/")):
+                    require(isinstance(value, int), "balances and pool reserves are amounts")
                     self.held[rollup.id, key.split("/")[1 if key.startswith("balance/") else -1]] += int(value)
+        for _, asset in self.held:
+            supply = sum(amount for (_, other), amount in self.held.items() if other == asset)
+            require(len(asset) <= 16 and supply <= U64_MAX, "an asset has a short name and a supply that is a u64")
 
     @property
     def entries(self) -> dict[str, int]:

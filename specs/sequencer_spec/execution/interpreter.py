@@ -1,4 +1,4 @@
-"""Execute the ordered log the simplest way possible, as an oracle for the simulator's checkers.
+"""Give every item of the ordered log its outcome.
 
 After each item, the interpreter rescans all undecided bundles. A bundle commits when every rollup that it touches gives
 a YES verdict, and aborts on a NO, a failed dependency or its deadline (A8). Verdicts of embedded rollups are computed
@@ -16,102 +16,42 @@ items that it directly conflicts with.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence, Sized
+from collections.abc import Sequence
 from typing import NamedTuple
 
-from sequencer.codec import encode
-from sequencer.simulation.reference.access import read_access
-from sequencer.simulation.reference.entry import LogEntry, find_parents
-from sequencer.simulation.reference.legs import LegsResult, RollupTable, get_inputs, get_outputs, run_legs
-from sequencer.simulation.reference.messages import MessageTracker, count_sends
-from sequencer.simulation.reference.reserves import Reserves
-from sequencer.simulation.reference.vm import BlockPosition, State
-from sequencer.types.attestation import (
+from sequencer_spec.execution.access import read_access
+from sequencer_spec.execution.entry import LogEntry, find_parents
+from sequencer_spec.execution.fees import (
+    CHANNEL_BYTES,
+    FeeAccounts,
+    count_excess_bytes,
+    count_prepaid_bytes,
+    count_work,
+    measure,
+)
+from sequencer_spec.execution.legs import LegsResult, RollupTable, get_inputs, get_outputs, run_legs
+from sequencer_spec.execution.messages import MessageTracker
+from sequencer_spec.execution.reserves import Reserves
+from sequencer_spec.execution.vm import BlockPosition, State
+from sequencer_spec.types.attestation import (
     ExecutorCertificate,
     HeartbeatAttestation,
     RootAttestation,
     Verdict,
     VerdictAttestation,
 )
-from sequencer.types.block import BlockHeader
-from sequencer.types.bundle import Bundle, Leg, NonceIs, OutputReference
-from sequencer.types.cross_rollup import MessageDelivery
-from sequencer.types.genesis import Genesis
-from sequencer.types.item import CheckedItem, SignedBundle, compute_item_id
-from sequencer.types.outcome import ItemResult, Rejection, Status
-from sequencer.types.primitives import Address, Digest, Height, RollupId
-
-
-class FeeAccounts:
-    """Sequence numbers and fees. The sum of fee balances, held fees and burned fees is constant (A6, A17)."""
-
-    def __init__(self, genesis: Genesis) -> None:
-        self.fee_balances = dict(genesis.fee_balances)
-        self.sequences: dict[tuple[Address, int], int] = {}
-        self.held = 0
-        self.burned = 0
-        self._prices = genesis.parameters
-
-    def compute_max_fee(self, bundle: Bundle) -> int:
-        """Return the bundle's maximum fee, which applies if it stays pending until its deadline."""
-        return self._compute_fee(bundle, bundle.decide_within)
-
-    def _compute_fee(self, bundle: Bundle, heights: int) -> int:
-        operations = sum(len(leg.operations) for leg in bundle.legs)
-        rent = self._prices.fee_per_rollup_height * len(bundle.rollups) * heights
-        return self._compute_inclusion_fee(bundle) + self._prices.fee_per_operation * operations + rent
-
-    def _compute_inclusion_fee(self, bundle: Bundle) -> int:
-        prices = self._prices
-        fee = (
-            prices.fee_base
-            + prices.fee_per_byte * _count_bytes(bundle)
-            + prices.fee_per_work * (_count_work(bundle) - 1)
-        )
-        return fee + prices.fee_per_state_byte * _count_prepaid_bytes(bundle)
-
-    def compute_state_deposit(self, legs: Sequence[Leg]) -> int:
-        """Return the amount that is withheld for the state growth of a waiting bundle's embedded legs (A28)."""
-        operations = [operation for leg in legs for operation in leg.operations]
-        nonces = [condition for leg in legs for condition in leg.conditions if type(condition) is NonceIs]
-        values = b"".join(value for operation in operations for value in operation.arguments if type(value) is bytes)
-        return self._prices.fee_per_state_byte * (len(values) + 320 * (len(operations) + len(nonces)))
-
-    def check_admission(self, bundle: Bundle, height: Height, held_fee: int) -> str:
-        """Return the reason why the bundle is inadmissible, or an empty string (A3)."""
-        expected = self.sequences.get((bundle.payer, bundle.channel), 0)
-        if bundle.sequence != expected:
-            return "SEQUENCE_USED" if bundle.sequence < expected else "SEQUENCE_GAP"
-        if not bundle.valid_from <= height <= bundle.valid_until:
-            return "NOT_YET_VALID" if height < bundle.valid_from else "EXPIRED"
-        return "" if self.fee_balances.get(bundle.payer, 0) >= held_fee else "UNFUNDED"
-
-    def admit(self, bundle: Bundle, held_fee: int) -> None:
-        """Consume the sequence number and reserve the maximum fee (A6)."""
-        self.sequences[bundle.payer, bundle.channel] = bundle.sequence + 1
-        self.fee_balances[bundle.payer] -= held_fee
-        self.held += held_fee
-
-    def charge(self, bundle: Bundle, held_fee: int, reason: str, heights: int, surcharge: int) -> int:
-        """Burn the fee of a bundle that was pending for `heights` blocks, refund the rest and return the fee."""
-        fee = self._compute_fee(bundle, heights if bundle.decide_within else 0)
-        if reason.startswith(("TIMEOUT:", "SUSPENDED:", "CONTENDED", "DEPOSIT_UNFUNDED")):
-            # The payer is not charged for an executor outage.
-            fee = self._compute_inclusion_fee(bundle)
-        fee += surcharge
-        self.held -= held_fee
-        self.burned += fee
-        self.fee_balances[bundle.payer] += held_fee - fee
-        return fee
-
+from sequencer_spec.types.bundle import Bundle
+from sequencer_spec.types.cross_rollup import MessageDelivery
+from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.item import CheckedItem, SignedBundle, compute_item_id
+from sequencer_spec.types.outcome import ItemResult, Rejection, Status
+from sequencer_spec.types.primitives import Address, Digest, Height, RollupId
 
 LOOK_BACK_HEIGHTS = 1_024
 LOOK_BACK_OUTCOMES = 65_536
 MAX_ASSUMPTIONS = 8
-CHANNEL_BYTES = 108
 FEE_BALANCE_BYTES = 104
 DELIVERED_ID_BYTES = 102
-DELIVERY_BYTES = 223
 EDGES_PER_ITEM = 16
 WORK_PER_ITEM = 16
 EXCESS_BYTES_PER_ITEM = 2_048
@@ -120,7 +60,7 @@ FREE_KEYS = 8
 KEYS_PER_ROLLUP = 256
 
 
-class ReferenceDecision(NamedTuple):
+class Decision(NamedTuple):
     """The final outcome of an admitted item."""
 
     item_id: Digest
@@ -131,23 +71,27 @@ class ReferenceDecision(NamedTuple):
     fee: int
 
 
-class ReferenceInterpreter:
+class Interpreter:
     """Applies whole blocks and exposes the resulting state as plain attributes."""
 
     def __init__(self, genesis: Genesis) -> None:
+        """Start at height 0, or raise `InvalidError` if the genesis state is invalid (A19, A27)."""
+        self.genesis = genesis
         self.parameters = genesis.parameters
-        self.grace = genesis.item_rules.min_decide_within
+        self.grace = genesis.min_decide_within
         """A timeout suspends a rollup whose executors had all their inputs for this many heights (A13, A21)."""
-        self.blocking_heights = max(self.grace, self.parameters.max_blocking_heights)
+        self.blocking_heights = genesis.blocking_heights
         self.rollups = RollupTable.from_genesis(genesis)
         self.accounts = FeeAccounts(genesis)
         self.messages = MessageTracker(self.rollups)
         self.reserves = Reserves(genesis)
         self.state_bytes = FEE_BALANCE_BYTES * sum(amount > 0 for _, amount in genesis.fee_balances)
-        self.state_bytes += sum(_measure(dict(rollup.state)) for rollup in genesis.rollups if not rollup.executors)
+        self.state_bytes += sum(measure(dict(rollup.state)) for rollup in genesis.rollups if not rollup.executors)
         self.height: Height = 0
-        self.decisions: list[ReferenceDecision] = []
+        self.decisions: list[Decision] = []
         """The decisions of the latest block, in the order in which they were made."""
+        self.decided: list[LogEntry] = []
+        """The items to which those decisions refer."""
         self.published: list[tuple[RollupId, Address, bytes]] = []
         """The (rollup, signer, entry) of the data entries that the latest block published, in order (A23)."""
         self.committed: dict[Digest, Height] = {}
@@ -186,6 +130,15 @@ class ReferenceInterpreter:
         return {rollup: self.get_state(rollup, None) for rollup in self.base}
 
     @property
+    def system_state(self) -> State:
+        """The state of namespace 0 (objects.md, "Exec root")."""
+        state: State = {"state_bytes": self.state_bytes, **self.reserves.entries}
+        state |= self.accounts.entries | self.messages.entries
+        state |= {f"suspended/{rollup}": height for rollup, height in self.suspended.items()}
+        state |= {f"certified/{rollup}": roots.height for rollup, roots in self.roots.items()}
+        return {key: value for key, value in state.items() if value}
+
+    @property
     def undecided(self) -> list[LogEntry]:
         """The undecided items, in log order."""
         return [entry for entry in self.entries if entry.is_undecided]
@@ -205,27 +158,37 @@ class ReferenceInterpreter:
         waiting = [entry.block.height for entry in self.undecided if rollup in entry.access]
         return min(waiting) - 1 if waiting else self.height
 
-    def apply(self, header: BlockHeader, items: Sequence[tuple[bytes, CheckedItem]]) -> tuple[ItemResult, ...]:
-        """Apply a block's items and then its deadlines. Return each item's result at the time it was applied."""
-        self.height, self.decisions, self.published = header.height, [], []
-        block = BlockPosition(header.height, header.time_ms)
-        results = tuple(self._apply_item(block, index, *item) for index, item in enumerate(items))
+    def apply_block(self, block: BlockPosition, items: Sequence[tuple[bytes, CheckedItem]]) -> list[ItemResult]:
+        """Apply a block, whose items are paired with the results of their stateless checks (A3)."""
+        self.begin_block(block)
+        results = [self.apply_item(index, *item) for index, item in enumerate(items)]
+        self.end_block()
+        return results
+
+    def begin_block(self, block: BlockPosition) -> None:
+        """Start the next block."""
+        self._block, self.height = block, block.height
+        self.decisions, self.decided, self.published = [], [], []
+
+    def end_block(self) -> None:
+        """Abort the bundles that are due (A8), and record the outbox roots that changed (A19)."""
         self._expire()
         if self.decisions:  # Only a decision can change an outbox.
             self.messages.end_block(self.height, self.states)
-        return results
 
-    def _apply_item(self, block: BlockPosition, index: int, item: bytes, checked: CheckedItem) -> ItemResult:
+    def apply_item(self, index: int, item: bytes, checked: CheckedItem) -> ItemResult:
+        """Apply the block's next item, decide whatever it makes decidable, and return its status at that point."""
+        block = self._block
         item_id = compute_item_id(item, checked)
         if isinstance(checked, Rejection):
             return ItemResult(index, item_id, Status.INADMISSIBLE, checked.reason.value, 0)
-        if isinstance(checked, SignedBundle) and checked.bundle.rollups == (0,):
+        if isinstance(checked, SignedBundle) and checked.bundle.is_system:
             return self._apply_system_item(block, index, checked.bundle)
         if isinstance(checked, SignedBundle):
             return self._apply_bundle(block, index, checked.bundle)
         if isinstance(checked, MessageDelivery):
             return self._deliver(block, index, checked)
-        assert isinstance(checked, ExecutorCertificate), "the reference interpreter has no EVM"
+        assert isinstance(checked, ExecutorCertificate), "this interpreter has no EVM"
         rejection = self._apply_certificate(checked)
         self._advance()
         return ItemResult(index, item_id, Status.INADMISSIBLE if rejection else Status.COMMIT, rejection, 0)
@@ -235,7 +198,7 @@ class ReferenceInterpreter:
         entry = LogEntry(bundle.id, index, block, {}, bundle)
         entry.held_fee = self.accounts.compute_max_fee(bundle)
         rejection = self.accounts.check_admission(bundle, block.height, entry.held_fee)
-        if rejection := rejection or self._check_room(_count_prepaid_bytes(bundle)):
+        if rejection := rejection or self._check_room(count_prepaid_bytes(bundle)):
             return self._get_result(entry, rejection)
         self.accounts.admit(bundle, entry.held_fee)
         self.messages.reserve(bundle)
@@ -257,7 +220,7 @@ class ReferenceInterpreter:
         entry = LogEntry(bundle.id, index, block, read_access(bundle, self.rollups), bundle)
         entry.held_fee = self.accounts.compute_max_fee(bundle)
         rejection = self.accounts.check_admission(bundle, block.height, entry.held_fee)
-        rejection = rejection or self._check_room(_count_prepaid_bytes(bundle))
+        rejection = rejection or self._check_room(count_prepaid_bytes(bundle))
         self._link(entry)
         deposit = self._compute_key_fee(entry, self.blocking_heights) if _must_wait(entry) else 0
         embedded = [leg for leg in bundle.legs if leg.rollup not in self.rollups.external]
@@ -274,7 +237,6 @@ class ReferenceInterpreter:
         if early_abort:
             self._decide(entry, Status.ABORT, early_abort)
         else:
-            entry.deadline = block.height + bundle.decide_within if bundle.decide_within else None
             self._append(entry)
             if entry.status is Status.ABORT and entry in self.entries:
                 self.entries.remove(entry)  # An item that aborts at admission never becomes a parent.
@@ -294,10 +256,14 @@ class ReferenceInterpreter:
         self.entries.append(entry)
         self._advance()
         entry.is_deferred = entry.is_undecided
-        for rollup in entry.rollups if entry.is_deferred else ():
+        if not entry.is_deferred:
+            return
+        limit = self.height + self.blocking_heights
+        entry.set_deadline(self.rollups.external, limit)
+        for rollup in entry.rollups:
             for holder in entry.parents[rollup] + ([entry] if self._is_congested(entry, rollup) else []):
                 if self._waits_elsewhere(holder, rollup):
-                    holder.limit_deadline(self.height + self.blocking_heights)
+                    holder.limit_deadline(limit)
 
     def _is_congested(self, entry: LogEntry, rollup: RollupId) -> bool:
         """Return whether the earlier items make the rollup congested for `entry`, the newest one (A25)."""
@@ -309,9 +275,9 @@ class ReferenceInterpreter:
         half = (self.parameters.max_pending_items_per_rollup + 1) // 2
         return (
             len(others) >= half
-            or sum(map(_get_work, others)) >= WORK_PER_ITEM * half
+            or sum(count_work(other.bundle) for other in others) >= WORK_PER_ITEM * half
             or sum(len(other.parents[rollup]) for other in others) >= EDGES_PER_ITEM * half
-            or sum(_count_excess_bytes(other.bundle) for other in others) >= EXCESS_BYTES_PER_ITEM * half
+            or sum(count_excess_bytes(other.bundle) for other in others) >= EXCESS_BYTES_PER_ITEM * half
         )
 
     def _waits_elsewhere(self, entry: LogEntry, rollup: RollupId) -> bool:
@@ -362,10 +328,13 @@ class ReferenceInterpreter:
             max_waiting = self.parameters.max_pending_items_per_rollup
             if len(others) >= max_waiting:
                 return "PENDING_FULL"
-            if _get_work(entry) > WORK_PER_ITEM and sum(map(_get_work, others)) >= WORK_PER_ITEM * max_waiting:
+            if (
+                count_work(entry.bundle) > WORK_PER_ITEM
+                and sum(count_work(other.bundle) for other in others) >= WORK_PER_ITEM * max_waiting
+            ):
                 return "PENDING_FULL"
-            waiting_bytes = sum(_count_excess_bytes(other.bundle) for other in others)
-            if _count_excess_bytes(entry.bundle) and waiting_bytes >= EXCESS_BYTES_PER_ITEM * max_waiting:
+            waiting_bytes = sum(count_excess_bytes(other.bundle) for other in others)
+            if count_excess_bytes(entry.bundle) and waiting_bytes >= EXCESS_BYTES_PER_ITEM * max_waiting:
                 return "PENDING_FULL"
             links = sum(len(other.parents[rollup]) for other in others)
             if entry.parents[rollup] and links >= EDGES_PER_ITEM * max_waiting:
@@ -395,7 +364,7 @@ class ReferenceInterpreter:
             self._link(entry)
             rejection = self._check_limits(entry)
         if not rejection:
-            self.messages.mark_delivered(message)
+            self.messages.mark_delivered(message, self.height)
             self.reserves.depart(message)
             self._append(entry)
         return self._get_result(entry, rejection)
@@ -543,7 +512,7 @@ class ReferenceInterpreter:
             writes = self.messages.compute_writes(entry.message, self.get_state(entry.message.destination, entry))
         for rollup in writes.keys() - self.rollups.external:
             state = self.get_state(rollup, entry)
-            growth += _measure(writes[rollup]) - _measure({key: state.get(key, 0) for key in writes[rollup]})
+            growth += measure(writes[rollup]) - measure({key: state.get(key, 0) for key in writes[rollup]})
         return growth
 
     def _decide(self, entry: LogEntry, status: Status, reason: str) -> None:
@@ -560,7 +529,8 @@ class ReferenceInterpreter:
         if status is Status.COMMIT:
             self.committed[entry.item_id] = self.height
         self._outcome_counts[self.height] += 1
-        self.decisions.append(ReferenceDecision(entry.item_id, entry.block.height, entry.index, status, reason, fee))
+        self.decided.append(entry)
+        self.decisions.append(Decision(entry.item_id, entry.block.height, entry.index, status, reason, fee))
 
     def _resolve(self, entry: LogEntry) -> None:
         """Compute the writes of a committed, resolved item. Frozen rollups receive no writes (A11, A12)."""
@@ -580,6 +550,7 @@ class ReferenceInterpreter:
         """Return an external rollup's writes, and freeze it if the run contradicts the certified verdict (A12)."""
         assert entry.bundle is not None
         run = self.run(entry, rollup)
+        entry.local_exports.update(run.exports)
         outputs = get_outputs(entry.bundle, rollup, run.exports)
         if not run.is_complete or outputs != get_outputs(entry.bundle, rollup, entry.exports):
             self.frozen.setdefault(rollup, entry.item_id)
@@ -588,7 +559,7 @@ class ReferenceInterpreter:
     def _expire(self) -> None:
         """Abort overdue items one at a time, oldest first, because each abort may unblock later items (A8, A21)."""
         while True:
-            due = [entry for entry in self.undecided if entry.deadline is not None and entry.deadline <= self.height]
+            due = [entry for entry in self.undecided if entry.deadline <= self.height]
             if not due:
                 return
             self._time_out(due[0])
@@ -596,6 +567,7 @@ class ReferenceInterpreter:
 
     def _time_out(self, entry: LogEntry) -> None:
         missing = [rollup for rollup in entry.rollups if rollup not in entry.verdicts]
+        assert entry.needs_executors or not missing, "only a bundle on an external rollup can time out (A8)"
         for rollup in missing:
             if rollup in entry.ready and entry.ready[rollup] <= self.height - self.grace:
                 self.suspended[rollup] = self.height
@@ -635,39 +607,3 @@ def _must_wait(entry: LogEntry) -> bool:
 
 def _is_contended(entry: LogEntry) -> bool:
     return bool(entry.pending_deps) or any(entry.parents.values())
-
-
-def _count_excess_bytes(bundle: Bundle | None) -> int:
-    if bundle is None:
-        return 0
-    lists: list[Sized] = [
-        part for leg in bundle.legs for part in (leg.conditions, leg.operations, leg.access or (), leg.entries)
-    ]
-    lists += [operation.arguments for leg in bundle.legs for operation in leg.operations]
-    return max(4_096, len(encode(bundle)) + 32 * sum(map(len, lists))) - 4_096
-
-
-def _count_bytes(bundle: Bundle) -> int:
-    return len(encode(bundle)) + 64 * len({bundle.payer, *(leg.signer for leg in bundle.legs)})
-
-
-def _count_prepaid_bytes(bundle: Bundle) -> int:
-    return (0 if bundle.sequence else CHANNEL_BYTES) + DELIVERY_BYTES * count_sends(bundle).total()
-
-
-def _measure(state: State) -> int:
-    return sum(32 + len(key) + (0 if isinstance(value, int) else len(value)) for key, value in state.items() if value)
-
-
-def _get_work(entry: LogEntry) -> int:
-    return _count_work(entry.bundle)
-
-
-def _count_work(bundle: Bundle | None) -> int:
-    """Return the item's work: 1, plus 1/4 per operation or condition, plus 1/16 per reference or declared key (A3)."""
-    legs = () if bundle is None else bundle.legs
-    arguments = [argument for leg in legs for operation in leg.operations for argument in operation.arguments]
-    sixteenths = sum(isinstance(argument, OutputReference) for argument in arguments)
-    for leg in legs:
-        sixteenths += 4 * len(leg.operations) + 4 * len(leg.conditions) + len(leg.access or ())
-    return 1 + sixteenths // 16

@@ -1,6 +1,6 @@
-"""The reference interpreter's version of the built-in VMs: conditions and operations on a plain dict.
+"""The built-in VMs: conditions and operations on a plain dict.
 
-It follows the tables in `specs/atomicity.md` (A5, A7, A10, A19, A20). A failure raises `ReferenceRevert` with its code.
+It follows the tables in `specs/atomicity.md` (A5, A7, A10, A19, A20). A failure raises `Revert` with its code.
 
 A leg is the part of a cross-rollup transaction that runs on one rollup. It checks its conditions and then runs its
 operations. Its access set lists the keys that it may read or write.
@@ -8,12 +8,12 @@ operations. Its access set lists the keys that it may read or write.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, TypeAlias
 
-from sequencer.codec import U64_MAX
-from sequencer.errors import DecodeError
-from sequencer.types.bundle import (
+from sequencer_spec.encoding import U64_MAX, encode
+from sequencer_spec.types.bundle import (
     AccessMode,
     AtLeast,
     Condition,
@@ -23,10 +23,9 @@ from sequencer.types.bundle import (
     Leg,
     NonceIs,
     TimeWindow,
-    validate_key,
 )
-from sequencer.types.cross_rollup import CrossRollupMessage
-from sequencer.types.primitives import Address, Digest, Height, RollupId, StateValue
+from sequencer_spec.types.cross_rollup import CrossRollupMessage
+from sequencer_spec.types.primitives import Address, Digest, Height, RollupId, StateValue
 
 State: TypeAlias = dict[str, StateValue]
 Exports: TypeAlias = dict[str, int]
@@ -46,7 +45,7 @@ class BlockPosition(NamedTuple):
     time_ms: int
 
 
-class ReferenceRevert(Exception):
+class Revert(Exception):
     """A condition or operation failed. The message is the revert code."""
 
 
@@ -68,20 +67,20 @@ class LegView:
 
     def read(self, key: str) -> StateValue:
         if key.startswith(OUTBOX) or (self._declared is not None and key not in self._declared):
-            raise ReferenceRevert("ACCESS")
+            raise Revert("ACCESS")
         return self.state.get(key, 0)
 
     def amount(self, key: str) -> int:
         value = self.read(key)
         if isinstance(value, bytes):
-            raise ReferenceRevert("NOT_AN_AMOUNT")
+            raise Revert("NOT_AN_AMOUNT")
         return value
 
     def write(self, key: str, value: StateValue) -> None:
         if key.startswith(OUTBOX) or (self._declared is not None and self._declared.get(key) != AccessMode.WRITE):
-            raise ReferenceRevert("ACCESS")
+            raise Revert("ACCESS")
         if isinstance(value, int) and value > U64_MAX:
-            raise ReferenceRevert("OVERFLOW")
+            raise Revert("OVERFLOW")
         if value:
             self.state[key] = value
         else:
@@ -93,11 +92,11 @@ class LegView:
         require(self._sent <= MAX_SENDS_PER_LEG, "TOO_MANY_MESSAGES")
         origin = (self._bundle_id, self._index, self.operation)
         message = CrossRollupMessage(self.rollup, destination, asset, self.signer, to, amount, *origin)
-        self.state[OUTBOX + message.id.hex()] = message.to_bytes()
+        self.state[OUTBOX + message.id.hex()] = encode(message)
 
 
 def check_condition(condition: Condition, view: LegView, block: BlockPosition) -> None:
-    """Raise `ReferenceRevert` unless the condition holds. A nonce condition also increments the nonce (A5, A10)."""
+    """Raise `Revert` unless the condition holds. A nonce condition also increments the nonce (A5, A10)."""
     if isinstance(condition, Equals):
         require((view.read(condition.key) or None) == condition.value, "NOT_EQUAL")
     elif isinstance(condition, AtLeast):
@@ -116,13 +115,13 @@ def check_condition(condition: Condition, view: LegView, block: BlockPosition) -
 
 
 def require(holds: bool, code: str) -> None:
-    """Raise `ReferenceRevert(code)` unless `holds` is true."""
+    """Raise `Revert(code)` unless `holds` is true."""
     if not holds:
-        raise ReferenceRevert(code)
+        raise Revert(code)
 
 
 def check_arguments(view: LegView, arguments: Sequence[object], pattern: str) -> None:
-    """Raise `ReferenceRevert` unless the arguments match `pattern`, which has one letter per argument.
+    """Raise `Revert` unless the arguments match `pattern`, which has one letter per argument.
 
     The letters are b (bytes), i (integer), v (either), p (positive integer), a (asset), r (any key), k (key under
     `kv/`) and d (another rollup with balances). A trailing + allows the last letter to repeat.
@@ -149,10 +148,7 @@ def check_arguments(view: LegView, arguments: Sequence[object], pattern: str) ->
 
 def is_key(key: str) -> bool:
     """Return whether the key is well-formed."""
-    try:
-        return bool(validate_key(key, "key"))
-    except DecodeError:
-        return False
+    return re.fullmatch(r"[A-Za-z0-9._:/-]{1,128}", key) is not None
 
 
 def is_user_key(key: str) -> bool:

@@ -1,4 +1,4 @@
-"""Run a bundle's legs on one rollup for the reference interpreter (A8, A15).
+"""Run a bundle's legs on one rollup (A8, A15).
 
 A leg is a list of conditions and operations for one rollup. It exports named amounts, which later legs can use as
 arguments through an `OutputReference`.
@@ -12,20 +12,20 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
-from sequencer.simulation.reference.vm import (
+from sequencer_spec.execution.vm import (
     OPERATIONS,
     BlockPosition,
     Exports,
     LegView,
-    ReferenceRevert,
+    Revert,
     State,
     check_arguments,
     check_condition,
     require,
 )
-from sequencer.types.bundle import Bundle, Leg, Operation, OutputReference
-from sequencer.types.genesis import Genesis
-from sequencer.types.primitives import RollupId
+from sequencer_spec.types.bundle import Bundle, Operation, OutputReference
+from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.primitives import RollupId
 
 
 @dataclass
@@ -76,7 +76,7 @@ def run_legs(
     for index, leg in enumerate(bundle.legs):
         if leg.rollup == rollup:
             known = {**foreign, **run.exports}
-            if any(reference.leg not in known for reference in get_references(leg)):
+            if any(reference.leg not in known for reference in leg.references):
                 return run
             run.rejection = _run_leg(bundle, index, run, known, rollups, block)
             if run.rejection:
@@ -108,7 +108,7 @@ def _run_leg(
             path = f"legs[{index}].operations[{number}]"
             view.operation = number
             _run_operation(operation, view, known)
-    except ReferenceRevert as revert:
+    except Revert as revert:
         return f"{revert}@{path}"
     run.exports[index] = view.exports
     return ""
@@ -131,18 +131,13 @@ def _resolve(argument: object, known: Mapping[int, Exports]) -> object:
     return known[argument.leg][argument.name]
 
 
-def get_references(leg: Leg) -> list[OutputReference]:
-    """Return the references in a leg's arguments."""
-    return [x for operation in leg.operations for x in operation.arguments if isinstance(x, OutputReference)]
-
-
 def get_inputs(bundle: Bundle, rollup: RollupId) -> list[tuple[int, str]]:
     """Return the sorted (leg index, name) pairs of the outputs that this rollup needs from other rollups."""
     found = {
         (reference.leg, reference.name)
         for leg in bundle.legs
         if leg.rollup == rollup
-        for reference in get_references(leg)
+        for reference in leg.references
         if bundle.legs[reference.leg].rollup != rollup
     }
     return sorted(found)

@@ -1,4 +1,4 @@
-"""Track an admitted item and its dependencies for the reference interpreter (A7, A9).
+"""Track an admitted item and its dependencies (A7, A9).
 
 An item's parents on a rollup are the earlier unresolved items whose access sets conflict with its own. The item is
 resolved on that rollup once it and all its ancestors there are decided. An assumption is a digest of the parents'
@@ -12,17 +12,17 @@ write.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from sequencer.simulation.reference.legs import get_inputs, select_outputs
-from sequencer.simulation.reference.vm import BlockPosition, Exports
-from sequencer.types.attestation import VerdictAttestation, compute_assumption
-from sequencer.types.bundle import Bundle
-from sequencer.types.cross_rollup import CrossRollupMessage
-from sequencer.types.outcome import Status
-from sequencer.types.primitives import Digest, Height, RollupId, StateValue
+from sequencer_spec.execution.legs import get_inputs, select_outputs
+from sequencer_spec.execution.vm import BlockPosition, Exports
+from sequencer_spec.types.attestation import VerdictAttestation, compute_assumption
+from sequencer_spec.types.bundle import Bundle
+from sequencer_spec.types.cross_rollup import CrossRollupMessage
+from sequencer_spec.types.outcome import Status
+from sequencer_spec.types.primitives import Digest, Height, RollupId, StateValue
 
 Access: TypeAlias = dict[str, bool] | None
 """Maps each declared key to whether it is written. None means write access to the whole rollup."""
@@ -40,8 +40,10 @@ class LogEntry:
     bundle: Bundle | None = None
     message: CrossRollupMessage | None = None
     status: Status = Status.PENDING
-    deadline: Height | None = None
-    """The height at whose end the item times out, if any."""
+    deadline: Height = 0
+    """The height by whose end the item is decided, which is set when it becomes pending (A8)."""
+    horizons: dict[RollupId, Height] = field(default_factory=dict)
+    """Per rollup: an upper bound on the deadlines of the item and its ancestors."""
     is_deferred: bool = False
     """Whether the item was still undecided after its own position."""
     held_fee: int = 0
@@ -60,6 +62,8 @@ class LogEntry:
     """The verdicts that count so far. An empty string means YES, and any other string is the reason for a NO."""
     exports: dict[int, Exports] = field(default_factory=dict)
     """The known outputs, by leg index (A15)."""
+    local_exports: dict[int, Exports] = field(default_factory=dict)
+    """All outputs of the committed legs on external rollups, which only their executors know."""
     ready: dict[RollupId, Height] = field(default_factory=dict)
     """Per external rollup: the height since which its executors have had all inputs for a verdict (A13)."""
     embedded_writes: dict[RollupId, dict[str, StateValue]] = field(default_factory=dict)
@@ -115,8 +119,21 @@ class LogEntry:
         return self.bundle is not None and self.bundle.decide_within > 0
 
     def limit_deadline(self, height: Height) -> None:
-        """Make the item time out at the end of `height` at the latest (A8, A25)."""
-        self.deadline = min(self.deadline or height, height)
+        """Make an undecided item time out at the end of `height` at the latest (A25)."""
+        if self.is_undecided:
+            self.deadline = min(self.deadline, height)
+
+    def set_deadline(self, external: Collection[RollupId], limit: Height) -> None:
+        """Set the deadline and horizons of a new pending item. `limit` is its height plus the blocking limit (A8)."""
+        inherited = {}
+        for rollup, parents in self.parents.items():
+            horizon = max((parent.horizons[rollup] for parent in parents), default=0)
+            inherited[rollup] = horizon if rollup in external else min(horizon, limit)
+        if self.bundle is not None and self.needs_executors:
+            self.deadline = self.block.height + self.bundle.decide_within
+        else:
+            self.deadline = max(self.block.height, *inherited.values(), *(dep.deadline for _, dep in self.pending_deps))
+        self.horizons = {rollup: max(self.deadline, horizon) for rollup, horizon in inherited.items()}
 
 
 def find_parents(entries: Sequence[LogEntry], rollup: RollupId, access: Access) -> list[LogEntry]:

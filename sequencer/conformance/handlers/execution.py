@@ -1,0 +1,167 @@
+"""The handlers `execution_*`, which run a genesis and a list of blocks on the execution engine."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from sequencer.conformance.vectors import Json, from_hex, to_hex
+from sequencer.crypto.signatures import verify_ed25519
+from sequencer.errors import DecodeError, LocalError
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.state.state_tree import StateTree
+from sequencer.types.attestation import VerdictAttestation
+from sequencer.types.bundle import Bundle
+from sequencer.types.executed import Decision, ExecutedBlock
+from sequencer.types.genesis import Genesis
+from sequencer.types.item import SignedBundle, check_item
+from sequencer.types.leaves import ExecutionEntry
+from sequencer.types.outcome import ItemResult, Status
+from sequencer.types.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Digest, RollupId
+
+BLOCK_INTERVAL_MS = 1_000
+WORK_PER_STEP = 4
+"""A small budget, so that the vectors also cover blocks that are executed in several steps."""
+
+
+class _Chain:
+    """An engine, and the bundles that it has been given."""
+
+    def __init__(self, given: Json) -> None:
+        self.genesis = Genesis.from_bytes(from_hex(given["genesis"]))
+        self.executes = frozenset([given["executes"]] if "executes" in given else [])
+        self.engine = ExecutionEngine(self.genesis, self.executes)
+        self.names = {SYSTEM_NAMESPACE: SYSTEM_NAME} | {rollup.id: rollup.name for rollup in self.genesis.rollups}
+        self.bundles: dict[Digest, Bundle] = {}
+
+    def restart(self) -> None:
+        self.engine = ExecutionEngine.restore(self.genesis, self.engine.take_snapshot(), self.engine.header, self.executes)
+
+    def execute(self, items: list[bytes]) -> ExecutedBlock:
+        parent, height = self.engine.header, self.engine.height + 1
+        header = replace(
+            parent,
+            view=height,
+            height=height,
+            parent_view=parent.view,
+            parent_digest=parent.digest,
+            time_ms=parent.time_ms + BLOCK_INTERVAL_MS,
+        )
+        checked = [(item, check_item(item, self.genesis.item_rules, verify_ed25519)) for item in items]
+        self.bundles |= {each.bundle.id: each.bundle for _, each in checked if isinstance(each, SignedBundle)}
+        self.engine.begin(header, checked)
+        while not self.engine.step(WORK_PER_STEP):
+            pass
+        return self.engine.finish()
+
+    def render_states(self) -> dict[str, Json]:
+        namespaces = [SYSTEM_NAMESPACE, *self.genesis.item_rules.embedded_rollups]
+        return {self.names[each]: _render_state(self.engine.get_state(each)) for each in namespaces}
+
+    def render_roots(self) -> dict[str, Json]:
+        return {name: _render_roots(self.engine.get_committed_entry(each)) for each, name in self.names.items()}
+
+    def render_commitment(self) -> Json:
+        fields = ("batch_root", "pending_root", "outcome_root", "exec_root", "digest")
+        return {field: to_hex(getattr(self.engine.commitment, field)) for field in fields}
+
+
+def run_genesis(given: Json) -> Json:
+    """Return the system state, the roots and the commitment of height 0."""
+    try:
+        chain = _Chain(given)
+    except (DecodeError, LocalError):
+        return {"valid": False}
+    system = chain.render_states()[SYSTEM_NAME]
+    return {"valid": True, "system": system, "roots": chain.render_roots(), "commitment": chain.render_commitment()}
+
+
+def run_blocks(given: Json) -> Json:
+    """Execute the blocks and report on the listed ones."""
+    chain, reports = _Chain(given), []
+    for block in given["blocks"]:
+        reports.append(_run_until(chain, block))
+        for rollup in chain.executes:
+            reports[-1]["executor"] = _render_executor(chain.engine, rollup)
+    return {"blocks": reports}
+
+
+def _run_until(chain: _Chain, block: Json) -> Json:
+    states, roots = chain.render_states(), chain.render_roots()
+    executed = [chain.execute([]) for _ in range(chain.engine.height + 1, block["height"])]
+    if block.get("restart"):
+        chain.restart()
+    executed.append(chain.execute([from_hex(item["bytes"]) for item in block["items"]]))
+    decisions = [(each.header.height, decision) for each in executed for decision in each.decisions]
+    committed = [chain.bundles.get(each.item_id) for _, each in decisions if each.status is Status.COMMIT]
+    legs = sorted((leg for bundle in committed if bundle for leg in bundle.legs), key=lambda leg: leg.rollup)
+    return {
+        "height": chain.engine.height,
+        "results": [_render_outcome(result) for result in executed[-1].results],
+        "decisions": [{"height": height, **_render_outcome(decision)} for height, decision in decisions],
+        "pending": [{"id": to_hex(record.id), "deadline": record.leaf_deadline} for record in chain.engine.pending],
+        "published": [
+            {"rollup": chain.names[leg.rollup], "signer": to_hex(leg.signer), "entry": to_hex(entry)}
+            for leg in legs
+            for entry in leg.entries
+        ],
+        "changes": _find_changes(states, chain.render_states()),
+        "resolved_heights": [entry.resolved_height for entry in executed[-1].exec_entries],
+        "roots": _find_changes(roots, chain.render_roots()),
+        "commitment": chain.render_commitment(),
+    }
+
+
+def _find_changes(before: Mapping[str, Json], after: Mapping[str, Json]) -> Json:
+    return {
+        name: {key: new.get(key) for key in before[name] | new if before[name].get(key) != new.get(key)}
+        for name, new in after.items()
+        if new != before[name]
+    }
+
+
+def _render_executor(engine: ExecutionEngine, rollup: RollupId) -> Json:
+    disputes: list[Json] = []
+    for certificate in (dispute.certificate for dispute in engine.disputes):
+        attested = certificate.attestation
+        if isinstance(attested, VerdictAttestation):
+            disputes.append({"bundle": to_hex(attested.bundle_id), "signers": list(certificate.signers)})
+        else:
+            disputes.append({"height": attested.height, "signers": list(certificate.signers)})
+    own = engine.get_local_entry(rollup)
+    return {
+        "frozen": engine.is_frozen(rollup),
+        "state": _render_state(engine.get_state(rollup)) if rollup in engine.local_rollups else None,
+        "entry": None if own is None else {"resolved_height": own.resolved_height, **_render_roots(own)},
+        "disputes": disputes,
+    }
+
+
+def _render_outcome(result: ItemResult | Decision) -> Json:
+    return {"id": to_hex(result.item_id), "status": result.status.name, "reason": result.reason, "fee": str(result.fee)}
+
+
+def _render_roots(entry: ExecutionEntry) -> Json:
+    return {field: to_hex(getattr(entry, field)) for field in ("state_root", "receipt_root", "outbox_root")}
+
+
+def _render_state(state: StateTree) -> Json:
+    return {key: to_hex(value) if isinstance(value, bytes) else str(value) for key, value in state.get_entries()}
+
+
+_SUBJECTS = (
+    "admission",
+    "blocking",
+    "certificates",
+    "conditions",
+    "embedded",
+    "executor",
+    "external",
+    "failure_order",
+    "fees",
+    "limits",
+    "messages",
+    "operations",
+    "timeouts",
+)
+HANDLERS = {f"execution_{subject}": run_blocks for subject in _SUBJECTS} | {"execution_genesis": run_genesis}

@@ -1,0 +1,67 @@
+"""Run the executable specification on the node's objects, as the oracle of the simulator and the property tests.
+
+The two implementations share no types, so objects cross as their encodings. The specification takes over the results of
+the node's stateless checks, because simulations use a cheaper signature scheme. Conformance vectors test those checks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import lru_cache
+from typing import Any
+
+from sequencer.codec import encode
+from sequencer.types.attestation import ExecutorCertificate
+from sequencer.types.block import BlockHeader
+from sequencer.types.cross_rollup import MessageDelivery
+from sequencer.types.genesis import Genesis
+from sequencer.types.item import CheckedItem, SignedBundle
+from sequencer.types.outcome import ItemResult, Rejection, Status
+from sequencer.types.primitives import Digest
+from sequencer_spec.encoding import decode
+from sequencer_spec.execution.commitment import compute_commitment
+from sequencer_spec.execution.interpreter import Interpreter
+from sequencer_spec.execution.vm import BlockPosition
+from sequencer_spec.types import attestation, block, bundle, cross_rollup, genesis, item, outcome
+
+
+@lru_cache(maxsize=1_024)
+def _decode(data: bytes, annotation: Any) -> Any:
+    return decode(data, annotation)
+
+
+def translate(value: object, annotation: Any) -> Any:
+    """Return one of the node's wire objects as the specification's type `annotation`."""
+    return _decode(encode(value), annotation)
+
+
+def _translate_item(checked: CheckedItem) -> item.CheckedItem:
+    if isinstance(checked, Rejection):
+        return outcome.Rejection(outcome.Reason(checked.reason.value))
+    if isinstance(checked, SignedBundle):
+        return item.SignedBundle(translate(checked.bundle, bundle.Bundle), checked.signatures)
+    if isinstance(checked, ExecutorCertificate):
+        attested = translate(checked.attestation, attestation.Attestation)
+        return attestation.ExecutorCertificate(attested, checked.signers, checked.signatures)
+    assert isinstance(checked, MessageDelivery), "the specification has no EVM"
+    delivery: cross_rollup.MessageDelivery = translate(checked, cross_rollup.MessageDelivery)
+    return delivery
+
+
+class ReferenceInterpreter(Interpreter):
+    """The specification's interpreter, which executes every rollup, including the external ones."""
+
+    def __init__(self, network: Genesis) -> None:
+        super().__init__(translate(network, genesis.Genesis))
+
+    def apply(self, header: BlockHeader, items: Sequence[tuple[bytes, CheckedItem]]) -> tuple[ItemResult, ...]:
+        """Apply a block and return each item's result."""
+        self._header, self._items = header, [(data, _translate_item(checked)) for data, checked in items]
+        results = self.apply_block(BlockPosition(header.height, header.time_ms), self._items)
+        return tuple(
+            ItemResult(each.index, each.item_id, Status(each.status), each.reason, each.fee) for each in results
+        )
+
+    def compute_commitment_digest(self, parent: Digest) -> Digest:
+        """Return the digest of the latest block's commitment, given the previous one. This hashes every state."""
+        return compute_commitment(self, translate(self._header, block.BlockHeader), self._items, parent).digest

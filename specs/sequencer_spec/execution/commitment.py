@@ -1,0 +1,94 @@
+"""Compute the commitment of a block from the interpreter's state (objects.md, "Commitments")."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+
+from sequencer_spec.encoding import encode
+from sequencer_spec.execution.entry import LogEntry
+from sequencer_spec.execution.interpreter import Interpreter
+from sequencer_spec.execution.messages import EMPTY_ROOT, compute_outbox_root
+from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
+from sequencer_spec.merkle import compute_root
+from sequencer_spec.state_tree import compute_state_root
+from sequencer_spec.types.block import BlockHeader
+from sequencer_spec.types.commitment import Commitment, ExecutionEntry, compute_batch_root
+from sequencer_spec.types.item import CheckedItem, list_leaves
+from sequencer_spec.types.outcome import OutcomeLeaf, Status
+from sequencer_spec.types.primitives import SYSTEM_NAMESPACE, Digest, RollupId
+
+
+def compute_commitment(
+    interpreter: Interpreter, header: BlockHeader, items: Sequence[tuple[bytes, CheckedItem]], parent: Digest
+) -> Commitment:
+    """Return the commitment of the block that the interpreter has just applied, given the previous one's digest."""
+    outcomes = sorted(OutcomeLeaf(each.item_id, each.status, each.reason) for each in interpreter.decisions)
+    return Commitment(
+        chain_id=interpreter.genesis.chain_id,
+        epoch=header.epoch,
+        height=header.height,
+        block_digest=header.digest,
+        time_ms=header.time_ms,
+        parent=parent,
+        validators_hash=interpreter.genesis.committee.digest,
+        batch_root=compute_batch_root(list_leaves(list(items))),
+        pending_root=compute_pending_root(interpreter),
+        outcome_root=compute_root([encode(leaf) for leaf in outcomes]),
+        exec_root=compute_root([encode(entry) for entry in list_execution_entries(interpreter)]),
+    )
+
+
+def list_execution_entries(interpreter: Interpreter) -> list[ExecutionEntry]:
+    """Return the elements under the exec root. Those of external rollups are the last certified ones (A11)."""
+    entries = [compute_execution_entry(interpreter, SYSTEM_NAMESPACE)]
+    for rollup in interpreter.genesis.rollups:
+        if not rollup.executors:
+            entries.append(compute_execution_entry(interpreter, rollup.id))
+        elif (certified := interpreter.roots.get(rollup.id)) is not None:
+            roots = (certified.state_root, certified.receipt_root, certified.outbox_root)
+            entries.append(ExecutionEntry(rollup.id, certified.resolved_height, *roots))
+        else:
+            entries.append(ExecutionEntry(rollup.id, 0, compute_state_root(dict(rollup.state)), EMPTY_ROOT, EMPTY_ROOT))
+    return entries
+
+
+def compute_execution_entry(interpreter: Interpreter, namespace: RollupId) -> ExecutionEntry:
+    """Return the roots of a namespace as a node that executes it computes them."""
+    state = interpreter.system_state if namespace == SYSTEM_NAMESPACE else interpreter.get_state(namespace, None)
+    receipts = []
+    for entry in interpreter.decided:
+        exports = entry.exports | entry.local_exports if entry.status is Status.COMMIT else {}
+        for index, leg in enumerate(entry.bundle.legs if entry.bundle else ()):
+            if leg.rollup == namespace:
+                receipts.append(encode((entry.item_id, index, entry.status, sorted(exports.get(index, {}).items()))))
+    roots = (compute_state_root(state), compute_root(receipts), compute_outbox_root(state))
+    return ExecutionEntry(namespace, interpreter.get_resolved_height(namespace), *roots)
+
+
+def list_unresolved(interpreter: Interpreter) -> list[LogEntry]:
+    """Return the undecided items and the aborted ones that have an unresolved ancestor, in log order."""
+    return [entry for entry in interpreter.entries if not entry.is_fully_resolved]
+
+
+def compute_pending_root(interpreter: Interpreter) -> Digest:
+    """Return the root over the records of the unresolved items."""
+    leaves = []
+    for entry in list_unresolved(interpreter):
+        participants = [_make_participant(entry, rollup, interpreter.rollups.external) for rollup in entry.rollups]
+        position = (entry.block.height, entry.index, entry.block.time_ms)
+        record = (entry.message or entry.item_id, *position, entry.deadline, entry.status, participants)
+        deadline = entry.deadline if entry.is_undecided else 0
+        leaves.append((entry.item_id, deadline, hash_tagged(Tag.PENDING, encode(record))))
+    return compute_root([encode(leaf) for leaf in sorted(leaves)])
+
+
+def _make_participant(entry: LogEntry, rollup: RollupId, external: Collection[RollupId]) -> tuple[object, ...]:
+    ancestors: list[tuple[Digest, Status | None, Digest | None]] = []
+    for parent in entry.parents[rollup]:
+        if parent.is_resolved(rollup):
+            assumption = parent.compute_own_assumption(rollup) if rollup in external else ZERO_DIGEST
+            ancestors.append((parent.item_id, parent.status, assumption))
+        else:
+            ancestors.append((parent.item_id, None, None))
+    certificates = [verdict.to_fields() for verdict in entry.certificates.values() if verdict.rollup == rollup]
+    return rollup, entry.horizons[rollup], ancestors, entry.ready.get(rollup), certificates

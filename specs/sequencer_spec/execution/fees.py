@@ -1,0 +1,121 @@
+"""Sequence numbers, fees, and the sizes that fees and limits count (A3, A6, A17, A28)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence, Sized
+
+from sequencer_spec.encoding import U64_MAX, encode, require
+from sequencer_spec.execution.messages import count_sends
+from sequencer_spec.execution.vm import State
+from sequencer_spec.types.bundle import Bundle, Leg, NonceIs, OutputReference
+from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.primitives import Address, Height
+
+CHANNEL_BYTES = 108
+DELIVERY_BYTES = 223
+
+
+class FeeAccounts:
+    """Sequence numbers and fees. The sum of fee balances, held fees and burned fees is constant (A6, A17)."""
+
+    def __init__(self, genesis: Genesis) -> None:
+        self.fee_balances = dict(genesis.fee_balances)
+        require(sum(self.fee_balances.values()) <= U64_MAX, "the total of the fee balances is a u64")
+        self.sequences: dict[tuple[Address, int], int] = {}
+        self.held = 0
+        self.burned = 0
+        self._prices = genesis.parameters
+
+    @property
+    def entries(self) -> State:
+        """The keys of the system state that track accounts, where zero stands for an absent key."""
+        entries: State = {f"deposit/{payer.hex()}": amount for payer, amount in self.fee_balances.items()}
+        entries |= {f"sequence/{payer.hex()}/{channel}": n for (payer, channel), n in self.sequences.items()}
+        return entries | {"held": self.held, "burned": self.burned}
+
+    def compute_max_fee(self, bundle: Bundle) -> int:
+        """Return the bundle's maximum fee, which applies if it stays pending until its deadline."""
+        return self._compute_fee(bundle, bundle.decide_within)
+
+    def _compute_fee(self, bundle: Bundle, heights: int) -> int:
+        operations = sum(len(leg.operations) for leg in bundle.legs)
+        rent = self._prices.fee_per_rollup_height * len(bundle.rollups) * heights
+        return self._compute_inclusion_fee(bundle) + self._prices.fee_per_operation * operations + rent
+
+    def _compute_inclusion_fee(self, bundle: Bundle) -> int:
+        prices = self._prices
+        fee = (
+            prices.fee_base
+            + prices.fee_per_byte * _count_bytes(bundle)
+            + prices.fee_per_work * (count_work(bundle) - 1)
+        )
+        return fee + prices.fee_per_state_byte * count_prepaid_bytes(bundle)
+
+    def compute_state_deposit(self, legs: Sequence[Leg]) -> int:
+        """Return the amount that is withheld for the state growth of a waiting bundle's embedded legs (A28)."""
+        operations = [operation for leg in legs for operation in leg.operations]
+        nonces = [condition for leg in legs for condition in leg.conditions if type(condition) is NonceIs]
+        values = b"".join(value for operation in operations for value in operation.arguments if type(value) is bytes)
+        return self._prices.fee_per_state_byte * (len(values) + 320 * (len(operations) + len(nonces)))
+
+    def check_admission(self, bundle: Bundle, height: Height, held_fee: int) -> str:
+        """Return the reason why the bundle is inadmissible, or an empty string (A3)."""
+        expected = self.sequences.get((bundle.payer, bundle.channel), 0)
+        if bundle.sequence != expected:
+            return "SEQUENCE_USED" if bundle.sequence < expected else "SEQUENCE_GAP"
+        if not bundle.valid_from <= height <= bundle.valid_until:
+            return "NOT_YET_VALID" if height < bundle.valid_from else "EXPIRED"
+        return "" if self.fee_balances.get(bundle.payer, 0) >= held_fee else "UNFUNDED"
+
+    def admit(self, bundle: Bundle, held_fee: int) -> None:
+        """Consume the sequence number and reserve the maximum fee (A6)."""
+        self.sequences[bundle.payer, bundle.channel] = bundle.sequence + 1
+        self.fee_balances[bundle.payer] = self.fee_balances.get(bundle.payer, 0) - held_fee
+        self.held += held_fee
+
+    def charge(self, bundle: Bundle, held_fee: int, reason: str, heights: int, surcharge: int) -> int:
+        """Burn the fee of a bundle that was pending for `heights` blocks, refund the rest and return the fee."""
+        fee = self._compute_fee(bundle, heights if bundle.decide_within else 0)
+        if reason.startswith(("TIMEOUT:", "SUSPENDED:", "CONTENDED", "DEPOSIT_UNFUNDED")):
+            # The payer is not charged for an executor outage.
+            fee = self._compute_inclusion_fee(bundle)
+        fee += surcharge
+        self.held -= held_fee
+        self.burned += fee
+        self.fee_balances[bundle.payer] += held_fee - fee
+        return fee
+
+
+def count_excess_bytes(bundle: Bundle | None) -> int:
+    """Return the excess size of a bundle, or 0 for a delivery (A3)."""
+    if bundle is None:
+        return 0
+    lists: list[Sized] = [
+        part for leg in bundle.legs for part in (leg.conditions, leg.operations, leg.access or (), leg.entries)
+    ]
+    lists += [operation.arguments for leg in bundle.legs for operation in leg.operations]
+    return max(4_096, len(encode(bundle)) + 32 * sum(map(len, lists))) - 4_096
+
+
+def _count_bytes(bundle: Bundle) -> int:
+    return len(encode(bundle)) + 64 * len({bundle.payer, *(leg.signer for leg in bundle.legs)})
+
+
+def count_prepaid_bytes(bundle: Bundle) -> int:
+    """Return the system state that a bundle pays for at admission (A28)."""
+    return (0 if bundle.sequence else CHANNEL_BYTES) + DELIVERY_BYTES * count_sends(bundle).total()
+
+
+def measure(state: State) -> int:
+    """Return the total size of the entries (A28)."""
+    return sum(32 + len(key) + (0 if isinstance(value, int) else len(value)) for key, value in state.items() if value)
+
+
+def count_work(bundle: Bundle | None) -> int:
+    """Return the item's work: 1, plus 1/4 per operation or condition, plus 1/16 per reference or declared key (A3)."""
+    legs = () if bundle is None else bundle.legs
+    arguments = [argument for leg in legs for operation in leg.operations for argument in operation.arguments]
+    sixteenths = sum(isinstance(argument, OutputReference) for argument in arguments)
+    for leg in legs:
+        sixteenths += 4 * len(leg.operations) + 4 * len(leg.conditions) + len(leg.access or ())
+    return 1 + sixteenths // 16

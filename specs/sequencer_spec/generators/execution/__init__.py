@@ -1,0 +1,39 @@
+"""Vectors for atomicity.md. Each case executes a list of blocks on a small genesis."""
+
+from sequencer_spec.generators.case import Handler
+from sequencer_spec.generators.execution import accounting, admission, executors, genesis, operations, outcomes, waiting
+from sequencer_spec.generators.execution.run import DESCRIPTION, EXECUTOR_DESCRIPTION, run_blocks, run_genesis
+
+_FORMAT = "All handlers execution_* except execution_genesis compute the same function." + DESCRIPTION
+_GENESIS = """
+    The state at height 0. Input: `genesis` is an encoded genesis.
+    Output: `valid` says whether a node may start from it. If so, `system` is the system state, with amounts as decimal
+    strings. `roots` has the `state_root`, `receipt_root` and `outbox_root` of each namespace under the exec root, by
+    name. `commitment` has the four roots and the `digest` of the commitment of height 0.
+    """
+
+HANDLERS = [
+    Handler(f"execution_{name}", f"{subject}\n{_FORMAT}", run_blocks, suite.list_cases)
+    for name, subject, suite in (
+        ("operations", "The operations of the built-in VMs.", operations.OPERATIONS),
+        ("conditions", "The conditions of legs.", operations.CONDITIONS),
+        ("failure_order", "The revert code of a bundle that fails in several ways.", operations.FAILURES),
+        ("admission", "Admission checks and replay protection.", admission.ADMISSION),
+        ("limits", "The limits on pending items and on messages in flight.", admission.LIMITS),
+        ("embedded", "Outcomes, deps and data entries on embedded rollups.", outcomes.EMBEDDED),
+        ("external", "Outcomes of bundles that wait for external rollups.", outcomes.EXTERNAL),
+        ("certificates", "Executor certificates and their assumptions.", outcomes.CERTIFICATES),
+        ("timeouts", "Deadlines and the suspension of rollups.", waiting.TIMEOUTS),
+        ("blocking", "The bound and the price of waiting, and no_wait.", waiting.BLOCKING),
+        ("fees", "Fees, state growth and system items.", accounting.FEES),
+        ("messages", "Cross-rollup messages and reserves.", accounting.MESSAGES),
+    )
+] + [
+    Handler(
+        "execution_executor",
+        f"What an executor knows about its rollup.\n{_FORMAT}{EXECUTOR_DESCRIPTION}",
+        run_blocks,
+        executors.EXECUTOR.list_cases,
+    ),
+    Handler("execution_genesis", _GENESIS, run_genesis, genesis.list_cases),
+]

@@ -1,0 +1,339 @@
+"""Cases for fees, state growth, system items, messages and reserves."""
+
+from __future__ import annotations
+
+from sequencer_spec.generators.execution.network import (
+    ALICE,
+    ALPHA,
+    BETA,
+    BOB,
+    CAROL,
+    DELTA,
+    EPSILON,
+    FLAT_FEES,
+    GAMMA,
+    balance,
+)
+from sequencer_spec.generators.execution.scenario import READ, Scenario, Suite, fail, leg, op, put, ref
+from sequencer_spec.types.bundle import AtLeast, HeightWindow, Leg, NonceIs
+
+FEES, MESSAGES = Suite(), Suite(has_executors=True)
+PRIMES = {"fee_base": 1009, "fee_per_byte": 3, "fee_per_operation": 7, "fee_per_work": 251, "fee_per_state_byte": 11}
+STATE_FEES = FLAT_FEES | {"fee_per_state_byte": 1, "fee_per_key_height": 0, "fee_per_rollup_height": 0}
+"""Prices at which a payer's first bundle costs 1,108, and the entry `kv/a` costs 36 more."""
+
+
+def pay(to: bytes, amount: int, signer: bytes = ALICE) -> Leg:
+    """Return the leg of a system item."""
+    return leg(0, op("pay", to, amount), signer=signer)
+
+
+def send(source: int = ALPHA, destination: int = BETA, amount: int = 5) -> Leg:
+    """Return a leg that sends a message to Bob."""
+    return leg(source, op("send", destination, "usd", BOB, amount))
+
+
+def move(source: int, destination: int, amount: int) -> tuple[Leg, Leg]:
+    """Return a burn and the matching mint."""
+    return leg(source, op("burn", "usd", amount)), leg(destination, op("mint", "usd", BOB, amount))
+
+
+@FEES.case("the fee counts bytes, signers, operations, work and prepaid bytes", "A17.2 A28.1", **PRIMES)
+def _(s: Scenario) -> None:
+    s.bundle(leg(ALPHA, *[op("read", "kv/n")] * 3, access={"kv/n": READ, "kv/o": READ}), leg(BETA, signer=BOB))
+    s.bundle(
+        leg(ALPHA, AtLeast("kv/n", 1), op("read", "kv/n")), leg(BETA, op("require_equal", ref(0, "value"), 7)), send()
+    )
+
+
+@FEES.case("an abort pays for operations that did not run, but not for growth", "A17.2", **PRIMES)
+def _(s: Scenario) -> None:
+    s.bundle(put(BETA), fail(ALPHA), put(ALPHA), expect="NO:*")
+
+
+@FEES.case("a pending bundle pays for each rollup and height", "A17.3 A17.4 A28.3", has_executors=True, **PRIMES)
+def _(s: Scenario) -> None:
+    bundle = s.bundle(leg(ALPHA, NonceIs(ALICE, 0), op("set", "kv/a", b"bytes")), put(DELTA, value=b"free"))
+    s.advance(2, restart=True)
+    s.yes(bundle)
+
+
+@FEES.case("growth is the net change over all rollups, and shrinking earns nothing", "A28.2", **PRIMES)
+def _(s: Scenario) -> None:
+    s.bundle(put(GAMMA, value=bytes(20)), leg(ALPHA, op("delete", "kv/text")))
+    s.advance()
+    s.bundle(leg(GAMMA, op("delete", "kv/a")))
+
+
+@FEES.case("growth may fill the room but not exceed it", "A28.2", room=108 + 36)
+def _(s: Scenario) -> None:
+    s.bundle(put(GAMMA, "kv/ab"), expect="STATE_FULL")
+    s.bundle(put(GAMMA))
+    s.bundle(put(GAMMA, value=2))
+
+
+@FEES.case("a channel and a send need room for their prepaid bytes", "A3.3 A28.1", room=108 + 222)
+def _(s: Scenario) -> None:
+    s.bundle(send(), expect="STATE_FULL")
+    s.bundle(leg(ALPHA))
+    s.bundle(send(), expect="STATE_FULL")
+
+
+@FEES.case(
+    "a payer must afford the growth after the other fees", "A28.2", fee_balances={ALICE: 1144, BOB: 1143}, **STATE_FEES
+)
+def _(s: Scenario) -> None:
+    s.bundle(put(GAMMA), payer=BOB, expect="STATE_UNFUNDED")
+    s.bundle(put(GAMMA))
+
+
+@FEES.case("NO and DEP precede STATE_FULL", "A8.8 A41.1", room=108)
+def _(s: Scenario) -> None:
+    s.bundle(put(ALPHA), fail(BETA), expect="NO:*")
+    s.bundle(put(ALPHA), deps=[bytes(32)], expect="DEP:*")
+
+
+@FEES.case("STATE_FULL precedes STATE_UNFUNDED", "A28.2 A41.1", room=108, fee_balances={ALICE: 1108}, **STATE_FEES)
+def _(s: Scenario) -> None:
+    s.bundle(put(GAMMA), expect="STATE_FULL")
+
+
+@FEES.case("STATE_FULL precedes RESERVE", "A28.2 A41.1", room=108, has_executors=True)
+def _(s: Scenario) -> None:
+    s.yes(s.bundle(*move(DELTA, BETA, 1001), expect="STATE_FULL"), is_false=True)
+
+
+@FEES.case(
+    "the deposit covers the growth of a payer who spends everything else",
+    "A28.3",
+    has_executors=True,
+    fee_balances={ALICE: 2429, BOB: 1},
+    **STATE_FEES,
+)
+def _(s: Scenario) -> None:
+    bundle = s.hold()
+    s.bundle(pay(BOB, 1))
+    s.advance()
+    s.yes(bundle)
+
+
+@FEES.case("a delivery grows a full state", "A28.4", room=108 + 223)
+def _(s: Scenario) -> None:
+    s.bundle(send())
+    s.bundle(put(GAMMA, value=bytes(7)))
+    s.advance()
+    s.deliver(ALPHA, 1)
+
+
+@FEES.case("pay moves fee balance and has no leg leaf", "A27.4 A27.6")
+def _(s: Scenario) -> None:
+    s.bundle(pay(BOB, 500))
+    s.bundle(pay(ALICE, 500))
+
+
+@FEES.case("a pay that creates a fee balance pays for it and funds the next item", "A27.7")
+def _(s: Scenario) -> None:
+    s.bundle(pay(CAROL, 50_000))
+    s.bundle(leg(ALPHA), payer=CAROL)
+
+
+@FEES.case("pay spends what remains after its fee", "A27.4 A27.5", fee_balances={ALICE: 1500, BOB: 1500}, **FLAT_FEES)
+def _(s: Scenario) -> None:
+    s.bundle(pay(BOB, 501), expect="NO:system:INSUFFICIENT@legs[0].operations[0]")
+    s.bundle(pay(ALICE, 500, BOB), payer=BOB)
+
+
+@FEES.case(
+    "a new fee balance is paid for from what remains after the transfer",
+    "A27.7",
+    fee_balances={ALICE: 1311, BOB: 1312},
+    **STATE_FEES,
+)
+def _(s: Scenario) -> None:
+    s.bundle(pay(CAROL, 100), expect="STATE_UNFUNDED")
+    s.bundle(pay(CAROL, 100, BOB), payer=BOB)
+
+
+@FEES.case("a system item fails like any other leg, and NO precedes STATE_FULL", "A27.5 A41.1", room=108)
+def _(s: Scenario) -> None:
+    s.bundle(leg(0, HeightWindow(2, 3), op("pay", BOB, 0)), expect="NO:system:OUTSIDE_HEIGHTS*")
+    s.bundle(put(0), expect="NO:system:UNKNOWN_OPERATION*")
+    s.bundle(pay(b"short", 10**12), expect="NO:system:BAD_ARGUMENT*")
+    s.bundle(pay(CAROL, 10**12), expect="NO:system:INSUFFICIENT*")
+    s.bundle(pay(CAROL, 1), expect="STATE_FULL")
+
+
+@FEES.case("a system item with further legs, deps or a deadline is malformed", "A27.1 A27.3")
+def _(s: Scenario) -> None:
+    s.bundle(pay(BOB, 1), put(ALPHA), expect="MALFORMED")
+    s.bundle(pay(BOB, 1), deps=[bytes(32)], expect="MALFORMED")
+    s.bundle(pay(BOB, 1), within=5, expect="MALFORMED")
+
+
+@FEES.case("a system item whose leg has another shape is malformed", "A27.2 A27.3")
+def _(s: Scenario) -> None:
+    once = op("pay", BOB, 1)
+    for each in (
+        pay(ALICE, 1, BOB),
+        leg(0),
+        leg(0, once, once),
+        leg(0, once, access={}),
+        leg(0, AtLeast("held", 0), once),
+    ):
+        s.bundle(each, expect="MALFORMED")
+
+
+@MESSAGES.case(
+    "a delivery removes the message and credits the recipient", "A19.2 A19.4 A19.6 A19.8 A19.9 A24.6 A28.4 A2.2"
+)
+def _(s: Scenario) -> None:
+    s.bundle(send())
+    s.advance(restart=True)
+    s.deliver(ALPHA, 1)
+
+
+@MESSAGES.case("an aborted bundle sends nothing", "A11.2 A19.9")
+def _(s: Scenario) -> None:
+    s.bundle(send(), fail(BETA), expect="NO:*")
+
+
+@MESSAGES.case("the sends of a pending bundle are in flight but not in the outbox", "A19.9 A11.4")
+def _(s: Scenario) -> None:
+    bundle = s.bundle(fail(DELTA), send(), expect="NO:*")
+    s.advance()
+    s.no(bundle)
+
+
+@MESSAGES.case("a message is delivered once, and DELIVERED precedes NO_PROOF", "A19.1 A19.2")
+def _(s: Scenario) -> None:
+    s.bundle(send(), send())
+    s.advance()
+    s.repeat(s.deliver(ALPHA, 1), expect="DELIVERED")
+    s.advance()
+    s.deliver(ALPHA, 1, height=9, expect="DELIVERED")
+
+
+@MESSAGES.case("messages are provable under an old root and under later ones", "A19.1 A19.6")
+def _(s: Scenario) -> None:
+    s.bundle(send(), send(amount=6), send(amount=7))
+    s.advance()
+    s.deliver(ALPHA, 1, 2)
+    s.advance()
+    s.deliver(ALPHA, 2, 1)
+    s.deliver(ALPHA, 1, 0)
+
+
+@MESSAGES.case("a changed message or a height without a recorded root has no proof", "A19.1 A19.6")
+def _(s: Scenario) -> None:
+    s.bundle(send())
+    s.advance(2)
+    s.deliver(ALPHA, 1, changes={"amount": 10**9}, expect="NO_PROOF")
+    s.deliver(ALPHA, 2, expect="NO_PROOF")
+    s.deliver(ALPHA, 1, height=257, expect="NO_PROOF")
+
+
+@MESSAGES.case("a root is overwritten by the root of 256 heights later", "A19.6")
+def _(s: Scenario) -> None:
+    s.bundle(send())
+    s.advance(256)
+    s.bundle(send())
+    s.advance()
+    s.deliver(ALPHA, 1, expect="NO_PROOF")
+    s.deliver(ALPHA, 257)
+
+
+@MESSAGES.case("a delivery waits for a bundle on the same balance and satisfies a dep", "A19.3 A24.5 A24.6 A16.1")
+def _(s: Scenario) -> None:
+    s.bundle(send())
+    holder = s.bundle(leg(BETA, op("transfer", "usd", BOB, 1)), put(DELTA))
+    s.advance()
+    s.bundle(put(GAMMA), deps=[s.deliver(ALPHA, 1, at=3)], at=3)
+    s.advance(restart=True)
+    s.yes(holder)
+
+
+@MESSAGES.case("a delivery is an ancestor in the assumptions of its external destination", "A19.3 A9.5")
+def _(s: Scenario) -> None:
+    s.bundle(send(destination=DELTA))
+    holder = s.bundle(leg(DELTA, op("transfer", "usd", BOB, 1)))
+    s.advance()
+    s.deliver(ALPHA, 1, at=3)
+    s.yes(s.bundle(leg(DELTA, AtLeast(balance(BOB), 6)), at=3))
+    s.advance()
+    s.yes(holder)
+
+
+@MESSAGES.case("a message of an external rollup is deliverable once its root is certified", "A19.7 A19.1")
+def _(s: Scenario) -> None:
+    s.yes(s.bundle(send(DELTA)))
+    s.advance()
+    s.deliver(DELTA, 1, expect="NO_PROOF")
+    s.roots(1)
+    s.deliver(DELTA, 1)
+
+
+@MESSAGES.case("a forged message needs a send in flight, which is checked before the reserve", "A19.1")
+def _(s: Scenario) -> None:
+    s.advance()
+    s.forge_message(1001, expect="DELIVERED")
+
+
+@MESSAGES.case("a forged message cannot exceed the reserve of its source", "A24.4 A24.5 A19.1")
+def _(s: Scenario) -> None:
+    s.yes(s.bundle(send(DELTA)))
+    s.advance()
+    s.forge_message(1001, expect="RESERVE")
+    s.advance()
+    s.forge_message(1000)
+
+
+@MESSAGES.case(
+    "a waiting delivery needs a pending slot, which is checked after the reserve",
+    "A19.1",
+    max_pending_items_per_rollup=1,
+    max_joint_bundles_per_rollup=1,
+)
+def _(s: Scenario) -> None:
+    s.yes(s.bundle(send(DELTA)))
+    s.bundle(leg(BETA, AtLeast(balance(BOB), 0)), put(EPSILON), expect="PENDING")
+    s.advance()
+    s.forge_message(1001, expect="RESERVE")
+    s.advance()
+    s.forge_message(1, expect="PENDING_FULL")
+
+
+@MESSAGES.case("a burn and a mint move a whole reserve when they commit", "A24.1 A24.3")
+def _(s: Scenario) -> None:
+    bundle = s.bundle(*move(DELTA, ALPHA, 1000))
+    s.advance()
+    s.yes(bundle)
+
+
+@MESSAGES.case("a false YES cannot burn more than the reserve", "A24.2 A17.2")
+def _(s: Scenario) -> None:
+    s.yes(s.bundle(*move(DELTA, ALPHA, 1001), expect="RESERVE:delta"), is_false=True)
+
+
+@MESSAGES.case("a false output cannot burn more than the reserve", "A24.1 A24.2")
+def _(s: Scenario) -> None:
+    value = ref(0, "value")
+    legs = (
+        leg(DELTA, op("read", "kv/n")),
+        leg(DELTA, op("burn", "usd", value)),
+        leg(ALPHA, op("mint", "usd", BOB, value)),
+    )
+    s.yes(s.bundle(*legs, expect="RESERVE:delta"), outputs=[(0, "value", 1001)], is_false=True)
+
+
+@MESSAGES.case("RESERVE names the lowest overdrawn rollup", "A24.2 A41.1")
+def _(s: Scenario) -> None:
+    bundle = s.bundle(*move(EPSILON, ALPHA, 5000), *move(DELTA, ALPHA, 5000), expect="RESERVE:delta")
+    s.yes(bundle, is_false=True)
+    s.yes(bundle, EPSILON, is_false=True)
+
+
+@MESSAGES.case("DEP precedes RESERVE", "A8.8 A41.1")
+def _(s: Scenario) -> None:
+    dep = s.bundle(fail(EPSILON), expect="NO:*")
+    s.yes(s.bundle(*move(DELTA, ALPHA, 1001), deps=[dep], expect="DEP:*"), is_false=True)
+    s.no(dep, EPSILON)

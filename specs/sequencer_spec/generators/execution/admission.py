@@ -1,0 +1,268 @@
+"""Cases for admission, replay protection and the limits on pending items."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from sequencer_spec.generators.execution.network import (
+    ALICE,
+    ALPHA,
+    BETA,
+    BOB,
+    CAROL,
+    DELTA,
+    EPSILON,
+    FEED,
+    FLAT_FEES,
+    ZETA,
+)
+from sequencer_spec.generators.execution.scenario import READ, WRITE, Scenario, Suite, fail, leg, op, put, ref
+from sequencer_spec.types.bundle import Leg
+
+ADMISSION, LIMITS = Suite(), Suite(has_executors=True)
+
+
+def sends(rollup: int, count: int) -> list[Leg]:
+    """Return legs with `count` operations named `send`. Admission counts them without reading their arguments."""
+    return [
+        leg(rollup, *[op("send")] * min(64, count - start), access={"kv/a": WRITE}) for start in range(0, count, 64)
+    ]
+
+
+@ADMISSION.case("bytes that are no item are inadmissible, and execution continues", "A3.2 A4.1 A4.2 A4.3")
+def _(s: Scenario) -> None:
+    for item in (b"", b"\xc1", b"\x93\x01\x90\x90", b"\x91" * 200):
+        s.add(item, "not an item", expect="MALFORMED")
+    s.add(b"\x93\x63\x90\x90", "an item of kind 99", expect="UNKNOWN_KIND")
+    s.bundle(put(ALPHA))
+
+
+@ADMISSION.case("a bundle whose legs were changed after signing is inadmissible", "A1.1 A1.3 A4.2")
+def _(s: Scenario) -> None:
+    for legs in ((put(ALPHA),), (put(BETA), put(ALPHA)), (put(ALPHA), put(BETA, value=2))):
+        s.bundle(put(ALPHA), put(BETA), changes={"legs": legs}, expect="BAD_SIGNATURE")
+
+
+@ADMISSION.case("a bundle needs the signatures of the payer and of every signer", "A1.2 A1.3")
+def _(s: Scenario) -> None:
+    spend = leg(ALPHA, op("transfer", "usd", ALICE, 5), signer=BOB)
+    for signers in ((ALICE,), (ALICE, ALICE), (BOB, BOB)):
+        s.bundle(spend, signers=signers, expect="BAD_SIGNATURE")
+    s.bundle(spend)
+
+
+@ADMISSION.case("a second copy of a bundle is listed but not executed", "A2.1 A2.2 A6.1")
+def _(s: Scenario) -> None:
+    bundle = s.bundle(leg(ALPHA, op("add", "kv/n", 1)), put(BETA))
+    s.repeat(bundle, expect="SEQUENCE_USED")
+    s.advance(restart=True)
+    s.repeat(bundle, expect="SEQUENCE_USED")
+
+
+@ADMISSION.case("an aborted bundle cannot be replayed", "A6.1")
+def _(s: Scenario) -> None:
+    s.repeat(s.bundle(fail(ALPHA), expect="NO:*"), expect="SEQUENCE_USED")
+
+
+@ADMISSION.case("an empty bundle cancels a later one with its sequence number", "A18 A6.1")
+def _(s: Scenario) -> None:
+    s.bundle(leg(ALPHA, access={}))
+    s.bundle(put(ALPHA), sequence=0, expect="SEQUENCE_USED")
+
+
+@ADMISSION.case("a bundle behind a gap is admitted once the gap is closed", "A3.3 A4.2")
+def _(s: Scenario) -> None:
+    early = s.bundle(put(ALPHA), sequence=1, expect="SEQUENCE_GAP")
+    s.bundle(put(BETA))
+    s.repeat(early)
+
+
+@ADMISSION.case("each payer and channel has its own sequence number, which costs 108 bytes", "A6.1 A28.1")
+def _(s: Scenario) -> None:
+    s.bundle(leg(ALPHA))
+    s.bundle(leg(ALPHA))
+    s.bundle(leg(ALPHA), channel=15)
+    s.bundle(leg(ALPHA), payer=BOB)
+
+
+@ADMISSION.case("the validity window includes both ends", "A3.3 A4.1")
+def _(s: Scenario) -> None:
+    s.advance()
+    s.bundle(put(ALPHA), window=(3, 9), expect="NOT_YET_VALID")
+    s.bundle(put(ALPHA), window=(0, 1), expect="EXPIRED")
+    s.bundle(put(ALPHA), window=(2, 2))
+
+
+@ADMISSION.case("a payer needs the whole fee", "A3.3 A4.2", fee_balances={ALICE: 1000, BOB: 999}, **FLAT_FEES)
+def _(s: Scenario) -> None:
+    s.bundle(put(ALPHA), payer=BOB, expect="UNFUNDED")
+    s.bundle(put(ALPHA))
+
+
+@ADMISSION.case("an account without a fee balance can pay a fee of 0", "A3.3", fee_base=0, **FLAT_FEES)
+def _(s: Scenario) -> None:
+    s.bundle(put(ALPHA), payer=CAROL)
+
+
+@ADMISSION.case("the sequence number is checked before the validity window", "A3.3")
+def _(s: Scenario) -> None:
+    s.bundle(put(ALPHA))
+    s.bundle(put(ALPHA), sequence=0, window=(0, 0), expect="SEQUENCE_USED")
+    s.bundle(put(ALPHA), sequence=2, window=(5, 9), expect="SEQUENCE_GAP")
+
+
+@ADMISSION.case("the window is checked before the fee, and the fee before the room", "A3.3", room=0)
+def _(s: Scenario) -> None:
+    s.bundle(put(ALPHA), payer=CAROL, window=(5, 9), expect="NOT_YET_VALID")
+    s.bundle(put(ALPHA), payer=CAROL, window=(0, 0), expect="EXPIRED")
+    s.bundle(put(ALPHA), payer=CAROL, expect="UNFUNDED")
+    s.bundle(put(ALPHA), expect="STATE_FULL")
+
+
+@ADMISSION.case("burns and mints that differ are inadmissible", "A20.1")
+def _(s: Scenario) -> None:
+    burn = leg(ALPHA, op("burn", "usd", 5))
+    for mint in (("usd", BOB, 6), ("eth", BOB, 5), ("usd", BOB, ref(0, "amount")), ("usd", 5)):
+        s.bundle(burn, leg(BETA, op("mint", *mint)), expect="UNBALANCED")
+
+
+@ADMISSION.case("a reference to the same or a later leg is inadmissible", "A15.3")
+def _(s: Scenario) -> None:
+    for index in (0, 1):
+        s.bundle(put(ALPHA, value=ref(index, "value")), put(BETA), expect="BAD_REFERENCE")
+
+
+@ADMISSION.case("a value may not return to the external rollup that produced it", "A15.4", has_executors=True)
+def _(s: Scenario) -> None:
+    legs = leg(DELTA, op("read", "kv/n")), leg(ALPHA, op("add", "kv/n", ref(0, "value")))
+    s.bundle(*legs, put(DELTA, value=ref(1, "value")), expect="BAD_REFERENCE")
+
+
+@ADMISSION.case("an embedded leg of a joint bundle needs an access set", "A7.2 A7.3", has_executors=True)
+def _(s: Scenario) -> None:
+    s.bundle(put(ALPHA), put(DELTA), undeclared=[ALPHA], expect="ACCESS_REQUIRED")
+    s.bundle(put(ALPHA), put(DELTA), undeclared=[DELTA], expect="PENDING")
+
+
+@ADMISSION.case("decide_within must fit the rollups of the bundle", "A21.1 A21.2 A21.3", has_executors=True)
+def _(s: Scenario) -> None:
+    s.bundle(put(ALPHA), within=5, expect="BAD_DECIDE_WITHIN")
+    s.bundle(put(DELTA), within=4, expect="BAD_DECIDE_WITHIN")
+    s.bundle(put(DELTA), within=257, expect="MALFORMED")
+    s.bundle(put(DELTA), within=5, expect="PENDING")
+    s.bundle(put(DELTA, "kv/b"), within=256, expect="PENDING")
+
+
+@ADMISSION.case("each stateless check precedes the later ones", "A3.2 A4.1", has_executors=True)
+def _(s: Scenario) -> None:
+    unbalanced, forward = leg(ALPHA, op("burn", "usd", 1)), put(ALPHA, value=ref(9, "value"))
+    cycle = leg(DELTA, op("read", "kv/n")), put(ALPHA, value=ref(0, "value")), put(DELTA, value=ref(1, "value"))
+    s.bundle(put(ALPHA), window=(2, 1), changes={"chain_id": bytes(32)}, expect="WRONG_CHAIN")
+    s.bundle(leg(ALPHA, entries=[b"a"]), window=(2, 1), expect="BAD_WINDOW")
+    s.bundle(leg(0, entries=[b"a"]), expect="UNKNOWN_ROLLUP")
+    s.bundle(leg(0), put(99), expect="MALFORMED")
+    s.bundle(put(99), within=1, expect="UNKNOWN_ROLLUP")
+    s.bundle(forward, within=5, expect="BAD_DECIDE_WITHIN")
+    s.bundle(unbalanced, forward, expect="BAD_REFERENCE")
+    s.bundle(*cycle, unbalanced, expect="UNBALANCED")
+    s.bundle(*cycle, undeclared=[ALPHA], expect="BAD_REFERENCE")
+    s.bundle(put(ALPHA), put(DELTA), undeclared=[ALPHA], signers=(BOB,), expect="ACCESS_REQUIRED")
+    s.bundle(put(ALPHA), sequence=5, signers=(BOB,), expect="BAD_SIGNATURE")
+
+
+def limits(items: int, joint: int = 1) -> dict[str, int]:
+    """Return the parameters N and C of A3."""
+    return {"max_pending_items_per_rollup": items, "max_joint_bundles_per_rollup": joint}
+
+
+@LIMITS.case("a full backlog excludes only bundles that would wait", "A3.3", **limits(2))
+def _(s: Scenario) -> None:
+    holder = s.hold()
+    s.bundle(put(ALPHA, value=2))
+    excluded = s.bundle(put(ALPHA, value=3), payer=BOB, expect="PENDING_FULL")
+    s.bundle(put(ALPHA, "kv/b"))
+    s.advance()
+    s.yes(holder)
+    s.repeat(excluded)
+
+
+@LIMITS.case("the limit on joint bundles spares bundles on one rollup", "A3.3", **limits(8))
+def _(s: Scenario) -> None:
+    s.hold(expect="PENDING")
+    s.hold("kv/b", expect="PENDING_FULL")
+    s.bundle(put(DELTA, "kv/b"), expect="PENDING")
+
+
+@LIMITS.case("one partner can take three quarters of the joint slots", "A3.3", **limits(16, 4))
+def _(s: Scenario) -> None:
+    for key in ("kv/a", "kv/b", "kv/c"):
+        s.hold(key, expect="PENDING")
+    s.hold("kv/d", expect="PENDING_FULL")
+    s.bundle(put(ALPHA, "kv/d"), put(EPSILON), expect="PENDING")
+
+
+@LIMITS.case("bundles with several partners count as having one common partner", "A3.3", **limits(16, 4))
+def _(s: Scenario) -> None:
+    for first, second in ((DELTA, EPSILON), (DELTA, ZETA), (EPSILON, ZETA)):
+        s.bundle(leg(ALPHA), leg(first), leg(second), expect="PENDING")
+    s.bundle(leg(ALPHA), leg(DELTA), leg(EPSILON), expect="PENDING_FULL")
+    s.bundle(leg(ALPHA), leg(DELTA), expect="PENDING")
+
+
+@LIMITS.case("the work limit excludes only heavy bundles", "A3.3", **limits(2))
+def _(s: Scenario) -> None:
+    def weigh(operations: int) -> Leg:
+        return leg(DELTA, *[op("x")] * operations)
+
+    s.bundle(weigh(64), weigh(60), expect="PENDING")
+    s.bundle(weigh(64), expect="PENDING_FULL")
+    s.bundle(weigh(63), expect="PENDING")
+
+
+@LIMITS.case("the limit on dependency edges excludes only bundles with an ancestor", "A3.3", **limits(35))
+def _(s: Scenario) -> None:
+    for count in range(34):
+        s.bundle(leg(DELTA, access={str(key): READ for key in range(count)} | {str(count): WRITE}), expect="PENDING")
+    s.bundle(leg(DELTA, access={"0": READ}), expect="PENDING_FULL")
+    s.bundle(leg(DELTA, access={"other": READ}), expect="PENDING")
+
+
+@LIMITS.case("the limit on excess bytes excludes only large bundles", "A3.3", **limits(2, 2))
+def _(s: Scenario) -> None:
+    s.bundle(leg(FEED, entries=[bytes(8200)]), leg(DELTA), expect="PENDING")
+    s.bundle(leg(FEED, entries=[bytes(4100)]), leg(EPSILON), expect="PENDING_FULL")
+    s.bundle(leg(FEED, entries=[b"small"]), leg(EPSILON), expect="PENDING")
+
+
+@LIMITS.case("768 messages may be in flight for waiting bundles and 1,024 for others", "A3.3 A19.9")
+def _(s: Scenario) -> None:
+    s.hold(expect="PENDING")
+    s.bundle(*sends(ALPHA, 768), expect="PENDING")
+    s.bundle(*sends(ALPHA, 1), expect="OUTBOX_FULL")
+    s.bundle(*[replace(each, access=()) for each in sends(ALPHA, 257)], expect="OUTBOX_FULL")
+    s.bundle(*[replace(each, access=()) for each in sends(ALPHA, 256)], expect="NO:alpha:BAD_ARGUMENT*")
+
+
+@LIMITS.case("STATE_FULL precedes PENDING_FULL", "A3.3", room=108, **limits(1))
+def _(s: Scenario) -> None:
+    s.bundle(put(DELTA), expect="PENDING")
+    s.bundle(put(DELTA), channel=1, expect="STATE_FULL")
+
+
+@LIMITS.case("PENDING_FULL precedes OUTBOX_FULL", "A3.3", **limits(1))
+def _(s: Scenario) -> None:
+    s.bundle(put(DELTA), expect="PENDING")
+    s.bundle(*sends(DELTA, 769), expect="PENDING_FULL")
+
+
+@LIMITS.case("a bundle that aborts as CONTENDED skips the pending and outbox limits", "A3.4", **limits(1))
+def _(s: Scenario) -> None:
+    s.hold(expect="PENDING")
+    s.bundle(*sends(ALPHA, 769), no_wait=True, expect="CONTENDED")
+
+
+@LIMITS.case("a bundle that aborts as SUSPENDED skips the pending limits", "A3.4", **limits(1))
+def _(s: Scenario) -> None:
+    s.suspend(DELTA)
+    s.bundle(put(EPSILON), expect="PENDING")
+    s.bundle(put(DELTA), put(EPSILON), expect="SUSPENDED:delta")

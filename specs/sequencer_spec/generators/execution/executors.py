@@ -1,0 +1,83 @@
+"""Cases for a node that also executes the external rollup `delta`."""
+
+from __future__ import annotations
+
+from sequencer_spec.generators.execution.network import ALPHA, BOB, DELTA, EPSILON
+from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, op, put, ref
+
+EXECUTOR = Suite(has_executors=True, executes=DELTA)
+
+
+@EXECUTOR.case("an executor applies a bundle only when it commits", "A11.1 A11.4")
+def _(s: Scenario) -> None:
+    bundle = s.bundle(leg(DELTA, op("transfer", "usd", BOB, 5)), put(ALPHA))
+    s.advance()
+    s.advance(restart=True)
+    s.yes(bundle)
+
+
+@EXECUTOR.case("an executor applies nothing of a bundle that another rollup refuses", "A11.2")
+def _(s: Scenario) -> None:
+    bundle = s.bundle(fail(EPSILON), put(DELTA), expect="NO:epsilon:*")
+    s.yes(bundle)
+    s.no(bundle, EPSILON)
+
+
+@EXECUTOR.case("an executor times a bundle out at the same height as a validator", "A8.9")
+def _(s: Scenario) -> None:
+    s.hold(within=5, expect="TIMEOUT:delta", at=6)
+    s.advance(5)
+
+
+@EXECUTOR.case("an executor keeps its rollup's outbox and applies deliveries", "A19.4 A19.7")
+def _(s: Scenario) -> None:
+    s.yes(s.bundle(leg(DELTA, op("send", ALPHA, "usd", BOB, 5)), leg(ALPHA, op("send", DELTA, "usd", BOB, 6))))
+    s.advance()
+    s.roots(1)
+    s.deliver(DELTA, 1)
+    s.deliver(ALPHA, 1)
+
+
+@EXECUTOR.case(
+    "a false YES freezes the rollup, and the dispute survives a restart", "A12.1 A12.3 A12.5 A12.7", is_negative=True
+)
+def _(s: Scenario) -> None:
+    bundle = s.bundle(put(DELTA), fail(DELTA), put(ALPHA))
+    s.advance()
+    s.yes(bundle, is_false=True)
+    s.advance(restart=True)
+    s.yes(s.hold("kv/b"))
+
+
+@EXECUTOR.case(
+    "false outputs freeze the rollup, and embedded legs still use them", "A12.1 A12.4 A12.5", is_negative=True
+)
+def _(s: Scenario) -> None:
+    s.yes(
+        s.bundle(leg(DELTA, op("read", "kv/n")), put(ALPHA, value=ref(0, "value"))),
+        outputs=[(0, "value", 8)],
+        is_false=True,
+    )
+
+
+@EXECUTOR.case("a false NO or a false reason is disputed without a freeze", "A12.5")
+def _(s: Scenario) -> None:
+    s.no(s.hold(expect="NO:delta:*"), is_false=True)
+    s.no(s.bundle(fail(DELTA), expect="NO:delta:VM_ERROR@legs[0]"), reason="VM_ERROR@legs[0]", is_false=True)
+
+
+@EXECUTOR.case("a false YES is disputed when its bundle aborts, without a freeze", "A12.5")
+def _(s: Scenario) -> None:
+    bundle = s.bundle(fail(EPSILON), fail(DELTA), expect="NO:epsilon:*")
+    s.yes(bundle, is_false=True)
+    s.advance(restart=True)
+    s.no(bundle, EPSILON)
+
+
+@EXECUTOR.case("false roots are disputed, but they enter the commitment", "A12.6 A11.6", is_negative=True)
+def _(s: Scenario) -> None:
+    s.yes(s.hold())
+    s.advance()
+    s.roots(1)
+    s.advance(restart=True)
+    s.roots(2, state_root=bytes(32))

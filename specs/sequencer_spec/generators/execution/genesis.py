@@ -1,0 +1,35 @@
+"""Cases for the state at height 0."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+
+from sequencer_spec.encoding import U64_MAX, encode
+from sequencer_spec.generators.case import Case, to_hex
+from sequencer_spec.generators.execution.network import ALICE, BOB, CAROL, balance, make_genesis, make_rollup
+from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.primitives import StateValue
+
+
+def _add_rollup(state: Mapping[str, StateValue], vm: str = "amm") -> Genesis:
+    """Return a genesis whose embedded rollups hold 12,100 usd, and whose external rollup has this state."""
+    genesis = make_genesis()
+    return replace(genesis, rollups=(*genesis.rollups, make_rollup(9, "extra", vm, state, executors=1)))
+
+
+def list_cases() -> Iterator[Case]:
+    """Return genesis files that differ in whether a node may start from them."""
+    for name, rules, genesis, is_valid in (
+        ("the network of the execution vectors is valid", "A24 A28 A11.6", make_genesis(has_executors=True), True),
+        ("a fee balance of 0 is absent", "A28", make_genesis(fee_balances={ALICE: U64_MAX, CAROL: 0}), True),
+        ("fee balances above 2^64 - 1 in total are invalid", "A19.5", make_genesis(fee_balances={ALICE: U64_MAX, BOB: 1}), False),
+        ("a supply of 2^64 - 1 is valid", "A19.5", _add_rollup({balance(BOB): U64_MAX - 12_100}), True),
+        ("a supply of 2^64 is invalid", "A19.5", _add_rollup({balance(BOB): U64_MAX - 12_099}), False),
+        ("a balance that holds bytes is invalid", "A19.5", _add_rollup({balance(BOB): b"1"}), False),
+        ("a pool reserve that holds bytes is invalid", "A19.5", _add_rollup({"pool/eth-usd/eth": b"1"}), False),
+        ("an asset of 17 characters is invalid", "A19.5", _add_rollup({balance(BOB, "a" * 17): 1}), False),
+        ("a key under outbox/ is invalid", "A19.5", _add_rollup({"outbox/00": b"1"}), False),
+        ("an external data rollup is invalid", "A22.1", _add_rollup({}, "data"), False),
+    ):
+        yield Case(name, rules, {"genesis": to_hex(encode(genesis))}, not is_valid)

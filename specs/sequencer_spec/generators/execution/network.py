@@ -1,0 +1,58 @@
+"""The network on which the execution cases run."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+from sequencer_spec.execution.interpreter import Interpreter
+from sequencer_spec.generators.samples import get_key, list_executors, list_validators
+from sequencer_spec.signatures import SCHEME
+from sequencer_spec.types.genesis import Genesis, Rollup, RollupKind
+from sequencer_spec.types.parameters import Parameters
+from sequencer_spec.types.primitives import StateValue
+
+ALICE, BOB, CAROL = get_key("alice"), get_key("bob"), get_key("carol")
+ACCOUNTS = {ALICE: "alice", BOB: "bob", CAROL: "carol"}
+ALPHA, BETA, GAMMA, FEED, DELTA, EPSILON, ZETA = range(1, 8)
+FLAT_FEES = {"fee_per_byte": 0, "fee_per_operation": 0, "fee_per_work": 0, "fee_per_state_byte": 0}
+"""Prices at which every embedded bundle costs the base fee of 1,000."""
+
+
+def balance(account: bytes, asset: str = "usd") -> str:
+    """Return the key of a balance."""
+    return f"balance/{asset}/{account.hex()}"
+
+
+def make_rollup(number: int, name: str, vm: str, state: Mapping[str, StateValue], executors: int = 0) -> Rollup:
+    """Return a rollup, which is external if it has executors."""
+    kind = RollupKind.EXTERNAL if executors else RollupKind.EMBEDDED
+    return Rollup(number, name, vm, kind, tuple(sorted(state.items())), list_executors(f"{name}-", executors))
+
+
+ROLLUPS = (
+    make_rollup(ALPHA, "alpha", "transfer", {balance(ALICE): 1000, balance(BOB): 100, "kv/n": 7, "kv/text": b"blue"}),
+    make_rollup(BETA, "beta", "amm", {balance(ALICE): 1000, "pool/eth-usd/eth": 1000, "pool/eth-usd/usd": 10_000}),
+    make_rollup(GAMMA, "gamma", "key_value", {}),
+    make_rollup(FEED, "feed", "data", {}),
+    make_rollup(DELTA, "delta", "transfer", {balance(ALICE): 1000, "kv/n": 7}, executors=3),
+    make_rollup(EPSILON, "epsilon", "transfer", {}, executors=1),
+    make_rollup(ZETA, "zeta", "key_value", {}, executors=1),
+)
+NAMES = {0: "system"} | {rollup.id: rollup.name for rollup in ROLLUPS}
+
+
+def make_genesis(
+    has_executors: bool = False,
+    fee_balances: Mapping[bytes, int] | None = None,
+    room: int | None = None,
+    **parameters: Any,
+) -> Genesis:
+    """Return a genesis at time 0 with one validator, so the grace period is 5 heights. `room` is that of A28."""
+    rollups = tuple(rollup for rollup in ROLLUPS if has_executors or not rollup.executors)
+    funds = tuple(sorted((fee_balances or {ALICE: 10**9, BOB: 10**9}).items()))
+    genesis = Genesis("execution", 0, SCHEME, list_validators(1), rollups, funds, Parameters(**parameters))
+    if room is None:
+        return genesis
+    return replace(genesis, parameters=Parameters(max_state_bytes=Interpreter(genesis).state_bytes + room, **parameters))

@@ -1,0 +1,176 @@
+"""Execute a case with the specification, and report the results in the format that `DESCRIPTION` defines."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from sequencer_spec.encoding import InvalidError, decode
+from sequencer_spec.execution.commitment import (
+    compute_commitment,
+    compute_execution_entry,
+    list_execution_entries,
+    list_unresolved,
+)
+from sequencer_spec.execution.executor import Executor
+from sequencer_spec.execution.interpreter import Decision, Interpreter
+from sequencer_spec.execution.vm import BlockPosition, State
+from sequencer_spec.generators.case import Json, from_hex, to_hex
+from sequencer_spec.hashing import ZERO_DIGEST
+from sequencer_spec.item_checks import check_item
+from sequencer_spec.types.attestation import ExecutorCertificate, VerdictAttestation
+from sequencer_spec.types.commitment import ExecutionEntry
+from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.outcome import ItemResult, Status
+from sequencer_spec.types.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, RollupId, StateValue
+
+BLOCK_INTERVAL_MS = 1_000
+DESCRIPTION = """
+    Input: `genesis` is the encoded genesis, and `blocks` lists blocks by ascending `height`. The `bytes` of a block's
+    `items` are its ordered items, to which the stateless checks have not been applied. Heights that are not listed are
+    empty blocks. Each header is its parent's with these fields changed: view and height are the height, parent_view is
+    the height minus 1, parent_digest is the parent's digest, and time_ms is 1000 more than the parent's.
+    `restart` asks a node to restart from its stored state just before the block, which must change no result.
+    Fields named `text` are comments.
+    Output: `blocks` has one element for each listed block. "Since" below means since the previous listed block, or
+    since the genesis. Fees and amounts are decimal strings, and namespaces are named as in the genesis or `system`.
+    - `results`: each item's `id`, `status`, `reason` and `fee` just after the item was applied (A4, A17).
+    - `decisions`: the `height`, `id`, `status`, `reason` and `fee` of the decisions since, in their order (A8).
+    - `pending`: the `id` and `deadline` of the elements under the pending root, in log order.
+    - `published`: the `rollup`, `signer` and `entry` of the data entries since, by rollup id and then in order (A23).
+    - `changes`: by namespace, the keys whose values differ since, with null for a deleted key. It covers the system
+    state and the embedded rollups, and omits namespaces without a difference.
+    - `resolved_heights`: those of all entries under the exec root, in order.
+    - `roots`: by namespace, the `state_root`, `receipt_root` and `outbox_root` under the exec root. Each appears only
+    if it differs since, and namespaces without a difference are omitted.
+    - `commitment`: the four roots and the `digest` of the block's commitment.
+    """
+EXECUTOR_DESCRIPTION = """
+    The node also executes the external rollup whose id is the input `executes`. Each block has the further output
+    `executor`, with these fields:
+    - `frozen`: whether the rollup is frozen (A12).
+    - `state`: the rollup's whole state, or null if it is frozen.
+    - `entry`: the `resolved_height` and the three roots that the executor computes, or null if the rollup is frozen.
+    - `disputes`: all disputes so far, oldest first, each with the `signers` (executor indices) of the certificate and
+    either its `bundle` or the `height` of its roots.
+    """
+
+
+class Chain:
+    """The specification's state, and the commitment of the latest block."""
+
+    def __init__(self, genesis: Genesis, executes: RollupId | None = None) -> None:
+        self.interpreter = Interpreter(genesis)
+        self.header = genesis.header
+        self.commitment = compute_commitment(self.interpreter, self.header, [], ZERO_DIGEST)
+        self.names = {SYSTEM_NAMESPACE: SYSTEM_NAME, **self.interpreter.rollups.names}
+        self.executor = None if executes is None else Executor(self.interpreter, executes)
+
+    def execute(self, items: list[bytes]) -> list[ItemResult]:
+        """Execute the next block."""
+        parent, height = self.header, self.header.height + 1
+        self.header = replace(parent, view=height, height=height, parent_digest=parent.digest, parent_view=parent.view, time_ms=parent.time_ms + BLOCK_INTERVAL_MS)
+        checked = [(item, check_item(item, self.interpreter.genesis)) for item in items]
+        results = self.interpreter.apply_block(BlockPosition(height, self.header.time_ms), checked)
+        self.commitment = compute_commitment(self.interpreter, self.header, checked, self.commitment.digest)
+        if self.executor is not None:
+            admitted = [checked[result.index][1] for result in results if result.status is Status.COMMIT]
+            self.executor.audit_block(each for each in admitted if isinstance(each, ExecutorCertificate))
+        return results
+
+    def render_states(self) -> dict[str, Json]:
+        """Return the system state and the states of the embedded rollups."""
+        states = {SYSTEM_NAMESPACE: self.interpreter.system_state, **self.interpreter.states}
+        external = self.interpreter.rollups.external
+        return {self.names[key]: _render_state(state) for key, state in states.items() if key not in external}
+
+    def render_roots(self) -> dict[str, Json]:
+        """Return the roots under the exec root."""
+        return {self.names[each.namespace]: _render_roots(each) for each in list_execution_entries(self.interpreter)}
+
+    def render_commitment(self) -> Json:
+        """Return the roots and the digest of the commitment."""
+        fields = ("batch_root", "pending_root", "outcome_root", "exec_root", "digest")
+        return {field: to_hex(getattr(self.commitment, field)) for field in fields}
+
+
+def run_genesis(given: Json) -> Json:
+    """Return the system state, the roots and the commitment of height 0."""
+    try:
+        chain = Chain(decode(from_hex(given["genesis"]), Genesis))
+    except InvalidError:
+        return {"valid": False}
+    system = chain.render_states()[SYSTEM_NAME]
+    return {"valid": True, "system": system, "roots": chain.render_roots(), "commitment": chain.render_commitment()}
+
+
+def run_blocks(given: Json) -> Json:
+    """Execute the blocks and report on the listed ones."""
+    chain = Chain(decode(from_hex(given["genesis"]), Genesis), given.get("executes"))
+    reports = []
+    for block in given["blocks"]:
+        reports.append(_run_until(chain, block))
+        if chain.executor is not None:
+            reports[-1]["executor"] = _render_executor(chain.interpreter, given["executes"], chain.executor.disputes)
+    return {"blocks": reports}
+
+
+def _run_until(chain: Chain, block: Json) -> Json:
+    interpreter, states, roots = chain.interpreter, chain.render_states(), chain.render_roots()
+    decisions, published = [], []
+    for height in range(interpreter.height + 1, block["height"] + 1):
+        results = chain.execute([from_hex(item["bytes"]) for item in block["items"] if height == block["height"]])
+        decisions += [{"height": height, **_render_outcome(each)} for each in interpreter.decisions]
+        published += interpreter.published
+    return {
+        "height": block["height"],
+        "results": [_render_outcome(result) for result in results],
+        "decisions": decisions,
+        "pending": [
+            {"id": to_hex(entry.item_id), "deadline": entry.deadline if entry.is_undecided else 0}
+            for entry in list_unresolved(interpreter)
+        ],
+        "published": [
+            {"rollup": chain.names[rollup], "signer": to_hex(signer), "entry": to_hex(entry)}
+            for rollup, signer, entry in sorted(published, key=lambda each: each[0])
+        ],
+        "changes": _find_changes(states, chain.render_states()),
+        "resolved_heights": [entry.resolved_height for entry in list_execution_entries(interpreter)],
+        "roots": _find_changes(roots, chain.render_roots()),
+        "commitment": chain.render_commitment(),
+    }
+
+
+def _find_changes(before: Mapping[str, Json], after: Mapping[str, Json]) -> Json:
+    return {
+        name: {key: new.get(key) for key in sorted(before[name] | new) if before[name].get(key) != new.get(key)}
+        for name, new in after.items()
+        if new != before[name]
+    }
+
+
+def _render_executor(interpreter: Interpreter, rollup: RollupId, certificates: list[ExecutorCertificate]) -> Json:
+    disputes: list[Json] = []
+    for certificate in certificates:
+        attested = certificate.attestation
+        if isinstance(attested, VerdictAttestation):
+            disputes.append({"bundle": to_hex(attested.bundle_id), "signers": list(certificate.signers)})
+        else:
+            disputes.append({"height": attested.height, "signers": list(certificate.signers)})
+    if rollup in interpreter.frozen:
+        return {"frozen": True, "state": None, "entry": None, "disputes": disputes}
+    own = compute_execution_entry(interpreter, rollup)
+    entry = {"resolved_height": own.resolved_height, **_render_roots(own)}
+    return {"frozen": False, "state": _render_state(interpreter.states[rollup]), "entry": entry, "disputes": disputes}
+
+
+def _render_outcome(result: ItemResult | Decision) -> Json:
+    return {"id": to_hex(result.item_id), "status": result.status.name, "reason": result.reason, "fee": str(result.fee)}
+
+
+def _render_roots(entry: ExecutionEntry) -> Json:
+    return {field: to_hex(getattr(entry, field)) for field in ("state_root", "receipt_root", "outbox_root")}
+
+
+def _render_state(state: State) -> Json:
+    return {key: to_hex(value) if isinstance(value, bytes) else str(value) for key, value in sorted(state.items())}

@@ -1,0 +1,364 @@
+"""Build the input of an execution case item by item.
+
+A scenario runs the interpreter as it goes, because certificates and deliveries depend on the state. Each item states
+the outcome that its author expects, so generation fails if a case does not show what its name says.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import astuple, replace
+from fnmatch import fnmatchcase
+from itertools import groupby
+from typing import Any
+
+from sequencer_spec.encoding import decode, encode
+from sequencer_spec.execution.access import read_access
+from sequencer_spec.execution.entry import LogEntry
+from sequencer_spec.execution.executor import make_root_attestation
+from sequencer_spec.execution.interpreter import Interpreter
+from sequencer_spec.execution.legs import get_inputs, select_outputs
+from sequencer_spec.execution.messages import get_outbox
+from sequencer_spec.execution.vm import BlockPosition
+from sequencer_spec.generators.case import Case, Json, to_hex
+from sequencer_spec.generators.execution.network import (
+    ACCOUNTS,
+    ALICE,
+    ALPHA,
+    BETA,
+    BOB,
+    DELTA,
+    NAMES,
+    ZETA,
+    make_genesis,
+)
+from sequencer_spec.generators.execution.run import BLOCK_INTERVAL_MS
+from sequencer_spec.generators.samples import get_seed
+from sequencer_spec.item_checks import check_item
+from sequencer_spec.merkle import MerklePath, compute_root
+from sequencer_spec.signatures import sign
+from sequencer_spec.types.attestation import (
+    Attestation,
+    ExecutorCertificate,
+    HeartbeatAttestation,
+    LegOutput,
+    RootAttestation,
+    Verdict,
+    VerdictAttestation,
+    compute_assumption,
+    compute_attestation_signing_bytes,
+)
+from sequencer_spec.types.bundle import AccessMode, Argument, Bundle, Condition, Leg, Operation, OutputReference
+from sequencer_spec.types.cross_rollup import CrossRollupMessage, MessageDelivery
+from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.item import SignedBundle
+from sequencer_spec.types.outcome import ItemResult, Status
+from sequencer_spec.types.primitives import Digest, Height, RollupId
+
+READ, WRITE = AccessMode.READ, AccessMode.WRITE
+DIFFER = "VALUES_DIFFER@legs[0].operations[0]"
+"""The reason for the NO on a bundle whose first leg comes from `fail`."""
+ref = OutputReference
+
+
+def op(name: str, *arguments: Argument) -> Operation:
+    """Return an operation."""
+    return Operation(name, arguments)
+
+
+def leg(
+    rollup: RollupId,
+    *steps: Condition | Operation,
+    signer: bytes = ALICE,
+    access: Mapping[str, AccessMode] | None = None,
+    entries: Sequence[bytes] = (),
+) -> Leg:
+    """Return a leg with these conditions and operations."""
+    conditions = tuple(step for step in steps if not isinstance(step, Operation))
+    operations = tuple(step for step in steps if isinstance(step, Operation))
+    return Leg(rollup, signer, conditions, operations, None if access is None else tuple(sorted(access.items())), tuple(entries))
+
+
+def put(rollup: RollupId, key: str = "kv/a", value: Argument = 1) -> Leg:
+    """Return a leg that sets one key."""
+    return leg(rollup, op("set", key, value))
+
+
+def fail(rollup: RollupId) -> Leg:
+    """Return a leg that touches no key and reverts."""
+    return leg(rollup, op("require_equal", 1, 2))
+
+
+class Scenario:
+    """A chain under construction, which starts in block 1.
+
+    The methods that add an item return its id. Their `expect` is a glob pattern for the item's last reason, or else
+    COMMIT or PENDING, and their `at` is the height of its decision.
+    """
+
+    def __init__(self, genesis: Genesis) -> None:
+        self.genesis = genesis
+        self.blocks: list[Json] = [{"height": 1, "items": []}]
+        self._interpreter = Interpreter(genesis)
+        self._interpreter.begin_block(BlockPosition(1, BLOCK_INTERVAL_MS))
+        self._items: dict[Digest, tuple[bytes, str]] = {}
+        self._entries: dict[Digest, LogEntry] = {}
+        self._expected: list[tuple[ItemResult, str, Height | None]] = []
+        self._outcomes: dict[Digest, tuple[str, Height]] = {}
+        self._false_verdicts: set[tuple[Digest, RollupId]] = set()
+        self._outboxes: dict[tuple[RollupId, Height], tuple[bytes, ...]] = {}
+        self._roots: dict[Height, RootAttestation] = {}
+
+    def advance(self, blocks: int = 1, restart: bool = False) -> None:
+        """End the block, and continue in the one that is `blocks` heights later."""
+        for _ in range(blocks):
+            self._end_block()
+            height = self._interpreter.height + 1
+            self._interpreter.begin_block(BlockPosition(height, height * BLOCK_INTERVAL_MS))
+        self.blocks.append({"height": height, **({"restart": True} if restart else {}), "items": []})
+
+    def _end_block(self) -> None:
+        interpreter, height = self._interpreter, self._interpreter.height
+        interpreter.end_block()
+        self._outcomes |= {each.item_id: (each.reason or "COMMIT", height) for each in interpreter.decisions}
+        self._outboxes |= {(rollup, height): get_outbox(state) for rollup, state in interpreter.states.items()}
+        if DELTA in interpreter.base:
+            self._roots[height] = make_root_attestation(interpreter, DELTA)
+
+    def finish(self, name: str) -> bool:
+        """Check the expectations, and return whether some item was refused or aborted."""
+        self._end_block()
+        for result, expect, at in self._expected:
+            outcome, height = result.reason or result.status.name, None
+            if result.status is not Status.INADMISSIBLE:
+                outcome, height = self._outcomes.get(result.item_id, (outcome, None))
+            is_expected = fnmatchcase(outcome, expect.replace("[", "[[]")) and at in (None, height)
+            assert is_expected, f"{name}: expected {expect} at {at}, but got {outcome} at {height}"
+        assert set(self._interpreter.false_verdicts) == self._false_verdicts, f"{name}: other verdicts are false"
+        return any(expect not in ("COMMIT", "PENDING") for _, expect, _ in self._expected)
+
+    def add(self, item: bytes, text: str, expect: str = "COMMIT", at: Height | None = None) -> Digest:
+        """Add any bytes as an item."""
+        items = self.blocks[-1]["items"]
+        result = self._interpreter.apply_item(len(items), item, check_item(item, self.genesis))
+        items.append({"text": text, "bytes": to_hex(item)})
+        self._items[result.item_id] = item, text
+        self._entries |= {entry.item_id: entry for entry in self._interpreter.entries + self._interpreter.decided}
+        self._expected.append((result, expect, at))
+        return result.item_id
+
+    def repeat(self, item_id: Digest, expect: str = "COMMIT") -> Digest:
+        """Add another copy of an item."""
+        return self.add(*self._items[item_id], expect)
+
+    def bundle(
+        self,
+        *legs: Leg,
+        payer: bytes = ALICE,
+        channel: int = 0,
+        sequence: int | None = None,
+        window: tuple[int, int] = (1, 9999),
+        within: int | None = None,
+        deps: Sequence[Digest] = (),
+        no_wait: bool = False,
+        undeclared: Collection[RollupId] = (),
+        signers: Sequence[bytes] = (),
+        changes: Mapping[str, Any] | None = None,
+        expect: str = "COMMIT",
+        at: Height | None = None,
+    ) -> Digest:
+        """Add a bundle, to which `changes` apply after it is signed.
+
+        One that touches an external rollup may wait for 20 heights, and its legs declare their implied access sets
+        unless their rollups are `undeclared`.
+        """
+        is_external = any(DELTA <= each.rollup <= ZETA for each in legs)
+        if sequence is None:
+            sequence = self._interpreter.sequences.get((payer, channel), 0)
+        within = 20 * is_external if within is None else within
+        bundle = Bundle(self.genesis.chain_id, payer, channel, sequence, *window, within, tuple(deps), legs, no_wait)
+        if is_external:
+            legs = tuple(each if each.rollup in undeclared else self._declare(bundle, each) for each in legs)
+            bundle = replace(bundle, legs=legs)
+        signatures = tuple(sign(get_seed(ACCOUNTS[each]), bundle.signing_bytes) for each in signers or bundle.signers)
+        bundle = replace(bundle, **changes or {})
+        text = _describe_bundle(bundle) + "".join(f"; {field} changed after signing" for field in changes or ())
+        if signers:
+            text += f"; signed by {', '.join(ACCOUNTS[each] for each in signers)}"
+        return self.add(SignedBundle(bundle, signatures).item_bytes, text, expect, at)
+
+    def _declare(self, bundle: Bundle, undeclared: Leg) -> Leg:
+        all_embedded = replace(self._interpreter.rollups, external=frozenset())
+        keys = read_access(replace(bundle, legs=(undeclared,)), all_embedded)[undeclared.rollup] or {}
+        return replace(undeclared, access=tuple((key, WRITE if keys[key] else READ) for key in sorted(keys)))
+
+    def hold(self, key: str = "kv/a", **options: Any) -> Digest:
+        """Add a bundle that writes the key on alpha and on the external rollup delta."""
+        return self.bundle(put(ALPHA, key), put(DELTA, key), **options)
+
+    def suspend(self, *rollups: RollupId) -> None:
+        """Let a bundle time out on the rollups, and continue in the block after that."""
+        self.bundle(*map(leg, rollups), within=5, expect="TIMEOUT:*")
+        self.advance(6)
+
+    def yes(self, bundle: Digest, rollup: RollupId = DELTA, **options: Any) -> Digest:
+        """Certify a YES. The options are those of `no`."""
+        return self.no(bundle, rollup, "", **options)
+
+    def no(
+        self,
+        bundle: Digest,
+        rollup: RollupId = DELTA,
+        reason: str = DIFFER,
+        outputs: Sequence[LegOutput] = (),
+        aborted: Collection[Digest] = (),
+        inputs: Sequence[LegOutput] | None = None,
+        assumption: Digest | None = None,
+        is_false: bool = False,
+        **options: Any,
+    ) -> Digest:
+        """Certify a NO. It assumes that undecided ancestors commit, except for those listed as `aborted`."""
+        text = f"verdict {f'NO {reason}' if reason else 'YES'} on {_shorten(bundle)}"
+        if assumption is None:
+            assumption = self._assume(self._entries[bundle], rollup, aborted, inputs)
+        else:
+            text += f", arbitrary assumption {_shorten(assumption)}"
+        text += "".join(f", assuming that {_shorten(each)} aborts" for each in aborted)
+        text += f", inputs {inputs}" * (inputs is not None) + f", outputs {outputs}" * bool(outputs)
+        if is_false:
+            self._false_verdicts.add((bundle, rollup))
+        verdict = Verdict.NO if reason else Verdict.YES
+        attestation = VerdictAttestation(rollup, bundle, verdict, reason, tuple(outputs), assumption)
+        return self._certify(attestation, "false " * is_false + text, **options)
+
+    def _assume(
+        self, entry: LogEntry, rollup: RollupId, aborted: Collection[Digest], inputs: Sequence[LegOutput] | None
+    ) -> Digest:
+        links = []
+        for parent in entry.parents[rollup]:
+            if parent.item_id in aborted or parent.status is Status.ABORT:
+                links.append((parent.item_id, Status.ABORT, self._assume(parent, rollup, aborted, ())))
+            else:
+                links.append((parent.item_id, Status.COMMIT, self._assume(parent, rollup, aborted, None)))
+        if inputs is None:
+            inputs = select_outputs(get_inputs(entry.bundle, rollup) if entry.bundle else (), entry.exports)
+        return compute_assumption(links, inputs)
+
+    def heartbeat(self, height: Height, expect: str = "COMMIT") -> Digest:
+        """Certify a heartbeat of delta."""
+        return self._certify(HeartbeatAttestation(DELTA, height), f"heartbeat at height {height}", expect=expect)
+
+    def roots(self, of_height: Height, expect: str = "COMMIT", **changes: Any) -> Digest:
+        """Certify the roots that delta had at a height."""
+        text = f"roots of height {of_height}" + "".join(f", false {field}" for field in changes)
+        return self._certify(replace(self._roots[of_height], **changes), text, expect=expect)
+
+    def _certify(
+        self, attestation: Attestation, text: str, signers: Mapping[int, int] | None = None, expect: str = "COMMIT"
+    ) -> Digest:
+        """Add a certificate. `signers` maps each executor in the bitmap to the one whose key signs in its place."""
+        rollup = self.genesis.get_rollup(attestation.rollup)
+        signers = signers or {index: index for index in range(max(rollup.executor_threshold, 1))}
+        message = compute_attestation_signing_bytes(self.genesis.chain_id, attestation)
+        signatures = tuple(sign(get_seed(f"{rollup.name}-{'abcd'[key]}"), message) for key in signers.values())
+        names = [str(index) + f" (with the key of {key})" * (key != index) for index, key in signers.items()]
+        item = ExecutorCertificate(attestation, tuple(signers), signatures).item_bytes
+        return self.add(item, f"{rollup.name} executors {', '.join(names)}: {text}", expect)
+
+    def deliver(
+        self,
+        source: RollupId,
+        of_height: Height,
+        index: int = 0,
+        height: Height | None = None,
+        changes: Mapping[str, Any] | None = None,
+        **options: Any,
+    ) -> Digest:
+        """Deliver a message of the outbox that the source had at a height. The item may name another `height`."""
+        outbox = self._outboxes[source, of_height]
+        message = replace(decode(outbox[index], CrossRollupMessage), **changes or {})
+        return self._deliver(MessageDelivery(message, height or of_height, MerklePath.build(outbox, index)), **options)
+
+    def forge_message(self, amount: int, expect: str = "COMMIT") -> Digest:
+        """Certify an outbox of delta with a message that nobody sent, and deliver that message."""
+        message, height = CrossRollupMessage(DELTA, BETA, "usd", ALICE, BOB, amount, bytes(32), 0, 0), max(self._roots)
+        self.roots(height, outbox_root=compute_root([encode(message)]))
+        return self._deliver(MessageDelivery(message, height, MerklePath(0, 1, ())), expect=expect)
+
+    def _deliver(self, delivery: MessageDelivery, **options: Any) -> Digest:
+        message = delivery.message
+        text = f"delivery of {message.amount} {message.asset} from {NAMES[message.source]} to {ACCOUNTS[message.to]}"
+        text += f" on {NAMES[message.destination]}, under the root of height {delivery.height}"
+        return self.add(delivery.item_bytes, text, **options)
+
+
+class Suite:
+    """The cases of one vector file. Options other than `executes` and `is_negative` go to `make_genesis`."""
+
+    def __init__(self, **options: Any) -> None:
+        self._options = options
+        self._cases: list[tuple[str, str, dict[str, Any], Callable[[Scenario], object]]] = []
+
+    def case(self, name: str, rules: str, **options: Any) -> Callable[[Callable[[Scenario], object]], None]:
+        """Return a decorator that registers the function which builds the case."""
+        return lambda build: self._cases.append((name, rules, self._options | options, build))
+
+    def list_cases(self) -> Iterator[Case]:
+        """Build the cases."""
+        for name, rules, options, build in self._cases:
+            options = dict(options)
+            executes, is_negative = options.pop("executes", None), options.pop("is_negative", False)
+            scenario = Scenario(make_genesis(**options))
+            build(scenario)
+            is_negative |= scenario.finish(name)
+            given: Json = {"genesis": to_hex(encode(scenario.genesis))}
+            if text := _describe_options(options):
+                given["text"] = text
+            if executes is not None:
+                given["executes"] = executes
+            yield Case(name, rules, given | {"blocks": scenario.blocks}, is_negative)
+
+
+def _describe_options(options: Mapping[str, Any]) -> str:
+    parts = [f"{name} {value}" for name, value in options.items() if name not in ("has_executors", "fee_balances")]
+    parts += [f"fee balance of {ACCOUNTS[owner]} {amount}" for owner, amount in options.get("fee_balances", {}).items()]
+    return ", ".join(parts)
+
+
+def _describe_bundle(bundle: Bundle) -> str:
+    terms = [f"{ACCOUNTS[bundle.payer]} pays, channel {bundle.channel}, sequence {bundle.sequence}"]
+    terms += [f"valid {bundle.valid_from}..{bundle.valid_until}"] * (bundle.valid_until != 9999)
+    terms += [f"decide_within {bundle.decide_within}"] * bool(bundle.decide_within) + ["no_wait"] * bundle.no_wait
+    terms += [f"dep {_shorten(dep)}" for dep in bundle.deps]
+    return "; ".join([f"bundle {_shorten(bundle.id)}: {', '.join(terms)}", *map(_describe_leg, bundle.legs)])
+
+
+def _describe_leg(described: Leg) -> str:
+    steps = [_describe_call(type(each).__name__, astuple(each)) for each in described.conditions]
+    for operation, copies in groupby(described.operations):
+        count = len(list(copies))
+        steps.append(f"{count} x " * (count > 1) + _describe_call(operation.name, operation.arguments))
+    if described.entries:
+        steps.append(_describe_call("entries", described.entries))
+    if described.access is not None:
+        steps.append(f"access [{', '.join(f'{mode.name.lower()} {key}' for key, mode in described.access)}]")
+    text = f"{ACCOUNTS[described.signer]} on {NAMES.get(described.rollup, described.rollup)}: {', '.join(steps)}"
+    for account, name in ACCOUNTS.items():
+        text = text.replace(account.hex(), f"<{name}>")
+    return text.removesuffix(": ")
+
+
+def _describe_call(name: str, arguments: Sequence[object]) -> str:
+    return f"{name}({', '.join(map(_describe_value, arguments))})"
+
+
+def _describe_value(value: object) -> str:
+    if isinstance(value, OutputReference):
+        return f"legs[{value.leg}].{value.name}"
+    if isinstance(value, bytes):
+        return ACCOUNTS.get(value, to_hex(value) if len(value) <= 16 else f"<{len(value)} bytes>")
+    return "nil" if value is None else repr(value)
+
+
+def _shorten(digest: Digest) -> str:
+    return to_hex(digest[:4])

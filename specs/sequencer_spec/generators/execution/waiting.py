@@ -1,0 +1,275 @@
+"""Cases for deadlines, suspension, blocking and bundles that may not wait."""
+
+from __future__ import annotations
+
+from sequencer_spec.generators.execution.network import ALICE, ALPHA, BETA, BOB, DELTA, EPSILON, FLAT_FEES, ZETA
+from sequencer_spec.generators.execution.scenario import WRITE, Scenario, Suite, fail, leg, op, put, ref
+from sequencer_spec.types.bundle import Equals
+
+TIMEOUTS, BLOCKING = Suite(has_executors=True), Suite(has_executors=True)
+POOR_BOB = {ALICE: 10**9, BOB: 5000}
+"""Fee balances with which Bob can pay a flat fee but no deposit."""
+
+
+@TIMEOUTS.case("a bundle without a verdict times out at its deadline", "A8.9 A13.1 A17.1 A17.4 A25.3")
+def _(s: Scenario) -> None:
+    s.hold(within=5, expect="TIMEOUT:delta", at=6)
+    s.advance(4)
+    s.advance(restart=True)
+
+
+@TIMEOUTS.case("a verdict in the block of the deadline precedes TIMEOUT", "A8.9 A41.1")
+def _(s: Scenario) -> None:
+    accepted, refused = s.hold(within=5), s.bundle(fail(DELTA), within=5, expect="NO:*")
+    s.advance(5)
+    s.yes(accepted)
+    s.no(refused)
+
+
+@TIMEOUTS.case("a verdict after the deadline is stale", "A8.9 A9.6")
+def _(s: Scenario) -> None:
+    bundle = s.hold(within=5, expect="TIMEOUT:delta")
+    s.advance(6)
+    s.yes(bundle, expect="STALE")
+
+
+@TIMEOUTS.case("TIMEOUT lists the rollups without a verdict by id", "A8.9 A13.1 A41.1")
+def _(s: Scenario) -> None:
+    s.yes(s.bundle(put(ZETA), put(EPSILON), put(DELTA), within=5, expect="TIMEOUT:delta,zeta"), EPSILON)
+    s.advance(5)
+
+
+@TIMEOUTS.case("TIMEOUT also names an embedded rollup that waits for an output", "A8.9 A13.1")
+def _(s: Scenario) -> None:
+    s.bundle(leg(DELTA, op("read", "kv/n")), put(ALPHA, value=ref(0, "value")), within=5, expect="TIMEOUT:alpha,delta")
+    s.advance(5)
+
+
+@TIMEOUTS.case("at the deadline, TIMEOUT precedes the DEP of an undecided dep", "A8.9 A17.1 A17.2 A41.1")
+def _(s: Scenario) -> None:
+    deps = [s.bundle(put(DELTA, key), expect="PENDING") for key in ("kv/a", "kv/b")][::-1]
+    s.bundle(put(EPSILON), deps=deps, within=5, expect="TIMEOUT:epsilon")
+    s.yes(s.bundle(put(ZETA), deps=deps, within=5, expect=f"DEP:{deps[0].hex()}", at=6), ZETA)
+    s.advance(5)
+
+
+@TIMEOUTS.case("the DEP of a dep that times out precedes TIMEOUT", "A8.13 A8.14 A41.1")
+def _(s: Scenario) -> None:
+    s.bundle(put(EPSILON), deps=[s.hold(within=5, expect="TIMEOUT:*")], within=5, expect="DEP:*")
+    s.advance(5)
+
+
+@TIMEOUTS.case("an earlier timeout lets a due bundle commit", "A8.13 A8.14")
+def _(s: Scenario) -> None:
+    first = s.bundle(put(DELTA), put(EPSILON), within=5, expect="TIMEOUT:*")
+    s.yes(s.bundle(put(DELTA), within=5, at=6), aborted=[first])
+    s.advance(5)
+
+
+@TIMEOUTS.case("due bundles time out in log order", "A8.13")
+def _(s: Scenario) -> None:
+    s.bundle(put(EPSILON), within=6, expect="TIMEOUT:*", at=7)
+    s.advance()
+    s.bundle(put(DELTA), within=5, expect="TIMEOUT:*", at=7)
+    s.advance(5)
+
+
+@TIMEOUTS.case("an embedded bundle outlasts the timeout of its ancestor", "A8.10")
+def _(s: Scenario) -> None:
+    s.hold(within=8, expect="TIMEOUT:delta")
+    s.bundle(leg(ALPHA, Equals("kv/a", None)), at=9)
+    s.advance(8)
+
+
+@TIMEOUTS.case("an embedded bundle waits for a dep beyond the blocking limit", "A8.10")
+def _(s: Scenario) -> None:
+    dep = s.bundle(put(DELTA))
+    s.bundle(put(ALPHA), deps=[dep], at=16)
+    s.advance(15)
+    s.yes(dep)
+
+
+@TIMEOUTS.case("a rollup that had its assumption for less than the grace period is not suspended", "A13.1")
+def _(s: Scenario) -> None:
+    first = s.bundle(put(DELTA))
+    s.bundle(put(DELTA), within=5, expect="TIMEOUT:delta")
+    s.advance()
+    s.yes(first)
+    s.advance(5)
+    s.bundle(put(DELTA), expect="PENDING")
+
+
+@TIMEOUTS.case("a suspension aborts new bundles and spares pending ones", "A13.2 A6.1 A17.1")
+def _(s: Scenario) -> None:
+    pending = s.hold("kv/b")
+    s.suspend(DELTA)
+    s.hold(expect="SUSPENDED:delta")
+    s.yes(pending)
+
+
+@TIMEOUTS.case("a suspension starts after the block of the timeout", "A13.2")
+def _(s: Scenario) -> None:
+    s.hold(within=5, expect="TIMEOUT:delta")
+    s.advance(5)
+    s.hold("kv/b", expect="PENDING")
+
+
+@TIMEOUTS.case("SUSPENDED names the lowest suspended rollup", "A13.2 A41.1")
+def _(s: Scenario) -> None:
+    s.suspend(EPSILON, ZETA)
+    s.bundle(put(ZETA), put(EPSILON), put(DELTA), expect="SUSPENDED:epsilon")
+
+
+@TIMEOUTS.case("SUSPENDED precedes CONTENDED, NO and DEP", "A13.2 A26.1 A41.1")
+def _(s: Scenario) -> None:
+    s.bundle(put(ALPHA), put(EPSILON), expect="PENDING")
+    s.suspend(DELTA)
+    s.bundle(put(ALPHA), fail(BETA), put(DELTA), deps=[bytes(32)], no_wait=True, expect="SUSPENDED:delta")
+
+
+@TIMEOUTS.case("only a heartbeat between the suspension and its block lifts the suspension", "A13.3 A13.4")
+def _(s: Scenario) -> None:
+    s.suspend(DELTA)
+    s.advance()
+    s.heartbeat(6, expect="STALE")
+    s.heartbeat(8, expect="STALE")
+    s.repeat(s.heartbeat(7), expect="STALE")
+    s.yes(s.hold())
+
+
+@TIMEOUTS.case("a later timeout moves the suspension", "A13.1 A13.4")
+def _(s: Scenario) -> None:
+    s.hold("kv/b", within=7, expect="TIMEOUT:delta")
+    s.suspend(DELTA)
+    s.advance(2)
+    s.heartbeat(7, expect="STALE")
+
+
+@BLOCKING.case("a bundle that blocks nobody keeps its deadline and pays for ten heights", "A25.3 A25.4")
+def _(s: Scenario) -> None:
+    holder = s.hold(at=21)
+    s.advance(20)
+    s.yes(holder)
+
+
+@BLOCKING.case("a bundle that blocks another must be decided within the blocking limit", "A25.1 A8.10")
+def _(s: Scenario) -> None:
+    s.hold(expect="TIMEOUT:delta", at=13)
+    s.advance(2)
+    s.bundle(put(ALPHA, value=2), at=13)
+    s.advance(10, restart=True)
+
+
+@BLOCKING.case("the blocking limit is at least the minimum decide_within", "A25.1", max_blocking_heights=1)
+def _(s: Scenario) -> None:
+    s.hold(expect="TIMEOUT:delta", at=6)
+    s.bundle(put(ALPHA, value=2), at=6)
+    s.advance(5)
+
+
+@BLOCKING.case("a bundle that waits only for the blocked rollup keeps its deadline", "A25.1")
+def _(s: Scenario) -> None:
+    s.bundle(put(DELTA), expect="TIMEOUT:delta", at=21)
+    s.bundle(put(DELTA), within=30, expect="PENDING")
+    s.advance(20)
+
+
+@BLOCKING.case("an embedded bundle that blocks another gives up its dep", "A25.1 A8.10")
+def _(s: Scenario) -> None:
+    s.bundle(put(ALPHA), deps=[s.bundle(put(DELTA), expect="PENDING")], expect="DEP:*", at=11)
+    s.bundle(put(ALPHA, value=2), at=11)
+    s.advance(10)
+
+
+@BLOCKING.case(
+    "a half-full backlog shortens the deadlines of new bundles",
+    "A25.2",
+    max_pending_items_per_rollup=3,
+    max_joint_bundles_per_rollup=3,
+)
+def _(s: Scenario) -> None:
+    s.hold(expect="PENDING")
+    s.hold("kv/b", expect="PENDING")
+    s.hold("kv/c", expect="TIMEOUT:delta", at=11)
+    s.advance(10)
+
+
+@BLOCKING.case(
+    "a quarter of the joint slots congests a rollup for bundles with several partners",
+    "A25.2",
+    max_joint_bundles_per_rollup=4,
+)
+def _(s: Scenario) -> None:
+    s.hold(expect="PENDING")
+    s.hold("kv/b", expect="PENDING")
+    s.bundle(leg(ALPHA), leg(EPSILON), leg(ZETA), expect="TIMEOUT:*", at=11)
+    s.advance(10)
+
+
+@BLOCKING.case("keys are free for three heights", "A25.3 A25.4")
+def _(s: Scenario) -> None:
+    first, second = s.hold(), s.hold("kv/b")
+    s.advance(3)
+    s.yes(first)
+    s.advance()
+    s.yes(second)
+
+
+@BLOCKING.case("a bundle that only queues pays for the keys beyond eight", "A25.3")
+def _(s: Scenario) -> None:
+    holder = s.hold()
+    s.bundle(leg(ALPHA, access={f"kv/{key}": WRITE for key in "abcdefghij"}))
+    s.advance(5)
+    s.yes(holder)
+
+
+@BLOCKING.case("a bundle that aborts behind an ancestor pays for its further keys in advance", "A25.3")
+def _(s: Scenario) -> None:
+    s.hold(expect="PENDING")
+    bundle = s.bundle(fail(EPSILON), leg(ALPHA, access={f"kv/{key}": WRITE for key in "abcdefghij"}), expect="NO:*")
+    s.advance()
+    s.no(bundle, EPSILON)
+
+
+@BLOCKING.case("a claim on a whole rollup counts as 256 keys", "A25.3 A25.4")
+def _(s: Scenario) -> None:
+    bundle = s.bundle(put(DELTA), put(EPSILON), undeclared=[DELTA])
+    s.advance(4)
+    s.yes(bundle)
+    s.yes(bundle, EPSILON)
+
+
+@BLOCKING.case("no_wait aborts behind an ancestor or an undecided dep", "A26.1 A26.3 A26.4 A17.1")
+def _(s: Scenario) -> None:
+    holder = s.hold(expect="PENDING")
+    s.bundle(put(ALPHA), put(BETA), no_wait=True, expect="CONTENDED")
+    s.bundle(put(BETA), deps=[holder], no_wait=True, expect="CONTENDED")
+
+
+@BLOCKING.case("no_wait still waits for the bundle's own verdicts", "A26.1")
+def _(s: Scenario) -> None:
+    bundle = s.bundle(put(ALPHA), put(DELTA), no_wait=True)
+    s.advance()
+    s.yes(bundle)
+
+
+@BLOCKING.case("CONTENDED precedes DEPOSIT_UNFUNDED", "A26.1 A41.1", fee_balances=POOR_BOB, **FLAT_FEES)
+def _(s: Scenario) -> None:
+    s.hold(expect="PENDING")
+    s.bundle(put(ALPHA), put(EPSILON), payer=BOB, no_wait=True, expect="CONTENDED")
+
+
+@BLOCKING.case("DEPOSIT_UNFUNDED precedes NO", "A26.2 A26.3 A26.4 A41.1", fee_balances=POOR_BOB, **FLAT_FEES)
+def _(s: Scenario) -> None:
+    s.bundle(fail(BETA), put(ALPHA), put(DELTA), payer=BOB, expect="DEPOSIT_UNFUNDED")
+
+
+@BLOCKING.case(
+    "a waiting bundle needs the maximum fee and the whole deposit",
+    "A26.2 A25.4 A17.3",
+    fee_balances={ALICE: 11_400, BOB: 11_399},
+    **FLAT_FEES,
+)
+def _(s: Scenario) -> None:
+    s.bundle(put(ALPHA), put(DELTA), payer=BOB, expect="DEPOSIT_UNFUNDED")
+    s.hold(expect="PENDING")
