@@ -156,7 +156,7 @@ def run_reference(log: Sequence[tuple[BlockHeader, Items]]) -> str:
     reference, outcomes = ReferenceInterpreter(GENESIS), Outcomes()
     for header, items in log:
         results = reference.apply(header, items)
-        outcomes.add(results, ((r.item_id, *r[1:]) for r in reference.decisions))
+        outcomes.add(results, ((*r[:3], Status(r.status), r.reason, r.fee) for r in reference.decisions))
     return outcomes.digest
 
 

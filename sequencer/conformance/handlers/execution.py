@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from sequencer.conformance.vectors import Json, from_hex, to_hex
+from sequencer.api.encoding import read_hex, state_value_to_json, to_hex
+from sequencer.conformance.vectors import Json
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import DecodeError, LocalError
 from sequencer.execution.engine.engine import ExecutionEngine
@@ -28,14 +29,16 @@ class _Chain:
     """An engine, and the bundles that it has been given."""
 
     def __init__(self, given: Json) -> None:
-        self.genesis = Genesis.from_bytes(from_hex(given["genesis"]))
+        self.genesis = Genesis.from_bytes(read_hex(given["genesis"], "genesis"))
         self.executes = frozenset([given["executes"]] if "executes" in given else [])
         self.engine = ExecutionEngine(self.genesis, self.executes)
         self.names = {SYSTEM_NAMESPACE: SYSTEM_NAME} | {rollup.id: rollup.name for rollup in self.genesis.rollups}
         self.bundles: dict[Digest, Bundle] = {}
 
     def restart(self) -> None:
-        self.engine = ExecutionEngine.restore(self.genesis, self.engine.take_snapshot(), self.engine.header, self.executes)
+        self.engine = ExecutionEngine.restore(
+            self.genesis, self.engine.take_snapshot(), self.engine.header, self.executes
+        )
 
     def execute(self, items: list[bytes]) -> ExecutedBlock:
         parent, height = self.engine.header, self.engine.height + 1
@@ -91,7 +94,7 @@ def _run_until(chain: _Chain, block: Json) -> Json:
     executed = [chain.execute([]) for _ in range(chain.engine.height + 1, block["height"])]
     if block.get("restart"):
         chain.restart()
-    executed.append(chain.execute([from_hex(item["bytes"]) for item in block["items"]]))
+    executed.append(chain.execute([read_hex(item["bytes"], "bytes") for item in block["items"]]))
     decisions = [(each.header.height, decision) for each in executed for decision in each.decisions]
     committed = [chain.bundles.get(each.item_id) for _, each in decisions if each.status is Status.COMMIT]
     legs = sorted((leg for bundle in committed if bundle for leg in bundle.legs), key=lambda leg: leg.rollup)
@@ -146,7 +149,7 @@ def _render_roots(entry: ExecutionEntry) -> Json:
 
 
 def _render_state(state: StateTree) -> Json:
-    return {key: to_hex(value) if isinstance(value, bytes) else str(value) for key, value in state.get_entries()}
+    return {key: state_value_to_json(value) for key, value in state.get_entries()}
 
 
 _SUBJECTS = (

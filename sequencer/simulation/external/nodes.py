@@ -83,7 +83,7 @@ class NodeChecker:
         decided = [(d.item_id, d.ordered_height, d.ordered_index, d.status, d.reason, d.fee) for d in block.decisions]
         for one, other in zip(decided, expected_decisions, strict=False):
             detail = f"decided {one[0].hex()[:8]} {one[1:]}, should be {other.item_id.hex()[:8]} {other[1:]}"
-            require(one == other, "A8", detail)
+            require(one == tuple(other), "A8", detail)
         require(
             len(decided) == len(expected_decisions),
             "A8",

@@ -117,12 +117,13 @@ def _(s: Scenario) -> None:
     s.yes(bundle)
 
 
-@FEES.case("a delivery grows a full state", "A28.4", room=108 + 223)
+@FEES.case("a delivery grows a full state", "A28.4", room=108 + 223, has_executors=True)
 def _(s: Scenario) -> None:
-    s.bundle(send())
-    s.bundle(put(GAMMA, value=bytes(7)))
+    s.yes(s.bundle(send(DELTA)))
+    s.bundle(put(GAMMA, value=bytes(223 - 36)))
     s.advance()
-    s.deliver(ALPHA, 1)
+    s.roots(1)
+    s.deliver(DELTA, 1)
 
 
 @FEES.case("pay moves fee balance and has no leg leaf", "A27.4 A27.6")

@@ -146,10 +146,10 @@ def _(s: Scenario) -> None:
 
 @ADMISSION.case("decide_within must fit the rollups of the bundle", "A21.1 A21.2 A21.3", has_executors=True)
 def _(s: Scenario) -> None:
-    s.bundle(put(ALPHA), within=5, expect="BAD_DECIDE_WITHIN")
-    s.bundle(put(DELTA), within=4, expect="BAD_DECIDE_WITHIN")
+    s.bundle(put(ALPHA), within=6, expect="BAD_DECIDE_WITHIN")
+    s.bundle(put(DELTA), within=5, expect="BAD_DECIDE_WITHIN")
     s.bundle(put(DELTA), within=257, expect="MALFORMED")
-    s.bundle(put(DELTA), within=5, expect="PENDING")
+    s.bundle(put(DELTA), within=6, expect="PENDING")
     s.bundle(put(DELTA, "kv/b"), within=256, expect="PENDING")
 
 
@@ -162,7 +162,7 @@ def _(s: Scenario) -> None:
     s.bundle(leg(0, entries=[b"a"]), expect="UNKNOWN_ROLLUP")
     s.bundle(leg(0), put(99), expect="MALFORMED")
     s.bundle(put(99), within=1, expect="UNKNOWN_ROLLUP")
-    s.bundle(forward, within=5, expect="BAD_DECIDE_WITHIN")
+    s.bundle(forward, within=6, expect="BAD_DECIDE_WITHIN")
     s.bundle(unbalanced, forward, expect="BAD_REFERENCE")
     s.bundle(*cycle, unbalanced, expect="UNBALANCED")
     s.bundle(*cycle, undeclared=[ALPHA], expect="BAD_REFERENCE")

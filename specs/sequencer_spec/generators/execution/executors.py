@@ -25,8 +25,8 @@ def _(s: Scenario) -> None:
 
 @EXECUTOR.case("an executor times a bundle out at the same height as a validator", "A8.9")
 def _(s: Scenario) -> None:
-    s.hold(within=5, expect="TIMEOUT:delta", at=6)
-    s.advance(5)
+    s.hold(within=6, expect="TIMEOUT:delta", at=7)
+    s.advance(6)
 
 
 @EXECUTOR.case("an executor keeps its rollup's outbox and applies deliveries", "A19.4 A19.7")

@@ -23,7 +23,12 @@ def list_cases() -> Iterator[Case]:
     for name, rules, genesis, is_valid in (
         ("the network of the execution vectors is valid", "A24 A28 A11.6", make_genesis(has_executors=True), True),
         ("a fee balance of 0 is absent", "A28", make_genesis(fee_balances={ALICE: U64_MAX, CAROL: 0}), True),
-        ("fee balances above 2^64 - 1 in total are invalid", "A19.5", make_genesis(fee_balances={ALICE: U64_MAX, BOB: 1}), False),
+        (
+            "fee balances above 2^64 - 1 in total are invalid",
+            "A19.5",
+            make_genesis(fee_balances={ALICE: U64_MAX, BOB: 1}),
+            False,
+        ),
         ("a supply of 2^64 - 1 is valid", "A19.5", _add_rollup({balance(BOB): U64_MAX - 12_100}), True),
         ("a supply of 2^64 is invalid", "A19.5", _add_rollup({balance(BOB): U64_MAX - 12_099}), False),
         ("a balance that holds bytes is invalid", "A19.5", _add_rollup({balance(BOB): b"1"}), False),

@@ -49,10 +49,12 @@ def make_genesis(
     room: int | None = None,
     **parameters: Any,
 ) -> Genesis:
-    """Return a genesis at time 0 with one validator, so the grace period is 5 heights. `room` is that of A28."""
+    """Return a genesis at time 0 with one validator, so the grace period is 6 heights. `room` is that of A28."""
     rollups = tuple(rollup for rollup in ROLLUPS if has_executors or not rollup.executors)
     funds = tuple(sorted((fee_balances or {ALICE: 10**9, BOB: 10**9}).items()))
     genesis = Genesis("execution", 0, SCHEME, list_validators(1), rollups, funds, Parameters(**parameters))
     if room is None:
         return genesis
-    return replace(genesis, parameters=Parameters(max_state_bytes=Interpreter(genesis).state_bytes + room, **parameters))
+    return replace(
+        genesis, parameters=Parameters(max_state_bytes=Interpreter(genesis).state_bytes + room, **parameters)
+    )

@@ -22,7 +22,7 @@ from sequencer_spec.types.attestation import ExecutorCertificate, VerdictAttesta
 from sequencer_spec.types.commitment import ExecutionEntry
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.outcome import ItemResult, Status
-from sequencer_spec.types.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, RollupId, StateValue
+from sequencer_spec.types.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, RollupId
 
 BLOCK_INTERVAL_MS = 1_000
 DESCRIPTION = """
@@ -69,7 +69,14 @@ class Chain:
     def execute(self, items: list[bytes]) -> list[ItemResult]:
         """Execute the next block."""
         parent, height = self.header, self.header.height + 1
-        self.header = replace(parent, view=height, height=height, parent_digest=parent.digest, parent_view=parent.view, time_ms=parent.time_ms + BLOCK_INTERVAL_MS)
+        self.header = replace(
+            parent,
+            view=height,
+            height=height,
+            parent_digest=parent.digest,
+            parent_view=parent.view,
+            time_ms=parent.time_ms + BLOCK_INTERVAL_MS,
+        )
         checked = [(item, check_item(item, self.interpreter.genesis)) for item in items]
         results = self.interpreter.apply_block(BlockPosition(height, self.header.time_ms), checked)
         self.commitment = compute_commitment(self.interpreter, self.header, checked, self.commitment.digest)

@@ -76,7 +76,14 @@ def leg(
     """Return a leg with these conditions and operations."""
     conditions = tuple(step for step in steps if not isinstance(step, Operation))
     operations = tuple(step for step in steps if isinstance(step, Operation))
-    return Leg(rollup, signer, conditions, operations, None if access is None else tuple(sorted(access.items())), tuple(entries))
+    return Leg(
+        rollup,
+        signer,
+        conditions,
+        operations,
+        None if access is None else tuple(sorted(access.items())),
+        tuple(entries),
+    )
 
 
 def put(rollup: RollupId, key: str = "kv/a", value: Argument = 1) -> Leg:
@@ -198,8 +205,8 @@ class Scenario:
 
     def suspend(self, *rollups: RollupId) -> None:
         """Let a bundle time out on the rollups, and continue in the block after that."""
-        self.bundle(*map(leg, rollups), within=5, expect="TIMEOUT:*")
-        self.advance(6)
+        self.bundle(*map(leg, rollups), within=6, expect="TIMEOUT:*")
+        self.advance(7)
 
     def yes(self, bundle: Digest, rollup: RollupId = DELTA, **options: Any) -> Digest:
         """Certify a YES. The options are those of `no`."""

@@ -13,65 +13,65 @@ POOR_BOB = {ALICE: 10**9, BOB: 5000}
 
 @TIMEOUTS.case("a bundle without a verdict times out at its deadline", "A8.9 A13.1 A17.1 A17.4 A25.3")
 def _(s: Scenario) -> None:
-    s.hold(within=5, expect="TIMEOUT:delta", at=6)
-    s.advance(4)
+    s.hold(within=6, expect="TIMEOUT:delta", at=7)
+    s.advance(5)
     s.advance(restart=True)
 
 
 @TIMEOUTS.case("a verdict in the block of the deadline precedes TIMEOUT", "A8.9 A41.1")
 def _(s: Scenario) -> None:
-    accepted, refused = s.hold(within=5), s.bundle(fail(DELTA), within=5, expect="NO:*")
-    s.advance(5)
+    accepted, refused = s.hold(within=6), s.bundle(fail(DELTA), within=6, expect="NO:*")
+    s.advance(6)
     s.yes(accepted)
     s.no(refused)
 
 
 @TIMEOUTS.case("a verdict after the deadline is stale", "A8.9 A9.6")
 def _(s: Scenario) -> None:
-    bundle = s.hold(within=5, expect="TIMEOUT:delta")
-    s.advance(6)
+    bundle = s.hold(within=6, expect="TIMEOUT:delta")
+    s.advance(7)
     s.yes(bundle, expect="STALE")
 
 
 @TIMEOUTS.case("TIMEOUT lists the rollups without a verdict by id", "A8.9 A13.1 A41.1")
 def _(s: Scenario) -> None:
-    s.yes(s.bundle(put(ZETA), put(EPSILON), put(DELTA), within=5, expect="TIMEOUT:delta,zeta"), EPSILON)
-    s.advance(5)
+    s.yes(s.bundle(put(ZETA), put(EPSILON), put(DELTA), within=6, expect="TIMEOUT:delta,zeta"), EPSILON)
+    s.advance(6)
 
 
 @TIMEOUTS.case("TIMEOUT also names an embedded rollup that waits for an output", "A8.9 A13.1")
 def _(s: Scenario) -> None:
-    s.bundle(leg(DELTA, op("read", "kv/n")), put(ALPHA, value=ref(0, "value")), within=5, expect="TIMEOUT:alpha,delta")
-    s.advance(5)
+    s.bundle(leg(DELTA, op("read", "kv/n")), put(ALPHA, value=ref(0, "value")), within=6, expect="TIMEOUT:alpha,delta")
+    s.advance(6)
 
 
 @TIMEOUTS.case("at the deadline, TIMEOUT precedes the DEP of an undecided dep", "A8.9 A17.1 A17.2 A41.1")
 def _(s: Scenario) -> None:
     deps = [s.bundle(put(DELTA, key), expect="PENDING") for key in ("kv/a", "kv/b")][::-1]
-    s.bundle(put(EPSILON), deps=deps, within=5, expect="TIMEOUT:epsilon")
-    s.yes(s.bundle(put(ZETA), deps=deps, within=5, expect=f"DEP:{deps[0].hex()}", at=6), ZETA)
-    s.advance(5)
+    s.bundle(put(EPSILON), deps=deps, within=6, expect="TIMEOUT:epsilon")
+    s.yes(s.bundle(put(ZETA), deps=deps, within=6, expect=f"DEP:{deps[0].hex()}", at=7), ZETA)
+    s.advance(6)
 
 
 @TIMEOUTS.case("the DEP of a dep that times out precedes TIMEOUT", "A8.13 A8.14 A41.1")
 def _(s: Scenario) -> None:
-    s.bundle(put(EPSILON), deps=[s.hold(within=5, expect="TIMEOUT:*")], within=5, expect="DEP:*")
-    s.advance(5)
+    s.bundle(put(EPSILON), deps=[s.hold(within=6, expect="TIMEOUT:*")], within=6, expect="DEP:*")
+    s.advance(6)
 
 
 @TIMEOUTS.case("an earlier timeout lets a due bundle commit", "A8.13 A8.14")
 def _(s: Scenario) -> None:
-    first = s.bundle(put(DELTA), put(EPSILON), within=5, expect="TIMEOUT:*")
-    s.yes(s.bundle(put(DELTA), within=5, at=6), aborted=[first])
-    s.advance(5)
+    first = s.bundle(put(DELTA), put(EPSILON), within=6, expect="TIMEOUT:*")
+    s.yes(s.bundle(put(DELTA), within=6, at=7), aborted=[first])
+    s.advance(6)
 
 
 @TIMEOUTS.case("due bundles time out in log order", "A8.13")
 def _(s: Scenario) -> None:
-    s.bundle(put(EPSILON), within=6, expect="TIMEOUT:*", at=7)
+    s.bundle(put(EPSILON), within=7, expect="TIMEOUT:*", at=8)
     s.advance()
-    s.bundle(put(DELTA), within=5, expect="TIMEOUT:*", at=7)
-    s.advance(5)
+    s.bundle(put(DELTA), within=6, expect="TIMEOUT:*", at=8)
+    s.advance(6)
 
 
 @TIMEOUTS.case("an embedded bundle outlasts the timeout of its ancestor", "A8.10")
@@ -92,10 +92,10 @@ def _(s: Scenario) -> None:
 @TIMEOUTS.case("a rollup that had its assumption for less than the grace period is not suspended", "A13.1")
 def _(s: Scenario) -> None:
     first = s.bundle(put(DELTA))
-    s.bundle(put(DELTA), within=5, expect="TIMEOUT:delta")
+    s.bundle(put(DELTA), within=6, expect="TIMEOUT:delta")
     s.advance()
     s.yes(first)
-    s.advance(5)
+    s.advance(6)
     s.bundle(put(DELTA), expect="PENDING")
 
 
@@ -109,8 +109,8 @@ def _(s: Scenario) -> None:
 
 @TIMEOUTS.case("a suspension starts after the block of the timeout", "A13.2")
 def _(s: Scenario) -> None:
-    s.hold(within=5, expect="TIMEOUT:delta")
-    s.advance(5)
+    s.hold(within=6, expect="TIMEOUT:delta")
+    s.advance(6)
     s.hold("kv/b", expect="PENDING")
 
 
@@ -131,18 +131,18 @@ def _(s: Scenario) -> None:
 def _(s: Scenario) -> None:
     s.suspend(DELTA)
     s.advance()
-    s.heartbeat(6, expect="STALE")
-    s.heartbeat(8, expect="STALE")
-    s.repeat(s.heartbeat(7), expect="STALE")
+    s.heartbeat(7, expect="STALE")
+    s.heartbeat(9, expect="STALE")
+    s.repeat(s.heartbeat(8), expect="STALE")
     s.yes(s.hold())
 
 
 @TIMEOUTS.case("a later timeout moves the suspension", "A13.1 A13.4")
 def _(s: Scenario) -> None:
-    s.hold("kv/b", within=7, expect="TIMEOUT:delta")
+    s.hold("kv/b", within=8, expect="TIMEOUT:delta")
     s.suspend(DELTA)
     s.advance(2)
-    s.heartbeat(7, expect="STALE")
+    s.heartbeat(8, expect="STALE")
 
 
 @BLOCKING.case("a bundle that blocks nobody keeps its deadline and pays for ten heights", "A25.3 A25.4")
@@ -162,9 +162,9 @@ def _(s: Scenario) -> None:
 
 @BLOCKING.case("the blocking limit is at least the minimum decide_within", "A25.1", max_blocking_heights=1)
 def _(s: Scenario) -> None:
-    s.hold(expect="TIMEOUT:delta", at=6)
-    s.bundle(put(ALPHA, value=2), at=6)
-    s.advance(5)
+    s.hold(expect="TIMEOUT:delta", at=7)
+    s.bundle(put(ALPHA, value=2), at=7)
+    s.advance(6)
 
 
 @BLOCKING.case("a bundle that waits only for the blocked rollup keeps its deadline", "A25.1")
