@@ -152,6 +152,15 @@ def test_A18_replacement_drops_a_transaction_that_is_not_yet_in_the_lane() -> No
     assert (pool.mempool.contains(older.id), pool.mempool.contains(newer.id)) == (False, True)
 
 
+def test_A18_replacement_retains_the_later_transactions_of_its_payer() -> None:
+    pool = MempoolHarness()
+    first, replacement, later = make_bundle(0), make_bundle(1, label=2), make_bundle(2)
+    pool.submit(make_bundle(1, label=1), later)
+    pool.submit(replacement)
+    pool.submit(first)
+    assert pool.in_lane == [first.id, replacement.id, later.id]
+
+
 def test_A18_replacement_does_not_reserve_a_second_fee() -> None:
     pool = MempoolHarness()
     pool.accounts.fee_balances[ALICE] = 2 * FEE
