@@ -117,8 +117,8 @@ function decodeFile<T>(codec: c.Codec<T>, proof: Uint8Array): T {
   return c.deserialize(codec, proof, "proof");
 }
 
-/** Throws a VerificationError unless a quorum of the genesis validators signed the certificate. */
-export function verifyCertificate(genesis: Genesis, certificate: c.Decoded<typeof commitmentCertificate>): void {
+/** Returns the indices of the signers. Throws a VerificationError unless a quorum of the genesis validators signed. */
+export function verifyCertificate(genesis: Genesis, certificate: c.Decoded<typeof commitmentCertificate>): number[] {
   const { epoch, height, digest, signatures } = certificate;
   ensure(epoch === 0n, "the certificate is from another epoch");
   const bitmap = hexToBytes(certificate.signerBitmap);
@@ -131,6 +131,7 @@ export function verifyCertificate(genesis: Genesis, certificate: c.Decoded<typeo
   signers.forEach(({ name, publicKey }, i) => {
     ensure(verifySignature(publicKey, message, signatures[i]!), `the signature of ${name} is invalid`);
   });
+  return indices;
 }
 
 /** Verifies a chain of commitments and returns the first. */

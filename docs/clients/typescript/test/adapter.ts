@@ -1,0 +1,108 @@
+/** Answers the JSON lines of `sequencer conformance --command` with the client's own code. */
+import { createInterface } from "node:readline";
+import { bytesToHex, hexToBytes, type Hex } from "viem";
+import { bundleCodec, legDigest, requiredSigners, signBundle } from "../src/bundle.js";
+import { deserialize, type StateValue } from "../src/codec.js";
+import { clientSigningBytes, protocolSigningBytes, seedToAccount, verifySignature } from "../src/crypto.js";
+import { MalformedError, VerificationError } from "../src/errors.js";
+import { evmBinding } from "../src/evm.js";
+import { decodeGenesis } from "../src/genesis.js";
+import { merklePath, openTreeProof, rootFromPath, treeProof } from "../src/merkle.js";
+import { commitmentCertificate, openReceipt, openState, verifyCertificate } from "../src/proofs.js";
+
+/** Each file in specs/vectors describes the input and output of its handler. */
+type Handler = (input: any) => object | Promise<object>;
+
+const genesisOf = (input: { genesis: Hex }) => decodeGenesis(hexToBytes(input.genesis));
+const formatValue = (value: StateValue | null) => (value === null ? null : String(value));
+
+/** Turns a refusal into an output. Any other exception is a bug, and ends the program. */
+const verifier =
+  (verify: (input: any) => object): Handler =>
+  (input) => {
+    try {
+      return { valid: true, ...verify(input) };
+    } catch (error) {
+      if (error instanceof MalformedError || error instanceof VerificationError) return { valid: false };
+      throw error;
+    }
+  };
+
+const HANDLERS: Record<string, Handler> = {
+  async bundle_signing(input) {
+    const bundle = deserialize(bundleCodec, hexToBytes(input.bundle));
+    const { id, item } = await signBundle(bundle, input.seeds.map(seedToAccount));
+    const signing_bytes = bytesToHex(clientSigningBytes(id));
+    return {
+      leg_digests: bundle.legs.map(legDigest),
+      bundle_id: id,
+      signers: requiredSigners(bundle),
+      signing_bytes,
+      item,
+    };
+  },
+
+  async protocol_signing({ seed, chain_id, epoch, kind, number, digest }) {
+    const message = protocolSigningBytes(chain_id, BigInt(epoch), kind, BigInt(number), digest);
+    return { signing_bytes: bytesToHex(message), signature: bytesToHex(await seedToAccount(seed).sign(message)) };
+  },
+
+  signature_verification: ({ public_key, message, signature }) => ({
+    valid: verifySignature(public_key, hexToBytes(message), signature),
+  }),
+
+  evm_binding(input) {
+    const conditions = input.conditions.map((entry: any) => ({ ...entry, chainId: BigInt(entry.chain_id) }));
+    const legs = input.legs.map((leg: any) => ({
+      ...leg,
+      chainId: BigInt(leg.chain_id),
+      nonce: BigInt(leg.nonce),
+      gas: BigInt(leg.gas),
+      value: BigInt(leg.value),
+    }));
+    return { binding: evmBinding(input.chain_id, { validUntil: BigInt(input.valid_until), conditions }, legs) };
+  },
+
+  merkle_path: verifier(({ element, path }) => ({
+    root: rootFromPath(hexToBytes(element), deserialize(merklePath, hexToBytes(path))),
+  })),
+
+  tree_proof: verifier(({ key, proof }) => {
+    const { root, value } = openTreeProof(key, deserialize(treeProof, hexToBytes(proof)));
+    return { root, value: formatValue(value) };
+  }),
+
+  commitment_certificate: verifier((input) => ({
+    signers: verifyCertificate(genesisOf(input), deserialize(commitmentCertificate, hexToBytes(input.certificate))),
+  })),
+
+  receipt_proof: verifier((input) => {
+    const receipt = openReceipt(genesisOf(input), hexToBytes(input.file));
+    return {
+      height: String(receipt.height),
+      item_id: receipt.id,
+      index: receipt.index,
+      legs: receipt.legs.map(({ rollup, digest, position }) => ({ rollup, digest, index: position })),
+      status: receipt.status === "committed" ? "COMMIT" : "ABORT",
+      reason: receipt.reason,
+      decided_height: String(receipt.decidedHeight),
+    };
+  }),
+
+  state_proof: verifier((input) => {
+    const { height, resolvedHeight, namespace, key, value } = openState(genesisOf(input), hexToBytes(input.file));
+    return {
+      height: String(height),
+      resolved_height: String(resolvedHeight),
+      namespace,
+      key,
+      value: formatValue(value),
+    };
+  }),
+};
+
+for await (const line of createInterface({ input: process.stdin })) {
+  const { id, handler, input } = JSON.parse(line);
+  const run = HANDLERS[handler];
+  console.log(JSON.stringify(run ? { id, output: await run(input) } : { id, unsupported: true }));
+}
