@@ -7,6 +7,7 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -21,6 +22,10 @@ pytestmark = needs_node
 SOURCE = ROOT / "docs/clients/typescript"
 TSC = NODE_MODULES / "typescript/bin/tsc"
 ROLLUPS = "alpha:transfer,beta:amm,gamma:transfer:executors=1,blobs:data,evm-a:evm,evm-b:evm"
+HANDLERS = {
+    *("bundle_signing", "commitment_certificate", "evm_binding", "merkle_path", "protocol_signing"),
+    *("receipt_proof", "signature_verification", "state_proof", "tree_proof"),
+}
 
 
 def run_node(directory: Path, *arguments: str | Path, **environment: str) -> str:
@@ -62,6 +67,20 @@ def test_package_pins_the_versions_that_are_tested() -> None:
     manifest = json.loads((SOURCE / "package.json").read_text())
     installed = json.loads((ROOT / "package.json").read_text())["devDependencies"]
     assert {**manifest["dependencies"], **manifest["devDependencies"]}.items() <= installed.items()
+
+
+def test_adapter_passes_every_case_of_its_handlers_and_skips_the_others(package: Path) -> None:
+    result = subprocess.run(
+        [sys.executable, "-m", "sequencer", "conformance", "--json", "--command", "node dist/test/adapter.js"],
+        cwd=package,
+        capture_output=True,
+        text=True,
+        timeout=COMMAND_TIMEOUT_SECONDS,
+        check=False,
+    )
+    assert result.returncode == 0, result.stdout + result.stderr
+    counts = json.loads(result.stdout)["handlers"]
+    assert {name for name in counts if counts[name]["passed"] and not counts[name]["skipped"]} == HANDLERS
 
 
 def test_wait_ends_correctly_when_a_node_fails_or_lies(package: Path) -> None:

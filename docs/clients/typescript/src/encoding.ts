@@ -6,7 +6,6 @@ import { MalformedError } from "./errors.js";
 export type Value = bigint | string | boolean | null | Uint8Array | readonly Value[];
 
 export const MAX_U64 = 2n ** 64n - 1n;
-const MAX_ARRAY_LENGTH = 65_536;
 const MAX_TEXT_BYTES = 1024;
 const MAX_DEPTH = 32;
 
@@ -24,7 +23,8 @@ function narrowIntegers(value: Value): unknown {
 }
 
 /**
- * Decodes one value, and throws a MalformedError that names `path` unless `data` is its canonical encoding.
+ * Decodes one value, and throws a MalformedError that names `path` unless `data` is its canonical encoding. The
+ * limit on the length of an array depends on the field, so the codecs enforce it.
  *
  * The library's decoder is not used because it allocates each array at its declared length and has no depth limit. A
  * hostile node could exhaust the memory with a few kilobytes of nested array headers.
@@ -50,7 +50,7 @@ export function decode(data: Uint8Array, path = "value"): Value {
   }
 
   function array(size: number, depth: number): Value[] {
-    if (size > MAX_ARRAY_LENGTH || depth >= MAX_DEPTH) fail("has an array that is too long or too deep");
+    if (depth >= MAX_DEPTH) fail("is nested too deeply");
     const elements = [];
     while (elements.length < size) elements.push(next(depth + 1));
     return elements;

@@ -2,36 +2,43 @@
 import type { Hex } from "viem";
 import * as c from "./codec.js";
 import { hash, isPrimeOrderKey, SIGNATURE_SCHEME } from "./crypto.js";
-import { MAX_U64 } from "./encoding.js";
 
-const label = c.text(1024);
+const MAX_GENESIS_BYTES = 24 * 1024 * 1024;
+const MAX_ENTRIES = 120_000;
+
+/** The namespace of fee balances, sequence numbers and system items (A27). */
+export const SYSTEM = "system";
+
+const isDistinct = (values: unknown[]) => new Set(values).size === values.length;
+
+const label = c.pattern(/^[a-z][a-z0-9-]{0,31}$/);
+const host = c.text(128);
 const memberKey = c.refine(c.publicKey, isPrimeOrderKey, "a canonical point of the prime-order group");
-const member = { name: label, publicKey: memberKey, power: c.bigUint(1n, MAX_U64) };
-const validator = c.struct({ ...member, votesHost: label, dataHost: label, openHost: label });
+const member = { name: label, publicKey: memberKey, power: c.bigUint(1n, 2n ** 32n - 1n) };
+const validator = c.struct({ ...member, votesHost: host, dataHost: host, openHost: host });
 
-const rollup = c.refine(
-  c.struct({
-    id: c.uint(0xffff_ffff, 1),
-    name: label,
-    vm: label,
-    kind: c.pattern(/^(embedded|external)$/) as c.Codec<"embedded" | "external">,
-    state: c.ascending(c.list(c.stateEntry), (entry) => entry.key),
-    executors: c.ascending(c.list(c.struct({ name: label, publicKey: memberKey }), 16), (executor) => executor.name),
-    evmChainId: c.u64,
-    plugin: c.nullable(c.struct({ version: c.anyValue, hasTransfers: c.bool })),
-  }),
-  ({ kind, executors }) => (kind === "external") === executors.length > 0,
-  "external with executors, or embedded without",
-);
+const rollup = c.struct({
+  id: c.uint(0xffff_ffff, 1),
+  name: c.refine(label, (name) => name !== SYSTEM, `other than "${SYSTEM}"`),
+  vm: c.text(32),
+  kind: c.pattern(/^(embedded|external)$/) as c.Codec<"embedded" | "external">,
+  state: c.ascending(c.list(c.stateEntry, MAX_ENTRIES), (entry) => entry.key),
+  executors: c.ascending(c.list(c.struct({ name: label, publicKey: memberKey }), 16), (executor) => executor.name),
+  evmChainId: c.bigUint(0n, 2n ** 53n - 1n),
+  plugin: c.nullable(c.struct({ version: c.pattern(/^[A-Za-z0-9.+_-]{1,32}$/), hasTransfers: c.bool })),
+});
 
 const genesis = c.struct({
-  name: label,
+  name: c.text(64),
   timeMs: c.u64,
   signatureScheme: c.literal(SIGNATURE_SCHEME),
   validators: c.list(validator, 128, 1),
-  rollups: c.ascending(c.list(rollup), ({ id }) => id),
-  feeBalances: c.ascending(c.list(c.struct({ account: c.publicKey, amount: c.u64 })), ({ account }) => account),
-  // No parameter affects what a client builds or verifies.
+  rollups: c.ascending(c.list(rollup, 256, 1), ({ id }) => id),
+  feeBalances: c.ascending(
+    c.list(c.struct({ account: c.publicKey, amount: c.u64 }), MAX_ENTRIES),
+    ({ account }) => account,
+  ),
+  // No parameter affects what a client builds or verifies, so they are not checked.
   parameters: c.list(c.anyValue),
 });
 
@@ -43,12 +50,27 @@ export type Genesis = c.Decoded<typeof genesis> & {
   quorumPower: bigint;
 };
 
-/** Decodes the bytes of `genesis.bin` or `seq_genesis`. Throws a MalformedError if they are invalid. */
+/** Decodes the bytes of `genesis.bin` or `seq_genesis`. Throws a MalformedError if a field that a client uses is invalid. */
 export function decodeGenesis(data: Uint8Array): Genesis {
+  c.check(data.length <= MAX_GENESIS_BYTES, "genesis", "at most 24 MiB");
   const fields = c.deserialize(genesis, data, "genesis");
   const { validators, rollups } = fields;
   const keys = [...validators, ...rollups.flatMap(({ executors }) => executors)].map(({ publicKey }) => publicKey);
-  c.check(new Set(keys).size === keys.length, "genesis", "free of repeated validator and executor keys");
+  c.check(isDistinct(keys), "genesis", "free of repeated validator and executor keys");
+  c.check(isDistinct(validators.map(({ name }) => name)), "genesis.validators", "free of repeated names");
+  c.check(isDistinct(rollups.map(({ name }) => name)), "genesis.rollups", "free of repeated names");
+  c.check(
+    isDistinct(rollups.flatMap(({ evmChainId }) => evmChainId || [])),
+    "genesis.rollups",
+    "free of repeated chain ids",
+  );
+  rollups.forEach(({ kind, executors }, i) => {
+    c.check(
+      (kind === "external") === executors.length > 0,
+      `genesis.rollups[${i}]`,
+      "external exactly if it has executors",
+    );
+  });
   const committee = c.struct({ epoch: c.u64, members: c.list(c.struct({ ...member, publicKey: c.publicKey })) });
   const totalPower = validators.reduce((sum, { power }) => sum + power, 0n);
   return {
@@ -58,9 +80,6 @@ export function decodeGenesis(data: Uint8Array): Genesis {
     quorumPower: totalPower - (totalPower - 1n) / 3n,
   };
 }
-
-/** The namespace of fee balances, sequence numbers and system items (A27). */
-export const SYSTEM = "system";
 
 /** Returns the rollup with this name. The error for an unknown name refers to `path`. */
 export function getRollup({ rollups }: Genesis, name: string, path = "rollup"): Rollup {
