@@ -37,7 +37,7 @@ export interface BundleRequest {
   /** The first and last heights that may include the bundle. The window defaults to 1,000 heights. */
   validFrom: bigint;
   validUntil?: bigint;
-  /** The timeout in blocks. Defaults to 64 if the bundle touches an external rollup (A21). */
+  /** The timeout in blocks. For a bundle that touches an external rollup, it defaults to 64 or the minimum (A21). */
   decideWithin?: number;
   deps?: Hex[];
   noWait?: boolean;
@@ -64,7 +64,8 @@ export function buildBundle(genesis: Genesis, request: BundleRequest): Bundle {
     return { rollup, signer, conditions, operations, access: access && mergeAccess(access), entries };
   });
   const validUntil = request.validUntil ?? validFrom + DEFAULT_VALID_HEIGHTS;
-  const decideWithin = request.decideWithin ?? (touchesExternal ? DEFAULT_DECIDE_WITHIN : 0);
+  const decideWithin =
+    request.decideWithin ?? (touchesExternal ? Math.max(DEFAULT_DECIDE_WITHIN, genesis.minDecideWithin) : 0);
   const bundle = {
     chainId: genesis.chainId,
     payer,

@@ -47,7 +47,7 @@ const argument: c.Codec<Argument> = {
   },
 };
 
-const operation = c.struct({ name: c.name, arguments: c.list(argument, 8) });
+export const operation = c.struct({ name: c.name, arguments: c.list(argument, 8) });
 export type Operation = c.Decoded<typeof operation>;
 
 const access = c.struct({ key: c.stateKey, mode: c.enumeration({ read: 0, write: 1 }) });

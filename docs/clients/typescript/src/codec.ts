@@ -38,7 +38,6 @@ function primitive<T extends Value>(holds: (value: Value) => boolean, expected: 
   return { write: convert, read: convert };
 }
 
-export const anyValue = primitive<Value>(() => true, "a value");
 export const bool = primitive<boolean>((value) => typeof value === "boolean", "a boolean");
 export const literal = <T extends string>(only: T) => primitive<T>((value) => value === only, `"${only}"`);
 export const bigUint = (min: bigint, max: bigint) =>

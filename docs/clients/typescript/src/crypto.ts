@@ -10,6 +10,8 @@ export const SIGNATURE_SCHEME = "ed25519-libsodium-1";
 
 const TAGS = {
   GENESIS: "ssq-gene",
+  GENESIS_BLOCK: "ssq-gblk",
+  BLOCK: "ssq-blck",
   BUNDLE: "ssq-bndl",
   LEG: "ssq-leg0",
   COMMITMENT: "ssq-cmmt",

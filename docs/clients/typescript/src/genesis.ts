@@ -2,8 +2,10 @@
 import type { Hex } from "viem";
 import * as c from "./codec.js";
 import { hash, isPrimeOrderKey, SIGNATURE_SCHEME } from "./crypto.js";
+import { parameters } from "./parameters.js";
 
 const MAX_GENESIS_BYTES = 24 * 1024 * 1024;
+const LANE_MEMORY_BYTES = 64 * 1024 * 1024;
 const MAX_ENTRIES = 120_000;
 
 /** The namespace of fee balances, sequence numbers and system items (A27). */
@@ -38,8 +40,7 @@ const genesis = c.struct({
     c.list(c.struct({ account: c.publicKey, amount: c.u64 }), MAX_ENTRIES),
     ({ account }) => account,
   ),
-  // No parameter affects what a client builds or verifies, so they are not checked.
-  parameters: c.list(c.anyValue),
+  parameters,
 });
 
 export type Rollup = c.Decoded<typeof rollup>;
@@ -48,9 +49,11 @@ export type Genesis = c.Decoded<typeof genesis> & {
   validatorsHash: Hex;
   /** The least voting power of a quorum (G1). */
   quorumPower: bigint;
+  /** The shortest timeout, in blocks, of a bundle that touches an external rollup (A21). */
+  minDecideWithin: number;
 };
 
-/** Decodes the bytes of `genesis.bin` or `seq_genesis`. Throws a MalformedError if a field that a client uses is invalid. */
+/** Decodes the bytes of `genesis.bin` or `seq_genesis`. Throws a MalformedError if they are invalid. */
 export function decodeGenesis(data: Uint8Array): Genesis {
   c.check(data.length <= MAX_GENESIS_BYTES, "genesis", "at most 24 MiB");
   const fields = c.deserialize(genesis, data, "genesis");
@@ -64,20 +67,39 @@ export function decodeGenesis(data: Uint8Array): Genesis {
     "genesis.rollups",
     "free of repeated chain ids",
   );
-  rollups.forEach(({ kind, executors }, i) => {
+  rollups.forEach(({ vm, kind, executors, evmChainId }, i) => {
+    const [path, isExternal] = [`genesis.rollups[${i}]`, kind === "external"];
+    c.check(isExternal === executors.length > 0, path, "external exactly if it has executors");
     c.check(
-      (kind === "external") === executors.length > 0,
-      `genesis.rollups[${i}]`,
-      "external exactly if it has executors",
+      isExternal ? vm !== "data" && vm !== "evm" : vm !== "anvil",
+      `${path}.kind`,
+      `a kind that suits the VM ${vm}`,
+    );
+    c.check(
+      (vm === "evm" || vm === "anvil") === evmChainId > 0n,
+      `${path}.evmChainId`,
+      "set exactly for evm and anvil",
     );
   });
+  const laneBytes = validators.length * (fields.parameters.maxBatchBytes + 1024);
+  c.check(
+    laneBytes <= LANE_MEMORY_BYTES,
+    "genesis.parameters.maxBatchBytes",
+    "small enough for the number of validators",
+  );
+
   const committee = c.struct({ epoch: c.u64, members: c.list(c.struct({ ...member, publicKey: c.publicKey })) });
   const totalPower = validators.reduce((sum, { power }) => sum + power, 0n);
+  const faultyPower = (totalPower - 1n) / 3n;
+  let budget = faultyPower;
+  const powers = validators.map(({ power }) => power).sort((a, b) => Number(a - b));
+  const faultyLeaders = powers.filter((power) => (budget -= power) >= 0n).length;
   return {
     ...fields,
     chainId: hash("GENESIS", data),
     validatorsHash: hash("VALIDATORS", c.serialize(committee, { epoch: 0n, members: validators })),
-    quorumPower: totalPower - (totalPower - 1n) / 3n,
+    quorumPower: totalPower - faultyPower,
+    minDecideWithin: faultyLeaders + 5,
   };
 }
 

@@ -40,7 +40,7 @@ export const commitmentCertificate = c.struct({
 
 const chain = c.struct({ commitments: c.list(commitment, 4096, 1), certificate: commitmentCertificate });
 const position = c.struct({ namespace: c.u32, leafPath: merklePath, entryPath: merklePath });
-const outcomeLeaf = c.refine(
+export const outcomeLeaf = c.refine(
   c.struct({ id: c.digest, status: c.enumeration({ committed: 1, aborted: 2 }), reason: c.text(640) }),
   ({ status, reason }) => status === "aborted" || reason === "",
   "without a reason if it is a commit",

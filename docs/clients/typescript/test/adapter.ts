@@ -1,14 +1,22 @@
 /** Answers the JSON lines of `sequencer conformance --command` with the client's own code. */
 import { createInterface } from "node:readline";
-import { bytesToHex, hexToBytes, type Hex } from "viem";
-import { bundleCodec, legDigest, requiredSigners, signBundle } from "../src/bundle.js";
+import { bytesToHex, hexToBytes, zeroHash, type Hex } from "viem";
+import { bundleCodec, leg, legDigest, operation, requiredSigners, signBundle } from "../src/bundle.js";
 import { deserialize, type StateValue } from "../src/codec.js";
-import { clientSigningBytes, protocolSigningBytes, seedToAccount, verifySignature } from "../src/crypto.js";
+import { clientSigningBytes, hash, protocolSigningBytes, seedToAccount, verifySignature } from "../src/crypto.js";
+import { encode } from "../src/encoding.js";
 import { MalformedError, VerificationError } from "../src/errors.js";
 import { evmBinding } from "../src/evm.js";
 import { decodeGenesis } from "../src/genesis.js";
 import { merklePath, openTreeProof, rootFromPath, treeProof } from "../src/merkle.js";
-import { commitmentCertificate, openReceipt, openState, verifyCertificate } from "../src/proofs.js";
+import {
+  commitment,
+  commitmentCertificate,
+  openReceipt,
+  openState,
+  outcomeLeaf,
+  verifyCertificate,
+} from "../src/proofs.js";
 
 /** Each file in specs/vectors describes the input and output of its handler. */
 type Handler = (input: any) => object | Promise<object>;
@@ -28,7 +36,29 @@ const verifier =
     }
   };
 
+/** The objects that a client decodes. Cases with other objects are skipped. */
+const DECODERS: Record<string, (data: Uint8Array) => object> = {
+  Operation: (data) => (deserialize(operation, data), {}),
+  OutcomeLeaf: (data) => (deserialize(outcomeLeaf, data), {}),
+  Leg: (data) => ({ digest: legDigest(deserialize(leg, data)) }),
+  Commitment: (data) => (deserialize(commitment, data), { digest: hash("COMMITMENT", data) }),
+};
+
 const HANDLERS: Record<string, Handler> = {
+  object_decoding: verifier(({ type, bytes }) => DECODERS[type]!(hexToBytes(bytes))),
+
+  genesis: verifier((input) => {
+    const { chainId, timeMs, validators, validatorsHash, minDecideWithin } = genesisOf(input);
+    const cut = validators.map(() => [0n, hexToBytes(zeroHash)]);
+    const header = encode([0n, 0n, 0n, 0n, hexToBytes(hash("GENESIS_BLOCK", chainId)), timeMs, 0n, cut]);
+    return {
+      chain_id: chainId,
+      validators_hash: validatorsHash,
+      block_digest: hash("BLOCK", header),
+      min_decide_within: minDecideWithin,
+    };
+  }),
+
   async bundle_signing(input) {
     const bundle = deserialize(bundleCodec, hexToBytes(input.bundle));
     const { id, item } = await signBundle(bundle, input.seeds.map(seedToAccount));
@@ -103,6 +133,6 @@ const HANDLERS: Record<string, Handler> = {
 
 for await (const line of createInterface({ input: process.stdin })) {
   const { id, handler, input } = JSON.parse(line);
-  const run = HANDLERS[handler];
+  const run = handler === "object_decoding" && !DECODERS[input.type] ? undefined : HANDLERS[handler];
   console.log(JSON.stringify(run ? { id, output: await run(input) } : { id, unsupported: true }));
 }
