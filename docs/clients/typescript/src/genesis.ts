@@ -2,6 +2,7 @@
 import type { Hex } from "viem";
 import * as c from "./codec.js";
 import { hash, isPrimeOrderKey, SIGNATURE_SCHEME } from "./crypto.js";
+import { longestFaultyRun } from "./leaders.js";
 import { parameters } from "./parameters.js";
 
 const MAX_GENESIS_BYTES = 24 * 1024 * 1024;
@@ -89,17 +90,16 @@ export function decodeGenesis(data: Uint8Array): Genesis {
   );
 
   const committee = c.struct({ epoch: c.u64, members: c.list(c.struct({ ...member, publicKey: c.publicKey })) });
-  const totalPower = validators.reduce((sum, { power }) => sum + power, 0n);
+  const powers = validators.map(({ power }) => power);
+  const totalPower = powers.reduce((sum, power) => sum + power);
   const faultyPower = (totalPower - 1n) / 3n;
-  let budget = faultyPower;
-  const powers = validators.map(({ power }) => power).sort((a, b) => Number(a - b));
-  const faultyLeaders = powers.filter((power) => (budget -= power) >= 0n).length;
+  const chainId = hash("GENESIS", data);
   return {
     ...fields,
-    chainId: hash("GENESIS", data),
+    chainId,
     validatorsHash: hash("VALIDATORS", c.serialize(committee, { epoch: 0n, members: validators })),
     quorumPower: totalPower - faultyPower,
-    minDecideWithin: faultyLeaders + 5,
+    minDecideWithin: Math.min(longestFaultyRun(chainId, powers, faultyPower) + 5, 256),
   };
 }
 
