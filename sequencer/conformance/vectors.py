@@ -45,3 +45,8 @@ def read_vectors(directory: Path = DEFAULT_DIRECTORY) -> list[VectorFile]:
         except (OSError, msgspec.DecodeError) as error:
             raise LocalError(f"{path} is not a vector file: {error}") from None
     return files
+
+
+def from_hex(text: str) -> bytes:
+    """Return the bytes of a 0x-prefixed string in a vector."""
+    return bytes.fromhex(text.removeprefix("0x"))

@@ -7,8 +7,9 @@ from functools import partial
 from typing import Any
 
 from sequencer import light
+from sequencer.api.encoding import state_value_to_json, to_hex
 from sequencer.codec import decode, encode
-from sequencer.conformance.vectors import Json
+from sequencer.conformance.vectors import Json, from_hex
 from sequencer.crypto.merkle import compute_root
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.errors import DecodeError, PeerError, VerificationError
@@ -30,30 +31,17 @@ from sequencer.types.item import CheckedItem, SignedBundle, check_item, compute_
 from sequencer.types.leaves import MerklePath, decode_leg_leaf
 from sequencer.types.outcome import OutcomeLeaf, Rejection
 from sequencer.types.peer_messages import Channel, decode_message
-from sequencer.types.primitives import StateValue
 from sequencer.types.proofs import ListProof
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from sequencer.types.vote import Certificate
 
 
-def _to_hex(data: bytes) -> str:
-    return "0x" + data.hex()
-
-
-def _from_hex(text: str) -> bytes:
-    return bytes.fromhex(text[2:])
-
-
 def _read(given: Json, field: str, schema: object) -> Any:
-    return decode(_from_hex(given[field]), schema, field)
+    return decode(from_hex(given[field]), schema, field)
 
 
 def _read_genesis(given: Json) -> Genesis:
-    return Genesis.from_bytes(_from_hex(given["genesis"]))
-
-
-def _format_value(value: StateValue | None) -> Json:
-    return _to_hex(value) if isinstance(value, bytes) else value and str(value)
+    return Genesis.from_bytes(from_hex(given["genesis"]))
 
 
 def _report_validity(describe: Callable[[Json], Json], given: Json) -> Json:
@@ -65,14 +53,14 @@ def _report_validity(describe: Callable[[Json], Json], given: Json) -> Json:
 
 def _sign_bundle(given: Json) -> Json:
     bundle: Bundle = _read(given, "bundle", Bundle)
-    signers = {signer.public_key: signer for signer in map(Ed25519Signer, map(_from_hex, given["seeds"]))}
+    signers = {signer.public_key: signer for signer in map(Ed25519Signer, map(from_hex, given["seeds"]))}
     signed = SignedBundle(bundle, tuple(signers[key].sign(bundle.signing_bytes) for key in bundle.signers))
     return {
-        "leg_digests": [_to_hex(leg.digest) for leg in bundle.legs],
-        "bundle_id": _to_hex(bundle.id),
-        "signers": [_to_hex(key) for key in bundle.signers],
-        "signing_bytes": _to_hex(bundle.signing_bytes),
-        "item": _to_hex(signed.item_bytes),
+        "leg_digests": [to_hex(leg.digest) for leg in bundle.legs],
+        "bundle_id": to_hex(bundle.id),
+        "signers": [to_hex(key) for key in bundle.signers],
+        "signing_bytes": to_hex(bundle.signing_bytes),
+        "item": to_hex(signed.item_bytes),
     }
 
 
@@ -81,37 +69,35 @@ def _compute_binding(given: Json) -> Json:
         EvmCondition(
             each["chain_id"],
             EvmConditionKind(each["kind"]),
-            *(_from_hex(each[key]) for key in ("value", "address", "slot")),
+            *(from_hex(each[key]) for key in ("value", "address", "slot")),
         )
         for each in given["conditions"]
     ]
     legs = [
         Transaction(
             chain_id=leg["chain_id"],
-            sender=_from_hex(leg["from"]),
+            sender=from_hex(leg["from"]),
             nonce=int(leg["nonce"]),
             gas=int(leg["gas"]),
-            to=_from_hex(leg["to"]),
+            to=from_hex(leg["to"]),
             value=int(leg["value"]),
-            data=_from_hex(leg["data"]),
+            data=from_hex(leg["data"]),
         )
         for leg in given["legs"]
     ]
-    binding = compute_binding(
-        _from_hex(given["chain_id"]), int(given["valid_until"]), hash_conditions(conditions), legs
-    )
-    return {"binding": _to_hex(binding)}
+    binding = compute_binding(from_hex(given["chain_id"]), int(given["valid_until"]), hash_conditions(conditions), legs)
+    return {"binding": to_hex(binding)}
 
 
 def _sign_digest(given: Json) -> Json:
-    fields = (int(given["epoch"]), SignatureKind(given["kind"]), int(given["number"]), _from_hex(given["digest"]))
-    message = compute_signing_bytes(_from_hex(given["chain_id"]), *fields)
-    signature = Ed25519Signer(_from_hex(given["seed"])).sign(message)
-    return {"signing_bytes": _to_hex(message), "signature": _to_hex(signature)}
+    fields = (int(given["epoch"]), SignatureKind(given["kind"]), int(given["number"]), from_hex(given["digest"]))
+    message = compute_signing_bytes(from_hex(given["chain_id"]), *fields)
+    signature = Ed25519Signer(from_hex(given["seed"])).sign(message)
+    return {"signing_bytes": to_hex(message), "signature": to_hex(signature)}
 
 
 def _verify_signature(given: Json) -> Json:
-    return {"valid": verify_ed25519(*(_from_hex(given[key]) for key in ("public_key", "message", "signature")))}
+    return {"valid": verify_ed25519(*(from_hex(given[key]) for key in ("public_key", "message", "signature")))}
 
 
 def _verify_certificate(schema: object, given: Json) -> Json:
@@ -121,34 +107,37 @@ def _verify_certificate(schema: object, given: Json) -> Json:
 
 
 def _build_list(given: Json) -> Json:
-    elements = tuple(map(_from_hex, given["elements"]))
-    paths = [_to_hex(encode(MerklePath.build(elements, index))) for index in range(len(elements))]
-    return {"root": _to_hex(compute_root(elements)), "paths": paths}
+    elements = tuple(map(from_hex, given["elements"]))
+    paths = [to_hex(encode(MerklePath.build(elements, index))) for index in range(len(elements))]
+    return {"root": to_hex(compute_root(elements)), "paths": paths}
 
 
 def _follow_path(given: Json) -> Json:
-    root = _read(given, "path", MerklePath).compute_root(_from_hex(given["element"]))
-    return {"valid": False} if root is None else {"root": _to_hex(root)}
+    root = _read(given, "path", MerklePath).compute_root(from_hex(given["element"]))
+    return {"valid": False} if root is None else {"root": to_hex(root)}
 
 
 def _build_tree(given: Json) -> Json:
     tree = build_tree(
-        (key, _from_hex(text) if text.startswith("0x") else int(text)) for key, text in given["state"].items()
+        (key, from_hex(text) if text.startswith("0x") else int(text)) for key, text in given["state"].items()
     )
-    return {"root": _to_hex(tree.root), "proof": _to_hex(encode(prove(tree, given["key"])))}
+    return {"root": to_hex(tree.root), "proof": to_hex(encode(prove(tree, given["key"])))}
 
 
 def _follow_tree_proof(given: Json) -> Json:
     proof: TreeProof = _read(given, "proof", TreeProof)
-    return {"root": _to_hex(proof.compute_root(given["key"])), "value": _format_value(proof.get_value(given["key"]))}
+    return {
+        "root": to_hex(proof.compute_root(given["key"])),
+        "value": state_value_to_json(proof.get_value(given["key"])),
+    }
 
 
 def _verify_file(verify: Callable[..., light.VerifiedFile], given: Json) -> Json:
-    match proven := verify(_from_hex(given["file"]), _read_genesis(given), verify_ed25519):
+    match proven := verify(from_hex(given["file"]), _read_genesis(given), verify_ed25519):
         case light.VerifiedCertificate():
-            return {"attestation_digest": _to_hex(proven.attestation.digest), "executors": list(proven.executors)}
+            return {"attestation_digest": to_hex(proven.attestation.digest), "executors": list(proven.executors)}
         case light.EvidenceSummary():
-            return {"evidence_id": _to_hex(proven.evidence_id), "rule": proven.rule, "signer": proven.signer}
+            return {"evidence_id": to_hex(proven.evidence_id), "rule": proven.rule, "signer": proven.signer}
         case light.VerifiedInclusion():
             facts = _describe_position(proven.item_id, proven)
         case light.VerifiedReceipt():
@@ -159,23 +148,23 @@ def _verify_file(verify: Callable[..., light.VerifiedFile], given: Json) -> Json
                 "decided_height": str(proven.decided_height),
             }
         case light.VerifiedList():
-            facts = {"namespace": proven.namespace, "leaves": [_to_hex(leaf) for leaf in proven.leaves]}
+            facts = {"namespace": proven.namespace, "leaves": [to_hex(leaf) for leaf in proven.leaves]}
         case light.VerifiedAbsence():
             facts = {"namespaces": list(proven.namespaces)}
         case light.VerifiedState():
-            facts = {"namespace": proven.namespace, "key": proven.key, "value": _format_value(proven.value)}
+            facts = {"namespace": proven.namespace, "key": proven.key, "value": state_value_to_json(proven.value)}
             facts["resolved_height"] = str(proven.resolved_height)
         case light.VerifiedMessage():
-            facts = {"message_id": _to_hex(proven.message.id)}
+            facts = {"message_id": to_hex(proven.message.id)}
     return {"height": str(proven.height), **facts}
 
 
 def _describe_position(item_id: bytes, proven: light.VerifiedInclusion | light.VerifiedReceipt) -> Json:
     legs = [
-        {"rollup": rollup, "digest": _to_hex(digest), "index": index}
+        {"rollup": rollup, "digest": to_hex(digest), "index": index}
         for rollup, digest, index in zip(proven.rollups, proven.leg_digests, proven.leg_positions, strict=True)
     ]
-    return {"item_id": _to_hex(item_id), "index": proven.index, "legs": legs}
+    return {"item_id": to_hex(item_id), "index": proven.index, "legs": legs}
 
 
 def _verify_data(given: Json) -> Json:
@@ -183,7 +172,7 @@ def _verify_data(given: Json) -> Json:
         _read(given, "proof", DataProof), given["rollup"], _read(given, "commitment", Commitment)
     )
     published = [
-        {"bundle_id": _to_hex(each.bundle_id), "leg": each.leg_index, "entries": [*map(_to_hex, each.entries)]}
+        {"bundle_id": to_hex(each.bundle_id), "leg": each.leg_index, "entries": [*map(to_hex, each.entries)]}
         for each in publications
     ]
     return {"published": published}
@@ -191,36 +180,36 @@ def _verify_data(given: Json) -> Json:
 
 def _decode_object(given: Json) -> Json:
     value = _read(given, "bytes", _TYPES[given["type"]])
-    return {"digest": _to_hex(value.digest)} if hasattr(value, "digest") else {}
+    return {"digest": to_hex(value.digest)} if hasattr(value, "digest") else {}
 
 
 def _read_payload(given: Json) -> Json:
-    payload = _from_hex(given["payload"])
-    return {"payload_hash": _to_hex(compute_payload_hash(payload)), "items": [*map(_to_hex, decode_payload(payload))]}
+    payload = from_hex(given["payload"])
+    return {"payload_hash": to_hex(compute_payload_hash(payload)), "items": [*map(to_hex, decode_payload(payload))]}
 
 
 def _describe_genesis(given: Json) -> Json:
     genesis = _read_genesis(given)
     return {
-        "chain_id": _to_hex(genesis.chain_id),
-        "validators_hash": _to_hex(genesis.committee.digest),
-        "block_digest": _to_hex(genesis.header.digest),
+        "chain_id": to_hex(genesis.chain_id),
+        "validators_hash": to_hex(genesis.committee.digest),
+        "block_digest": to_hex(genesis.header.digest),
         "min_decide_within": genesis.item_rules.min_decide_within,
     }
 
 
 def _decode_message(given: Json) -> Json:
-    return {"message": type(decode_message(_from_hex(given["bytes"]), Channel(given["channel"]))).__name__}
+    return {"message": type(decode_message(from_hex(given["bytes"]), Channel(given["channel"]))).__name__}
 
 
 def _check_item(given: Json) -> Json:
-    item = _from_hex(given["item"])
+    item = from_hex(given["item"])
     checked = check_item(item, _read_genesis(given).item_rules, verify_ed25519)
     return {
         "reason": checked.reason.value if isinstance(checked, Rejection) else None,
         "kind": int(get_item_kind(checked)),
-        "item_id": _to_hex(compute_item_id(item, checked)),
-        "legs": [{"rollup": rollup, "digest": _to_hex(digest)} for rollup, digest in _list_legs(checked)],
+        "item_id": to_hex(compute_item_id(item, checked)),
+        "legs": [{"rollup": rollup, "digest": to_hex(digest)} for rollup, digest in _list_legs(checked)],
     }
 
 

@@ -20,11 +20,13 @@ from sequencer.types.peer_messages import (
     PROTOCOL_VERSION,
     Batches,
     BlockHeaders,
+    Channel,
     GetCertificates,
     Have,
     HaveEntry,
     Hello,
     PeerMessage,
+    get_channel,
 )
 from sequencer.types.primitives import Digest
 from sequencer.types.recovery import RecordKind
@@ -221,6 +223,14 @@ def test_invalid_message_bans_its_sender_and_changes_nothing_else(name: str, mes
         cluster.run(1_200)
     assert [type(effect) for effect in effects] == [out.BanPeer], name
     assert [step for step in disturbed.steps if step.effects != effects] == control.steps
+
+
+def test_F5_hello_is_the_first_message_on_the_votes_channel() -> None:
+    cluster = ReplicaCluster()
+    cluster.run(1_200)
+    cluster.handle(0, events.PeerDisconnected(1))
+    sent = [effect.message for effect in cluster.handle(0, events.PeerConnected(1)) if isinstance(effect, out.Send)]
+    assert isinstance(next(message for message in sent if get_channel(message) is Channel.VOTES), Hello)
 
 
 def test_invalid_message_is_counted_and_the_ban_has_a_reason() -> None:

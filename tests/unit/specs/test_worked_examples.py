@@ -1,42 +1,38 @@
-"""The code reproduces the test vectors in specs/objects.md. Changing a vector changes the protocol."""
+"""The executable specification reproduces the worked examples of specs/objects.md.
+
+The conformance vectors in turn compare the node with the executable specification.
+"""
 
 from __future__ import annotations
 
 import re
 from dataclasses import replace
 
-from sequencer.codec import encode
-from sequencer.crypto.merkle import compute_root
-from sequencer.crypto.signatures import Ed25519Signer
-from sequencer.state.state_tree import build_tree
-from sequencer.state.tree_proof import prove
-from sequencer.types.attestation import (
+from sequencer_spec.encoding import encode
+from sequencer_spec.generators.samples import fill
+from sequencer_spec.merkle import MerklePath, compute_root
+from sequencer_spec.signatures import (
+    SignatureKind,
+    compute_client_signing_bytes,
+    compute_signing_bytes,
+    encode_signers,
+    get_public_key,
+    sign,
+)
+from sequencer_spec.state_tree import TreeProof, compute_state_root
+from sequencer_spec.types.attestation import (
     Verdict,
     VerdictAttestation,
     compute_assumption,
     compute_attestation_signing_bytes,
 )
-from sequencer.types.block import BlockHeader
-from sequencer.types.bundle import AtLeast, Bundle, Leg, Operation
-from sequencer.types.commitment import Commitment
-from sequencer.types.leaves import MerklePath
-from sequencer.types.outcome import Status
-from sequencer.types.primitives import Tip
-from sequencer.types.signing import (
-    SIGNING_BYTES,
-    SignatureKind,
-    compute_client_signing_bytes,
-    compute_signing_bytes,
-    encode_signers,
-)
+from sequencer_spec.types.block import BlockHeader, Tip
+from sequencer_spec.types.bundle import AtLeast, Bundle, Leg, Operation
+from sequencer_spec.types.commitment import Commitment
+from sequencer_spec.types.outcome import Status
 from tests.unit.specs.markdown import get_section, read_document, read_hex, read_tables
 
 OBJECTS = read_document("specs/objects.md")
-
-
-def fill(byte: int) -> bytes:
-    """Return the byte repeated 32 times."""
-    return bytes([byte]) * 32
 
 
 BUNDLE = Bundle(
@@ -62,7 +58,7 @@ BUNDLE = Bundle(
 
 def test_G2_signing_bytes_match_the_worked_example() -> None:
     signed = compute_signing_bytes(fill(0x11), 0, SignatureKind.NOTARIZE, 7, fill(0x22))
-    assert (len(signed), signed) == (SIGNING_BYTES, read_hex(OBJECTS, "signing-bytes"))
+    assert signed == read_hex(OBJECTS, "signing-bytes")
 
 
 def test_A1_client_signing_bytes_match_the_worked_example() -> None:
@@ -101,11 +97,11 @@ def test_merkle_path_matches_the_worked_example() -> None:
 
 
 def test_signed_item_matches_the_worked_example() -> None:
-    signer = Ed25519Signer(fill(0x66))
-    leg = replace(BUNDLE.legs[0], signer=signer.public_key)
-    bundle = replace(BUNDLE, payer=signer.public_key, legs=(leg,))
-    item = encode((1, bundle, (signer.sign(compute_client_signing_bytes(bundle.id)),)))
-    assert [signer.public_key, bundle.id, item] == [
+    payer = get_public_key(fill(0x66))
+    leg = replace(BUNDLE.legs[0], signer=payer)
+    bundle = replace(BUNDLE, payer=payer, legs=(leg,))
+    item = encode((1, bundle, (sign(fill(0x66), compute_client_signing_bytes(bundle.id)),)))
+    assert [payer, bundle.id, item] == [
         read_hex(OBJECTS, "item-payer"),
         read_hex(OBJECTS, "item-bundle-id"),
         read_hex(OBJECTS, "item"),
@@ -136,15 +132,15 @@ def test_A9_attestation_matches_the_worked_example() -> None:
 
 def test_state_root_of_one_bucket_matches_the_worked_example() -> None:
     entries = (("kv/color", b"blue"), ("kv/n", 7))
-    assert [encode(entries), build_tree(entries).root] == [
+    assert [encode(entries), compute_state_root(dict(entries))] == [
         read_hex(OBJECTS, "state-bucket"),
         read_hex(OBJECTS, "state-root"),
     ]
 
 
 def test_tree_proof_matches_the_worked_example() -> None:
-    tree = build_tree([(f"kv/{number}", number + 1) for number in range(9)])
-    assert [encode(prove(tree, "kv/0")), tree.root] == [
+    state = {f"kv/{number}": number + 1 for number in range(9)}
+    assert [encode(TreeProof.build(state, "kv/0")), compute_state_root(state)] == [
         read_hex(OBJECTS, "tree-proof"),
         read_hex(OBJECTS, "state-root-of-nine"),
     ]

@@ -1,0 +1,250 @@
+"""Admission, outcomes, the gas budget and block sealing on embedded EVM rollups (evm.md, A31-A34).
+
+The EVM itself is specified by ethereum/execution-specs. This module therefore runs only transfers to accounts without
+code, which spend exactly their intrinsic gas and cannot revert.
+"""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import rlp
+from eth_hash.auto import keccak
+from trie.hexary import HexaryTrie
+
+from sequencer_spec.ethereum import BASE_FEE, MAX_ITEM_GAS, EvmCondition, Transaction
+from sequencer_spec.state_tree import compute_state_root
+from sequencer_spec.types.genesis import EVM_VM, Genesis, Rollup
+from sequencer_spec.types.item import EvmBundle
+from sequencer_spec.types.outcome import Reason, Status
+from sequencer_spec.types.primitives import Digest, RollupId, StateValue
+
+COINBASE = bytes(20)
+EMPTY_CODE_HASH = keccak(b"")
+
+
+class Account(NamedTuple):
+    """An Ethereum account. The defaults describe an empty one."""
+
+    nonce: int = 0
+    balance: int = 0
+    code_hash: Digest = EMPTY_CODE_HASH
+
+    def to_bytes(self) -> bytes:
+        return self.nonce.to_bytes(8) + self.balance.to_bytes(32) + self.code_hash
+
+
+def compute_trie_root(values: Iterable[bytes]) -> Digest:
+    """Return the root of Ethereum's Patricia trie over a list."""
+    trie = HexaryTrie({})
+    for index, value in enumerate(values):
+        trie[rlp.encode(index)] = value
+    return bytes(trie.root_hash)
+
+
+class Header(NamedTuple):
+    """A Cancun header, with the constant fields of A33 as defaults."""
+
+    parent_hash: Digest = bytes(32)
+    uncles_hash: Digest = keccak(rlp.encode([]))
+    coinbase: bytes = COINBASE
+    state_root: Digest = bytes(32)
+    transactions_root: Digest = compute_trie_root([])
+    receipts_root: Digest = compute_trie_root([])
+    logs_bloom: bytes = bytes(256)
+    difficulty: int = 0
+    number: int = 0
+    gas_limit: int = 0
+    gas_used: int = 0
+    timestamp: int = 0
+    extra_data: bytes = b""
+    prev_randao: bytes = bytes(32)
+    nonce: bytes = bytes(8)
+    base_fee: int = BASE_FEE
+    withdrawals_root: Digest = compute_trie_root([])
+    blob_gas_used: int = 0
+    excess_blob_gas: int = 0
+    parent_beacon_root: Digest = bytes(32)
+
+    @property
+    def hash(self) -> Digest:
+        return keccak(rlp.encode(self))
+
+
+@dataclass(frozen=True)
+class SealedBlock:
+    """A header, and each transaction with whether it succeeded."""
+
+    header: Header
+    transactions: tuple[tuple[Transaction, bool], ...]
+
+
+class EvmRollup:
+    """The state of one rollup, and the transactions of the block that it will seal next."""
+
+    def __init__(self, rollup: Rollup, genesis: Genesis) -> None:
+        self.name = rollup.name
+        self.state: dict[str, StateValue] = dict(rollup.state)
+        self.included: list[tuple[Transaction, bool]] = []
+        self.gas_limit = genesis.parameters.evm_gas_burst + MAX_ITEM_GAS
+        extra_data = genesis.chain_id[:24] + rollup.chain_id.to_bytes(8)
+        self._append(Header(timestamp=genesis.time_ms // 1_000, extra_data=extra_data))
+
+    def read(self, key: str) -> bytes:
+        value = self.state.get(key)
+        return value if isinstance(value, bytes) else b""
+
+    def get_account(self, address: bytes) -> Account:
+        value = self.read(f"a/{address.hex()}")
+        return Account(int.from_bytes(value[:8]), int.from_bytes(value[8:40]), value[40:]) if value else Account()
+
+    def credit(self, address: bytes, wei: int, nonces: int = 0) -> None:
+        """Add to an account's balance and nonce. An empty account has no key."""
+        key, old = f"a/{address.hex()}", self.get_account(address)
+        account = Account(old.nonce + nonces, old.balance + wei, old.code_hash)
+        self.state[key] = account.to_bytes()
+        if account == Account():
+            del self.state[key]
+
+    def charge(self, leg: Transaction) -> None:
+        """Consume the nonce, burn the base fee and pay the priority fee (A32)."""
+        priority_fee = min(leg.priority_fee, leg.max_fee - BASE_FEE)
+        self.credit(leg.sender, -leg.intrinsic_gas * (BASE_FEE + priority_fee), nonces=1)
+        self.credit(COINBASE, leg.intrinsic_gas * priority_fee)
+
+    def transfer(self, leg: Transaction) -> None:
+        """Run a leg whose sender can afford it."""
+        if int.from_bytes(leg.to) <= 0x0A or self.get_account(leg.to).code_hash != EMPTY_CODE_HASH:
+            raise NotImplementedError("the transaction needs an EVM interpreter")
+        self.charge(leg)
+        self.credit(leg.sender, -leg.value)
+        self.credit(leg.to, leg.value)
+
+    def holds(self, condition: EvmCondition, timestamp: int) -> bool:
+        """Evaluate a condition for the block that the rollup would seal at this height (A31)."""
+        value, number, account = (
+            int.from_bytes(condition.value),
+            self.head.number + 1,
+            self.get_account(condition.address),
+        )
+        return {
+            1: number >= value,
+            2: number <= value,
+            3: timestamp >= value,
+            4: timestamp <= value,
+            5: int.from_bytes(self.read(f"s/{condition.address.hex()}/{condition.slot.hex()}")) == value,
+            6: account.balance == value,
+            7: account.nonce == value,
+            8: account.code_hash == condition.value,
+        }[condition.kind]
+
+    def seal(self, timestamp: int) -> SealedBlock | None:
+        """Seal a block if there are transactions or the previous block is 2 s old (A33)."""
+        included, self.included = tuple(self.included), []
+        if not included and timestamp < self.head.timestamp + 2:
+            return None
+        receipts, gas_used = [], 0
+        for leg, is_success in included:
+            gas_used += leg.intrinsic_gas
+            prefix = bytes([leg.type]) if leg.type else b""
+            receipts.append(prefix + rlp.encode([int(is_success), gas_used, bytes(256), []]))
+        header = Header(
+            parent_hash=self.head.hash,
+            transactions_root=compute_trie_root(leg.raw for leg, _ in included),
+            receipts_root=compute_trie_root(receipts),
+            number=self.head.number + 1,
+            gas_used=gas_used,
+            timestamp=timestamp,
+        )
+        self._append(header)
+        return SealedBlock(self.head, included)
+
+    def _append(self, header: Header) -> None:
+        self.head = header._replace(state_root=compute_state_root(self.state), gas_limit=self.gas_limit)
+        self.state["head"] = rlp.encode(self.head)
+        self.state[f"h/{self.head.number % 256}"] = self.head.hash
+
+
+def _measure(state: Iterable[tuple[str, StateValue]]) -> int:
+    """Return the size of state entries (A28)."""
+    return sum(32 + len(key) + (len(value) if isinstance(value, bytes) else 0) for key, value in state)
+
+
+class EvmNetwork:
+    """A network that has only embedded EVM rollups and no fee balances."""
+
+    def __init__(self, genesis: Genesis) -> None:
+        self.parameters = genesis.parameters
+        self.rollups = {each.id: EvmRollup(each, genesis) for each in genesis.rollups if each.vm == EVM_VM}
+        self.rollups_by_chain = {each.chain_id: self.rollups[each.id] for each in genesis.rollups}
+        self.system = {
+            "gas/debt": 0,
+            "gas/time": 0,
+            "state_bytes": sum(_measure(each.state) for each in genesis.rollups),
+        }
+
+    def execute(self, item: EvmBundle, time_ms: int) -> tuple[Status, str]:
+        """Return the status and reason of an item that has passed the stateless checks."""
+        legs = [(self.rollups[rollup], leg) for rollup, leg in zip(item.rollups, item.transactions, strict=True)]
+        refill = self.parameters.evm_gas_per_second * (time_ms - self.system["gas/time"]) // 1_000
+        debt = max(0, self.system["gas/debt"] - refill)
+        if refusal := self._check_admission(item, legs, time_ms // 1_000, debt):
+            return Status.INADMISSIBLE, refusal.value
+        size, before = self._measure(), {rollup: dict(rollup.state) for rollup, _ in legs}
+        reason = self._find_false_condition(item, time_ms // 1_000) or self._run(legs)
+        growth = self._measure() - size
+        if not reason and growth > 0 and self.system["state_bytes"] + growth > self.parameters.max_state_bytes:
+            reason = Reason.STATE_FULL.value
+        if reason:
+            for rollup, state in before.items():
+                rollup.state = state
+            for rollup, leg in legs:
+                rollup.charge(leg)
+        for rollup, leg in legs:
+            rollup.included.append((leg, not reason))
+        self.system["state_bytes"] += self._measure() - size
+        self.system["gas/debt"] = debt + sum(leg.intrinsic_gas for leg in item.transactions)
+        self.system["gas/time"] = time_ms
+        return Status.ABORT if reason else Status.COMMIT, reason
+
+    def end_block(self, time_ms: int) -> dict[RollupId, SealedBlock]:
+        """Return the blocks that the rollups seal after the items of a height."""
+        return {key: block for key, rollup in self.rollups.items() if (block := rollup.seal(time_ms // 1_000))}
+
+    def _measure(self) -> int:
+        return sum(_measure(rollup.state.items()) for rollup in self.rollups.values())
+
+    def _check_admission(
+        self, item: EvmBundle, legs: Sequence[tuple[EvmRollup, Transaction]], timestamp: int, debt: int
+    ) -> Reason | None:
+        """A31."""
+        is_plain = item.terms.valid_until == 0
+        if not is_plain and item.terms.valid_until < timestamp:
+            return Reason.EXPIRED
+        for index, (rollup, leg) in enumerate(legs):
+            account = rollup.get_account(leg.sender)
+            own = [each for other, each in legs[: index + 1] if other is rollup and each.sender == leg.sender]
+            if own[0].nonce != account.nonce:
+                return Reason.SEQUENCE_USED if own[0].nonce < account.nonce else Reason.SEQUENCE_GAP
+            if account.code_hash != EMPTY_CODE_HASH:
+                return Reason.BAD_SIGNATURE
+            if account.balance < sum(each.gas * each.max_fee for each in own) + (leg.value if is_plain else 0):
+                return Reason.UNFUNDED
+        if is_plain and self._find_false_condition(item, timestamp):
+            return Reason.CONDITION_FAILED
+        return Reason.GAS_FULL if debt >= self.parameters.evm_gas_burst else None
+
+    def _find_false_condition(self, item: EvmBundle, timestamp: int) -> str:
+        for index, condition in enumerate(item.terms.conditions):
+            rollup = self.rollups_by_chain[condition.chain_id]
+            if not rollup.holds(condition, timestamp):
+                return f"NO:{rollup.name}:CONDITION@conditions[{index}]"
+        return ""
+
+    def _run(self, legs: Sequence[tuple[EvmRollup, Transaction]]) -> str:
+        """Run the legs in order, and return the reason of the first failure if there is one (A32)."""
+        for index, (rollup, leg) in enumerate(legs):
+            if rollup.get_account(leg.sender).balance < leg.gas * leg.max_fee + leg.value:
+                return f"NO:{rollup.name}:INSUFFICIENT@legs[{index}]"
+            rollup.transfer(leg)
+        return ""

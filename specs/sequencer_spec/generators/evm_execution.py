@@ -1,0 +1,240 @@
+"""Vectors for ether transfers on embedded EVM rollups (A31-A34)."""
+
+from dataclasses import replace
+from typing import Any
+
+from eth_hash.auto import keccak
+
+from sequencer_spec.encoding import convert, decode_value
+from sequencer_spec.ethereum import BASE_FEE, EvmCondition, EvmTerms, Transaction
+from sequencer_spec.evm_execution import EMPTY_CODE_HASH, Account, EvmNetwork, EvmRollup, SealedBlock
+from sequencer_spec.generators import samples
+from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.samples import fill, make_transaction, to_wire
+from sequencer_spec.item_checks import check_transactions
+from sequencer_spec.types.genesis import EVM_VM, Genesis
+from sequencer_spec.types.parameters import Parameters
+
+ETHER = 10**18
+START = samples.GENESIS.time_ms // 1_000
+ALICE, BOB, CAROL = (make_transaction(name).sender for name in ("alice", "bob", "carol"))
+BOBS_BALANCE = 50_000 * BASE_FEE
+"""Enough for the gas limit of one transfer, but not for its value."""
+ACCOUNT_BYTES = 146
+
+
+def _run(given: Json) -> Json:
+    genesis = samples.read_genesis(given)
+    network, reports = EvmNetwork(genesis), []
+    for block in given["blocks"]:
+        time_ms, results = int(block["time_ms"]), []
+        for item in block["items"]:
+            _, terms, raws = decode_value(from_hex(item))
+            status, reason = network.execute(
+                check_transactions(raws, convert(terms, EvmTerms), genesis, EVM_VM), time_ms
+            )
+            results.append({"status": status.name, "reason": reason})
+        sealed = [_describe_block(key, network.rollups[key], each) for key, each in network.end_block(time_ms).items()]
+        system = {key: str(value) for key, value in network.system.items()}
+        reports.append({"results": results, "system": system, "sealed": sealed})
+    return {"blocks": reports}
+
+
+def _describe_block(key: int, rollup: EvmRollup, block: SealedBlock) -> Json:
+    addresses = sorted(from_hex(key[2:]) for key in rollup.state if key.startswith("a/"))
+    return {
+        "rollup": key,
+        "number": block.header.number,
+        "receipts": [
+            {"status": int(is_success), "gas_used": leg.intrinsic_gas} for leg, is_success in block.transactions
+        ],
+        "accounts": {to_hex(each): [str(number) for number in rollup.get_account(each)[:2]] for each in addresses},
+        "header_state_root": to_hex(block.header.state_root),
+        "receipt_root": to_hex(block.header.hash),
+    }
+
+
+def _make_genesis(**parameters: Any) -> Genesis:
+    """Return two rollups on which Alice is rich, Bob is poor, and Carol has code and storage."""
+    code = b"\0"
+    accounts = {ALICE: Account(0, ETHER), BOB: Account(0, BOBS_BALANCE), CAROL: Account(1, ETHER, keccak(code))}
+    state = {f"a/{address.hex()}": account.to_bytes() for address, account in accounts.items()}
+    state |= {f"c/{keccak(code).hex()}/0": code, f"s/{CAROL.hex()}/{fill(1).hex()}": b"\7"}
+    rollups = [
+        replace(each, state=tuple(sorted(state.items()))) for each in samples.GENESIS.rollups if each.vm == EVM_VM
+    ]
+    validators = samples.list_validators(1)
+    return replace(samples.GENESIS, validators=validators, rollups=tuple(rollups), parameters=Parameters(**parameters))
+
+
+def _send(leg: Transaction, *conditions: EvmCondition) -> tuple[EvmTerms, list[Transaction]]:
+    return EvmTerms(0, conditions), [leg]
+
+
+def _bundle(*legs: Transaction, until: int = START + 60, **terms: Any) -> tuple[EvmTerms, list[Transaction]]:
+    return EvmTerms(until, **terms), list(legs)
+
+
+def _make_case(name: str, rules: str, statuses: str, blocks: dict[int, list[Any]], **parameters: Any) -> Case:
+    """Return a case whose blocks are keyed by their milliseconds since genesis.
+
+    `statuses` has the first letter of each item's status, and guards against a case that misses its point.
+    """
+    genesis = _make_genesis(**parameters)
+
+    def sign(terms: EvmTerms, legs: list[Transaction]) -> str:
+        signed = (
+            samples.bind(terms, *legs, chain_id=genesis.chain_id)
+            if terms.valid_until
+            else map(samples.sign_as_sender, legs)
+        )
+        return to_wire((7, terms, [leg.raw for leg in signed]))
+
+    listed = [
+        {"time_ms": str(genesis.time_ms + time), "items": [sign(*item) for item in items]}
+        for time, items in blocks.items()
+    ]
+    given = {"genesis": to_wire(genesis), "blocks": listed}
+    found = "".join(result["status"][0] for block in _run(given)["blocks"] for result in block["results"])
+    if found != statuses:
+        raise AssertionError(f"the statuses are {found} in the case: {name}")
+    return Case(name, rules, given, "A" in statuses or "I" in statuses)
+
+
+def _list_cases() -> list[Case]:
+    one, two, bobs = make_transaction(), make_transaction(chain_id=902), make_transaction("bob")
+    tipped = replace(one, priority_fee=3 * BASE_FEE, max_fee=3 * BASE_FEE)
+
+    def require(kind: int, value: int | bytes, address: bytes = CAROL) -> EvmCondition:
+        return EvmCondition(902, kind, value if isinstance(value, bytes) else value.to_bytes(32), address, fill(1))
+
+    values = {1: 1, 2: 1, 3: START + 1, 4: START + 1, 5: 7, 6: ETHER, 7: 1}
+    true = [*(require(kind, value) for kind, value in values.items()), require(8, EMPTY_CODE_HASH, bytes(20))]
+    false = [require(kind, value + (-1 if kind in (2, 4) else 1)) for kind, value in values.items()]
+    false.append(require(8, EMPTY_CODE_HASH))
+    payments = [_send(replace(one, nonce=nonce)) for nonce in range(4)]
+    aborted = "A32.2 A32.4 A32.5 A32.6"
+    return [
+        _make_case(
+            "Transfers of each type burn the base fee and pay the capped priority fee",
+            "A32.3 A33.1 A33.2 A34.1",
+            "CCC",
+            {
+                100: [
+                    _send(tipped),
+                    _send(replace(tipped, type=0, nonce=1)),
+                    _send(replace(one, type=1, nonce=2, data=b"\0\1")),
+                ]
+            },
+        ),
+        _make_case("A bundle commits on both rollups", "A32.3 A33.2", "C", {100: [_bundle(one, two)]}),
+        _make_case(
+            "A leg spends ether that an earlier leg sent, but not ether that a later leg sends",
+            "A32.1 A32.2",
+            "AC",
+            {
+                100: [_bundle(bobs, replace(one, to=BOB))],
+                200: [_bundle(replace(two, to=BOB), replace(bobs, chain_id=902))],
+            },
+        ),
+        _make_case(
+            "A failed leg reverts the earlier ones, and every leg pays and consumes its nonce",
+            f"A32.1 {aborted}",
+            "AI",
+            {100: [_bundle(tipped, replace(two, value=ETHER), bobs)] * 2},
+        ),
+        _make_case(
+            "A bundle is admitted during its last second and expires after it",
+            "A31.1",
+            "CI",
+            {1_999: [_bundle(one, until=START + 1)], 2_000: [_bundle(two, until=START + 1)]},
+        ),
+        _make_case(
+            "A used nonce, a nonce gap and a sender with code change nothing",
+            "A31.1",
+            "CIII",
+            {
+                100: [_send(one)],
+                200: [_send(one), _bundle(two, replace(one, nonce=2)), _send(make_transaction("carol", nonce=1))],
+            },
+        ),
+        _make_case(
+            "A sender must cover the gas limits of all its legs, and the value of a plain transaction",
+            "A31.1",
+            "IIC",
+            {
+                100: [
+                    _send(replace(bobs, value=1)),
+                    _bundle(bobs, replace(bobs, nonce=1)),
+                    _send(replace(bobs, value=0)),
+                ]
+            },
+        ),
+        _make_case(
+            "The first failing admission check gives the reason",
+            "A31.2",
+            "CIIIIII",
+            {
+                100: [
+                    _send(one),
+                    _bundle(one, until=START - 1),
+                    _send(make_transaction("carol")),
+                    _send(make_transaction("carol", nonce=1, value=ETHER)),
+                    _bundle(replace(bobs, gas=50_001), one),
+                    _send(bobs, false[0]),
+                    _send(two, false[0]),
+                ]
+            },
+            evm_gas_burst=1,
+        ),
+        _make_case(
+            "Each kind of condition holds at its boundary, and beyond it refuses a plain transaction for free",
+            "A31.1",
+            "I" * 8 + "C",
+            {1_000: [*(_send(one, condition) for condition in false), _send(one, *true)]},
+        ),
+        _make_case(
+            "A false condition of a bundle is a paid abort that precedes a failing leg",
+            f"A32.1 {aborted}",
+            "A",
+            {1_000: [_bundle(bobs, one, conditions=(true[0], *false))]},
+        ),
+        _make_case(
+            "A transfer aborts if its new account does not fit in the state",
+            "A32.3 A32.4 A32.5",
+            "CAC",
+            {100: [_send(one), _send(two), _send(replace(two, nonce=1, to=BOB))]},
+            max_state_bytes=EvmNetwork(_make_genesis()).system["state_bytes"] + ACCOUNT_BYTES,
+        ),
+        _make_case(
+            "All rollups share a budget that admits items while it is positive and refills with block time",
+            "A31.1 A34.1",
+            "CCIICIC",
+            {100: [*payments[:2], _send(two)], 101: [payments[2]], 102: payments[2:], 90_000: [payments[3]]},
+            evm_gas_burst=42_000,
+            evm_gas_per_second=999,
+        ),
+        _make_case(
+            "An idle rollup seals a block after two seconds, and a busy one at every height",
+            "A33.1 A33.2",
+            "CC",
+            {1_000: [payments[0]], 1_999: [payments[1]], 2_000: [], 2_999: [], 3_000: []},
+        ),
+    ]
+
+
+HANDLERS = [
+    Handler(
+        "evm_transfers",
+        """Execute ether transfers on a network of embedded EVM rollups (A31-A34). No transaction runs any code.
+        Input: {genesis (encoded), blocks: [{time_ms (decimal), items (encoded, all passing A29)}]} from height 1.
+        Output: {blocks: [{results, system, sealed}]}.
+        results has one {status (COMMIT, ABORT or INADMISSIBLE), reason} per item.
+        system has the decimal values of the system keys gas/debt, gas/time and state_bytes, with 0 for an absent key.
+        sealed has one element for each rollup that sealed a block, in ascending order: {rollup, number,
+        receipts: [{status (0 or 1), gas_used}], accounts (the decimal [nonce, balance] of every non-empty address),
+        header_state_root, receipt_root (of the rollup's execution entry)}.""",
+        _run,
+        _list_cases,
+    )
+]
