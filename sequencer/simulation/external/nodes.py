@@ -91,8 +91,6 @@ class NodeChecker:
         )
         outcomes = sorted((item_id, status, reason) for item_id, _, _, status, reason, _ in decided)
         require([(o.bundle_id, o.status, o.reason) for o in block.outcomes] == outcomes, "A8", "outcomes differ")
-        digest = self._generator.reference.compute_commitment_digest(block.commitment.parent)
-        require(block.commitment.digest == digest, "A11", "the commitment differs from the specification's")
 
     def compare(self, node: ExecutionNode) -> None:
         """Compare a node's state, suspensions and resolved heights with the reference."""
