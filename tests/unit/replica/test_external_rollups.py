@@ -357,3 +357,17 @@ def test_R1_validator_and_executor_restart_from_snapshots_with_pending_bundles(c
     assert len({engine.get_state(GAMMA).root for engine in engines}) == 1
     newest = [cluster.replicas[n].engine for n in (0, 1, EXECUTOR)]
     assert get_commitments(e for e in newest if e.height == newest[0].height) == {newest[0].commitment.digest}
+
+
+def test_A3_consensus_orders_a_batch_with_an_undecodable_item() -> None:
+    cluster = ExecutorCluster()
+    faulty_lane = cluster.replicas[0]._lanes.own
+    assert faulty_lane is not None
+    faulty_lane.add(bytes(32), b"\xc1", cluster.now_ms)
+    bundle = cluster.chain.sign(put(ALPHA, "a"))
+    cluster.submit_all(bundle)
+    cluster.run_until_decided(bundle)
+    cluster.run(cluster.now_ms + 1_000)
+    for validator in range(4):
+        blocks = [effect.block for effect in cluster.find(validator, out.StoreExecution)]
+        assert [result.reason for block in blocks for result in block.results] == ["MALFORMED", ""]
