@@ -389,3 +389,8 @@ def _(s: Scenario) -> None:
     s.roots(2, height=3, expect="STALE")
     s.repeat(s.roots(2), expect="STALE")
     s.roots(1, expect="STALE")
+
+
+@CERTIFICATES.case("an admitted certificate does not satisfy a dep", "A16.1")
+def _(s: Scenario) -> None:
+    s.bundle(put(BETA), deps=[s.yes(s.hold())], expect="DEP:*")
