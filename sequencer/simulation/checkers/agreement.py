@@ -6,7 +6,6 @@ parent's cut and its own. The simulator attaches these checkers to every run.
 
 from __future__ import annotations
 
-from hashlib import sha256
 from typing import TYPE_CHECKING
 
 from sequencer.simulation.checkers.history import RunHistory
@@ -15,6 +14,7 @@ from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.commitment import Commitment
 from sequencer.types.primitives import Digest, Height, Tip, View
 from sequencer.types.vote import VoteKind
+from sequencer_spec.consensus.ordering import order_positions
 
 if TYPE_CHECKING:
     from sequencer.simulation.runtime.node import SimulatedNode
@@ -107,13 +107,7 @@ class OrderChecker(Observer):
         parent = self._history.headers.get(block.header.parent_digest)
         if parent is None:
             return  # CertificateChecker reports an unknown parent (I6).
-        expected = [
-            (lane, old.position + step)
-            for step in range(1, 1 + max(new.position - old.position for new, old in _pair_tips(block.header, parent)))
-            for lane in self._compute_lane_order(block.header)
-            for new, old in [(block.header.cut[lane], parent.cut[lane])]
-            if old.position + step <= new.position
-        ]
+        expected = order_positions(self._history.committee.seed, block.header, parent)
         actual = [(batch.header.lane, batch.header.position) for batch in block.batches]
         if sorted(actual) != sorted(expected):
             held = node.store.durable.batches
@@ -122,11 +116,6 @@ class OrderChecker(Observer):
             self._history.report_shared(rule, block.header.height, f"the batches of a delivered block are {detail}")
         elif actual != expected:
             self._history.report_shared("O3", block.header.height, "the batches are not in round-robin lane order")
-
-    def _compute_lane_order(self, header: BlockHeader) -> list[int]:
-        prefix = b"ssq-ordr" + self._history.genesis.chain_id + header.view.to_bytes(8, "big")
-        keys = {sha256(prefix + lane.to_bytes(8, "big")).digest(): lane for lane in range(len(header.cut))}
-        return [keys[key] for key in sorted(keys)]
 
 
 def _pair_tips(header: BlockHeader, parent: BlockHeader) -> list[tuple[Tip, Tip]]:

@@ -21,6 +21,7 @@ from sequencer.types.peer_messages import Have, HaveEntry, Hello, PeerMessage
 from sequencer.types.primitives import Digest, Tip, View
 from sequencer.types.recovery import RecordKind
 from sequencer.types.vote import VoteKind
+from sequencer_spec.consensus import voting
 
 if TYPE_CHECKING:
     from sequencer.simulation.runtime.node import SimulatedNode
@@ -142,10 +143,6 @@ class VoteAvailabilityChecker(Observer):
         return holders - {node}
 
 
-MAX_OPTIMISTIC_VIEWS = 3
-"""A leader may propose tips without a quorum of HAVEs only this many views above the finalized view (P2)."""
-
-
 class ProposedTipMonitor(DecisionMonitor, Observer):
     """Checks the lane tips that a leader proposes (P2, L8).
 
@@ -175,7 +172,7 @@ class ProposedTipMonitor(DecisionMonitor, Observer):
             if lane in self._forked[node.index]:
                 report("L8", header.view, node.index, f"advanced lane {lane} despite evidence of a fork")
             holders = self._haves.get_holders(node.index, lane, tip) | {node.index}
-            is_stable = header.view - model.finalized_view <= MAX_OPTIMISTIC_VIEWS
+            is_stable = voting.is_stable(header.view, model.finalized_view)
             is_exempt = lane == node.index or (is_stable and self._haves.is_held(node.index, tip, low))
             if not is_exempt and not self._history.is_quorum(holders):
                 detail = f"proposed position {tip.position} of lane {lane} with only {len(holders)} HAVEs"

@@ -18,6 +18,7 @@ from sequencer.types.events import Event
 from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.primitives import Height
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
+from sequencer_spec.consensus import checkpoints
 
 if TYPE_CHECKING:
     from sequencer.simulation.runtime.node import SimulatedNode
@@ -93,7 +94,7 @@ def is_checkpoint(history: RunHistory, header: BlockHeader, has_outcomes: bool) 
         return None
     parent = parent or history.genesis.header
     interval_ms = history.genesis.parameters.commitment_interval_ms
-    return has_outcomes or header.cut != parent.cut or header.time_ms // interval_ms > parent.time_ms // interval_ms
+    return checkpoints.is_checkpoint(header, parent, has_outcomes, interval_ms)
 
 
 class CheckpointSigningChecker(Observer):
@@ -121,12 +122,12 @@ class CheckpointSigningChecker(Observer):
         broadcasts = [effect.message for effect in effects if isinstance(effect, Broadcast)]
         signed = {message.height for message in broadcasts if isinstance(message, CommitmentVote)}
         unsigned = [height for height in due if height in new and height not in signed]
-        if unsigned and unsigned[-1] > self._get_signing_floor() and _can_sign(node):
+        if unsigned and not self._may_be_catching_up(unsigned[-1]) and _can_sign(node):
             self._history.report("E2", unsigned[-1], node.index, "executed a checkpoint without signing it")
 
-    def _get_signing_floor(self) -> Height:
-        """Return the height at or below which a lagging validator may skip signing."""
-        return max(self._history.log, default=0) - self._history.genesis.parameters.max_delivery_lag
+    def _may_be_catching_up(self, height: Height) -> bool:
+        newest = max(self._history.log, default=0)
+        return checkpoints.is_catching_up(height, newest, self._history.genesis.parameters.max_delivery_lag)
 
 
 def _can_sign(node: SimulatedNode) -> bool:

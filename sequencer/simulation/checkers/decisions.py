@@ -10,7 +10,7 @@ quorum has enough voting power to include a correct validator.
 
 from __future__ import annotations
 
-from hashlib import sha256
+from functools import partial
 from typing import TYPE_CHECKING
 
 from sequencer.simulation.checkers.history import RunHistory
@@ -22,21 +22,11 @@ from sequencer.types.peer_messages import Hello, PeerMessage
 from sequencer.types.primitives import View
 from sequencer.types.recovery import RecordKind
 from sequencer.types.vote import Vote, VoteKind
+from sequencer_spec.consensus import voting
 
 if TYPE_CHECKING:
     from sequencer.simulation.runtime.node import SimulatedNode
 
-SLOTS_PER_VALIDATOR = 16
-
-_EXCLUSIVE = (
-    (RecordKind.NULLIFY, RecordKind.NOTARIZE, "V11"),
-    (RecordKind.FINALIZE, RecordKind.NULLIFY, "V11"),
-    (RecordKind.NULLIFY, RecordKind.FINALIZE, "V12"),
-    (RecordKind.NOTARIZE, RecordKind.NOTARIZE, "V1"),
-    (RecordKind.NULLIFY, RecordKind.NULLIFY, "V11"),
-    (RecordKind.FINALIZE, RecordKind.FINALIZE, "V12"),
-)
-"""Pairs of votes that are forbidden within one view, as (earlier vote, later vote, rule)."""
 _PERSIST_RULES = {
     RecordKind.PROPOSAL: "P5",
     RecordKind.NOTARIZE: "V10",
@@ -54,23 +44,12 @@ class VoteMonitor(DecisionMonitor):
 
     def on_vote(self, node: SimulatedNode, model: ValidatorModel, vote: Vote) -> None:
         """Check a new vote. A resent vote was checked when it was first cast."""
-        if not vote.is_resend and not self._check_order(node.index, model, vote):
+        if not vote.is_resend and not check_conflict(self._history, node.index, model, vote.kind, vote.view):
             self._check_view(node.index, model, vote)
             if vote.kind is VoteKind.NOTARIZE:
                 self._check_first(node.index, model, vote)
             if vote.kind is VoteKind.FINALIZE:
                 self._check_finalize(node.index, model, vote)
-
-    def _check_order(self, node: int, model: ValidatorModel, vote: Vote) -> bool:
-        """Report a conflict with the validator's earlier votes in the view, and return whether there is one."""
-        view, kind = vote.view, RecordKind(vote.kind)
-        for before, after, rule in _EXCLUSIVE:
-            if kind is after and (before, view) in model.signed:
-                detail = f"voted {after.name.lower()} after {before.name.lower()}"
-                predates_restart = before is after and (before, view) in model.logged
-                self._history.report("R1" if predates_restart else rule, view, node, detail)
-                return True
-        return False
 
     def _check_first(self, node: int, model: ValidatorModel, vote: Vote) -> None:
         """Check that a notarize vote is for the first valid proposal from the view's leader (V2)."""
@@ -141,11 +120,10 @@ class ProposalMonitor(DecisionMonitor):
     def __init__(self, history: RunHistory) -> None:
         self._history = history
         self._parameters = history.genesis.parameters
-        self._schedule = compute_schedule(history)
 
     def get_leader(self, view: View) -> int:
-        """Return the leader of a view according to the independently computed schedule (E7)."""
-        schedule = self._history.leader_override or self._schedule
+        """Return the leader of a view according to the specification's schedule (E7)."""
+        schedule = self._history.leader_override or self._history.committee.schedule
         return schedule[view % len(schedule)]
 
     def on_proposal(self, node: SimulatedNode, model: ValidatorModel, proposal: Proposal) -> None:
@@ -153,12 +131,7 @@ class ProposalMonitor(DecisionMonitor):
         view = header.view
         if self.get_leader(view) != node.index:
             report("E7", view, node.index, f"proposed in a view led by validator {self.get_leader(view)}")
-        if (RecordKind.PROPOSAL, view) in model.logged:
-            report("R1", view, node.index, "proposed again in the same view after a restart")
-        elif (RecordKind.PROPOSAL, view) in model.signed:
-            report("P5", view, node.index, "proposed twice in one view")
-        if (RecordKind.NULLIFY, view) in model.signed:
-            report("P1", view, node.index, "proposed after voting nullify")
+        check_conflict(self._history, node.index, model, RecordKind.PROPOSAL, view)
         if view > model.view:
             rule, cause = find_cause(self._history, model, view - 1)
             report(rule, view, node.index, f"proposed beyond view {model.view}: {cause}")
@@ -170,16 +143,16 @@ class ProposalMonitor(DecisionMonitor):
             self._check_cut(node.index, header, parent)
 
     def _check_parent(self, node: int, model: ValidatorModel, header: BlockHeader) -> None:
-        report, view, parent_view = self._history.report, header.view, header.parent_view
-        for between in range(view - 1, parent_view, -1):
-            if model.held_before(VoteKind.NOTARIZE, between) and between > model.finalized_before:
-                report(
-                    "P1", view, node, f"built on view {parent_view} while holding the notarization of view {between}"
-                )
-                return
-            if not model.holds(VoteKind.NULLIFY, between):
-                report("P1", view, node, f"skipped view {between} without its nullification")
-                return
+        """Check that the parent is the specification's choice for some knowledge that the leader may have (P1)."""
+
+        def is_notarized(view: View) -> bool:
+            return view > model.finalized_before and model.held_before(VoteKind.NOTARIZE, view)
+
+        is_nullified = partial(model.holds, VoteKind.NULLIFY)
+        chosen = voting.choose_parent_view(header.view, header.parent_view, is_notarized, is_nullified)
+        if chosen != header.parent_view:
+            cause = "without a nullification of each later view" if chosen is None else f"instead of view {chosen}"
+            self._history.report("P1", header.view, node, f"built on view {header.parent_view} {cause}")
 
     def _check_justification(self, node: int, model: ValidatorModel, proposal: Proposal) -> None:
         """Check that the proposal carries certificates for its parent and for each skipped view (P3).
@@ -198,33 +171,28 @@ class ProposalMonitor(DecisionMonitor):
             and not any((kind, header.parent_view) in included for kind in kinds)
         ):
             report("P3", header.view, node, f"justification lacks a certificate for parent view {header.parent_view}")
-        for skipped in range(header.parent_view + 1, header.view):
+        for skipped in voting.list_skipped_views(header.view, header.parent_view):
             if (VoteKind.NULLIFY, skipped) not in included:
                 report("P3", header.view, node, f"justification lacks the nullification of view {skipped}")
 
     def _check_cut(self, node: int, header: BlockHeader, parent: BlockHeader) -> None:
-        for lane, (new, old) in enumerate(zip(header.cut, parent.cut, strict=True)):
-            if not old.position <= new.position <= old.position + self._parameters.max_lane_advance:
-                detail = f"moved lane {lane} from {old.position} to {new.position}"
-                self._history.report("V5", header.view, node, detail)
+        for lane in voting.list_invalid_lanes(header, parent, self._parameters.max_lane_advance):
+            detail = f"moved lane {lane} from {parent.cut[lane].position} to {header.cut[lane].position}"
+            self._history.report("V5", header.view, node, detail)
 
     def _check_time(self, node: SimulatedNode, model: ValidatorModel, header: BlockHeader, parent: BlockHeader) -> None:
         report, view, now = self._history.report, header.view, node.get_instant()
-        if header.time_ms != max(parent.time_ms + 1, now.wall_ms):
+        if header.time_ms != voting.compute_block_time(parent, now.wall_ms):
             report("P5", view, node.index, "block time does not follow from the clock and the parent's time")
         received_ms = model.proposals[parent.view][1] if parent.view in model.proposals else 0
         if header.cut == parent.cut:
             due_ms = model.entered_ms + self._get_idle_ms(model, parent)
         else:
-            due_ms = max(model.entered_ms, received_ms + self._get_pace_ms(parent))
+            grandparent = self._history.headers.get(parent.parent_digest, self._history.genesis.header)
+            pace_ms = voting.compute_pace(parent, grandparent, self._parameters.pace_ms)
+            due_ms = max(model.entered_ms, received_ms + pace_ms)
         if view == model.view and now.mono_ms < due_ms:
             report("P4", view, node.index, f"proposed {due_ms - now.mono_ms} ms too early")
-
-    def _get_pace_ms(self, parent: BlockHeader) -> int:
-        """Return a third of `pace_ms` for each of the first three batches that the parent ordered (P4)."""
-        before = self._history.headers.get(parent.parent_digest, self._history.genesis.header)
-        batches = sum(tip.position for tip in parent.cut) - sum(tip.position for tip in before.cut)
-        return self._parameters.pace_ms * min(batches, 3) // 3
 
     def _get_idle_ms(self, model: ValidatorModel, parent: BlockHeader) -> int:
         """Return the wait before an empty block, which is shorter if a weak quorum holds unordered batches (P4)."""
@@ -234,6 +202,17 @@ class ProposalMonitor(DecisionMonitor):
             ):
                 return min(self._parameters.idle_ms, self._parameters.view_timeout_base_ms)
         return self._parameters.idle_ms
+
+
+def check_conflict(history: RunHistory, node: int, model: ValidatorModel, kind: int, view: View) -> bool:
+    """Report an earlier signature in the view that forbids a new one of `kind`, and return whether there is one."""
+    conflict = voting.find_conflict(kind, view, model.signed)
+    if conflict is None:
+        return False
+    before, rule = conflict
+    detail = f"signed {RecordKind(kind).name.lower()} after {RecordKind(before).name.lower()}"
+    history.report("R1" if before == kind and (before, view) in model.logged else rule, view, node, detail)
+    return True
 
 
 def find_cause(history: RunHistory, model: ValidatorModel, view: View) -> tuple[str, str]:
@@ -256,52 +235,3 @@ def _get_record_key(message: PeerMessage) -> tuple[RecordKind, View] | None:
 
 def _writes(effect: Effect, key: tuple[RecordKind, View]) -> bool:
     return isinstance(effect, PersistVote) and (effect.record.kind, effect.record.number) == key
-
-
-def compute_schedule(history: RunHistory) -> list[int]:
-    """Compute the leader schedule by smooth weighted round-robin, independently of the product (E7)."""
-    powers = [validator.power for validator in history.genesis.validators]
-    keys = [sha256(b"ssq-schd" + history.genesis.chain_id + index.to_bytes(8, "big")) for index in range(len(powers))]
-    order = sorted(range(len(powers)), key=lambda index: keys[index].digest())
-    credits, table = [0] * len(powers), []
-    for _ in range(SLOTS_PER_VALIDATOR * len(powers)):
-        credits = [credit + power for credit, power in zip(credits, powers, strict=True)]
-        leader = max(order, key=lambda index: (credits[index], -order.index(index)))
-        credits[leader] -= sum(powers)
-        table.append(leader)
-    return table
-
-
-if TYPE_CHECKING:
-    from sequencer.simulation.runtime.node import SimulatedNode
-
-
-class JustificationMonitor(DecisionMonitor):
-    """Checks that the certificates that justify a vote are logged no later than the vote (D1).
-
-    These are the notarizations and nullifications between the finalized view and the vote's view. After a crash, the
-    logged votes alone may not be enough to rebuild them.
-    """
-
-    def __init__(self, history: RunHistory, validators: int) -> None:
-        self._history = history
-        self._logged: list[set[tuple[VoteKind, View]]] = [set() for _ in range(validators)]
-        """Per validator: the certificates that it has logged or queued for logging."""
-
-    def on_decided(
-        self, node: SimulatedNode, model: ValidatorModel, event: Event | None, effects: tuple[Effect, ...]
-    ) -> None:
-        if event is None:
-            self._logged[node.index] = set(node.store.durable.certificates)
-        for effect in effects:
-            if isinstance(effect, PersistVote) and is_view_record(effect.record):
-                self._logged[node.index].update((held.kind, held.view) for held in effect.certificates)
-                self._check(node.index, model, effect.record.number)
-
-    def _check(self, node: int, model: ValidatorModel, voted: View) -> None:
-        for view in range(model.finalized_view + 1, voted):
-            for kind in (VoteKind.NOTARIZE, VoteKind.NULLIFY):
-                if model.held_before(kind, view) and (kind, view) not in self._logged[node]:
-                    detail = f"voted in view {voted} without logging its certificate for view {view}"
-                    self._history.report("D1", view, node, detail)
-                    return

@@ -21,13 +21,11 @@ from sequencer.types.peer_messages import MAX_HELLO_CERTIFICATES, MAX_HELLO_VOTE
 from sequencer.types.primitives import View
 from sequencer.types.recovery import RecordKind
 from sequencer.types.vote import Certificate, Vote, VoteKind
+from sequencer_spec.consensus.timeouts import PROPOSAL_TIMEOUTS, RETRY_TIMEOUTS
 
 if TYPE_CHECKING:
     from sequencer.simulation.runtime.node import SimulatedNode
 
-RETRY_FACTOR = 5
-MIN_WAIT_FACTOR = 3
-"""After this many base timeouts in a view, the timer for forwarding the entry certificate must have fired."""
 
 
 class ForwardingMonitor(DecisionMonitor):
@@ -56,7 +54,7 @@ class ForwardingMonitor(DecisionMonitor):
             return
         # Use the latest possible entry time, because a view with an inactive leader is nullified at once (T5).
         waited_ms = node.get_instant().mono_ms - model.certain_entered_ms if model.certain_view == view else 0
-        if waited_ms < MIN_WAIT_FACTOR * self._parameters.view_timeout_base_ms:
+        if waited_ms < PROPOSAL_TIMEOUTS * self._parameters.view_timeout_base_ms:
             return
         leader = self._history.genesis.committee.get_leader(view)
         is_informed = leader == node.index or model.peer_views.get(leader, 0) >= view or view in model.proposals
@@ -115,7 +113,7 @@ class ForwardingMonitor(DecisionMonitor):
             keys = [key for key in ((VoteKind.NOTARIZE, view), (VoteKind.NULLIFY, view)) if model.held_before(*key)][:1]
         if not keys or not model.held_before(*keys[0]):
             return
-        now_ms, retry_ms = node.get_instant().mono_ms, RETRY_FACTOR * self._parameters.view_timeout_base_ms
+        now_ms, retry_ms = node.get_instant().mono_ms, RETRY_TIMEOUTS * self._parameters.view_timeout_base_ms
         sent = self._sent_ms[node.index].items()
         if not any(p == peer and w >= view and now_ms - sent_ms < retry_ms for (p, w), sent_ms in sent):
             self._history.report("F4", view, node.index, f"did not send a certificate to lagging validator {peer}")

@@ -25,6 +25,7 @@ from sequencer.types.primitives import Digest, Height, View
 from sequencer.types.recovery import RecordKind, VoteRecord
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from sequencer.types.vote import Certificate, Vote, VoteKind
+from sequencer_spec.types.committee import Committee, Validator
 
 if TYPE_CHECKING:
     from sequencer.simulation.runtime.node import SimulatedNode
@@ -69,15 +70,15 @@ class RunHistory(Observer):
         """Verification results by object id. Storing the certificate prevents its id from being reused."""
         self.faulty = set(faulty)
         """Validators exempt from checks, because they are Byzantine or an injected fault has made them unreliable."""
-        self._powers = [validator.power for validator in genesis.validators]
-        self._fault_power = (sum(self._powers) - 1) // 3
-        self._quorum_power = sum(self._powers) - self._fault_power
+        validators = tuple(Validator(each.name, each.public_key, each.power) for each in genesis.validators)
+        self.committee = Committee(0, validators, genesis.chain_id)
+        """The specification's thresholds and leader schedule, which are independent of the node's."""
         self.violations: list[Violation] = []
         self.has_failed = False
         """Whether a reported violation has ended the run."""
         self.on_failure: Callable[[], None] | None = None
         """Callback that stops the simulation after a violation."""
-        self.is_beyond_fault_power = self._get_power(self.faulty) > self._fault_power
+        self.is_beyond_fault_power = self.committee.is_weak_quorum(self.faulty)
         """If Byzantine power exceeds F, the run continues until agreement fails. This tests the I1 checker."""
         self.headers: dict[Digest, BlockHeader] = {genesis.header.digest: genesis.header}
         self.batches: dict[Digest, BatchHeader] = {}
@@ -124,11 +125,11 @@ class RunHistory(Observer):
 
     def is_quorum(self, validators: Iterable[int]) -> bool:
         """Return whether the validators, which must be distinct, have power of at least W - F (G1)."""
-        return self._get_power(validators) >= self._quorum_power
+        return self.committee.is_quorum(validators)
 
     def is_weak_quorum(self, validators: Iterable[int]) -> bool:
         """Return whether the validators, which must be distinct, have power of at least F + 1 (G1)."""
-        return self._get_power(validators) >= self._fault_power + 1
+        return self.committee.is_weak_quorum(validators)
 
     def verify(self, signer: int, message: bytes, signature: bytes) -> bool:
         """Return whether the signature is valid. Without a verifier, every signature is accepted."""
@@ -160,9 +161,6 @@ class RunHistory(Observer):
             is_valid = self.is_quorum(set(certificate.signers)) and all(self.verify(s, message, t) for s, t in pairs)
             known = self._verified[id(certificate)] = (certificate, is_valid)
         return known[1]
-
-    def _get_power(self, validators: Iterable[int]) -> int:
-        return sum(map(self._powers.__getitem__, validators))
 
     def get_items(self, height: Height) -> list[bytes]:
         """Return the encoded items of a delivered block, in order."""
@@ -233,9 +231,8 @@ class RunHistory(Observer):
         signers = self.votes[kind, view, digest]
         if node in signers:
             return
-        before = self._get_power(signers)
         signers.add(node)
-        if before < self._quorum_power <= before + self._powers[node]:
+        if not self.has_certificate(kind, view, digest) and self.is_quorum(signers):
             self.certificates.setdefault((kind, view), []).append(digest)
             for listener in self._certificate_listeners:
                 listener(kind, view, digest, -1 if node in self.faulty else node)

@@ -1,4 +1,4 @@
-"""Model each validator's knowledge, so that monitors can check its decisions.
+"""Track each validator's knowledge, so that monitors can check its decisions with the rules of `sequencer_spec`.
 
 `ModelTracker` derives a `ValidatorModel` from the validator's disk at startup, the messages that it receives and its
 own votes. It calls each `DecisionMonitor` as soon as an honest replica emits a decision, before any disk delay.
@@ -31,12 +31,11 @@ from sequencer.types.primitives import Digest, Position, View
 from sequencer.types.recovery import RecordKind, VoteRecord
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from sequencer.types.vote import Certificate, Vote, VoteKind
+from sequencer_spec.consensus import voting
 
 if TYPE_CHECKING:
     from sequencer.simulation.runtime.node import SimulatedNode
 
-MAX_FUTURE_VIEWS = 16
-"""Replicas drop votes and proposals that are more than this many views ahead (C1)."""
 SYNC_TIMEOUT_MS = 2_000
 """A sync response that takes longer than this may be ignored (R2)."""
 NO_REQUEST = (-1, 0)
@@ -120,11 +119,11 @@ class ValidatorModel:
 
     def may_accept(self, view: View) -> bool:
         """Return whether the validator may accept a vote or proposal for `view` (C1, C4)."""
-        return self.certain_finalized_view < view <= self.view + MAX_FUTURE_VIEWS
+        return self.certain_finalized_view < view <= self.view + voting.MAX_FUTURE_VIEWS
 
     def is_certainly_near(self, view: View) -> bool:
         """Return whether `view` is certainly not too far ahead to be accepted (C1)."""
-        return view <= self.certain_view + MAX_FUTURE_VIEWS
+        return view <= self.certain_view + voting.MAX_FUTURE_VIEWS
 
     def held_before(self, kind: VoteKind, view: View) -> bool:
         """Return whether the validator certainly held the certificate before the current event."""
@@ -517,7 +516,7 @@ class ModelTracker(Observer):
 
 def is_stale(vote: Vote, model: ValidatorModel) -> bool:
     """Return whether a received vote shows that its sender is lagging and needs a certificate (F4)."""
-    return vote.view < model.view_before and (vote.is_resend or vote.kind is VoteKind.NULLIFY)
+    return voting.is_stale(vote.kind, vote.view, vote.is_resend, model.view_before)
 
 
 def is_view_record(record: VoteRecord) -> bool:

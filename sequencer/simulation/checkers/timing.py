@@ -21,11 +21,11 @@ from sequencer.simulation.checkers.model import DecisionMonitor, ValidatorModel
 from sequencer.simulation.runtime.scheduler import HEAL_US, MILLISECOND
 from sequencer.types.primitives import View
 from sequencer.types.vote import Vote, VoteKind
+from sequencer_spec.consensus import timeouts
 
 if TYPE_CHECKING:
     from sequencer.simulation.runtime.node import SimulatedNode
 
-PROPOSAL_FACTOR, ADVANCE_FACTOR, RETRY_FACTOR = 3, 5, 5
 MAX_LATE_MS = 300
 """Allowed delay of a vote beyond its deadline, once all faults have healed."""
 
@@ -37,7 +37,10 @@ class TimeoutMonitor(DecisionMonitor):
         self._history = history
         self._committee = history.genesis.committee
         self._parameters = history.genesis.parameters
-        self._growth_views = min(max(1, self._committee.max_faulty_leader_run) + 1, 4)
+        self._min_timeout = timeouts.ViewTimeout(
+            history.committee, self._parameters.view_timeout_base_ms, self._parameters.max_view_timeout_ms
+        )
+        """The view timeout without backoff, which can only lengthen it (T1)."""
         self._last_sent: list[tuple[View, int]] = [(0, 0)] * validators
         """Per validator: the view and time of its last nullify or resent vote."""
 
@@ -51,18 +54,11 @@ class TimeoutMonitor(DecisionMonitor):
         if vote.is_resend or vote.kind is VoteKind.NULLIFY:
             self._last_sent[node.index] = (vote.view, now_ms)
 
-    def compute_min_timeout(self, model: ValidatorModel, view: View) -> int:
-        """Return the view timeout in milliseconds without adaptive backoff, which can only lengthen it (T1)."""
-        k = view - 1 - model.finalized_view
-        exponent = min(max(0, k - 2) // self._growth_views, 40)
-        grown_ms = self._parameters.view_timeout_base_ms * int(3**exponent) // (1 << exponent)
-        return min(grown_ms, self._parameters.max_view_timeout_ms)
-
     def _check_resend(self, node: int, model: ValidatorModel, vote: Vote, now_ms: int) -> None:
         view, sent_ms = self._last_sent[node]
         # A Byzantine vote can put the model ahead of the replica.
         entered_ms = model.entered_ms if model.view == view else 0
-        earliest_ms = max(sent_ms, entered_ms) + RETRY_FACTOR * self._parameters.view_timeout_base_ms
+        earliest_ms = max(sent_ms, entered_ms) + timeouts.RETRY_TIMEOUTS * self._parameters.view_timeout_base_ms
         if view == vote.view and now_ms < earliest_ms:
             self._history.report("T4", view, node, f"resent its vote {earliest_ms - now_ms} ms too early")
 
@@ -71,19 +67,19 @@ class TimeoutMonitor(DecisionMonitor):
         if view != model.view or self._may_nullify_early(node, model, view, waited_ms):
             return
         is_proposed = view in model.proposals
-        factor = ADVANCE_FACTOR if is_proposed else PROPOSAL_FACTOR
+        factor = timeouts.get_timeout_factor(is_proposed)
         if waited_ms < factor * self._parameters.view_timeout_base_ms:
             is_immediate = waited_ms < self._parameters.view_timeout_base_ms
             rule = "T3" if is_proposed else "T5" if is_immediate else "T2"
             self._history.report(rule, view, node, f"nullified after {waited_ms} ms, less than {factor} view timeouts")
-        elif waited_ms < factor * self.compute_min_timeout(model, view):
+        elif waited_ms < factor * self._min_timeout.compute(view, model.finalized_view):
             self._history.report("T1", view, node, f"nullified after {waited_ms} ms: the view timeout did not grow")
 
     def _check_not_late(self, node: int, model: ValidatorModel, view: View, waited_ms: int) -> None:
         """Check that, once faults have healed, no view outlasts the maximum timeout (T2, T3)."""
         if view != model.certain_view or self._history.now_us - waited_ms * MILLISECOND < HEAL_US:
             return
-        factor = ADVANCE_FACTOR if view in model.proposals else PROPOSAL_FACTOR
+        factor = timeouts.get_timeout_factor(view in model.proposals)
         limit_ms = self._parameters.idle_ms + factor * self._parameters.max_view_timeout_ms + MAX_LATE_MS
         if waited_ms > limit_ms:
             rule = "T3" if view in model.proposals else "T2"
@@ -97,7 +93,9 @@ class TimeoutMonitor(DecisionMonitor):
         if leader in model.votes.get((VoteKind.NULLIFY, view, ZERO_DIGEST), ()):
             return True
         proposed = model.proposals.get(view)
-        if proposed is None:  # A leader is inactive after as many views without a vote as there are validators (T5).
-            inactive_views = model.views_entered - model.last_active_at_entry.get(leader, 0)
-            return leader in self._history.faulty or inactive_views >= self._committee.size
+        if proposed is None:
+            # The model does not count the view in which the validator started.
+            last_active = model.last_active_at_entry.get(leader, 0)
+            is_active = timeouts.is_active(model.views_entered + 1, last_active, self._history.committee)
+            return leader in self._history.faulty or not is_active
         return leader in self._history.faulty or proposed[0].header.parent_view <= model.finalized_view

@@ -21,6 +21,7 @@ from sequencer.types.peer_messages import Hello, PeerMessage
 from sequencer.types.primitives import Digest, Epoch, View
 from sequencer.types.recovery import RecordKind, VoteRecord
 from sequencer.types.vote import Vote, VoteKind
+from sequencer_spec.consensus import voting
 
 if TYPE_CHECKING:
     from sequencer.simulation.runtime.node import SimulatedNode
@@ -104,12 +105,9 @@ class DoubleSignChecker(Observer):
         signed, report, view = self._signed[node], self._history.report, record.number
         if view < self._floor[node]:
             report("R1", view, node, f"new {_name(record)} below view {self._floor[node]} of the vote log")
-        if record.kind is RecordKind.NOTARIZE and (RecordKind.NULLIFY, view) in signed:
-            report("V11", view, node, "notarize after nullify")
-        if record.kind is RecordKind.FINALIZE and (RecordKind.NULLIFY, view) in signed:
-            report("V12", view, node, "finalize after nullify")
-        if record.kind is RecordKind.NULLIFY and (RecordKind.FINALIZE, view) in signed:
-            report("V11", view, node, "nullify after finalize")
+        if conflict := voting.find_conflict(record.kind, view, signed):
+            before, rule = conflict
+            report(rule, view, node, f"{_name(record)} after {RecordKind(before).name.lower()}")
         if view < self._view[node]:
             rule = "V12" if record.kind is RecordKind.FINALIZE else "I10"
             report(rule, view, node, f"new {_name(record)} after a vote in view {self._view[node]}")
@@ -162,7 +160,7 @@ class VotingRulesChecker(Observer):
         has, report, view = self._history.has_certificate, self._history.report, header.view
         if not header.parent_view < view or not has(VoteKind.NOTARIZE, header.parent_view, header.parent_digest):
             report("V3", view, node, "the parent is not notarized")
-        for skipped in range(header.parent_view + 1, view):
+        for skipped in voting.list_skipped_views(view, header.parent_view):
             if not has(VoteKind.NULLIFY, skipped):
                 report("V3", view, node, f"skipped view {skipped} is not nullified")
 
@@ -171,16 +169,14 @@ class VotingRulesChecker(Observer):
         if header.flags:
             report("V9", view, node.index, f"the block has the unknown flags {header.flags:#x}")
         parent = self._history.headers.get(header.parent_digest)
-        if parent is None or header.height != parent.height + 1:
+        if parent is None or not voting.is_height_valid(header, parent):
             report("V4", view, node.index, "the height is not the parent's plus 1")
             return
-        for lane, (new, old) in enumerate(zip(header.cut, parent.cut, strict=True)):
-            if not old.position <= new.position <= old.position + self._max_advance:
-                report("V5", view, node.index, f"lane {lane} moves from {old.position} to {new.position}")
-            if new.position == old.position and new.digest != old.digest:
-                report("V5", view, node.index, f"lane {lane} changes its tip at {new.position}")
+        for lane in voting.list_invalid_lanes(header, parent, self._max_advance):
+            detail = f"lane {lane} moves from {parent.cut[lane].position} to {header.cut[lane].position}"
+            report("V5", view, node.index, detail)
         wall_ms = self._decided_ms.get((node.index, header.digest), node.get_instant().wall_ms)
-        if not parent.time_ms < header.time_ms <= max(wall_ms + self._drift_ms, parent.time_ms + 1):
+        if not voting.is_time_valid(header, parent) or voting.compute_vote_delay(header, parent, wall_ms, self._drift_ms):
             report("V7", view, node.index, "the block time is outside the voter's allowed range")
 
 

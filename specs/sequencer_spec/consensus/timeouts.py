@@ -1,0 +1,69 @@
+"""The view timeout and its backoff (T1-T6). All durations are in milliseconds."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from statistics import median_high
+
+from sequencer_spec.types.committee import Committee
+
+PROPOSAL_TIMEOUTS = 3
+"""A validator waits this many view timeouts for a proposal (T2)."""
+CERTIFICATE_TIMEOUTS = 5
+"""A validator waits this many view timeouts for a certificate (T3)."""
+RETRY_TIMEOUTS = 5
+"""The retry interval in view timeouts (T4)."""
+MAX_STEP = 4
+DECAY_FINALIZATIONS = 32
+
+
+def get_timeout_factor(has_proposal: bool) -> int:
+    """Return how many view timeouts after the start of a view's timers a validator votes to nullify (T2, T3)."""
+    return CERTIFICATE_TIMEOUTS if has_proposal else PROPOSAL_TIMEOUTS
+
+
+def is_active(views_entered: int, last_active: int, committee: Committee) -> bool:
+    """Return whether a peer is active, given the value of `views_entered` at its last verified message (T5)."""
+    return views_entered - last_active <= committee.size
+
+
+@dataclass
+class ViewTimeout:
+    """One validator's estimate of a message delay."""
+
+    committee: Committee
+    base_ms: int
+    max_ms: int
+    backoff: int = 0
+    latencies: list[int] = field(default_factory=list)
+    finalizations_without_rise: int = 0
+
+    @property
+    def step(self) -> int:
+        """The number of failed views after which the timeout grows (T1, T6)."""
+        return min(self.committee.max_faulty_leader_run + 1, MAX_STEP)
+
+    def compute(self, view: int, finalized_view: int) -> int:
+        """Return the view timeout in `view` (T1)."""
+        unfinalized = view - 1 - finalized_view
+        return self._grow(self.backoff + max(0, unfinalized - 2) // self.step)
+
+    def on_finalized(self, nullified_views: int, latency_ms: int | None) -> None:
+        """Update the backoff, given the validator's nullify votes since the previous finalization (T6)."""
+        before, window = self.backoff, self.committee.max_faulty_leader_run + 1
+        if latency_ms:
+            for _ in range(nullified_views // self.step):
+                self.backoff += not self._covers(self.backoff, latency_ms)
+            self.latencies = [*self.latencies, latency_ms][-window:]
+        if len(self.latencies) == window:
+            while self.backoff > 0 and self._covers(self.backoff - 1, median_high(self.latencies)):
+                self.backoff -= 1
+        self.finalizations_without_rise = 0 if self.backoff > before else self.finalizations_without_rise + 1
+        if self.finalizations_without_rise == DECAY_FINALIZATIONS:
+            self.backoff, self.finalizations_without_rise = max(0, self.backoff - 1), 0
+
+    def _grow(self, exponent: int) -> int:
+        return min(int(self.base_ms * 3**exponent // 2**exponent), self.max_ms)
+
+    def _covers(self, exponent: int, latency_ms: int) -> bool:
+        return latency_ms <= 2 * self._grow(exponent)

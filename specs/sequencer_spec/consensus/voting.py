@@ -1,0 +1,99 @@
+"""The rules for proposing and voting (P1-P5, V1-V12, C1, F4), as functions of what a validator knows."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container
+
+from sequencer_spec.consensus.headers import Header, list_advances
+from sequencer_spec.signatures import SignatureKind
+from sequencer_spec.types.vote import Certificate, VoteKind
+
+PROPOSAL = SignatureKind.PROPOSAL
+NOTARIZE, NULLIFY, FINALIZE = VoteKind.NOTARIZE, VoteKind.NULLIFY, VoteKind.FINALIZE
+MAX_FUTURE_VIEWS = 16
+"""Votes and proposals are stored for at most this many views above the current one (C1)."""
+MAX_STABLE_DISTANCE = 3
+FULL_PACE_BATCHES = 3
+
+FORBIDDEN_AFTER: dict[int, dict[int, str]] = {
+    PROPOSAL: {PROPOSAL: "P5", NULLIFY: "P1"},
+    NOTARIZE: {NULLIFY: "V11", NOTARIZE: "V1"},
+    NULLIFY: {FINALIZE: "V11", NULLIFY: "V11"},
+    FINALIZE: {NULLIFY: "V12", FINALIZE: "V12"},
+}
+"""For each kind of signature: the earlier signatures of the same view that forbid it, and the rule that says so."""
+
+
+def find_conflict(kind: int, view: int, signed: Container[tuple[int, int]]) -> tuple[int, str] | None:
+    """Return the kind of an earlier signature that forbids a new one, and the rule. `signed` holds (kind, view)."""
+    return next(((before, rule) for before, rule in FORBIDDEN_AFTER[kind].items() if (before, view) in signed), None)
+
+
+def is_stable(view: int, finalized_view: int) -> bool:
+    """Return whether finality is recent, which optimistic tips, long advances and V8 require (P2, L9, V8)."""
+    return view - finalized_view <= MAX_STABLE_DISTANCE
+
+
+def is_stale(kind: int, vote_view: int, is_resend: bool, view: int) -> bool:
+    """Return whether a vote shows a validator in `view` that its sender is stuck and needs a certificate (F4)."""
+    return vote_view < view and (is_resend or kind == NULLIFY)
+
+
+def choose_parent_view(
+    view: int, finalized_view: int, is_notarized: Callable[[int], bool], is_nullified: Callable[[int], bool]
+) -> int | None:
+    """Return the view of the block that the leader of `view` extends, or None if a certificate is missing (P1)."""
+    for below in range(view - 1, finalized_view, -1):
+        if is_notarized(below):
+            return below
+        if not is_nullified(below):
+            return None
+    return finalized_view
+
+
+def list_skipped_views(view: int, parent_view: int) -> range:
+    """Return the views whose nullifications justify a block, newest first (P3, V3)."""
+    return range(view - 1, parent_view, -1)
+
+
+def compute_pace(parent: Header, grandparent: Header | None, pace_ms: int) -> int:
+    """Return how many milliseconds after receiving `parent` a leader may propose further batches (P4)."""
+    if grandparent is None:
+        return pace_ms
+    return pace_ms * min(sum(list_advances(parent, grandparent)), FULL_PACE_BATCHES) // FULL_PACE_BATCHES
+
+
+def compute_block_time(parent: Header, wall_ms: int) -> int:
+    """Return the timestamp of a new block (P5)."""
+    return max(wall_ms, parent.time_ms + 1)
+
+
+def is_height_valid(header: Header, parent: Header) -> bool:
+    """Return whether the block's height follows its parent's (V4)."""
+    return header.height == parent.height + 1
+
+
+def list_invalid_lanes(header: Header, parent: Header, max_lane_advance: int) -> list[int]:
+    """Return the lanes whose tip moves back, moves too far, or changes without moving (V5)."""
+    return [
+        lane
+        for lane, advance in enumerate(list_advances(header, parent))
+        if not 0 <= advance <= max_lane_advance or (advance == 0 and header.cut[lane].digest != parent.cut[lane].digest)
+    ]
+
+
+def is_time_valid(header: Header, parent: Header) -> bool:
+    """Return whether the block's timestamp is later than its parent's (V7)."""
+    return header.time_ms > parent.time_ms
+
+
+def compute_vote_delay(header: Header, parent: Header, wall_ms: int, max_clock_drift_ms: int) -> int:
+    """Return for how many more milliseconds the block's timestamp delays a notarize vote (V7)."""
+    return 0 if header.time_ms == parent.time_ms + 1 else max(0, header.time_ms - max_clock_drift_ms - wall_ms)
+
+
+def is_conflicting(one: Certificate, other: Certificate) -> bool:
+    """Return whether two valid certificates prove that Byzantine power exceeds F (C2)."""
+    if one.view != other.view or {one.kind, other.kind} == {NOTARIZE, NULLIFY}:
+        return False
+    return one.digest != other.digest  # A nullification has the zero digest, which no finalization has.
