@@ -7,7 +7,9 @@ deadline passes. The model omits evidence, pruning, and block and state sync.
 from __future__ import annotations
 
 import enum
+from collections.abc import Callable
 from dataclasses import dataclass, replace
+from typing import NamedTuple
 
 from sequencer_spec.consensus import spam, timeouts, voting
 from sequencer_spec.consensus.certifier import Certifier
@@ -20,7 +22,7 @@ from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY, PROPOSA
 from sequencer_spec.encoding import InvalidError, require
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.types import messages
-from sequencer_spec.types.batch import Batch, decode_payload
+from sequencer_spec.types.batch import Batch
 from sequencer_spec.types.block import BlockHeader, Cut, FinalizedBlock, Proposal
 from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVote
 from sequencer_spec.types.vote import Certificate, Vote, VoteKind
@@ -36,6 +38,14 @@ class Validity(enum.Enum):
     VALID = enum.auto()
     PENDING = enum.auto()
     INVALID = enum.auto()
+
+
+class ExecutionResult(NamedTuple):
+    """What consensus needs to know about an executed block (E2, L9)."""
+
+    commitment_digest: bytes
+    has_outcomes: bool
+    items: list[spam.ExecutedItem]
 
 
 @dataclass
@@ -60,8 +70,8 @@ class CurrentView:
 class Validator:
     """The state of a validator between two restarts."""
 
-    def __init__(self, host: Host) -> None:
-        """Start from the contents of the disk (R1)."""
+    def __init__(self, host: Host, execute_block: Callable[[FinalizedBlock], ExecutionResult]) -> None:
+        """Start from the contents of the disk (R1). `execute_block` is called for each block from height 1 on."""
         genesis, disk = host.genesis, host.disk
         self.host, self.committee, self.parameters = host, genesis.committee, genesis.parameters
         self.chain = [genesis.header, *(block.header for block in disk.blocks)]
@@ -86,7 +96,7 @@ class Validator:
         )
         self.lanes = Lanes(host, self.chain[-1].cut, self.chain[-1].height)
         self.certifier = Certifier(host)
-        self.execution = Execution(genesis)
+        self.execute_block = execute_block
         self.executed_items: dict[int, list[spam.ExecutedItem]] = {}
         for block in disk.blocks:
             self.execute(block)
@@ -422,9 +432,11 @@ class Validator:
 
     def execute(self, block: FinalizedBlock) -> None:
         """Execute a block, and record what L9 and E2 need to know about the result."""
-        header, parent = block.header, self.chain[block.header.height - 1]
-        items = [(batch.header.lane, item) for batch in block.batches for item in decode_payload(batch.payload)]
-        EXECUTE
+        header, result = block.header, self.execute_block(block)
+        parent, interval_ms = self.chain[header.height - 1], self.parameters.commitment_interval_ms
+        self.executed_items[header.height] = result.items
+        is_due = is_checkpoint(header, parent, result.has_outcomes, interval_ms)
+        self.certifier.on_executed(header.height, result.commitment_digest, is_due)
 
     def choose_parent(self) -> tuple[int | None, BlockHeader | None]:
         """Return the view of the block that the current view extends, and its header, as far as they are known (P1)."""

@@ -1,0 +1,246 @@
+"""Write a step case by playing the peers of a running model.
+
+A scenario states the outcome that its name promises with `expect`, so a case cannot silently stop testing its rule.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from typing import Any
+
+from sequencer_spec.consensus.host import Record
+from sequencer_spec.consensus.voting import FINALIZE, NULLIFY, PROPOSAL
+from sequencer_spec.encoding import encode
+from sequencer_spec.generators import samples
+from sequencer_spec.generators.case import Case, Json, to_hex
+from sequencer_spec.generators.consensus.steps import Run, make_first_hello, name_certificate
+from sequencer_spec.hashing import ZERO_DIGEST
+from sequencer_spec.signatures import SignatureKind
+from sequencer_spec.types import messages
+from sequencer_spec.types.batch import Batch, BatchHeader, compute_payload_hash
+from sequencer_spec.types.block import BlockHeader, Proposal, Tip
+from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.parameters import Parameters
+from sequencer_spec.types.vote import Certificate, Vote, VoteKind
+
+
+def make_genesis(powers: Sequence[int] = (1, 1, 1, 1), **parameters: Any) -> Genesis:
+    """Return a genesis with one rollup and one funded account."""
+    return replace(
+        samples.GENESIS,
+        validators=samples.list_validators(*powers),
+        rollups=samples.GENESIS.rollups[:1],
+        fee_balances=((samples.ALICE, 10**9),),
+        parameters=Parameters(**parameters),
+    )
+
+
+class Scenario:
+    """One case. `me` is the validator under test, and `a`, `b` and `c` are the first other leaders from view 1 on."""
+
+    def __init__(
+        self, leads: int = 4, powers: Sequence[int] = (1, 1, 1, 1), observe: str = "consensus", **parameters: Any
+    ) -> None:
+        """Test the leader of the view `leads`. With four equal powers, it also leads every fourth view after that."""
+        self.genesis = make_genesis(powers, **parameters)
+        self.root = self.head = self.genesis.header
+        self.leader = self.genesis.committee.get_leader
+        self.me = self.leader(leads)
+        self.others = [peer for peer in dict.fromkeys(map(self.leader, range(1, 64))) if peer != self.me]
+        self.a, self.b, self.c = self.others[:3]
+        self.input: Json = {
+            "genesis": to_hex(encode(self.genesis)),
+            "validator": self.me,
+            "secret_key": to_hex(samples.get_seed(f"v{self.me}")),
+            "observe": observe.split(),
+        }
+        self.steps: list[Json] = []
+        self.boot()
+
+    def boot(self, log: Iterable[Record] = (), batches: Iterable[Batch] = (), offline: Iterable[int] = ()) -> Scenario:
+        """Set the state from which the validator starts, before the first step."""
+        records = [each._asdict() | {"number": str(each.number), "digest": to_hex(each.digest)} for each in log]
+        state = {"vote_log": records, "batches": [to_hex(encode(each)) for each in batches], "offline": sorted(offline)}
+        self.input |= {name: value for name, value in state.items() if value}
+        self.run = Run(self.input)
+        self.result = self.run.start
+        return self
+
+    # Objects
+
+    def sign(self, signer: int, kind: int, number: int, digest: bytes, epoch: int = 0) -> bytes:
+        """Return a validator's signature."""
+        return samples.sign_digest(signer, kind, number, digest, epoch, self.genesis)
+
+    def block(self, view: int, parent: BlockHeader | None = None, *tips: Batch, **changes: Any) -> BlockHeader:
+        """Return a child of `parent`, or of the last committed block, that advances the lanes to `tips`."""
+        parent = parent or self.head
+        new = {batch.header.lane: Tip(batch.header.position, batch.digest) for batch in tips}
+        cut = tuple(new.get(lane, tip) for lane, tip in enumerate(parent.cut))
+        header = BlockHeader(0, view, parent.height + 1, parent.view, parent.digest, parent.time_ms + 1, 0, cut)
+        return replace(header, **changes)
+
+    def batch(self, lane: int, parent: Batch | None = None, payload: bytes = encode(()), **changes: Any) -> Batch:
+        """Return a signed batch, which is empty by default."""
+        position, digest = (parent.header.position + 1, parent.digest) if parent else (1, ZERO_DIGEST)
+        header = replace(BatchHeader(0, lane, position, digest, compute_payload_hash(payload), len(payload), 0), **changes)
+        return Batch(header, self.sign(lane, SignatureKind.BATCH_HEADER, header.position, header.digest, header.epoch), payload)
+
+    def chain(self, lane: int, length: int, **changes: Any) -> list[Batch]:
+        """Return a lane's first batches. `changes` to the first one give a fork."""
+        batches = [self.batch(lane, **changes)]
+        while len(batches) < length:
+            batches.append(self.batch(lane, batches[-1]))
+        return batches
+
+    def certificate(self, kind: VoteKind, subject: BlockHeader | int, signers: Sequence[int] = (), epoch: int = 0) -> Certificate:
+        """Return a certificate for a block or a view, by default signed by all peers."""
+        view, digest = (subject, ZERO_DIGEST) if isinstance(subject, int) else (subject.view, subject.digest)
+        quorum = samples.sign_quorum(kind, view, digest, sorted(signers or self.others), epoch=epoch, genesis=self.genesis)
+        return Certificate(kind, epoch, view, digest, *quorum)
+
+    def make_vote(self, signer: int, kind: VoteKind, subject: BlockHeader | int, epoch: int = 0, **changes: Any) -> Vote:
+        """Return a vote for a block or a view."""
+        view, digest = (subject, ZERO_DIGEST) if isinstance(subject, int) else (subject.view, subject.digest)
+        return replace(Vote(kind, epoch, view, digest, self.sign(signer, kind, view, digest, epoch)), **changes)
+
+    def make_have(self, *tips: Batch, finalized: dict[int, int] | None = None, late: Sequence[int] = ()) -> messages.Have:
+        """Return a HAVE. `finalized` gives the positions that are not 0."""
+        entries = tuple(messages.HaveEntry(each.header.lane, each.header.position, each.digest) for each in tips)
+        return messages.Have(entries, tuple((finalized or {}).get(i, 0) for i in range(len(self.root.cut))), tuple(late))
+
+    @property
+    def own_block(self) -> BlockHeader:
+        """The validator's newest proposal."""
+        proposals = self.run.validator.proposals
+        return proposals[max(view for view in proposals if self.leader(view) == self.me)].header
+
+    @property
+    def own_batches(self) -> list[Batch]:
+        """The batches that the validator has created."""
+        return [batch for batch in self.run.disk.batches.values() if batch.header.lane == self.me]
+
+    # Steps
+
+    def step(self, step: Json) -> Scenario:
+        """Add a step and perform it."""
+        self.steps.append(step)
+        self.result = self.run.step(step)
+        return self
+
+    def receive(self, peer: int, message: Any, comment: str = "") -> Scenario:
+        """Deliver a message."""
+        comment = name_certificate(message) if isinstance(message, Certificate) else comment or type(message).__name__
+        return self.step({"comment": comment, "from": peer, "message": to_hex(messages.encode_message(message))})
+
+    def propose(self, header: BlockHeader, *justification: Certificate, sender: int | None = None, signer: int | None = None) -> Scenario:
+        """Deliver a proposal, which the leader signs and sends by default."""
+        sender = self.leader(header.view) if sender is None else sender
+        signature = self.sign(sender if signer is None else signer, PROPOSAL, header.view, header.digest, header.epoch)
+        comment = f"proposal {header.view} on view {header.parent_view}, positions {[tip.position for tip in header.cut]}"
+        return self.receive(sender, Proposal(header, justification, signature), comment)
+
+    def vote(self, peers: Sequence[int], kind: VoteKind, subject: BlockHeader | int, **changes: Any) -> Scenario:
+        """Deliver a vote from each of the peers."""
+        for peer in peers:
+            vote = self.make_vote(peer, kind, subject, **changes)
+            self.receive(peer, vote, f"{kind.name.lower()} {vote.view}")
+        return self
+
+    def certify(self, kind: VoteKind, *subjects: BlockHeader | int) -> Scenario:
+        """Deliver a certificate of all peers for each block or view."""
+        for subject in subjects:
+            self.receive(self.a, self.certificate(kind, subject))
+        return self
+
+    def commit(self, *tips: Batch, **changes: Any) -> Scenario:
+        """Deliver a proposal for the current view and its finalization."""
+        self.head = self.block(self.result["view"], None, *tips, **changes)
+        return self.propose(self.head).certify(FINALIZE, self.head)
+
+    def fail_view(self, *voters: int) -> Scenario:
+        """Wait for the validator's nullify vote, and complete the nullification with the votes of two peers."""
+        view = self.result["view"]
+        while (NULLIFY, view) not in self.run.validator.signed:
+            self.wait(min(self.run.host.deadlines) - self.run.host.now_ms)
+        return self.vote(voters or self.others[:2], NULLIFY, view)
+
+    def push(self, *batches: Batch) -> Scenario:
+        """Deliver batches from their owners."""
+        for batch in batches:
+            self.receive(batch.header.lane, batch, f"batch {batch.header.position} of lane {batch.header.lane}")
+        return self
+
+    def announce(self, peers: Sequence[int], *tips: Batch, **options: Any) -> Scenario:
+        """Deliver a HAVE from each of the peers."""
+        for peer in peers:
+            self.receive(peer, self.make_have(*tips, **options), f"HAVE {[(b.header.lane, b.header.position) for b in tips]}")
+        return self
+
+    def hello(self, peer: int, **changes: Any) -> Scenario:
+        """Deliver a HELLO."""
+        return self.receive(peer, replace(make_first_hello(self.genesis), **changes))
+
+    def connect(self, peer: int) -> Scenario:
+        """Open a new connection."""
+        return self.step({"connect": peer})
+
+    def submit(self, *sequences: int) -> Scenario:
+        """Submit Alice's bundles with these sequence numbers."""
+        bundles = [samples.make_bundle(chain_id=self.genesis.chain_id, sequence=number) for number in sequences]
+        return self.step({"submit": [to_hex(encode(samples.sign_bundle(bundle))) for bundle in bundles]})
+
+    def restart(self) -> Scenario:
+        """Restart at a point where implementations cannot differ in what they have stored."""
+        validator, disk = self.run.validator, self.run.disk
+        assert all(each in disk.certificates.values() for each in validator.list_certificates(0, validator.view.number))
+        assert validator.finalized_view == validator.chain[max(validator.certifier.checkpoints, default=0)].view
+        return self.step({"restart": True})
+
+    def wait(self, duration_ms: int) -> Scenario:
+        """Let time pass."""
+        return self.step({"time": self.run.host.now_ms + duration_ms})
+
+    # Expectations
+
+    def expect(self, types: str = "", **fields: Any) -> Scenario:
+        """Check that the last step sent exactly these types of message, and has these fields in its result."""
+        assert {each["type"] for each in self.result.get("sent", ())} == set(types.split()), (self.steps[-1:], self.result)
+        assert all(self.result.get(name) == value for name, value in ({"banned": None} | fields).items()), self.result
+        return self
+
+    def expect_after(self, duration_ms: int, types: str, **fields: Any) -> Scenario:
+        """Step to just before a deadline and then to the deadline, and check that the messages are sent only there."""
+        self.wait(duration_ms - 1)
+        assert not any(each["type"] in types.split() for each in self.result.get("sent", ())), self.result
+        return self.wait(1).expect(types, **fields)
+
+    def expect_block(self, parent_view: int, *tips: Batch) -> Scenario:
+        """Check the parent of the validator's newest proposal, and the tips by which its cut differs from the parent's."""
+        header = self.own_block
+        expected = self.block(header.view, self.run.validator.headers[header.parent_digest], *tips)
+        assert (header.parent_view, header.cut) == (parent_view, expected.cut), header
+        return self
+
+
+class Suite:
+    """Collects scenarios as cases."""
+
+    def __init__(self, observe: str = "consensus") -> None:
+        self.observe = observe
+        self.entries: list[tuple[str, str, Scenario, bool]] = []
+
+    def case(self, name: str, rules: str, is_negative: bool = False, **options: Any) -> Scenario:
+        """Start a case. The options are those of `Scenario`."""
+        scenario = Scenario(**{"observe": self.observe} | options)
+        self.entries.append((name, rules, scenario, is_negative))
+        return scenario
+
+    def negative(self, name: str, rules: str, **options: Any) -> Scenario:
+        """Start a case whose point is that something is refused or ignored."""
+        return self.case(name, rules, True, **options)
+
+    def list_cases(self) -> list[Case]:
+        """Return the finished cases."""
+        return [Case(name, rules, s.input | {"steps": s.steps}, negative) for name, rules, s, negative in self.entries]
