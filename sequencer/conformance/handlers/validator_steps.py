@@ -6,6 +6,7 @@ from collections import deque
 from collections.abc import Iterable
 from dataclasses import replace
 
+from sequencer.api.encoding import to_hex
 from sequencer.codec import decode
 from sequencer.conformance.vectors import Json
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
@@ -28,23 +29,27 @@ from sequencer.types.vote import Certificate, Vote, VoteKind
 CLOCK_ORIGIN_MS = 10**9
 """A real monotonic clock does not start at 0."""
 MAX_TIMERS_PER_STEP = 10_000
-CERTIFICATE_NAMES = {VoteKind.NOTARIZE: "notarization", VoteKind.NULLIFY: "nullification", VoteKind.FINALIZE: "finalization"}
+CERTIFICATE_NAMES = {
+    VoteKind.NOTARIZE: "notarization",
+    VoteKind.NULLIFY: "nullification",
+    VoteKind.FINALIZE: "finalization",
+}
 
 
 class _Driver:
     """Performs the replica's effects at once and in order (G5)."""
 
     def __init__(self, given: Json) -> None:
-        self._genesis = Genesis.from_bytes(_from_hex(given["genesis"]))
-        signer = Ed25519Signer(_from_hex(given["secret_key"]))
+        self._genesis = Genesis.from_bytes(from_hex(given["genesis"]))
+        signer = Ed25519Signer(from_hex(given["secret_key"]))
         self._config = ReplicaConfig(self._genesis, given["validator"], signer, verify_ed25519)
         self._peers = sorted(set(range(self._genesis.committee.size)) - {given["validator"], *given.get("offline", ())})
         self._store = SimulatedStore()
         for each in given.get("vote_log", ()):
-            record = VoteRecord(RecordKind(each["kind"]), each["epoch"], int(each["number"]), _from_hex(each["digest"]))
+            record = VoteRecord(RecordKind(each["kind"]), each["epoch"], int(each["number"]), from_hex(each["digest"]))
             self._store.append_vote(out.PersistVote(record))
         for each in given.get("batches", ()):
-            self._store.append(decode(_from_hex(each), Batch, "batches"))
+            self._store.append(decode(from_hex(each), Batch, "batches"))
         self._store.sync()
         self._report = _Report(self._store, given["observe"], self._genesis.committee.size)
         self._alarm: str | None = None
@@ -59,13 +64,13 @@ class _Driver:
         if "wall_offset" in step:
             self._wall_offset_ms = step["wall_offset"]
         elif "message" in step:
-            self._handle(events.MessageReceived(step["from"], _decode_message(_from_hex(step["message"]))))
+            self._handle(events.MessageReceived(step["from"], read_message(from_hex(step["message"]))))
         elif "connect" in step:
             self._handle(events.PeerDisconnected(step["connect"]))
             self._handle(events.PeerConnected(step["connect"]))
         elif "submit" in step:
             self._requests += 1
-            self._handle(events.ItemsSubmitted(self._requests, tuple(map(_from_hex, step["submit"]))))
+            self._handle(events.ItemsSubmitted(self._requests, tuple(map(from_hex, step["submit"]))))
         elif "restart" in step:
             self._boot()
         self._advance(step.get("time", self._time_ms))
@@ -76,7 +81,9 @@ class _Driver:
         self._replica = Replica(self._config, replace(self._store.load(), alarm=self._alarm))
         self._perform(self._replica.start(self._now))
         have = messages.Have((), (0,) * genesis.committee.size, ())
-        hello = messages.Hello(messages.PROTOCOL_VERSION, genesis.chain_id, 0, 1, 0, 0, genesis.header.digest, (), (), have)
+        hello = messages.Hello(
+            messages.PROTOCOL_VERSION, genesis.chain_id, 0, 1, 0, 0, genesis.header.digest, (), (), have
+        )
         for peer in self._peers:
             self._handle(events.PeerConnected(peer))
             self._handle(events.MessageReceived(peer, hello))
@@ -143,13 +150,19 @@ class _Report:
             if "durable" in each:
                 names = each["durable"]
                 each["durable"] = [n for n in names if n.isalpha() or int(n.split()[1]) > status.finalized_view]
-        self.sent.sort(key=lambda m: (m["type"], str(m.get("to")), m.get("view", 0), m.get("lane", 0), m.get("kind", "")))
+        self.sent.sort(
+            key=lambda m: (m["type"], str(m.get("to")), m.get("view", 0), m.get("lane", 0), m.get("kind", ""))
+        )
         optional = {
             "banned": sorted(self.banned),
             "alarm": status.alarm is not None,
             "observer": status.observer_reason is not None,
             "delivered": [
-                {"height": b.header.height, "digest": _to_hex(b.header.digest), "batches": [*map(_name_batch, b.batches)]}
+                {
+                    "height": b.header.height,
+                    "digest": to_hex(b.header.digest),
+                    "batches": [*map(_name_batch, b.batches)],
+                }
                 for b in blocks[self._blocks :]
             ],
             "stored": "lanes" in self._observed and sorted(map(_name_batch, batches[self._batches :])),
@@ -161,7 +174,11 @@ class _Report:
 
     def on_sent(self, to: int | str, message: messages.PeerMessage) -> None:
         """Record a message together with the data that is durable at this moment."""
-        areas = {"consensus": self._describe_consensus, "lanes": self._describe_lanes, "commitments": self._describe_commitment}
+        areas = {
+            "consensus": self._describe_consensus,
+            "lanes": self._describe_lanes,
+            "commitments": self._describe_commitment,
+        }
         self.sent += filter(None, (areas[area](to, message) for area in self._observed))
 
     def _describe_consensus(self, to: int | str, message: messages.PeerMessage) -> Json:
@@ -177,17 +194,17 @@ class _Report:
                         "parent_view": header.parent_view,
                         "time_ms": str(header.time_ms),
                         "positions": [tip.position for tip in header.cut],
-                        "digest": _to_hex(header.digest),
+                        "digest": to_hex(header.digest),
                     },
                     "justification": [*map(_name_certificate, message.justification)],
-                    "signature": _to_hex(message.signature),
+                    "signature": to_hex(message.signature),
                 } | ({"durable": durable} if to == "all" else {})
             case Vote(kind=kind, view=view, digest=digest, entry_certificate=entry):
-                vote: Json = {"type": kind.name.lower(), "to": to, "view": view, "signature": _to_hex(message.signature)}
+                vote: Json = {"type": kind.name.lower(), "to": to, "view": view, "signature": to_hex(message.signature)}
                 if kind is VoteKind.NULLIFY:
                     vote["entry_certificate"] = None if entry is None else _name_certificate(entry)
                 else:
-                    vote["digest"] = _to_hex(digest)
+                    vote["digest"] = to_hex(digest)
                 durable = self._list_durable(RecordKind(kind), view, digest)
                 return vote | ({"is_resend": True} if message.is_resend else {"durable": durable})
             case Certificate():
@@ -212,17 +229,30 @@ class _Report:
             case Batch():
                 durable = self._list_record(RecordKind.OWN_BATCH, message.header.position, message.digest)
                 durable += ["batch"] * (message.digest in self._durable.batches)
-                signature = _to_hex(message.signature)
-                return {"type": "batch", "to": to, "batch": _name_batch(message), "signature": signature, "durable": durable}
+                signature = to_hex(message.signature)
+                return {
+                    "type": "batch",
+                    "to": to,
+                    "batch": _name_batch(message),
+                    "signature": signature,
+                    "durable": durable,
+                }
             case messages.Have(entries=entries, delivered=positions, late=late):
                 new = [entry for entry in entries if self._is_first("have", entry.digest)]
                 before, self._positions = self._positions, positions
                 if new or late or positions != before:
                     durable = ["batch"] * all(entry.digest in self._durable.batches for entry in new)
                     tips = _name_tips(new)
-                    return {"type": "have", "to": to, "tips": tips, "finalized": [*positions], "late": [*late], "durable": durable}
+                    return {
+                        "type": "have",
+                        "to": to,
+                        "tips": tips,
+                        "finalized": [*positions],
+                        "late": [*late],
+                        "durable": durable,
+                    }
             case messages.GetBatches(tip_digest=digest) if self._is_first("get_batches", digest):
-                return {"type": "get_batches", "lane": message.lane, "position": message.high, "digest": _to_hex(digest)}
+                return {"type": "get_batches", "lane": message.lane, "position": message.high, "digest": to_hex(digest)}
             case messages.Batches():
                 return {"type": "batches", "to": to, "batches": [*map(_name_batch, message.batches)]}
         return None
@@ -249,15 +279,13 @@ class _Report:
         return self._list_record(kind, view, digest) + ["header"] * has_header + below
 
 
-def _from_hex(text: str) -> bytes:
+def from_hex(text: str) -> bytes:
+    """Return the bytes of a JSON value."""
     return bytes.fromhex(text[2:])
 
 
-def _to_hex(data: bytes) -> str:
-    return "0x" + data.hex()
-
-
-def _decode_message(data: bytes) -> messages.PeerMessage:
+def read_message(data: bytes) -> messages.PeerMessage:
+    """Decode a message as if it had arrived on its proper channel."""
     channels = {kind: channel for _, kind, channel in messages.MESSAGE_TYPES}
     return messages.decode_message(data, channels[messages.peek_message_type(data) or Vote])
 
@@ -267,11 +295,11 @@ def _name_certificate(certificate: Certificate) -> str:
 
 
 def _name_batch(batch: Batch) -> Json:
-    return [batch.header.lane, batch.header.position, _to_hex(batch.digest)]
+    return [batch.header.lane, batch.header.position, to_hex(batch.digest)]
 
 
 def _name_tips(entries: Iterable[messages.HaveEntry]) -> Json:
-    return sorted([entry.lane, entry.position, _to_hex(entry.digest)] for entry in entries)
+    return sorted([entry.lane, entry.position, to_hex(entry.digest)] for entry in entries)
 
 
 def run_steps(given: Json) -> Json:

@@ -14,7 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from sequencer.simulation.checkers.history import RunHistory
-from sequencer.simulation.checkers.model import DecisionMonitor, ValidatorModel, is_view_record
+from sequencer.simulation.checkers.model import DecisionMonitor, ValidatorModel
 from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.effects import Broadcast, Effect, PersistVote
 from sequencer.types.events import Event

@@ -27,7 +27,6 @@ if TYPE_CHECKING:
     from sequencer.simulation.runtime.node import SimulatedNode
 
 
-
 class ForwardingMonitor(DecisionMonitor):
     """Checks that certificates are sent to the next leader, to lagging peers and to newly connected peers."""
 

@@ -176,7 +176,9 @@ class VotingRulesChecker(Observer):
             detail = f"lane {lane} moves from {parent.cut[lane].position} to {header.cut[lane].position}"
             report("V5", view, node.index, detail)
         wall_ms = self._decided_ms.get((node.index, header.digest), node.get_instant().wall_ms)
-        if not voting.is_time_valid(header, parent) or voting.compute_vote_delay(header, parent, wall_ms, self._drift_ms):
+        if not voting.is_time_valid(header, parent) or voting.compute_vote_delay(
+            header, parent, wall_ms, self._drift_ms
+        ):
             report("V7", view, node.index, "the block time is outside the voter's allowed range")
 
 

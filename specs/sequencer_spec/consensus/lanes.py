@@ -9,10 +9,10 @@ from dataclasses import dataclass, field
 
 from sequencer_spec.consensus.host import EPOCH, HAVE_RECORD, Host
 from sequencer_spec.encoding import encode, require
+from sequencer_spec.peer_messages import Batches, GetBatches, Have
 from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.types.batch import Batch, BatchHeader, compute_payload_hash
 from sequencer_spec.types.block import Cut, Tip
-from sequencer_spec.types.messages import Batches, GetBatches, Have, HaveEntry
 
 MAX_BUFFERED_BATCHES = 32
 MIN_PENALTY_BLOCKS, MAX_PENALTY_BLOCKS = 64, 4_096
@@ -148,7 +148,7 @@ class Lanes:
 
     def make_have(self, late: tuple[int, ...] = ()) -> Have:
         """Return a HAVE with the highest complete batch of every lane (L4)."""
-        entries = tuple(HaveEntry(index, *lane.top) for index, lane in enumerate(self.lanes) if lane.chain)
+        entries = tuple((index, *lane.top) for index, lane in enumerate(self.lanes) if lane.chain)
         return Have(entries, self.get_finalized_positions(), late)
 
     # Inputs
@@ -202,17 +202,17 @@ class Lanes:
 
     def on_have(self, peer: int, have: Have, is_hello: bool = False) -> None:
         """Record what a peer holds, how far it has finalized, and which lanes it found late (L2, L4, L8, D3)."""
-        named = [*have.late, *(entry.lane for entry in have.entries)]
+        named = [*have.late, *(index for index, _, _ in have.entries)]
         require(len(have.delivered) == len(self.lanes) > max(named, default=0), "a HAVE names the committee's lanes")
-        for entry in have.entries:
-            self.lanes[entry.lane].announced.setdefault(Tip(entry.position, entry.digest), set()).add(peer)
+        for index, position, digest in have.entries:
+            self.lanes[index].announced.setdefault(Tip(position, digest), set()).add(peer)
         for lane in (self.lanes[index] for index in have.late):
             lane.reports[peer] = self.height
             if self.committee.is_weak_quorum(p for p, at in lane.reports.items() if self.height - at < REPORT_BLOCKS):
                 lane.reports.clear()
                 lane.penalize(self.height)
         finalized = have.delivered[self.host.index]
-        held = max([finalized, *(entry.position for entry in have.entries if entry.lane == self.host.index)])
+        held = max([finalized, *(position for index, position, _ in have.entries if index == self.host.index)])
         if is_hello and peer not in self.receivers:
             self.receivers[peer] = (0, 0)
             self.lanes[peer].pushed_position = have.delivered[peer]
@@ -256,7 +256,9 @@ class Lanes:
         require(header.epoch == EPOCH, "a batch belongs to the current epoch")
         require(header.payload_hash == compute_payload_hash(batch.payload), "the payload has the stated hash")
         require(len(batch.payload) == header.payload_bytes <= self.parameters.max_batch_bytes, "the size is valid")
-        is_signed = self.host.verify(header.lane, SignatureKind.BATCH_HEADER, header.position, batch.digest, batch.signature)
+        is_signed = self.host.verify(
+            header.lane, SignatureKind.BATCH_HEADER, header.position, batch.digest, batch.signature
+        )
         require(is_signed, "the owner signs a batch")
 
     def may_extend(self, lane: Lane, batch: Batch) -> bool:

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
+from sequencer_spec import peer_messages as messages
 from sequencer_spec.consensus import spam, timeouts, voting
 from sequencer_spec.consensus.certifier import Certifier
 from sequencer_spec.consensus.checkpoints import is_checkpoint
@@ -21,12 +22,12 @@ from sequencer_spec.consensus.ordering import order_positions
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY, PROPOSAL
 from sequencer_spec.encoding import InvalidError, require
 from sequencer_spec.hashing import ZERO_DIGEST
-from sequencer_spec.types import messages
 from sequencer_spec.types.batch import Batch
 from sequencer_spec.types.block import BlockHeader, Cut, FinalizedBlock, Proposal
 from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVote
 from sequencer_spec.types.vote import Certificate, Vote, VoteKind
 
+PROTOCOL_VERSION = 5
 SUSPENSION_VIEWS_PER_VALIDATOR = 64
 MAX_LISTED = 64
 """The limit on the certificates or votes in a HELLO, and on the certificates in a response."""
@@ -137,7 +138,9 @@ class Validator:
 
     def list_certificates(self, low: int, high: int) -> list[Certificate]:
         """Return the notarizations and nullifications of the unfinalized views from `low` to `high`."""
-        keys = [(kind, view) for view in range(max(low, self.finalized_view + 1), high + 1) for kind in (NULLIFY, NOTARIZE)]
+        keys = [
+            (kind, view) for view in range(max(low, self.finalized_view + 1), high + 1) for kind in (NULLIFY, NOTARIZE)
+        ]
         return [self.certificates[key] for key in keys if key in self.certificates]
 
     def list_logged_votes(self) -> list[Vote]:
@@ -171,7 +174,7 @@ class Validator:
         self.lanes.on_disconnected(peer)
         newest = self.list_certificates(0, self.view.number)[1 - MAX_LISTED :]
         hello = messages.Hello(
-            messages.PROTOCOL_VERSION,
+            PROTOCOL_VERSION,
             self.host.genesis.chain_id,
             EPOCH,
             self.view.number,
@@ -221,7 +224,7 @@ class Validator:
 
     def on_hello(self, peer: int, hello: messages.Hello) -> None:
         """Process each part as if it had arrived separately (F5)."""
-        require(hello.version == messages.PROTOCOL_VERSION, "a peer speaks this protocol version")
+        require(hello.version == PROTOCOL_VERSION, "a peer speaks this protocol version")
         require(hello.chain_id == self.host.genesis.chain_id, "a peer belongs to this network")
         for certificate in hello.certificates:
             self.on_certificate(certificate)

@@ -36,7 +36,7 @@ class Committee:
         """The validators hash of a commitment."""
         return hash_tagged(Tag.VALIDATORS, encode((self.epoch, self.validators)))
 
-    @property
+    @cached_property
     def total_power(self) -> int:
         """W (G1)."""
         return self.get_power(range(self.size))

@@ -2,15 +2,11 @@
 
 from dataclasses import replace
 
-from sequencer_spec.consensus.host import HAVE_RECORD, Record
-from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY, PROPOSAL
-from sequencer_spec.encoding import encode
+from sequencer_spec import peer_messages as messages
+from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY
 from sequencer_spec.generators.case import Case
-from sequencer_spec.generators.consensus.scenario import Scenario, Suite
+from sequencer_spec.generators.consensus.scenario import Suite
 from sequencer_spec.generators.samples import fill
-from sequencer_spec.hashing import ZERO_DIGEST
-from sequencer_spec.types import messages
-from sequencer_spec.types.batch import Batch
 
 
 def list_cases() -> list[Case]:
@@ -27,7 +23,9 @@ def _add_assembly(suite: Suite) -> None:
         s.vote(s.others[: quorum - 1], NOTARIZE, block := s.block(1)).expect(view=1)
         s.vote([s.others[quorum - 1]], NOTARIZE, block).expect("finalize", view=2)
 
-    s = suite.negative("Most validators are no quorum without the power of a large one", "G1.1", powers=(4, 1, 1, 1, 1, 1))
+    s = suite.negative(
+        "Most validators are no quorum without the power of a large one", "G1.1", powers=(4, 1, 1, 1, 1, 1)
+    )
     s.vote([peer for peer in s.others if peer], NOTARIZE, block := s.block(1)).expect(view=1)
     s.vote([0], NOTARIZE, block).expect("finalize", view=2)
 
@@ -102,7 +100,8 @@ def _add_received(suite: Suite) -> None:
         s.propose(s.block(2, s.root if first == NULLIFY else block)).expect(finalized_view=int(first == FINALIZE))
 
     s = suite.negative("The alarm survives a restart", "C2.5")
-    s.certify(NOTARIZE, s.block(1), s.block(1, flags=1)).restart().wait(2000).expect(alarm=True)
+    s.propose(block := s.block(1)).certify(NOTARIZE, block, s.block(1, flags=1)).restart()
+    s.propose(s.block(2, block)).expect(alarm=True)
 
     s = suite.case("A finalization delivers the block's ancestors first", "C4 I7.4 O1")
     s.propose(first := s.block(1)).certify(NOTARIZE, first).expect("finalize", delivered=None).certify(NULLIFY, 2)
@@ -125,7 +124,9 @@ def _add_forwarding(suite: Suite) -> None:
 
     s = suite.case("The certificates in a proposal move the validator into its view", "F2.1")
     s.propose(parent := s.block(1))
-    s.propose(s.block(3, parent), s.certificate(NOTARIZE, parent), s.certificate(NULLIFY, 2)).expect("finalize notarize")
+    s.propose(s.block(3, parent), s.certificate(NOTARIZE, parent), s.certificate(NULLIFY, 2)).expect(
+        "finalize notarize"
+    )
 
     s = suite.negative("An invalid certificate rejects a proposal but not its earlier certificates", "F2.1 G5.3 C2.2")
     s.propose(parent := s.block(1))
@@ -154,7 +155,7 @@ def _add_forwarding(suite: Suite) -> None:
     s = suite.negative("A late notarize vote gets no response", "F4.1")
     s.certify(NULLIFY, 1).vote([s.c], NOTARIZE, s.block(1)).expect()
 
-    s = suite.case("A HELLO has the finalization, later certificates, own votes and tips", "F5.1")
+    s = suite.case("A HELLO has the finalization, later certificates, own votes and tips", "F5.1", tip_age_ms=100)
     s.commit().push(s.batch(s.c)).propose(block := s.block(2)).certify(NOTARIZE, block).vote([s.c], NULLIFY, 3)
     s.certify(NULLIFY, 3).connect(s.b).expect("hello")
 

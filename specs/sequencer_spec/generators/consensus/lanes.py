@@ -2,15 +2,12 @@
 
 from dataclasses import replace
 
+from sequencer_spec import peer_messages as messages
 from sequencer_spec.consensus.host import HAVE_RECORD, Record
-from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY, PROPOSAL
-from sequencer_spec.encoding import encode
 from sequencer_spec.generators.case import Case
 from sequencer_spec.generators.consensus.scenario import Scenario, Suite
 from sequencer_spec.generators.samples import fill
-from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.signatures import SignatureKind
-from sequencer_spec.types import messages
 from sequencer_spec.types.batch import Batch
 
 
@@ -23,13 +20,17 @@ def list_cases() -> list[Case]:
 
 
 def _add_own_lane(suite: Suite) -> None:
-    s = suite.case("The first items form a batch at once, which is durable before it is pushed", "L1.2 L1.3 L1.4 L2.1 X7.2")
+    s = suite.case(
+        "The first items form a batch at once, which is durable before it is pushed", "L1.2 L1.3 L1.4 L2.1 X7.2"
+    )
     s.submit(*range(12)).expect("batch")
 
     s = suite.case("The next batch waits for batch_interval_ms and names its parent", "L1.2 L1.3")
     s.submit(0).wait(30).submit(1).submit(2).expect_after(70, "batch")
 
-    s = suite.case("The interval doubles when two blocks are needed for the lane", "L1", max_lane_advance=1, have_interval_ms=9_600)
+    s = suite.case(
+        "The interval doubles when two blocks are needed for the lane", "L1", max_lane_advance=1, have_interval_ms=9_600
+    )
     s.submit(0).submit(1).wait(100).submit(2).expect_after(200, "batch")
 
     s = suite.negative("A resent item gets no second copy", "O5.2")
@@ -42,14 +43,18 @@ def _add_own_lane(suite: Suite) -> None:
     s.boot(offline=[s.b, s.c]).submit(0).wait(500).expect(stored=None)
 
     s = suite.negative("A HELLO that reports a forgotten batch does not count towards that quorum", "D3.3")
-    s.boot(offline=[s.b, s.c]).connect(s.b).hello(s.b, have=s.make_have(s.batch(s.me))).submit(0).wait(500).expect(stored=None)
+    s.boot(offline=[s.b, s.c]).connect(s.b).hello(s.b, have=s.make_have(s.batch(s.me))).submit(0).wait(500).expect(
+        stored=None
+    )
 
     s = suite.case("After a restart the lane continues after its logged position", "R1.3 L1.5 X5.1 L2b.1")
     s.submit(0).wait(100).restart().expect("batch").wait(200).submit(1).expect("batch")
 
     def boot_with_batches(s: Scenario, count: int) -> list[Batch]:
         lane = s.chain(s.me, count)
-        s.boot([Record(SignatureKind.BATCH_HEADER, 0, each.header.position, each.digest) for each in lane], lane, s.others)
+        s.boot(
+            [Record(SignatureKind.BATCH_HEADER, 0, each.header.position, each.digest) for each in lane], lane, s.others
+        )
         return lane
 
     s = suite.case("A peer that connects gets the batches that it lacks, in order", "L2b.1 L2.1")
@@ -69,7 +74,11 @@ def _add_pushes(suite: Suite) -> None:
     s = suite.negative("A batch with a forged signature bans its sender", "L3.1 G5.3")
     s.push(replace(s.batch(s.a), signature=bytes(64))).expect(banned=[s.a], stored=None)
 
-    for subject, changes in (("epoch", {"epoch": 1}), ("payload hash", {"payload_hash": fill(1)}), ("size", {"payload_bytes": 2})):
+    for subject, changes in (
+        ("epoch", {"epoch": 1}),
+        ("payload hash", {"payload_hash": fill(1)}),
+        ("size", {"payload_bytes": 2}),
+    ):
         s = suite.negative(f"A batch with the wrong {subject} bans its sender", "L3.1")
         s.push(s.batch(s.a, **changes)).expect(banned=[s.a], stored=None)
 
@@ -91,7 +100,9 @@ def _add_pushes(suite: Suite) -> None:
 
 def _add_haves(suite: Suite) -> None:
     s = suite.case("A HAVE waits a sixteenth of have_interval_ms, and the next one the whole interval", "L4.1 L4.6")
-    s.push(*(lane := s.chain(s.a, 3))[:2], s.batch(s.b)).expect_after(12, "have").push(lane[2]).expect_after(200, "have")
+    s.push(*(lane := s.chain(s.a, 3))[:2], s.batch(s.b)).expect_after(12, "have").push(lane[2]).expect_after(
+        200, "have"
+    )
 
     s = suite.case("A pending HAVE is sent with a notarize vote", "L4.1", observe="consensus lanes")
     s.push(batch := s.batch(s.b)).propose(s.block(1, None, batch)).expect("notarize have")
@@ -121,7 +132,9 @@ def _add_fetches(suite: Suite) -> None:
 
     s = suite.case("A fetch starts at once if the owner is offline, and follows parent links", "L6.1")
     lane = request(s)
-    s.receive(s.a, messages.Batches(s.b, (lane[1],))).expect("get_batches").receive(s.a, messages.Batches(s.b, (lane[0],)))
+    s.receive(s.a, messages.Batches(s.b, (lane[1],))).expect("get_batches").receive(
+        s.a, messages.Batches(s.b, (lane[0],))
+    )
 
     # An implementation may keep the valid first batch (G5), so this case does not observe the lanes.
     s = suite.negative("A response that is not a chain bans its sender", "L6.3", observe="consensus")
@@ -139,7 +152,9 @@ def _add_fetches(suite: Suite) -> None:
     s.announce(s.others, s.batch(s.b)).wait(1000).expect()
 
     s = suite.negative("A lane that has forked is not fetched for a vote", "L6.6")
-    s.push(s.batch(s.b), (fork := s.chain(s.b, 2, item_count=1))[0]).wait(12).propose(s.block(1, None, fork[1])).wait(1000).expect()
+    s.push(s.batch(s.b), (fork := s.chain(s.b, 2, item_count=1))[0]).wait(12).propose(s.block(1, None, fork[1])).wait(
+        1000
+    ).expect()
 
     s = suite.case("A request is served from the tip down to its lowest position", "I14.1")
     s.push(*(lane := s.chain(s.a, 4))).receive(s.b, messages.GetBatches(s.a, lane[2].digest, 2, 3)).expect("batches")
@@ -152,15 +167,19 @@ def _add_delivery(suite: Suite) -> None:
 
     s = suite.negative("A block that lacks a batch holds up its successors", "O1 O2.1", observe="consensus")
     first, second = s.chain(s.a, 2), s.chain(s.b, 3)
-    s.push(*second).commit(first[0], second[1]).expect(delivered=None).commit(second[2]).expect(delivered=None).push(first[0])
+    s.push(*second).commit(first[0], second[1]).expect(delivered=None).commit(second[2]).expect(delivered=None).push(
+        first[0]
+    )
 
     s = suite.case("A finalized fork is fetched and delivered instead of the held batch", "O2.1 L6.1 L4.3")
-    s.push(s.batch(s.a)).wait(12).commit(fork := s.batch(s.a, item_count=1)).expect("get_batches", delivered=None)
+    s.push(s.batch(s.a)).wait(12).commit(fork := s.batch(s.a, item_count=1)).expect(delivered=None)
     s.receive(s.b, messages.Batches(s.a, (fork,)))
 
     s = suite.case("The lowest new batch need not link to the parent block's tip", "O2.1 L3.1", observe="consensus")
     s.push(batch := s.batch(s.a)).commit(batch).push(fork := s.chain(s.a, 2, item_count=1)[1]).commit(fork)
 
-    s = suite.case("Blocks with a batch or the first of an interval get a commitment vote", "E2.1 E2.3", observe="commitments")
+    s = suite.case(
+        "Blocks with a batch or the first of an interval get a commitment vote", "E2.1 E2.3", observe="commitments"
+    )
     s.push(batch := s.batch(s.a)).commit(batch).expect("commitment_vote")
     s.commit(time_ms=s.root.time_ms + 199).expect().commit().expect("commitment_vote")

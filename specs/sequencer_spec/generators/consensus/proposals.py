@@ -1,17 +1,11 @@
 """Cases for the leader (P1-P6), including the rules that limit its cut (L8, L9, O1, E2)."""
 
-from dataclasses import replace
-
-from sequencer_spec.consensus.host import HAVE_RECORD, Record
-from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY, PROPOSAL
+from sequencer_spec.consensus.host import Record
+from sequencer_spec.consensus.voting import NOTARIZE, NULLIFY
 from sequencer_spec.encoding import encode
 from sequencer_spec.generators.case import Case
-from sequencer_spec.generators.consensus.scenario import Scenario, Suite
-from sequencer_spec.generators.samples import fill
+from sequencer_spec.generators.consensus.scenario import Suite
 from sequencer_spec.hashing import ZERO_DIGEST
-from sequencer_spec.types import messages
-from sequencer_spec.types.batch import Batch
-
 
 PROPOSES = "proposal notarize"
 
@@ -59,7 +53,9 @@ def _add_parents(suite: Suite) -> None:
     s.push(s.batch(s.a)).wait(1000).expect()
 
     for view in (2, 3):
-        s = suite.case(f"The weighted schedule decides who proposes in view {view}", "E7.1", leads=view, powers=(3, 1, 2, 2, 1))
+        s = suite.case(
+            f"The weighted schedule decides who proposes in view {view}", "E7.1", leads=view, powers=(3, 1, 2, 2, 1)
+        )
         s.certify(NULLIFY, *range(1, view)).expect_after(500, PROPOSES)
 
 
@@ -68,7 +64,9 @@ def _add_cuts(suite: Suite) -> None:
     s.push(*(long := s.chain(s.a, 5)), other := s.batch(s.c)).certify(NULLIFY, 1).expect_block(0, long[3], other)
 
     s = suite.negative("A batch behind a gap is not proposed", "P2", leads=2)
-    s.push((lane := s.chain(s.a, 3))[0], lane[2]).announce(s.others, lane[2]).certify(NULLIFY, 1).expect_block(0, lane[0])
+    s.push((lane := s.chain(s.a, 3))[0], lane[2]).announce(s.others, lane[2]).certify(NULLIFY, 1).expect_block(
+        0, lane[0]
+    )
 
     s = suite.case("An optimistic tip is proposed once it is tip_age_ms old", "P2", leads=1, tip_age_ms=40)
     s.push(batch := s.batch(s.a)).expect_after(40, PROPOSES).expect_block(0, batch)
@@ -79,7 +77,9 @@ def _add_cuts(suite: Suite) -> None:
     s = suite.case("An optimistic tip is proposed three views above the finalized one", "P2", leads=3)
     s.push(batch := s.batch(s.a)).certify(NULLIFY, 1, 2).expect_block(0, batch)
 
-    s = suite.negative("Four views above the finalized one, only one supported batch per lane is proposed", "P2 L9.3 L5.1")
+    s = suite.negative(
+        "Four views above the finalized one, only one supported batch per lane is proposed", "P2 L9.3 L5.1"
+    )
     s.push(*(lane := s.chain(s.a, 2)), s.batch(s.b)).announce([s.a, s.b], lane[1])
     s.certify(NULLIFY, 1, 2, 3).expect_block(0, lane[0])
 

@@ -9,15 +9,15 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Any
 
+from sequencer_spec import peer_messages as messages
 from sequencer_spec.consensus.host import Record
 from sequencer_spec.consensus.voting import FINALIZE, NULLIFY, PROPOSAL
 from sequencer_spec.encoding import encode
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Json, to_hex
-from sequencer_spec.generators.consensus.steps import Run, make_first_hello, name_certificate
+from sequencer_spec.generators.consensus.steps import Run, make_first_hello, name_certificate, write_message
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.signatures import SignatureKind
-from sequencer_spec.types import messages
 from sequencer_spec.types.batch import Batch, BatchHeader, compute_payload_hash
 from sequencer_spec.types.block import BlockHeader, Proposal, Tip
 from sequencer_spec.types.genesis import Genesis
@@ -84,8 +84,12 @@ class Scenario:
     def batch(self, lane: int, parent: Batch | None = None, payload: bytes = encode(()), **changes: Any) -> Batch:
         """Return a signed batch, which is empty by default."""
         position, digest = (parent.header.position + 1, parent.digest) if parent else (1, ZERO_DIGEST)
-        header = replace(BatchHeader(0, lane, position, digest, compute_payload_hash(payload), len(payload), 0), **changes)
-        return Batch(header, self.sign(lane, SignatureKind.BATCH_HEADER, header.position, header.digest, header.epoch), payload)
+        header = replace(
+            BatchHeader(0, lane, position, digest, compute_payload_hash(payload), len(payload), 0), **changes
+        )
+        return Batch(
+            header, self.sign(lane, SignatureKind.BATCH_HEADER, header.position, header.digest, header.epoch), payload
+        )
 
     def chain(self, lane: int, length: int, **changes: Any) -> list[Batch]:
         """Return a lane's first batches. `changes` to the first one give a fork."""
@@ -94,21 +98,31 @@ class Scenario:
             batches.append(self.batch(lane, batches[-1]))
         return batches
 
-    def certificate(self, kind: VoteKind, subject: BlockHeader | int, signers: Sequence[int] = (), epoch: int = 0) -> Certificate:
+    def certificate(
+        self, kind: VoteKind, subject: BlockHeader | int, signers: Sequence[int] = (), epoch: int = 0
+    ) -> Certificate:
         """Return a certificate for a block or a view, by default signed by all peers."""
         view, digest = (subject, ZERO_DIGEST) if isinstance(subject, int) else (subject.view, subject.digest)
-        quorum = samples.sign_quorum(kind, view, digest, sorted(signers or self.others), epoch=epoch, genesis=self.genesis)
+        quorum = samples.sign_quorum(
+            kind, view, digest, sorted(signers or self.others), epoch=epoch, genesis=self.genesis
+        )
         return Certificate(kind, epoch, view, digest, *quorum)
 
-    def make_vote(self, signer: int, kind: VoteKind, subject: BlockHeader | int, epoch: int = 0, **changes: Any) -> Vote:
+    def make_vote(
+        self, signer: int, kind: VoteKind, subject: BlockHeader | int, epoch: int = 0, **changes: Any
+    ) -> Vote:
         """Return a vote for a block or a view."""
         view, digest = (subject, ZERO_DIGEST) if isinstance(subject, int) else (subject.view, subject.digest)
         return replace(Vote(kind, epoch, view, digest, self.sign(signer, kind, view, digest, epoch)), **changes)
 
-    def make_have(self, *tips: Batch, finalized: dict[int, int] | None = None, late: Sequence[int] = ()) -> messages.Have:
+    def make_have(
+        self, *tips: Batch, finalized: dict[int, int] | None = None, late: Sequence[int] = ()
+    ) -> messages.Have:
         """Return a HAVE. `finalized` gives the positions that are not 0."""
-        entries = tuple(messages.HaveEntry(each.header.lane, each.header.position, each.digest) for each in tips)
-        return messages.Have(entries, tuple((finalized or {}).get(i, 0) for i in range(len(self.root.cut))), tuple(late))
+        entries = tuple((each.header.lane, each.header.position, each.digest) for each in tips)
+        return messages.Have(
+            entries, tuple((finalized or {}).get(i, 0) for i in range(len(self.root.cut))), tuple(late)
+        )
 
     @property
     def own_block(self) -> BlockHeader:
@@ -132,13 +146,17 @@ class Scenario:
     def receive(self, peer: int, message: Any, comment: str = "") -> Scenario:
         """Deliver a message."""
         comment = name_certificate(message) if isinstance(message, Certificate) else comment or type(message).__name__
-        return self.step({"comment": comment, "from": peer, "message": to_hex(messages.encode_message(message))})
+        return self.step({"comment": comment, "from": peer, "message": write_message(message)})
 
-    def propose(self, header: BlockHeader, *justification: Certificate, sender: int | None = None, signer: int | None = None) -> Scenario:
+    def propose(
+        self, header: BlockHeader, *justification: Certificate, sender: int | None = None, signer: int | None = None
+    ) -> Scenario:
         """Deliver a proposal, which the leader signs and sends by default."""
         sender = self.leader(header.view) if sender is None else sender
         signature = self.sign(sender if signer is None else signer, PROPOSAL, header.view, header.digest, header.epoch)
-        comment = f"proposal {header.view} on view {header.parent_view}, positions {[tip.position for tip in header.cut]}"
+        comment = (
+            f"proposal {header.view} on view {header.parent_view}, positions {[tip.position for tip in header.cut]}"
+        )
         return self.receive(sender, Proposal(header, justification, signature), comment)
 
     def vote(self, peers: Sequence[int], kind: VoteKind, subject: BlockHeader | int, **changes: Any) -> Scenario:
@@ -175,7 +193,9 @@ class Scenario:
     def announce(self, peers: Sequence[int], *tips: Batch, **options: Any) -> Scenario:
         """Deliver a HAVE from each of the peers."""
         for peer in peers:
-            self.receive(peer, self.make_have(*tips, **options), f"HAVE {[(b.header.lane, b.header.position) for b in tips]}")
+            self.receive(
+                peer, self.make_have(*tips, **options), f"HAVE {[(b.header.lane, b.header.position) for b in tips]}"
+            )
         return self
 
     def hello(self, peer: int, **changes: Any) -> Scenario:
@@ -206,7 +226,10 @@ class Scenario:
 
     def expect(self, types: str = "", **fields: Any) -> Scenario:
         """Check that the last step sent exactly these types of message, and has these fields in its result."""
-        assert {each["type"] for each in self.result.get("sent", ())} == set(types.split()), (self.steps[-1:], self.result)
+        assert {each["type"] for each in self.result.get("sent", ())} == set(types.split()), (
+            self.steps[-1:],
+            self.result,
+        )
         assert all(self.result.get(name) == value for name, value in ({"banned": None} | fields).items()), self.result
         return self
 

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
+from sequencer_spec import peer_messages as messages
 from sequencer_spec.consensus.host import EPOCH, Disk, Host, Record
 from sequencer_spec.consensus.spam import ExecutedItem
-from sequencer_spec.consensus.validator import ExecutionResult, Validator
-from sequencer_spec.encoding import decode
+from sequencer_spec.consensus.validator import PROTOCOL_VERSION, ExecutionResult, Validator
+from sequencer_spec.encoding import decode, encode
 from sequencer_spec.generators.case import Json, from_hex, to_hex
 from sequencer_spec.generators.samples import read_genesis
 from sequencer_spec.signatures import SignatureKind
-from sequencer_spec.types import messages
 from sequencer_spec.types.batch import Batch, decode_payload
 from sequencer_spec.types.block import FinalizedBlock, Proposal
 from sequencer_spec.types.commitment import CommitmentVote
@@ -66,7 +66,11 @@ If `observe` has "commitments":
 {type: "commitment_vote", to, height, durable}, only for the first vote at a height.
 """
 
-CERTIFICATE_NAMES = {VoteKind.NOTARIZE: "notarization", VoteKind.NULLIFY: "nullification", VoteKind.FINALIZE: "finalization"}
+CERTIFICATE_NAMES = {
+    VoteKind.NOTARIZE: "notarization",
+    VoteKind.NULLIFY: "nullification",
+    VoteKind.FINALIZE: "finalization",
+}
 
 
 def name_certificate(certificate: Certificate) -> str:
@@ -79,10 +83,22 @@ def name_batch(batch: Batch) -> Json:
     return [batch.header.lane, batch.header.position, to_hex(batch.digest)]
 
 
+def write_message(message: object) -> str:
+    """Return the JSON form of [number, body]."""
+    numbers = {kind: number for channel in messages.MESSAGES.values() for number, kind in channel.items()}
+    return to_hex(encode((numbers[type(message)], message)))
+
+
+def read_message(text: str) -> object:
+    """Reverse `write_message`."""
+    data = from_hex(text)
+    return messages.decode_message(data, "votes" if data[1] in messages.MESSAGES["votes"] else "data")
+
+
 def make_first_hello(genesis: Genesis) -> messages.Hello:
     """Return the HELLO of a validator that starts for the first time."""
     have = messages.Have((), (0,) * len(genesis.validators), ())
-    return messages.Hello(messages.PROTOCOL_VERSION, genesis.chain_id, EPOCH, 1, 0, 0, genesis.header.digest, (), (), have)
+    return messages.Hello(PROTOCOL_VERSION, genesis.chain_id, EPOCH, 1, 0, 0, genesis.header.digest, (), (), have)
 
 
 def execute_malformed_items(block: FinalizedBlock) -> ExecutionResult:
@@ -140,7 +156,7 @@ class Run:
         elif "wall_offset" in step:
             self.host.wall_offset_ms = step["wall_offset"]
         elif "message" in step:
-            self.validator.on_message(step["from"], messages.decode_message(from_hex(step["message"])))
+            self.validator.on_message(step["from"], read_message(step["message"]))
         elif "connect" in step:
             self.validator.on_connected(step["connect"])
         elif "submit" in step:
@@ -156,9 +172,13 @@ class Run:
         finalized_view, batches = self.validator.finalized_view, list(self.disk.batches.values())
         for message in self.sent:
             if "durable" in message:
-                is_relevant = {name: name.isalpha() or int(name.split()[1]) > finalized_view for name in message["durable"]}
+                is_relevant = {
+                    name: name.isalpha() or int(name.split()[1]) > finalized_view for name in message["durable"]
+                }
                 message["durable"] = [name for name in is_relevant if is_relevant[name]]
-        self.sent.sort(key=lambda m: (m["type"], str(m.get("to")), m.get("view", 0), m.get("lane", 0), m.get("kind", "")))
+        self.sent.sort(
+            key=lambda m: (m["type"], str(m.get("to")), m.get("view", 0), m.get("lane", 0), m.get("kind", ""))
+        )
         optional = {
             "banned": sorted(self.banned),
             "alarm": self.disk.has_alarm,
@@ -178,7 +198,11 @@ class Run:
     def on_sent(self, peer: int | None, message: object) -> None:
         """Record a message together with the data that is durable at this moment."""
         to = "all" if peer is None else peer
-        reports = {"consensus": self.report_consensus, "lanes": self.report_lanes, "commitments": self.report_commitment}
+        reports = {
+            "consensus": self.report_consensus,
+            "lanes": self.report_lanes,
+            "commitments": self.report_commitment,
+        }
         self.sent += filter(None, (reports[area](to, message) for area in self.given["observe"]))
 
     def report_consensus(self, to: Json, message: object) -> Json:
@@ -207,7 +231,9 @@ class Run:
                 else:
                     report["digest"] = to_hex(digest)
                 report["signature"] = to_hex(signature)
-                return report | ({"is_resend": True} if is_resend else {"durable": self.list_durable(kind, view, digest)})
+                return report | (
+                    {"is_resend": True} if is_resend else {"durable": self.list_durable(kind, view, digest)}
+                )
             case Certificate():
                 return {"type": "certificate", "to": to, "view": message.view, "kind": CERTIFICATE_NAMES[message.kind]}
             case messages.GetCertificates():
@@ -221,7 +247,7 @@ class Run:
                     "finalized_view": message.finalized_view,
                     "certificates": sorted(map(name_certificate, message.certificates)),
                     "votes": sorted(f"{vote.kind.name.lower()} {vote.view}" for vote in message.votes),
-                    "have": sorted([each.lane, each.position, to_hex(each.digest)] for each in message.have.entries),
+                    "have": sorted([lane, position, to_hex(digest)] for lane, position, digest in message.have.entries),
                 }
         return None
 
@@ -231,14 +257,27 @@ class Run:
             case Batch(header, signature):
                 durable = self.list_record(SignatureKind.BATCH_HEADER, header.position, message.digest)
                 durable += ["batch"] * (message.digest in self.disk.batches)
-                return {"type": "batch", "to": to, "batch": name_batch(message), "signature": to_hex(signature), "durable": durable}
+                return {
+                    "type": "batch",
+                    "to": to,
+                    "batch": name_batch(message),
+                    "signature": to_hex(signature),
+                    "durable": durable,
+                }
             case messages.Have(entries, positions, late):
-                new = [entry for entry in entries if self.is_first("have", entry.digest)]
+                new = [entry for entry in entries if self.is_first("have", entry[2])]
                 before, self.reported_positions = self.reported_positions, positions
                 if new or late or positions != before:
-                    tips = sorted([entry.lane, entry.position, to_hex(entry.digest)] for entry in new)
-                    durable = ["batch"] * all(entry.digest in self.disk.batches for entry in new)
-                    return {"type": "have", "to": to, "tips": tips, "finalized": [*positions], "late": [*late], "durable": durable}
+                    tips = sorted([lane, position, to_hex(digest)] for lane, position, digest in new)
+                    durable = ["batch"] * all(digest in self.disk.batches for _, _, digest in new)
+                    return {
+                        "type": "have",
+                        "to": to,
+                        "tips": tips,
+                        "finalized": [*positions],
+                        "late": [*late],
+                        "durable": durable,
+                    }
             case messages.GetBatches(lane, digest, _, position) if self.is_first("get_batches", digest):
                 return {"type": "get_batches", "lane": lane, "position": position, "digest": to_hex(digest)}
             case messages.Batches():

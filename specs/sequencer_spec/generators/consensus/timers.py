@@ -1,16 +1,8 @@
 """Cases for timeouts (T1-T6). By default the view timeout is 300 ms and `idle_ms` is 500."""
 
-from dataclasses import replace
-
-from sequencer_spec.consensus.host import HAVE_RECORD, Record
-from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY, PROPOSAL
-from sequencer_spec.encoding import encode
+from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY
 from sequencer_spec.generators.case import Case
 from sequencer_spec.generators.consensus.scenario import Scenario, Suite
-from sequencer_spec.generators.samples import fill
-from sequencer_spec.hashing import ZERO_DIGEST
-from sequencer_spec.types import messages
-from sequencer_spec.types.batch import Batch
 
 
 def list_cases() -> list[Case]:
@@ -57,7 +49,15 @@ def _add_deadlines(suite: Suite) -> None:
 
 
 def _add_growth(suite: Suite) -> None:
-    for size, view, timeout_ms in ((4, 4, 300), (4, 5, 450), (4, 7, 675), (4, 9, 1012), (4, 21, 2000), (7, 5, 300), (7, 6, 450)):
+    for size, view, timeout_ms in (
+        (4, 4, 300),
+        (4, 5, 450),
+        (4, 7, 675),
+        (4, 9, 1012),
+        (4, 21, 2000),
+        (7, 5, 300),
+        (7, 6, 450),
+    ):
         name = f"With {size} validators and no finalization, the timeout of view {view} is {timeout_ms} ms"
         s = suite.case(name, "T1.1", leads=view + 1, powers=(1,) * size)
         s.certify(NULLIFY, view - 1).expect_after(timeout_ms // 2, "certificate")

@@ -1,15 +1,13 @@
 """Cases for notarize, nullify and finalize votes (V1-V12), and for the vote log (R1, D3)."""
 
-from dataclasses import replace
-
-from sequencer_spec.consensus.host import HAVE_RECORD, Record
-from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY, PROPOSAL
+from sequencer_spec import peer_messages as messages
+from sequencer_spec.consensus.host import Record
+from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY
 from sequencer_spec.encoding import encode
 from sequencer_spec.generators.case import Case
 from sequencer_spec.generators.consensus.scenario import Scenario, Suite
 from sequencer_spec.generators.samples import fill
 from sequencer_spec.hashing import ZERO_DIGEST
-from sequencer_spec.types import messages
 from sequencer_spec.types.batch import Batch
 
 

@@ -1,0 +1,108 @@
+"""Cases for signing and certifying commitments (E2)."""
+
+from dataclasses import replace
+
+from sequencer_spec.consensus.certifier import Certifier
+from sequencer_spec.consensus.host import Disk, Host, Record
+from sequencer_spec.encoding import InvalidError, decode
+from sequencer_spec.generators import samples
+from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.consensus.scenario import make_genesis
+from sequencer_spec.generators.consensus.steps import read_message, write_message
+from sequencer_spec.signatures import SignatureKind
+from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, CommitmentVote
+
+DESCRIPTION = """
+Run the part of a validator that certifies commitments (E2). It has the index `validator` in `genesis` and the Ed25519
+seed `secret_key`, and starts with an empty disk. A step is {executed, is_checkpoint}, in which executing the next block
+yields this encoded Commitment, or {from, message}, in which a peer sends a CommitmentVote or CommitmentCertificate as
+[number, body]. The output has one result per step: {votes, certified_height, is_halted, alarm, banned}. `votes` lists the
+broadcast votes as {height, signature, is_logged}, where `is_logged` says that the record was durable first. `is_halted`
+says whether leaders must propose their parent's cut. `banned` lists the peers banned in the step.
+"""
+KIND = SignatureKind.COMMITMENT
+GENESIS = make_genesis(max_delivery_lag=2, max_uncertified_commitments=3)
+
+
+def _run(given: Json) -> Json:
+    disk, results = Disk(), []
+    votes: list[Json] = []
+    banned: list[int] = []
+
+    def send(_: int | None, vote: object) -> None:
+        assert isinstance(vote, CommitmentVote)
+        is_logged = Record(KIND, vote.epoch, vote.height, vote.digest) in disk.log
+        votes.append({"height": vote.height, "signature": to_hex(vote.signature), "is_logged": is_logged})
+
+    key = from_hex(given["secret_key"])
+    certifier = Certifier(Host(samples.read_genesis(given), given["validator"], key, disk, send, banned.append))
+    for step in given["steps"]:
+        try:
+            match (
+                read_message(step["message"]) if "message" in step else decode(from_hex(step["executed"]), Commitment)
+            ):
+                case Commitment() as commitment:
+                    certifier.on_executed(commitment.height, commitment.digest, step["is_checkpoint"])
+                case CommitmentVote() as vote:
+                    certifier.on_vote(step["from"], vote)
+                case CommitmentCertificate() as certificate:
+                    certifier.on_certificate(certificate)
+        except InvalidError:
+            banned.append(step["from"])
+        state = {"certified_height": certifier.certified_height, "is_halted": certifier.is_halted}
+        results.append({"votes": votes.copy(), **state, "alarm": disk.has_alarm, "banned": banned.copy()})
+        votes.clear()
+        banned.clear()
+    return results
+
+
+def _make_commitment(height: int, state: int = 1) -> Commitment:
+    roots = [samples.fill(state)] * 4
+    parent = _make_commitment(height - 1).digest if height else bytes(32)
+    return Commitment(
+        GENESIS.chain_id, 0, height, samples.fill(height), height, parent, GENESIS.committee.digest, *roots
+    )
+
+
+def _execute(height: int, is_checkpoint: bool = True) -> Json:
+    return {"executed": samples.to_wire(_make_commitment(height)), "is_checkpoint": is_checkpoint}
+
+
+def _vote(peer: int, height: int, state: int = 1, is_forged: bool = False) -> Json:
+    digest = _make_commitment(height, state).digest
+    vote = CommitmentVote(0, height, digest, samples.sign_digest(peer, KIND, height, digest, 0, GENESIS))
+    return {"from": peer, "message": write_message(replace(vote, signature=bytes(64)) if is_forged else vote)}
+
+
+def _certify(height: int, state: int = 1, signers: tuple[int, ...] = (1, 2, 3)) -> Json:
+    digest = _make_commitment(height, state).digest
+    quorum = samples.sign_quorum(KIND, height, digest, signers, genesis=GENESIS)
+    return {"from": 1, "message": write_message(CommitmentCertificate(0, height, digest, *quorum))}
+
+
+def _list_cases() -> list[Case]:
+    first, second, third = map(_execute, (1, 2, 3))
+    positive = [
+        ("A checkpoint is signed, and two more votes certify it", "E2.1 E2.3", [first, _vote(1, 1), _vote(2, 1)]),
+        ("Votes that precede execution count", "E2.1", [_vote(1, 1), _vote(2, 1), first]),
+        ("A checkpoint is signed although it is already certified", "E2.1", [_certify(1), first]),
+        ("Uncertified checkpoints halt the chain until a certificate", "E2.5", [first, second, third, _certify(1)]),
+    ]
+    negative = [
+        ("A height that is not a checkpoint is not signed", "E2.1", [_execute(1, is_checkpoint=False), second]),
+        ("A checkpoint max_delivery_lag below a certificate is not signed", "E2.1", [_certify(3), first, second]),
+        ("Votes for another digest get no second signature", "E2.2 X6.1", [first, _vote(1, 1, 2), _vote(2, 1, 2)]),
+        ("A forged vote bans its sender", "E2", [first, _vote(1, 1), _vote(2, 1, is_forged=True), _vote(3, 1)]),
+        ("A certificate without a quorum bans its sender", "E2", [first, _certify(1, signers=(1, 2))]),
+        ("A certificate for another result raises the alarm", "E2.4", [first, _certify(1, 2), second]),
+        ("A result that contradicts an earlier certificate raises the alarm", "E2.4", [_certify(1, 2), first]),
+    ]
+    setup = {"genesis": samples.to_wire(GENESIS), "validator": 0, "secret_key": to_hex(samples.get_seed("v0"))}
+    return [
+        Case(name, rules, setup | {"steps": steps}, rows is negative)
+        for rows in (positive, negative)
+        for name, rules, steps in rows
+    ]
+
+
+HANDLER = Handler("commitment_steps", DESCRIPTION, _run, _list_cases)

@@ -1,0 +1,142 @@
+"""Cases for the rules of ordering.md that need no validator: G1, E7, O2, O3 and E2."""
+
+from collections.abc import Iterator, Sequence
+
+from sequencer_spec.consensus.checkpoints import is_checkpoint
+from sequencer_spec.consensus.ordering import order_positions
+from sequencer_spec.encoding import decode
+from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.samples import fill, to_wire
+from sequencer_spec.types.block import BlockHeader, Tip
+from sequencer_spec.types.committee import Committee, Validator
+
+
+def _read_committee(given: Json) -> Committee:
+    validators = tuple(Validator("", b"", power) for power in given["powers"])
+    return Committee(0, validators, from_hex(given.get("seed", "")))
+
+
+def _read_headers(given: Json) -> tuple[BlockHeader, BlockHeader]:
+    return decode(from_hex(given["header"]), BlockHeader), decode(from_hex(given["parent"]), BlockHeader)
+
+
+def _make_headers(before: Sequence[int], after: Sequence[int], view: int = 2, times: Sequence[int] = (1, 2)) -> Json:
+    cuts = [tuple(Tip(position, fill(position)) for position in cut) for cut in (before, after)]
+    parent = BlockHeader(0, 1, 1, 0, fill(0), times[0], 0, cuts[0])
+    return {
+        "parent": to_wire(parent),
+        "header": to_wire(BlockHeader(0, view, 2, 1, parent.digest, times[1], 0, cuts[1])),
+    }
+
+
+def _run_thresholds(given: Json) -> Json:
+    committee, signers = _read_committee(given), given["signers"]
+    return {"is_quorum": committee.is_quorum(signers), "is_weak_quorum": committee.is_weak_quorum(signers)}
+
+
+def _list_thresholds() -> Iterator[Case]:
+    large = 2**32 - 1
+    for name, powers, signers in (
+        ("A single validator is a quorum", [1], [0]),
+        ("Two of three validators are no quorum", [1] * 3, [0, 1]),
+        ("One of four validators is no weak quorum", [1] * 4, [0]),
+        ("Two of four validators are a weak quorum but no quorum", [1] * 4, [0, 3]),
+        ("Three of four validators are a quorum", [1] * 4, [0, 1, 3]),
+        ("Three of five validators, although 2F + 1, are no quorum", [1] * 5, [0, 1, 2]),
+        ("Four of six validators are no quorum", [1] * 6, [0, 1, 2, 3]),
+        ("One validator with 7 of 10 units of power is a quorum", [7, 1, 1, 1], [0]),
+        ("Three validators with 3 of 10 units of power are no weak quorum", [7, 1, 1, 1], [1, 2, 3]),
+        ("Exactly two thirds of a power above 32 bits are no quorum", [large] * 3, [0, 1]),
+        ("One unit more than two thirds is a quorum", [large, large, large - 1, 1], [0, 1, 3]),
+    ):
+        yield Case(name, "G1.1", {"powers": powers, "signers": signers}, " no " in name)
+
+
+def _run_leaders(given: Json) -> Json:
+    committee = _read_committee(given)
+    leaders = [committee.get_leader(int(view)) for view in given["views"]]
+    return {"leaders": leaders, "faulty_run": committee.max_faulty_leader_run}
+
+
+def _list_leaders() -> Iterator[Case]:
+    for name, powers, seed in (
+        ("A single validator leads every view", [5], 1),
+        ("Equal validators take turns", [1] * 4, 1),
+        ("Another seed changes the turns", [1] * 4, 2),
+        ("Three of ten equal leaders in a row can be faulty", [2] * 10, 1),
+        ("Validators lead in proportion to their power", [1, 2, 3, 4], 1),
+        ("The table repeats although the total power does not divide its length", [10, 7, 5, 3, 2, 1, 1], 3),
+        ("A validator with too little power never leads", [1_000, 1_000, 1], 1),
+    ):
+        views = [*range(1, 13), *range(16 * len(powers) - 1, 16 * len(powers) + 3), 2**64 - 1]
+        given = {"powers": powers, "seed": to_hex(fill(seed)), "views": [*map(str, views)]}
+        yield Case(name, "E7.1", given, "never" in name)
+
+
+def _run_order(given: Json) -> Json:
+    return {"batches": order_positions(from_hex(given["seed"]), *_read_headers(given))}
+
+
+def _list_orders() -> Iterator[Case]:
+    for name, headers in (
+        ("An unchanged cut orders no batch", _make_headers([1, 2, 0, 0], [1, 2, 0, 0])),
+        ("One lane keeps the order of its positions", _make_headers([1, 2, 0, 0], [1, 6, 0, 0])),
+        ("Lanes are sorted by their hash", _make_headers([0] * 7, [1] * 7)),
+        ("Another view sorts them differently", _make_headers([0] * 7, [1] * 7, view=2**40)),
+        ("Timestamps have no effect on the order", _make_headers([0] * 7, [1] * 7, times=(5, 900))),
+        ("A lane leaves the rounds when it runs out of batches", _make_headers([5, 0, 9, 2], [9, 1, 9, 4])),
+    ):
+        yield Case(name, "O3.1", {"seed": to_hex(fill(1)), **headers}, " no " in name)
+
+
+def _run_checkpoint(given: Json) -> Json:
+    return {
+        "is_checkpoint": is_checkpoint(*_read_headers(given), given["has_outcomes"], given["commitment_interval_ms"])
+    }
+
+
+def _list_checkpoints() -> Iterator[Case]:
+    for name, position, times, has_outcomes in (
+        ("A block that orders a batch is a checkpoint", 1, (210, 220), False),
+        ("An empty block that decides an outcome is a checkpoint", 0, (210, 220), True),
+        ("An empty block at the start of an interval is a checkpoint", 0, (199, 200), False),
+        ("An empty block several intervals later is a checkpoint", 0, (10, 1_010), False),
+        ("An empty block at the end of its parent's interval is no checkpoint", 0, (200, 399), False),
+        ("An empty block 1 ms after the start of an interval is no checkpoint", 0, (400, 401), False),
+    ):
+        given = _make_headers([0], [position], times=times) | {
+            "has_outcomes": has_outcomes,
+            "commitment_interval_ms": 200,
+        }
+        yield Case(name, "E2.1", given, " no " in name)
+
+
+HANDLERS = [
+    Handler(
+        "thresholds",
+        """Return {is_quorum, is_weak_quorum} for the validators `signers` of a committee with these `powers` (G1).""",
+        _run_thresholds,
+        _list_thresholds,
+    ),
+    Handler(
+        "leader_schedule",
+        """Return {leaders, faulty_run} for a committee with these `powers` and the epoch `seed`.
+        `leaders` has the leader of each of the `views` (E7). T1 defines `faulty_run`.""",
+        _run_leaders,
+        _list_leaders,
+    ),
+    Handler(
+        "batch_order",
+        """Return {batches}, the [lane, position] of each batch that the encoded BlockHeader `header` adds to `parent`,
+        in execution order for the epoch `seed` (O2, O3).""",
+        _run_order,
+        _list_orders,
+    ),
+    Handler(
+        "checkpoint",
+        """Return {is_checkpoint} for the encoded BlockHeader `header` with this `parent` and `commitment_interval_ms`.
+        `has_outcomes` says whether the block decides an outcome (E2).""",
+        _run_checkpoint,
+        _list_checkpoints,
+    ),
+]
