@@ -6,11 +6,12 @@ Each `verify` method raises `InvalidError` unless the evidence proves the offenc
 from dataclasses import dataclass
 from typing import Annotated, ClassVar, TypeAlias
 
+from sequencer_spec.consensus.voting import list_invalid_lanes
 from sequencer_spec.encoding import U64, Range, encode, require
 from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer_spec.signatures import SignatureKind, compute_signing_bytes, verify
 from sequencer_spec.types.batch import BatchHeader, Payload, compute_payload_hash
-from sequencer_spec.types.block import BlockHeader, is_valid_cut
+from sequencer_spec.types.block import BlockHeader
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.primitives import Digest, Epoch, Signature, ValidatorIndex
 
@@ -86,7 +87,7 @@ class InvalidProposal:
         SignedDigest(self.kind, header.epoch, self.signer, header.view, header.digest, self.signature).verify(genesis)
         require(parent.digest == header.parent_digest, "the parent must be the proposal's")
         require(len(header.cut) == len(parent.cut) == len(genesis.validators), "there must be one tip per validator")
-        require(not is_valid_cut(header.cut, parent.cut, genesis.parameters.max_lane_advance), "the cut is valid")
+        require(list_invalid_lanes(header, parent, genesis.parameters.max_lane_advance), "the cut is valid")
 
 
 @dataclass(frozen=True)

@@ -14,7 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from sequencer.simulation.checkers.history import RunHistory
-from sequencer.simulation.checkers.model import DecisionMonitor, ValidatorModel
+from sequencer.simulation.checkers.model import DecisionMonitor, ValidatorModel, is_view_record
 from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.effects import Broadcast, Effect, PersistVote
 from sequencer.types.events import Event
@@ -235,3 +235,34 @@ def _get_record_key(message: PeerMessage) -> tuple[RecordKind, View] | None:
 
 def _writes(effect: Effect, key: tuple[RecordKind, View]) -> bool:
     return isinstance(effect, PersistVote) and (effect.record.kind, effect.record.number) == key
+
+
+class JustificationMonitor(DecisionMonitor):
+    """Checks that the certificates that justify a vote are logged no later than the vote (D1).
+
+    These are the notarizations and nullifications between the finalized view and the vote's view. After a crash, the
+    logged votes alone may not be enough to rebuild them.
+    """
+
+    def __init__(self, history: RunHistory, validators: int) -> None:
+        self._history = history
+        self._logged: list[set[tuple[VoteKind, View]]] = [set() for _ in range(validators)]
+        """Per validator: the certificates that it has logged or queued for logging."""
+
+    def on_decided(
+        self, node: SimulatedNode, model: ValidatorModel, event: Event | None, effects: tuple[Effect, ...]
+    ) -> None:
+        if event is None:
+            self._logged[node.index] = set(node.store.durable.certificates)
+        for effect in effects:
+            if isinstance(effect, PersistVote) and is_view_record(effect.record):
+                self._logged[node.index].update((held.kind, held.view) for held in effect.certificates)
+                self._check(node.index, model, effect.record.number)
+
+    def _check(self, node: int, model: ValidatorModel, voted: View) -> None:
+        for view in range(model.finalized_view + 1, voted):
+            for kind in (VoteKind.NOTARIZE, VoteKind.NULLIFY):
+                if model.held_before(kind, view) and (kind, view) not in self._logged[node]:
+                    detail = f"voted in view {voted} without logging its certificate for view {view}"
+                    self._history.report("D1", view, node, detail)
+                    return

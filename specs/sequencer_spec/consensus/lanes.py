@@ -98,7 +98,7 @@ class Lanes:
 
     def follow_parents(self, tip: Tip, above: int) -> tuple[dict[int, Batch], Tip | None]:
         """Return the held batches from `tip` down to position `above` + 1, and the first one that is missing (O2)."""
-        batches = {}
+        batches: dict[int, Batch] = {}
         while tip.position > above:
             batch = self.host.disk.batches.get(tip.digest)
             if batch is None or batch.header.position != tip.position:

@@ -1,7 +1,7 @@
 """A deterministic model of one validator (P1-P6, V1-V12, C1-C4, F1-F6, T1-T6, O1, D3, R1).
 
-Every input updates what the validator knows. `Validator.act` then does whatever the rules require, as it also does when a
-deadline passes. The model omits evidence, pruning, and block and state sync.
+Every input updates what the validator knows. `Validator.act` then does whatever the rules require, as it also does when
+a deadline passes. The model omits evidence, pruning, and block and state sync.
 """
 
 from __future__ import annotations
@@ -127,7 +127,7 @@ class Validator:
 
     @property
     def is_cut_frozen(self) -> bool:
-        """Whether a leader must propose its parent's cut, because delivery lags or certificates are missing (O1, E2)."""
+        """Whether leaders must propose the parent's cut, because delivery or certification lags (O1, E2)."""
         undelivered = self.chain[-1].height - len(self.host.disk.blocks)
         return undelivered > self.parameters.max_delivery_lag or self.certifier.is_halted
 

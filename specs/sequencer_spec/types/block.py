@@ -55,10 +55,3 @@ class FinalizedBlock:
     header: BlockHeader
     finalization: Certificate | None
     batches: Annotated[tuple[Batch, ...], Range(0, 2_048)]
-
-
-def is_valid_cut(cut: Cut, parent: Cut, max_advance: int) -> bool:
-    """Return whether every lane keeps the parent's tip or advances by at most `max_advance` batches (V5)."""
-    return all(
-        tip == old or 0 < tip.position - old.position <= max_advance for tip, old in zip(cut, parent, strict=True)
-    )

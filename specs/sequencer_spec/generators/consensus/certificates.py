@@ -87,7 +87,7 @@ def _add_received(suite: Suite) -> None:
     s = suite.negative("A certificate below the finalized view is ignored", "C2")
     s.commit().commit().certify(NULLIFY, 1).expect(alarm=None)
 
-    for subject, first, second in (
+    for subject, earlier, later in (
         ("Notarizations of two blocks", NOTARIZE, NOTARIZE),
         ("A notarization and a finalization of different blocks", NOTARIZE, FINALIZE),
         ("Finalizations of two blocks", FINALIZE, FINALIZE),
@@ -95,9 +95,9 @@ def _add_received(suite: Suite) -> None:
         ("A nullification and then a finalization", NULLIFY, FINALIZE),
     ):
         s = suite.negative(f"{subject} raise the alarm and end signing", "C2.3 C2.4")
-        s.propose(block := s.block(1)).certify(first, 1 if first == NULLIFY else block)
-        s.certify(second, 1 if second == NULLIFY else s.block(1, flags=1)).expect(alarm=True)
-        s.propose(s.block(2, s.root if first == NULLIFY else block)).expect(finalized_view=int(first == FINALIZE))
+        s.propose(block := s.block(1)).certify(earlier, 1 if earlier == NULLIFY else block)
+        s.certify(later, 1 if later == NULLIFY else s.block(1, flags=1)).expect(alarm=True)
+        s.propose(s.block(2, s.root if earlier == NULLIFY else block)).expect(finalized_view=int(earlier == FINALIZE))
 
     s = suite.negative("The alarm survives a restart", "C2.5")
     s.propose(block := s.block(1)).certify(NOTARIZE, block, s.block(1, flags=1)).restart()

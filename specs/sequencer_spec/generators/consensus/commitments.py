@@ -16,9 +16,9 @@ DESCRIPTION = """
 Run the part of a validator that certifies commitments (E2). It has the index `validator` in `genesis` and the Ed25519
 seed `secret_key`, and starts with an empty disk. A step is {executed, is_checkpoint}, in which executing the next block
 yields this encoded Commitment, or {from, message}, in which a peer sends a CommitmentVote or CommitmentCertificate as
-[number, body]. The output has one result per step: {votes, certified_height, is_halted, alarm, banned}. `votes` lists the
-broadcast votes as {height, signature, is_logged}, where `is_logged` says that the record was durable first. `is_halted`
-says whether leaders must propose their parent's cut. `banned` lists the peers banned in the step.
+[number, body]. The output has one result per step: {votes, certified_height, is_halted, alarm, banned}. `votes` lists
+the broadcast votes as {height, signature, is_logged}, where `is_logged` says that the record was durable first.
+`is_halted` says whether leaders must propose their parent's cut. `banned` lists the peers banned in the step.
 """
 KIND = SignatureKind.COMMITMENT
 GENESIS = make_genesis(max_delivery_lag=2, max_uncertified_commitments=3)

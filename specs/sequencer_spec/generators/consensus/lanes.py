@@ -119,6 +119,11 @@ def _add_haves(suite: Suite) -> None:
         forks = [s.batch(s.a), s.batch(s.a, item_count=1)]
         s.boot([Record(HAVE_RECORD, 0, s.a << 48 | 1, forks[1].digest)] * is_logged, forks).connect(s.b).expect("hello")
 
+    name = "A batch written second is not announced even if only it links to the chain"
+    s = suite.negative(name, "L4.2 L4.5", observe="consensus")
+    lane, fork = s.chain(s.a, 2), s.chain(s.a, 2, item_count=1)
+    s.boot(batches=[lane[0], fork[1], lane[1]]).connect(s.b).expect("hello")
+
 
 def _add_fetches(suite: Suite) -> None:
     s = suite.case("A missing batch is fetched after half a view timeout", "L6.1 L8", observe="consensus lanes")
@@ -167,9 +172,9 @@ def _add_delivery(suite: Suite) -> None:
 
     s = suite.negative("A block that lacks a batch holds up its successors", "O1 O2.1", observe="consensus")
     first, second = s.chain(s.a, 2), s.chain(s.b, 3)
-    s.push(*second).commit(first[0], second[1]).expect(delivered=None).commit(second[2]).expect(delivered=None).push(
-        first[0]
-    )
+    s.push(*second).commit(first[0], second[1]).expect(delivered=None).commit(second[2]).expect(delivered=None)
+    s.wait(150).receive(s.b, messages.Batches(s.a, (first[0],)))
+    assert len(s.result["delivered"]) == 2
 
     s = suite.case("A finalized fork is fetched and delivered instead of the held batch", "O2.1 L6.1 L4.3")
     s.push(s.batch(s.a)).wait(12).commit(fork := s.batch(s.a, item_count=1)).expect(delivered=None)

@@ -95,8 +95,8 @@ def _add_cuts(suite: Suite) -> None:
     s.certify(NULLIFY, 1).expect_block(0, other)
 
     s = suite.negative("A throttled lane is advanced by one batch", "L9.1", leads=3, max_delivery_lag=1)
-    s.push(*(spam := s.chain(s.a, 3, payload=encode([b""]))), *(other := s.chain(s.b, 2)))
-    s.commit(spam[0]).commit().expect_block(2, spam[1], other[1])
+    s.push(*(spam := s.chain(s.a, 3, payload=encode([b""]))), *(clean := s.chain(s.b, 2)))
+    s.commit(spam[0]).commit().expect_block(2, spam[1], clean[1])
 
     s = suite.negative("A leader whose delivery lags proposes its parent's cut", "O1.1", leads=3, max_delivery_lag=1)
     s.commit(s.batch(s.a)).commit().push(s.batch(s.b)).expect_after(500, PROPOSES).expect_block(2)

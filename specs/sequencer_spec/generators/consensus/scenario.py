@@ -240,7 +240,7 @@ class Scenario:
         return self.wait(1).expect(types, **fields)
 
     def expect_block(self, parent_view: int, *tips: Batch) -> Scenario:
-        """Check the parent of the validator's newest proposal, and the tips by which its cut differs from the parent's."""
+        """Check the parent of the validator's newest proposal, and the tips that it advances."""
         header = self.own_block
         expected = self.block(header.view, self.run.validator.headers[header.parent_digest], *tips)
         assert (header.parent_view, header.cut) == (parent_view, expected.cut), header

@@ -20,11 +20,11 @@ DESCRIPTION = """
 Run one validator through `steps`, and return what it visibly does at startup and in each step. All handlers whose
 description this is compute the same function.
 
-The validator has the index `validator` in `genesis` and the Ed25519 seed `secret_key`. It proposes optimistic tips (P2).
-Its disk holds the `vote_log` records {kind, epoch, number, digest} of store.md and the `batches`, both in the order of
-writing. Disk writes, item checks and execution take no time. Time is in milliseconds and starts at 0, when the wall
-clock shows the genesis time. At startup and after a restart, each peer that is not listed in `offline` connects and
-sends the HELLO of a validator that is in view 1 and holds nothing. The validator's HELLOs to them are not reported.
+The validator has the index `validator` in `genesis` and the Ed25519 seed `secret_key`. It proposes optimistic tips
+(P2). Its disk holds the `vote_log` records {kind, epoch, number, digest} of store.md and the `batches`, both in the
+order of writing. Disk writes, item checks and execution take no time. Time is in milliseconds and starts at 0, when the
+wall clock shows the genesis time. At startup and after a restart, each peer that is not listed in `offline` connects
+and sends the HELLO of a validator that is in view 1 and holds nothing. The validator's HELLOs to them are not reported.
 
 A step has one of these forms. A `comment` has no effect. After each step, the validator does everything that is due.
 {time}: the clocks advance to this time. Each timer on the way fires exactly at its deadline.
@@ -34,21 +34,21 @@ A step has one of these forms. A `comment` has no effect. After each step, the v
 {submit}: a client submits these admissible items in one request.
 {restart}: the validator crashes and starts from its disk. Cases do so only if all it holds must be durable by then.
 
-The output is {start, steps}, with one result for the startup and one per step. A result always has the validator's `view`
-and `finalized_view`. Its other fields are omitted if they are empty or false.
+The output is {start, steps}, with one result for the startup and one per step. A result always has the validator's
+`view` and `finalized_view`. Its other fields are omitted if they are empty or false.
 `banned`: the peers that it banned, in ascending order.
 `alarm`, `observer`: whether it is in that state (C2, D3).
 `delivered`: the blocks that it delivered, as {height, digest, batches}. Batches are [lane, position, digest] in order.
 `stored`: if `observe` has "lanes", the batches that it wrote to disk, in the same form and sorted.
-`sent`: the messages of the types below that it sent, sorted by `type`, `to`, `view`, `lane` and `kind`, and otherwise in
-the order of sending. `to` is a peer, or "all" for a broadcast. A certificate is named by its kind and view, such as
+`sent`: the messages of the types below that it sent, sorted by `type`, `to`, `view`, `lane` and `kind`, and otherwise
+in the order of sending. `to` is a peer, or "all" for a broadcast. A certificate is named by its kind and view, such as
 "nullification 3". `durable` lists which of the required data was durable when the message was sent (G5): "record",
 "header", "batch", "block", and then the notarizations and nullifications in that order within each view. It names only
 certificates above the result's `finalized_view` and below the message's view, or up to that view for a finalize vote.
 
 If `observe` has "consensus":
-{type: "proposal", to, view, header: {height, parent_view, time_ms, positions, digest}, justification, signature, durable}.
-Only a broadcast has `durable`. `positions` are those of the cut.
+{type: "proposal", to, view, header: {height, parent_view, time_ms, positions, digest}, justification, signature,
+durable}. Only a broadcast has `durable`. `positions` are those of the cut.
 {type: "notarize" | "nullify" | "finalize", to, view, digest, signature, durable}. A nullify vote has
 `entry_certificate`, which may be null, instead of `digest`. A resent vote has `is_resend` instead of `durable`.
 {type: "certificate", to, view, kind}, where kind is "notarization", "nullification" or "finalization".
@@ -58,8 +58,8 @@ Only a broadcast has `durable`. `positions` are those of the cut.
 If `observe` has "lanes":
 {type: "batch", to, batch: [lane, position, digest], signature, durable}, with one entry per receiver.
 {type: "have", to, tips, finalized, late, durable}. `tips` is sorted and omits those of earlier HAVE messages. A HAVE is
-not reported if it has no such tip, no late lane, and the finalized positions of the previous one, or else of the genesis.
-`durable` is ["batch"] if the batches at all these tips are durable.
+not reported if it has no such tip, no late lane, and the finalized positions of the previous one, or else of the
+genesis. `durable` is ["batch"] if the batches at all these tips are durable.
 {type: "get_batches", lane, position, digest}, only for the first request of a tip, whichever peers it goes to.
 {type: "batches", to, batches}.
 If `observe` has "commitments":

@@ -138,7 +138,8 @@ def _add_contents(suite: Suite) -> None:
 
     s = suite.negative("A vote for two batches of a lane waits for the spam window", "L9.2", max_delivery_lag=1)
     s.commit(missing := s.batch(s.a)).commit().push(*(lane := s.chain(s.b, 2)))
-    s.propose(s.block(3, None, lane[1])).expect().push(missing).expect("notarize")
+    s.propose(s.block(3, None, lane[1])).wait(150).expect()
+    s.receive(s.b, messages.Batches(s.a, (missing,))).expect("notarize")
 
 
 def _add_inclusion(suite: Suite) -> None:
