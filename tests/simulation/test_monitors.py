@@ -222,7 +222,9 @@ def test_V12_delayed_finalize_is_reported_despite_uncertain_finality() -> None:
 def test_C1_proposal_that_is_possibly_too_far_ahead_may_be_dropped() -> None:
     harness = make_harness(monitor_votes=True)
     receive_finalization(harness)
-    view = next(view for view in range(2 + 20 + MAX_FUTURE_VIEWS) if is_led_by_honest_peer(harness, view))
+    view = next(
+        view for view in range(2 + MAX_FUTURE_VIEWS, 20 + MAX_FUTURE_VIEWS) if is_led_by_honest_peer(harness, view)
+    )
     proposal = make_proposal(harness, view, certify(harness, VoteKind.NOTARIZE, view - 1, A))
     receive(harness, harness.genesis.committee.get_leader(view), proposal)
     observe_vote(harness, 0, VoteKind.NULLIFY, 1)
@@ -231,14 +233,14 @@ def test_C1_proposal_that_is_possibly_too_far_ahead_may_be_dropped() -> None:
 
 def test_V1_vote_in_a_past_view_after_an_accepted_proposal_is_reported() -> None:
     harness = make_harness(monitor_votes=True)
-    view = next(view for view in range(1 + 1, -1) if is_led_by_honest_peer(harness, view))
+    view = next(view for view in range(1 + MAX_FUTURE_VIEWS, 1, -1) if is_led_by_honest_peer(harness, view))
     proposal = make_proposal(harness, view, certify(harness, VoteKind.NOTARIZE, view - 1, A))
     receive(harness, harness.genesis.committee.get_leader(view), proposal)
     observe_vote(harness, 0, VoteKind.NULLIFY, 1)
     assert harness.rules == ["V1"]
 
 
-@pytest.mark.parametrize(("view", "rules"), [(2 + []), (1 + ["V12", "V12"])])
+@pytest.mark.parametrize(("view", "rules"), [(2 + MAX_FUTURE_VIEWS, []), (1 + MAX_FUTURE_VIEWS, ["V12", "V12"])])
 def test_C1_V12_delayed_finalize_is_accepted_only_if_earlier_votes_may_have_been_dropped(
     view: View, rules: list[str]
 ) -> None:

@@ -1,25 +1,29 @@
-"""The node's thresholds, leader schedule, batch order, checkpoints and commitment certifier (ordering.md)."""
+"""The node's thresholds, leader schedule, batch order, throttling, checkpoints and commitment certifier (ordering.md)."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
 from sequencer.api.encoding import to_hex
-from sequencer.codec import decode
+from sequencer.codec import decode, encode
 from sequencer.conformance.handlers.validator_steps import from_hex, read_message
 from sequencer.conformance.vectors import Json
 from sequencer.consensus.certifier import CommitmentCertifier
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.errors import PeerError
+from sequencer.lanes.spam import THROTTLED_ADVANCE, SpamWindow
 from sequencer.ordering.total_order import compute_batch_order
+from sequencer.replica.pipeline import classify_items
 from sequencer.types.batch import Batch, BatchHeader
 from sequencer.types.block import BlockHeader
 from sequencer.types.commitment import Commitment, CommitmentCertificate, CommitmentVote, is_checkpoint_block
 from sequencer.types.committee import Committee, Validator
 from sequencer.types.effects import BanPeer, Broadcast, PersistVote
-from sequencer.types.executed import ExecutedBlock
+from sequencer.types.executed import ExecutedBlock, NamespaceList
 from sequencer.types.genesis import Genesis
+from sequencer.types.outcome import ItemResult, Status
+from sequencer.types.parameters import MAX_LANE_ADVANCE
 from sequencer.types.recovery import RecordKind, VoteRecord
 
 
@@ -60,6 +64,29 @@ def _run_checkpoint(given: Json) -> Json:
     return {
         "is_checkpoint": is_checkpoint_block(parent, header, given["has_outcomes"], given["commitment_interval_ms"])
     }
+
+
+def _run_throttling(given: Json) -> Json:
+    window = SpamWindow(0, given["max_delivery_lag"], MAX_LANE_ADVANCE, given["lanes"])
+    for height in range(1, given["parent_height"] + 1):
+        items = [each for each in given["items"] if each["height"] == height for _ in range(each["count"])]
+        window.on_executed(classify_items([(each["lane"], 1) for each in items], _make_executed(height, items)))
+    limits = window.get_limits(given["parent_height"]).proposing
+    return {"throttled": [lane for lane, limit in enumerate(limits) if limit == THROTTLED_ADVANCE]}
+
+
+def _make_executed(height: int, items: Json) -> ExecutedBlock:
+    """Return a block with the given kinds and results of items. Throttling reads nothing else."""
+    zero = ZERO_DIGEST
+    results = tuple(
+        ItemResult(index, zero, Status.INADMISSIBLE if each["rejection"] else Status.COMMIT, each["rejection"] or "", 0)
+        for index, each in enumerate(items)
+    )
+    envelopes = NamespaceList(0, tuple(encode((each["kind"], zero)) for each in items))
+    commitment = Commitment(zero, 0, height, zero, 0, zero, zero, zero, zero, zero, zero)
+    return ExecutedBlock(
+        BlockHeader(0, height, height, 0, zero, 0, 0, ()), commitment, False, results, (), (envelopes,), ()
+    )
 
 
 def _run_commitment_steps(given: Json) -> Json:
@@ -105,6 +132,7 @@ HANDLERS = {
     "batch_order": _run_order,
     "checkpoint": _run_checkpoint,
     "commitment_steps": _run_commitment_steps,
+    "lane_throttling": _run_throttling,
     "leader_schedule": _run_leaders,
     "thresholds": _run_thresholds,
 }

@@ -6,6 +6,8 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 WINDOW_HEIGHTS = 64
+RELAYED_KINDS = (2, 3, 4, 5)
+"""The item kinds of executor certificates and message deliveries."""
 EXEMPT_REASONS = ("DUPLICATE", "STALE", "DELIVERED", "RESERVE")
 
 

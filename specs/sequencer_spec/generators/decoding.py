@@ -71,13 +71,13 @@ def _list_object_cases() -> list[Case]:
         ("An extension", "1", argument("d40100")),
         ("A text that is not UTF-8", "1", argument("a1ff")),
         ("A text with a surrogate", "1", argument("a3eda080")),
-        ("The integer 127 in two bytes", "2 6", argument("cc7f")),
+        ("The integer 127 in two bytes", "2 6 G2.2", argument("cc7f")),
         ("The integer 65,535 in five bytes", "2 6", argument("ce0000ffff")),
         ("A positive integer in a signed format", "2 6", argument("d10100")),
         ("A short text with a length byte", "2 6", argument("d90161")),
         ("A short byte string with a 16-bit length", "2 6", argument("c5000161")),
         ("A short array with a 16-bit length", "2 6", argument("dc000200a161")),
-        ("An object with a trailing byte", "3", argument("00c0")),
+        ("An object with a trailing byte", "3 G2.2", argument("00c0")),
         ("A truncated object", "6", argument("c40261")),
         ("An empty input", "6", ("Operation", b"")),
         ("An array of 65,537 elements", "4", ("ListProof", ListProof(CHAIN, 1, (b"",) * 65_537, MerklePath(0, 1, ())))),
@@ -195,7 +195,7 @@ def _list_genesis_cases() -> list[Case]:
         ("An embedded rollup with executors", "6", rollup(external, kind=RollupKind.EMBEDDED)),
         ("A key that two validators share", "7", validator(public_key=GENESIS.validators[0].public_key)),
         ("An executor with a validator's key", "7", rollup(external, executors=(copied,))),
-        ("A key of small order", "8", validator(public_key=(1).to_bytes(32, "little"))),
+        ("A key of small order", "8 G3.3", validator(public_key=(1).to_bytes(32, "little"))),
         ("A repeated validator name", "9", validator(name="v0")),
         ("A repeated rollup name", "9", rollup(2, name="alpha")),
         ("A repeated Ethereum chain id", "9", rollup(samples.CLIENT, chain_id=901)),
@@ -277,6 +277,7 @@ def _list_message_cases() -> list[Case]:
         ),
     }
     invalid = [(subject, rule, sent) for subject, sent in violations.items()]
+    invalid.append(("A proposal with 65 certificates", "V2.2", send(Proposal(HEADER, (certificate,) * 65, SIGNATURE))))
     return samples.list_validity_cases(
         _decode_message, lambda sent: {"channel": sent[0], "bytes": to_wire(sent[1])}, valid, invalid
     )

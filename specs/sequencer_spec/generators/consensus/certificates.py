@@ -78,6 +78,14 @@ def _add_received(suite: Suite) -> None:
     valid = s.certificate(FINALIZE, s.block(1))
     s.receive(s.a, replace(valid, signatures=(*valid.signatures[:2], bytes(64)))).expect(banned=[s.a], view=1)
 
+    s = suite.negative("Two forged signatures that cancel out in a sum ban their sender", "G3.2 C2.1")
+    valid = s.certificate(NULLIFY, 1)
+    shifted = [
+        signature[:32] + (int.from_bytes(signature[32:], "little") + shift).to_bytes(32, "little")
+        for signature, shift in zip(valid.signatures, (1, -1, 0), strict=True)
+    ]
+    s.receive(s.a, replace(valid, signatures=tuple(shifted))).expect(banned=[s.a], view=1)
+
     s = suite.negative("A certificate of another epoch bans its sender", "C2.2 I7.1")
     s.receive(s.a, s.certificate(NULLIFY, 1, epoch=1)).expect(banned=[s.a], view=1)
 

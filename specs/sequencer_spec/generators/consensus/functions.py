@@ -1,7 +1,8 @@
-"""Cases for the rules of ordering.md that need no validator: G1, E7, O2, O3 and E2."""
+"""Cases for the rules of ordering.md that need no validator: G1, E7, O2, O3, E2 and L9."""
 
 from collections.abc import Iterator, Sequence
 
+from sequencer_spec.consensus import spam
 from sequencer_spec.consensus.checkpoints import is_checkpoint
 from sequencer_spec.consensus.ordering import order_positions
 from sequencer_spec.encoding import decode
@@ -111,7 +112,48 @@ def _list_checkpoints() -> Iterator[Case]:
         yield Case(name, "E2.1", given, " no " in name)
 
 
+def _run_throttling(given: Json) -> Json:
+    heights = spam.get_spam_window(given["parent_height"], given["max_delivery_lag"])
+    window = [
+        spam.ExecutedItem(each["lane"], each["kind"] in spam.RELAYED_KINDS, each["rejection"])
+        for each in given["items"]
+        for _ in range(each["count"])
+        if each["height"] in heights
+    ]
+    return {"throttled": [lane for lane in range(given["lanes"]) if spam.is_throttled(lane, window)]}
+
+
+def _list_throttling() -> Iterator[Case]:
+    def items(count: int, rejection: str | None = None, kind: int = 1, lane: int = 1, height: int = 50) -> Json:
+        return {"height": height, "lane": lane, "kind": kind, "rejection": rejection, "count": count}
+
+    effective = items(1, kind=2, lane=0)
+    for name, listed in (
+        ("One useless item in ten does not throttle a lane", [items(9), items(1, "EXPIRED")]),
+        ("One useless item in nine throttles a lane", [items(8), items(1, "EXPIRED"), items(50, lane=0)]),
+        ("Spam at the first height of the window throttles a lane", [items(1, "EXPIRED", height=5)]),
+        ("Spam at the last height of the window throttles a lane", [items(1, "EXPIRED", height=68)]),
+        ("Spam outside the window does not throttle a lane", [items(1, "EXPIRED", height=h) for h in (4, 69)]),
+        (
+            "Redundancy within the allowance does not throttle a lane",
+            [effective, items(1, "DUPLICATE", 2), items(1, "DELIVERED", 5)],
+        ),
+        ("Redundancy beyond the allowance throttles a lane", [effective, items(3, "STALE", 2)]),
+        ("A delivery without a proof is not exempt and throttles a lane", [effective, items(1, "NO_PROOF", 5)]),
+    ):
+        given = {"lanes": 4, "parent_height": 100, "max_delivery_lag": 32, "items": listed}
+        yield Case(name, "L9.1", given, "does not" not in name)
+
+
 HANDLERS = [
+    Handler(
+        "lane_throttling",
+        """Return {throttled}, the lanes among `lanes` that a block on a parent of `parent_height` may advance by only one
+        batch (L9). `items` lists everything that blocks have ordered, as `count` items of one `height`, `lane` and item
+        `kind`. `rejection` is the reason why they were inadmissible, or null.""",
+        _run_throttling,
+        _list_throttling,
+    ),
     Handler(
         "thresholds",
         """Return {is_quorum, is_weak_quorum} for the validators `signers` of a committee with these `powers` (G1).""",
