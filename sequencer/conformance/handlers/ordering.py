@@ -1,4 +1,4 @@
-"""The node's thresholds, leader schedule, batch order, throttling, checkpoints and commitment certifier (ordering.md)."""
+"""The node's thresholds, leaders, batch order, throttling, checkpoints and commitment certifier (ordering.md)."""
 
 from __future__ import annotations
 

@@ -224,7 +224,7 @@ def _sign_with(key: bytes, secret: int, point: bytes, nonce: int, remainder: int
 
 
 def _list_signature_cases() -> list[Case]:
-    secret, nonce, rule = 12_345, 67_890, "objects#signatures.1 G3"
+    secret, nonce, rule = 12_345, 67_890, "objects#signatures.1 G3.1"
     key, point = _multiply_base(secret), _multiply_base(nonce)
     mixed_key, mixed_point = (crypto_core_ed25519_add(each, ORDER_8_POINT) for each in (key, point))
     _, message, signature = _sign_with(key, secret, point, nonce)

@@ -148,8 +148,8 @@ def _list_throttling() -> Iterator[Case]:
 HANDLERS = [
     Handler(
         "lane_throttling",
-        """Return {throttled}, the lanes among `lanes` that a block on a parent of `parent_height` may advance by only one
-        batch (L9). `items` lists everything that blocks have ordered, as `count` items of one `height`, `lane` and item
+        """Return {throttled}, the lanes among `lanes` that a child of `parent_height` may advance by just
+        one batch (L9). `items` lists all ordered items, as `count` items of one `height`, `lane` and item
         `kind`. `rejection` is the reason why they were inadmissible, or null.""",
         _run_throttling,
         _list_throttling,
