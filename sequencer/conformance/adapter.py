@@ -60,6 +60,7 @@ class Adapter:
         self._process: _Process | None = None
         self._request_id = 0
         self._faults = 0
+        self._is_supported: dict[str, bool] = {}
 
     def __call__(self, handler: str, value: Json) -> Json:
         if self._faults >= MAX_CONSECUTIVE_FAULTS:
@@ -75,7 +76,11 @@ class Adapter:
             tail = process.stderr_tail.decode(errors="replace").strip()
             raise CaseFailed(f"the adapter {error}" + (f"\nits stderr ends with:\n{tail}" if tail else "")) from None
         self._faults = 0
-        if "unsupported" in response:
+        is_supported = "unsupported" not in response
+        # Otherwise an adapter could pass a handler by skipping the cases that it gets wrong.
+        if self._is_supported.setdefault(handler, is_supported) != is_supported:
+            raise CaseFailed('the adapter answered "unsupported" to some cases of this handler but not to all')
+        if not is_supported:
             raise CaseSkipped("the handler is not supported")
         if "error" in response:
             raise CaseFailed(f"the adapter reported an error: {str(response['error'])[:STDERR_TAIL_BYTES]}")
@@ -98,7 +103,7 @@ class Adapter:
                 and response.get("unsupported", True) is True
             ):
                 return response
-        expected = f'{{"id": {self._request_id}, "output": ...}}'
+        expected = f'a line with "id": {self._request_id} and exactly one of "output", "error" and "unsupported": true'
         raise _ProtocolError(f"wrote {line[:200].decode(errors='replace')!r} instead of {expected}")
 
 

@@ -103,6 +103,13 @@ def test_filter_without_a_match_or_conflicting_option_is_a_usage_error(run: Run,
     assert (code, result["error"]) == (2, "usage")
 
 
+@pytest.mark.parametrize("skipped", [1, 2])
+def test_adapter_that_skips_only_some_cases_of_a_handler_fails(run: Run, skipped: int) -> None:
+    code, result = run(make_adapter(f"say(unsupported=True) if r['id'] == {skipped} else say(output=r['input'])"))
+    assert code == 1
+    assert "but not to all" in result["failures"][0]["message"]
+
+
 def test_run_in_which_everything_is_skipped_fails(run: Run) -> None:
     code, result = run(make_adapter("say(unsupported=True)"))
     assert (code, get_counts(result)) == (1, (0, 0, 5))
@@ -151,14 +158,14 @@ def test_adapter_is_restarted_after_a_crash(run: Run) -> None:
 
 def test_reports_point_at_the_first_difference(tmp_path: Path, run: Run, capsys: pytest.CaptureFixture[str]) -> None:
     command = make_adapter(
-        "say(**{2: {'output': {'legs': [0, True]}}, 3: {'unsupported': True}, 4: {'error': '\\0<\\ud800'}}"
-        ".get(r['id'], {'output': r['input']}))"
+        "say(**{2: {'output': {'legs': [0, True]}}, 1: {'output': 1}, 3: {'error': '\\0<\\ud800'}}"
+        ".get(r['id'], {'unsupported': True}))"
     )
     code, result = run(command, "--junit", str(tmp_path / "junit.xml"))
-    assert (code, get_counts(result), get_counts(result["rules"]["A1"])) == (1, (2, 2, 1), (1, 1, 0))
+    assert (code, get_counts(result), get_counts(result["rules"]["A1"])) == (1, (1, 2, 2), (1, 1, 0))
     assert result["failures"][0]["difference"] == {"path": "$.legs[1]", "expected": "1", "actual": "true"}
     junit = ElementTree.parse(tmp_path / "junit.xml")
-    assert [len(junit.findall(f".//{tag}")) for tag in ("testcase", "failure", "skipped")] == [5, 2, 1]
+    assert [len(junit.findall(f".//{tag}")) for tag in ("testcase", "failure", "skipped")] == [5, 2, 2]
     assert main(["conformance", "--vectors", str(tmp_path), "--command", command]) == 1
     assert re.search(r"A1 +1 +1 +0 +FAILED.*at \$\.legs\[1]\s+expected 1\s+actual +true", capsys.readouterr().out, re.S)
 
