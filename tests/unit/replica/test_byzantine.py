@@ -22,6 +22,7 @@ from sequencer.types.peer_messages import (
     Have,
     HaveEntry,
     PeerMessage,
+    SyncRequest,
     SyncResponse,
 )
 from sequencer.types.primitives import Tip
@@ -261,6 +262,30 @@ def test_C4_notarized_chain_longer_than_the_header_limit_is_finalized(
     cluster.start(2, cluster.disks[2].recover())
     cluster.run(cluster.now_ms + 2_000)
     assert min(cluster.heights) > 16
+
+
+def test_R2_invalid_sync_response_bans_its_sender_and_the_blocks_come_from_another_peer() -> None:
+    cluster = ReplicaCluster()
+    disk = cluster.stop(3)
+    for number in range(20):
+        cluster.submit(0, make_bundle(cluster.genesis, number), request=number + 1)
+        cluster.run(cluster.now_ms + 400)
+
+    def list_asked_peers() -> list[int]:
+        return [send.peer for send in cluster.find(3, out.Send) if isinstance(send.message, SyncRequest)]
+
+    cluster.start(3, disk.recover())
+    cluster.run(cluster.now_ms + 8_000, lambda: bool(list_asked_peers()))
+    (liar,) = list_asked_peers()
+    cluster.is_dropped = lambda source, target, message: (source, target) == (liar, 3)
+    unproven = replace(cluster.disks[liar].blocks[0], finalization=None)
+    cluster.handle(3, events.MessageReceived(liar, SyncResponse((unproven,), None)))
+    assert [ban.peer for ban in cluster.find(3, out.BanPeer)] == [liar]
+    height = cluster.heights[0]
+    cluster.run(cluster.now_ms + 1_000, lambda: cluster.heights[3] >= height)  # Less than the request's timeout.
+    assert list_asked_peers()[1] != liar
+    assert cluster.heights[3] >= height
+    assert_prefixes(cluster)
 
 
 def test_R2_validator_syncs_a_range_longer_than_one_response(monkeypatch: pytest.MonkeyPatch) -> None:
