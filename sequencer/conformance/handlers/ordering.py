@@ -6,8 +6,8 @@ from dataclasses import replace
 
 from sequencer.api.encoding import to_hex
 from sequencer.codec import decode, encode
-from sequencer.conformance.handlers.validator_steps import from_hex, read_message
-from sequencer.conformance.vectors import Json
+from sequencer.conformance.handlers.validator_steps import read_message
+from sequencer.conformance.vectors import Json, from_hex
 from sequencer.consensus.certifier import CommitmentCertifier
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from sequencer.api.encoding import to_hex
 from sequencer.codec import decode
-from sequencer.conformance.vectors import Json
+from sequencer.conformance.vectors import Json, from_hex
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.errors import InvariantViolation
 from sequencer.replica.config import ReplicaConfig
@@ -277,11 +277,6 @@ class _Report:
         certificates = sorted(self._durable.certificates.values(), key=lambda each: (each.view, each.kind))
         below = [_name_certificate(each) for each in certificates if each.view < view + (kind is RecordKind.FINALIZE)]
         return self._list_record(kind, view, digest) + ["header"] * has_header + below
-
-
-def from_hex(text: str) -> bytes:
-    """Return the bytes of a JSON value."""
-    return bytes.fromhex(text[2:])
 
 
 def read_message(data: bytes) -> messages.PeerMessage:
