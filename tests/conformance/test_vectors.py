@@ -35,3 +35,7 @@ def test_cases_are_distinct_and_name_their_rules() -> None:
     assert len({(handler, case.name) for handler, case in CASES}) == len(CASES)
     assert len({(handler, json.dumps(case.input, sort_keys=True)) for handler, case in CASES}) == len(CASES)
     assert all(case.rules for _, case in CASES)
+
+
+def test_at_least_a_quarter_of_the_cases_are_negative() -> None:
+    assert 4 * sum(case.negative for _, case in CASES) >= len(CASES) > 0
