@@ -6,7 +6,7 @@ import gc
 import shutil
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from pathlib import Path
 from typing import Annotated, Literal
 
@@ -63,6 +63,7 @@ def devnet(
         list[str] | None,
         Option(metavar="NAME=false-attestations", help="Make an executor sign false verdicts. Repeatable."),
     ] = None,
+    mutant: Annotated[str | None, Option(metavar="NAME", help="Give every node a known bug, to test checkers.")] = None,
     as_json: JsonFlag = False,
 ) -> None:
     """Start a local network with funded accounts.
@@ -103,7 +104,9 @@ def devnet(
             behaviours=tuple(misbehave or ()),
             retain_bytes=retain_bytes,
             retain_heights=retain,
+            mutant=mutant or "",
         )
+        _load_mutant(options.mutant, "--mutant")  # Report an unknown name once, not for each node.
         is_resumed = is_devnet(directory)
         if is_resumed:
             check_genesis_options(
@@ -185,7 +188,20 @@ def node(
         if addresses.observer_reason is not None:
             print_diagnostic(f"warning: {name} is an observer and will not sign: {addresses.observer_reason}", "yellow")
 
-    raise Exit(run_process(node_home, announce, is_stdin_watched=stop_when_stdin_closes))
+    with _load_mutant(node_home.config.devnet.mutant, "devnet.mutant"):
+        status = run_process(node_home, announce, is_stdin_watched=stop_when_stdin_closes)
+    raise Exit(status)
+
+
+def _load_mutant(name: str, setting: str) -> AbstractContextManager[None]:
+    """Return a context in which this process has the named bug, or no bug if the name is empty."""
+    if not name:
+        return nullcontext()
+    from sequencer.simulation.mutants.catalogue import MUTANTS
+
+    if name not in MUTANTS:
+        raise LocalError(f"{setting}: unknown name {name!r}; choose from {', '.join(MUTANTS)}")
+    return MUTANTS[name].apply()
 
 
 @contextmanager

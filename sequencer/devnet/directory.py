@@ -60,6 +60,8 @@ class RunOptions:
     """`NAME=BEHAVIOUR` entries for executors that misbehave deliberately."""
     retain_bytes: int | None = None
     retain_heights: int | None = None
+    mutant: str = ""
+    """The name of a deliberate bug that every node applies to itself."""
 
 
 def is_devnet(directory: Path) -> bool:
@@ -197,6 +199,7 @@ def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunO
             "storage.durability": options.durability,
             "storage.retain_heights": options.retain_heights,
             "storage.retain_bytes": options.retain_bytes,
+            "devnet.mutant": options.mutant,
             "validator.lane": config.name not in options.disabled_lanes,
             "executor.behaviour": behaviours.get(config.name, ""),
         }

@@ -115,6 +115,14 @@ class LogConfig:
 
 
 @dataclass(frozen=True, slots=True)
+class DevnetFaultsConfig:
+    """The `[devnet]` table."""
+
+    mutant: str = ""
+    """The name of a deliberate bug from the simulator's catalogue of mutants, which the node applies to itself."""
+
+
+@dataclass(frozen=True, slots=True)
 class NodeConfig:
     """The contents of `config.toml`."""
 
@@ -134,3 +142,5 @@ class NodeConfig:
     """Settings that only an executor accepts."""
     log: LogConfig = field(default_factory=LogConfig)
     """The event log, events.jsonl."""
+    devnet: DevnetFaultsConfig = field(default_factory=DevnetFaultsConfig)
+    """Deliberate faults, which `sequencer devnet` sets. A node of any other network refuses them."""

@@ -258,8 +258,10 @@ def _parse_config(text: bytes, role: Role, genesis: Genesis, *, is_devnet: bool)
         raise ConfigError("executor.rollup", f"expected one of the external rollups: {', '.join(external)}")
     if config.executor.adapter_url and genesis.get_rollup_by_name(config.executor.rollup).vm != ANVIL_VM:
         raise ConfigError("executor.adapter_url", f"only a rollup of the VM {ANVIL_VM} has an adapter; remove it")
-    if config.executor.behaviour and not is_devnet:
-        raise ConfigError("executor.behaviour", "this setting is for devnets only")
+    faults = {f"devnet.{name}": value for name, value in asdict(config.devnet).items()}
+    for setting, value in {"executor.behaviour": config.executor.behaviour, **faults}.items():
+        if value and not is_devnet:
+            raise ConfigError(setting, "this setting is for devnets only; remove it")
     return config
 
 

@@ -30,6 +30,7 @@ CONFIG = DevnetConfig(2, "alpha", 1)
         (["--full-nodes", "-1"], "--full-nodes"),
         (["--full-nodes", "1", "--disable-lane", "full0"], "--disable-lane full0"),
         (["--rollups", "alpha:amm:executors=x"], "executors=N"),
+        (["--mutant", "missing"], "--mutant: unknown name"),
         (["--misbehave", "gamma-0=false-attestations"], "--misbehave gamma-0"),
         (["--rollups", "alpha,gamma:executors=3", "--misbehave", "gamma-3=false-attestations"], "--misbehave gamma-3"),
         (["--rollups", "alpha,gamma:executors=3", "--misbehave", "gamma-0=honest"], "NAME=BEHAVIOUR"),
@@ -193,6 +194,14 @@ def test_misbehaviour_is_rejected_outside_a_devnet(tmp_path: Path) -> None:
     home = create(tmp_path / "net", replace(CONFIG, rollups="gamma:key_value:executors=1"), options)[2]
     (home.path / "accounts.json").unlink()
     with pytest.raises(ConfigError, match="behaviour:"):
+        read_home(home.path)
+
+
+def test_mutant_is_rejected_outside_a_devnet(tmp_path: Path) -> None:
+    home = create(tmp_path / "net", CONFIG, replace(OPTIONS, mutant="no_refund"))[0]
+    assert home.config.devnet.mutant == "no_refund"
+    (home.path / "accounts.json").unlink()
+    with pytest.raises(ConfigError, match="mutant: this setting is for devnets only"):
         read_home(home.path)
 
 
