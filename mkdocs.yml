@@ -1,0 +1,108 @@
+site_name: Shared sequencer
+site_description: A Byzantine fault-tolerant sequencer with atomic cross-rollup bundles.
+use_directory_urls: false # The pages also open without a web server.
+hooks: [scripts/website/hooks.py]
+watch: [specs, README.md, CONTRIBUTING.md]
+exclude_docs: |
+  node_modules/
+  __pycache__/
+not_in_nav: "*" # Linked source files become pages, which need no entry.
+
+theme:
+  name: material
+  font: false # Do not load fonts from Google.
+  features: [navigation.tabs, navigation.footer, content.code.copy, toc.follow]
+  palette:
+    - media: "(prefers-color-scheme: light)"
+      scheme: default
+      toggle: { icon: material/weather-night, name: Switch to dark mode }
+    - media: "(prefers-color-scheme: dark)"
+      scheme: slate
+      toggle: { icon: material/weather-sunny, name: Switch to light mode }
+
+plugins:
+  - search
+  - mkdocstrings:
+      handlers:
+        python:
+          options:
+            docstring_options: { warnings: false }
+            filters: ["!^_"]
+            inherited_members: true
+            members_order: source
+            merge_init_into_class: true
+            separate_signature: true
+            show_if_no_docstring: true
+            show_root_heading: true
+            show_signature_annotations: true
+            show_source: false
+
+markdown_extensions:
+  - admonition
+  - pymdownx.highlight
+  - pymdownx.superfences:
+      relaxed_headers: true # Tests find examples by a label after the language.
+      custom_fences:
+        - name: mermaid
+          class: mermaid
+          format: !!python/name:pymdownx.superfences.fence_code_format
+  - toc:
+      permalink: true
+      # The same anchors as on GitHub.
+      slugify: !!python/object/apply:pymdownx.slugs.slugify { kwds: { case: lower } }
+
+# A pattern stands for the matching pages that are not listed. The hook generates the pages in reference/.
+nav:
+  - Home:
+      - index.md
+      - quick-start.md
+      - Overview: overview.md
+  - Guides:
+      - Applications:
+          - guides/bundles.md
+          - guides/evm.md
+          - guides/accounts.md
+          - guides/fees.md
+          - guides/streaming.md
+          - clients/typescript/README.md
+      - Rollups:
+          - guides/custom-vm.md
+          - guides/external-executors.md
+          - guides/data-rollups.md
+      - Testing:
+          - guides/fault-injection.md
+          - guides/conformance.md
+          - guides/benchmarking.md
+      - Running nodes:
+          - operations.md
+          - guides/monitoring.md
+          - guides/public-rpc.md
+      - guides/*.md
+  - Reference:
+      - reference/cli.md
+      - reference/config.md
+      - reference/rpc.md
+      - reference/sdk.md
+  - Specification:
+      - specs/README.md
+      - specs/system-model.md
+      - specs/glossary.md
+      - specs/ordering.md
+      - specs/atomicity.md
+      - specs/evm.md
+      - specs/execution-api.md
+      - specs/objects.md
+      - specs/messages.md
+      - specs/p2p.md
+      - specs/store.md
+      - specs/rpc.md
+      - specs/eth-rpc.md
+      - specs/invariants.md
+      - specs/threats.md
+      - specs/coverage.md
+  - Development:
+      - architecture.md
+      - CONTRIBUTING.md
+      - benchmarks.md
+      - Decisions:
+          - decisions/*.md

@@ -1,0 +1,1 @@
+"""The MkDocs hooks that build the documentation site. `mkdocs.yml` loads `hooks`."""
