@@ -20,6 +20,8 @@ theme:
       scheme: slate
       toggle: { icon: material/weather-sunny, name: Switch to light mode }
 
+extra_css: [site.css]
+
 plugins:
   - search
   - mkdocstrings:
@@ -27,6 +29,7 @@ plugins:
         python:
           options:
             docstring_options: { warnings: false }
+            extensions: [scripts/website/docstrings.py]
             filters: ["!^_"]
             inherited_members: true
             members_order: source

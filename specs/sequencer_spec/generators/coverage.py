@@ -62,7 +62,7 @@ class Coverage:
         for document, requirements in documents.items():
             lines += ["", f"## {document}", "", "| Id | Requirement | Checked by |", "|---|---|---|"]
             for requirement, text in requirements.items():
-                text = text.replace("|", "\\|")
+                text = text.replace("|", "\\|").replace("](#", f"]({document}.md#")
                 lines.append(f"| {requirement} | {text} | {self._describe(requirement)} |")
         return "\n".join(lines) + "\n"
 
