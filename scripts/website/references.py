@@ -65,13 +65,14 @@ def render_settings() -> Iterator[str]:
 
 
 def render_sdk() -> Iterator[str]:
-    """Yield mkdocstrings directives for the package's exports, and for the modules from which it exports nothing."""
+    """Yield mkdocstrings directives for the SDK's exports, its other modules and the devnet API."""
     yield "# Python SDK"
     yield "::: sequencer.sdk"
     exported = {getattr(getattr(sdk, name), "__module__", None) for name in sdk.__all__}
     for module in pkgutil.iter_modules(sdk.__path__, "sequencer.sdk."):
         if module.name not in exported and "._" not in module.name:
             yield f"::: {module.name}"
+    yield "::: sequencer.devnet"
 
 
 def render_rpc(document: dict[str, Any]) -> Iterator[str]:
