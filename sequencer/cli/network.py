@@ -61,7 +61,7 @@ def devnet(
     ] = None,
     misbehave: Annotated[
         list[str] | None,
-        Option(metavar="NAME=false-attestations", help="Make an executor sign false verdicts. Repeatable."),
+        Option(metavar="NAME=BEHAVIOUR", help="Make a validator or an executor Byzantine. Repeatable."),
     ] = None,
     mutant: Annotated[str | None, Option(metavar="NAME", help="Give every node a known bug, to test checkers.")] = None,
     as_json: JsonFlag = False,

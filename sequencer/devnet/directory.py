@@ -22,9 +22,10 @@ import msgspec
 
 from p2p.addresses import MAX_PORT, is_peer_id
 from p2p.sockets import describe_owner
+from sequencer.devnet.behaviours import parse_behaviours
 from sequencer.devnet.configs import get_public_addresses, make_configs, write_homes
 from sequencer.devnet.errors import DevnetError
-from sequencer.devnet.executors import get_executor_rollups, parse_behaviours
+from sequencer.devnet.executors import get_executor_rollups
 from sequencer.devnet.network import DevnetConfig, NetworkSpec, generate_network, make_full_node_keys
 from sequencer.devnet.ports import find_free_addresses, is_port_free
 from sequencer.devnet.rollups import parse_rollups
@@ -57,7 +58,7 @@ class RunOptions:
     full_nodes: int = 0
     """Minimum number of full nodes. Resuming a devnet never removes any."""
     behaviours: tuple[str, ...] = ()
-    """`NAME=BEHAVIOUR` entries for executors that misbehave deliberately."""
+    """`NAME=BEHAVIOUR` entries for validators and executors that misbehave deliberately."""
     retain_bytes: int | None = None
     retain_heights: int | None = None
     mutant: str = ""
@@ -185,7 +186,7 @@ def _make_full_node_configs(names: Sequence[str], validators: Sequence[NodeConfi
 def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunOptions) -> list[NodeConfig]:
     """Assign ports and apply `options`. The previous RPC ports are reused if all of them are free."""
     _check_options(options, [validator.name for validator in genesis.validators])
-    behaviours = parse_behaviours(options.behaviours, tuple(get_executor_rollups(genesis)))
+    behaviours = parse_behaviours(options.behaviours, genesis)
     ports = tuple(config.rpc.listen.port for config in configs)
     if options.port is not None or not all(port and is_port_free(port) for port in ports):
         ports = choose_rpc_ports(len(configs), options.port)
@@ -201,7 +202,10 @@ def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunO
             "storage.retain_bytes": options.retain_bytes,
             "devnet.mutant": options.mutant,
             "validator.lane": config.name not in options.disabled_lanes,
-            "executor.behaviour": behaviours.get(config.name, ""),
+            "executor.behaviour": "",
+            "devnet.behaviours": (),
+            "devnet.accomplices": (),
+            **behaviours.get(config.name, {}),
         }
         changed.append(override(config, changes))
     return changed

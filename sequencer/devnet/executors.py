@@ -13,7 +13,7 @@ from p2p.addresses import HostPort
 from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.devnet.rollups import RollupConfig
 from sequencer.errors import LocalError
-from sequencer.node.config import ANY_LOOPBACK_PORT, BEHAVIOURS
+from sequencer.node.config import ANY_LOOPBACK_PORT
 from sequencer.node.home import NodeKeys
 from sequencer.types.genesis import NAME_PATTERN, Genesis, GenesisExecutor
 
@@ -63,16 +63,3 @@ def generate_executors(configs: Sequence[ExecutorConfig], derive: Callable[[str]
 def get_executor_rollups(genesis: Genesis) -> dict[str, str]:
     """Map each executor's name to the name of its rollup."""
     return {executor.name: rollup.name for rollup in genesis.rollups for executor in rollup.executors}
-
-
-def parse_behaviours(entries: Sequence[str], executors: Sequence[str]) -> dict[str, str]:
-    """Parse `--misbehave NAME=BEHAVIOUR` entries. Raise `LocalError` for an unknown executor or behaviour."""
-    behaviours = {}
-    for entry in entries:
-        name, _, behaviour = entry.partition("=")
-        if behaviour not in BEHAVIOURS:
-            raise LocalError(f"--misbehave {entry}: expected NAME=BEHAVIOUR with one of {', '.join(BEHAVIOURS)}")
-        if name not in executors:
-            raise LocalError(f"--misbehave {entry}: unknown executor (available: {', '.join(executors) or 'none'})")
-        behaviours[name] = behaviour
-    return behaviours

@@ -15,6 +15,7 @@ from msgspec import Meta
 
 from p2p.addresses import HostPort, is_peer_id
 from p2p.limits import PeerLimits
+from sequencer.byzantine.registry import VALIDATOR_BEHAVIOURS
 from sequencer.rpc.config import RpcConfig
 from sequencer.store.node_store import DEFAULT_RETAIN_BYTES, DEFAULT_RETAIN_HEIGHTS, MIN_RETAIN_BYTES
 
@@ -120,6 +121,15 @@ class DevnetFaultsConfig:
 
     mutant: str = ""
     """The name of a deliberate bug from the simulator's catalogue of mutants, which the node applies to itself."""
+    behaviours: tuple[str, ...] = field(default=(), metadata={"role": "validator"})
+    """Byzantine behaviours, such as "equivocating_leader", in the order in which they are applied."""
+    accomplices: tuple[str, ...] = field(default=(), metadata={"role": "validator"})
+    """The names of the other Byzantine validators."""
+
+    def __post_init__(self) -> None:
+        for name in self.behaviours:
+            if name not in VALIDATOR_BEHAVIOURS:
+                raise ValueError(f"behaviours: expected any of {', '.join(VALIDATOR_BEHAVIOURS)}, got {name!r}")
 
 
 @dataclass(frozen=True, slots=True)

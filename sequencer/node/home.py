@@ -273,6 +273,8 @@ def _check_names(config: NodeConfig, role: Role, validators: Sequence[str]) -> N
     for name in config.p2p.peers:
         if name not in others:
             raise ConfigError(f"p2p.peers.{name}", f"expected another validator's name ({', '.join(others) or 'none'})")
+    if not set(config.devnet.accomplices) <= set(others):
+        raise ConfigError("devnet.accomplices", f"expected other validators' names ({', '.join(others) or 'none'})")
     if role != "validator" and not config.p2p.peers:
         raise ConfigError("p2p.peers", 'list at least one validator to follow, as NAME = "HOST:PORT"')
 

@@ -32,6 +32,7 @@ from sequencer.errors import InvariantViolation, StoreError
 from sequencer.execution.engine.commitments import matches_commitment
 from sequencer.interop.faulty_executor import falsify_votes
 from sequencer.node.alarm_gate import gate_on_alarm
+from sequencer.node.byzantine import apply_behaviours
 from sequencer.node.client_services import check_client, run_client_services
 from sequencer.node.config_file import ConfigError
 from sequencer.node.driver import Driver, run_abandonable
@@ -177,6 +178,7 @@ async def _load_replica(home: Home, index: int | None, store: NodeStore) -> Repl
         home.config.validator.lane,
         home.config.p2p.gossip,
         executor=executor,
+        is_rollback_checked=not home.config.devnet.behaviours,  # Behaviours sign outside the vote log.
         snapshot_limits=SnapshotLimits(max_bytes=snapshot_bytes),
         local_retain_heights=home.config.storage.retain_heights,
         vms=load_node_vms(home.genesis, () if executor is None else (executor.rollup,)),
@@ -211,7 +213,8 @@ async def _run_services(
     )
     registry = CollectorRegistry()
     publisher = Publisher(router, gossip, verdicts, log, replica.engine.commitment, registry)
-    driver = Driver(replica, store, publisher, genesis.item_rules, verify_ed25519, registry, network.coalesce)
+    core = apply_behaviours(replica, config.devnet, registry)
+    driver = Driver(core, store, publisher, genesis.item_rules, verify_ed25519, registry, network.coalesce)
     counters = (driver.counters, followers.counters, router.counters, gossip.counters, verdicts.counters)
     registry.register(NodeCollector(genesis, replica, driver, store, network, followers, counters))
     health = HealthMonitor(

@@ -69,6 +69,10 @@ class Replica:
         self._bans = 0
         self._bind(Components(config, recovery))
 
+    @property
+    def config(self) -> ReplicaConfig:
+        return self._config
+
     def _bind(self, components: Components) -> None:
         self._components = components
         self.engine: ExecutionEngine = components.engine

@@ -15,8 +15,8 @@ from functools import cache, partial
 from sequencer.crypto.signatures import SCHEME
 from sequencer.replica.config import ReplicaConfig
 from sequencer.simulation.allocation import ACCOUNTS, EXECUTOR_COUNT, GenesisAllocation
-from sequencer.simulation.byzantine.adversary import Adversary, ByzantineObserver, RecordingSigner
-from sequencer.simulation.byzantine.behaviour import ByzantineNode
+from sequencer.simulation.byzantine.adversary import ByzantineObserver, RecordingSigner, SimulatedAdversary
+from sequencer.simulation.byzantine.node import ByzantineNode
 from sequencer.simulation.byzantine.registry import BEHAVIOURS, draw_behaviours
 from sequencer.simulation.checkers.agreement import CertificateChecker, OrderChecker, PrefixChecker
 from sequencer.simulation.checkers.amplification import AmplificationChecker
@@ -127,7 +127,7 @@ class Simulation:
             random.Random(f"{seed}/behaviours"), self.genesis.committee, self.roles.byzantine, options.behaviours
         )
         """The names of each Byzantine validator's behaviours."""
-        self.adversary = Adversary(self.roles.byzantine)
+        self.adversary = SimulatedAdversary(self.roles.byzantine)
         self.observers = Observers()
         if self.roles.byzantine:
             self.observers.add(self.adversary)

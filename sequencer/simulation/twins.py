@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from itertools import permutations, product
 from typing import NamedTuple, TypeAlias
 
-from sequencer.simulation.byzantine.behaviour import Behaviour, ByzantineNode
+from sequencer.simulation.byzantine.node import ByzantineNode, SimulatedBehaviour
 from sequencer.simulation.byzantine.twins import TwinNode
 from sequencer.simulation.checkers.history import Violation
 from sequencer.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
@@ -261,7 +261,7 @@ class _Script:
         return self._scenario[number - 1] if is_partitioned else None
 
 
-class _ScriptedTwins(Behaviour):
+class _ScriptedTwins(SimulatedBehaviour):
     """Runs both twins and routes their messages according to a `_Script`."""
 
     name = "twins"

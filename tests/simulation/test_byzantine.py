@@ -7,8 +7,10 @@ import random
 
 import pytest
 
+from sequencer import byzantine
+from sequencer.byzantine.registry import VALIDATOR_BEHAVIOURS
 from sequencer.cli.main import main
-from sequencer.simulation import byzantine
+from sequencer.simulation import byzantine as simulated_byzantine
 from sequencer.simulation.byzantine.registry import BEHAVIOURS, MAX_BEHAVIOURS_PER_VALIDATOR, draw_behaviours
 from sequencer.simulation.options import SimulationOptions
 from sequencer.simulation.runner import run_seed
@@ -16,15 +18,17 @@ from sequencer.simulation.simulator import Simulation
 from sequencer.types.peer_messages import decode_message, encode_message, get_channel
 from tests.unit.specs.markdown import get_section, read_document, read_tables
 
-SUPPORT_MODULES = {"behaviour", "adversary", "registry"}
+SUPPORT_MODULES = {"behaviour", "adversary", "core", "host", "node", "registry"}
 COLLUSION = ("equivocating_leader", "conflicting_voter")
 
 
 def test_each_behaviour_has_a_module_of_the_same_name() -> None:
-    files = {module.name for module in pkgutil.iter_modules(byzantine.__path__)} - SUPPORT_MODULES
-    assert files == set(BEHAVIOURS)
-    for name, behaviour in BEHAVIOURS.items():
-        assert behaviour.__module__ == f"{byzantine.__name__}.{name}"
+    shared = {module.name for module in pkgutil.iter_modules(byzantine.__path__)} - SUPPORT_MODULES
+    simulated = {module.name for module in pkgutil.iter_modules(simulated_byzantine.__path__)} - SUPPORT_MODULES
+    assert shared == set(VALIDATOR_BEHAVIOURS)
+    assert shared | simulated == {*BEHAVIOURS, "echoing_voter"}  # The simulator colludes through `conflicting_voter`.
+    for name, behaviour in (BEHAVIOURS | VALIDATOR_BEHAVIOURS).items():
+        assert behaviour.__module__.endswith(f".byzantine.{name}")
 
 
 @pytest.mark.parametrize("name", BEHAVIOURS)

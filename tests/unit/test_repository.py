@@ -15,6 +15,7 @@ IO_PACKAGES = {
     "__main__.py",
     "adapter",
     "api",
+    "byzantine",
     "cli",
     "contracts",
     "conformance",

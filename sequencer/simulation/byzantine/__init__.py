@@ -1,9 +1,5 @@
 """Byzantine validators for the simulator.
 
-A Byzantine validator runs an unmodified replica whose inputs and outputs pass through one or more behaviours. A
-behaviour can drop, alter or invent messages. It can sign only with the validator's own key, and it cannot impersonate a
-peer because connections are authenticated.
-
-`behaviour` defines the base classes, `adversary` holds the state that Byzantine validators share, and `registry`
-assigns behaviours to them. Every other module is one behaviour, named as in `sequencer simulate --behaviours`.
+`node` hosts the behaviours of `sequencer.byzantine`, `adversary` exposes their actions to the checkers, and `registry`
+assigns behaviours to validators. `twins` and `slow_reader` are behaviours that need a simulated disk or network.
 """

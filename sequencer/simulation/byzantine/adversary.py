@@ -6,41 +6,32 @@ validate the certificates that correct validators form.
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable
 
+from sequencer.byzantine.host import Adversary
 from sequencer.crypto.signatures import Signer
 from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.simulation.trace import Recorder
 from sequencer.types.genesis import Genesis
 from sequencer.types.peer_messages import PeerMessage
-from sequencer.types.primitives import Digest, ValidatorIndex, View
+from sequencer.types.primitives import Digest, ValidatorIndex
 from sequencer.types.signing import SIGNING_BYTES, SignatureKind
 
 OnSigned = Callable[[ValidatorIndex, SignatureKind, int, Digest], None]
 """A callback that receives the signer, kind, number (view, height or position) and digest of a signature."""
 
 
-class Adversary(Observer):
+class SimulatedAdversary(Adversary, Observer):
     """Coordinates the Byzantine validators and counts their messages that reach correct validators."""
 
     def __init__(self, members: frozenset[ValidatorIndex]) -> None:
-        self.members = members
-        self.proposal_recipients: dict[View, dict[Digest, set[ValidatorIndex]]] = {}
-        """For each view with an equivocating leader, the peers that were sent each block."""
-        self.fired: Counter[str] = Counter()
-        """How often each behaviour affected a correct validator."""
-        self.tracked: dict[int, tuple[PeerMessage, str]] = {}
-
-    def track(self, message: PeerMessage, name: str) -> None:
-        """Count the behaviour `name` as fired whenever a correct validator receives this message object."""
-        self.tracked[id(message)] = (message, name)  # Holding a reference prevents reuse of the id.
+        super().__init__(members)
+        self.tracked = {}  # A run is finite, and the network may delay a message for most of it.
 
     def on_received(self, node: SimulatedNode, peer: int, message: PeerMessage) -> None:
-        entry = self.tracked.get(id(message))
-        if entry is not None and node.is_running:
-            self.fired[entry[1]] += 1
+        if node.is_running:
+            self.record_delivery(message)
 
 
 class ByzantineObserver(Observer):

@@ -4,25 +4,25 @@ from __future__ import annotations
 
 import random
 
-from sequencer.simulation.byzantine.behaviour import Behaviour
-from sequencer.simulation.byzantine.censoring_leader import CensoringLeader
-from sequencer.simulation.byzantine.conflicting_voter import ConflictingVoter
-from sequencer.simulation.byzantine.equivocating_leader import EquivocatingLeader
-from sequencer.simulation.byzantine.false_have import FalseHave
-from sequencer.simulation.byzantine.flooding_peer import FloodingPeer
-from sequencer.simulation.byzantine.forging_certifier import ForgingCertifier
-from sequencer.simulation.byzantine.forging_server import ForgingServer
-from sequencer.simulation.byzantine.forking_lane import ForkingLane
-from sequencer.simulation.byzantine.late_proposer import LateProposer
-from sequencer.simulation.byzantine.out_of_turn_proposer import OutOfTurnProposer
-from sequencer.simulation.byzantine.selective_finalizer import SelectiveFinalizer
-from sequencer.simulation.byzantine.silent_leader import SilentLeader
+from sequencer.byzantine.behaviour import Behaviour
+from sequencer.byzantine.censoring_leader import CensoringLeader
+from sequencer.byzantine.conflicting_voter import ConflictingVoter
+from sequencer.byzantine.equivocating_leader import EquivocatingLeader
+from sequencer.byzantine.false_have import FalseHave
+from sequencer.byzantine.flooding_peer import FloodingPeer
+from sequencer.byzantine.forging_certifier import ForgingCertifier
+from sequencer.byzantine.forging_server import ForgingServer
+from sequencer.byzantine.forking_lane import ForkingLane
+from sequencer.byzantine.late_proposer import LateProposer
+from sequencer.byzantine.out_of_turn_proposer import OutOfTurnProposer
+from sequencer.byzantine.selective_finalizer import SelectiveFinalizer
+from sequencer.byzantine.silent_leader import SilentLeader
+from sequencer.byzantine.stale_replayer import StaleReplayer
+from sequencer.byzantine.timestamp_manipulator import TimestampManipulator
+from sequencer.byzantine.withholding_lane import WithholdingLane
+from sequencer.byzantine.wrong_parent_leader import WrongParentLeader
 from sequencer.simulation.byzantine.slow_reader import SlowReader
-from sequencer.simulation.byzantine.stale_replayer import StaleReplayer
-from sequencer.simulation.byzantine.timestamp_manipulator import TimestampManipulator
 from sequencer.simulation.byzantine.twins import Twins
-from sequencer.simulation.byzantine.withholding_lane import WithholdingLane
-from sequencer.simulation.byzantine.wrong_parent_leader import WrongParentLeader
 from sequencer.types.committee import Committee
 from sequencer.types.primitives import ValidatorIndex
 

@@ -6,7 +6,7 @@ exercises retransmission after a reconnection (F5, L2b).
 
 from __future__ import annotations
 
-from sequencer.simulation.byzantine.behaviour import Behaviour
+from sequencer.simulation.byzantine.node import SimulatedBehaviour
 from sequencer.simulation.runtime.scheduler import SECOND
 from sequencer.types.events import Event, MessageReceived
 from sequencer.types.primitives import ValidatorIndex
@@ -19,7 +19,7 @@ READ_SECONDS = (1, 4)
 """The range of the time between stalls."""
 
 
-class SlowReader(Behaviour):
+class SlowReader(SimulatedBehaviour):
     """Alternates between reading normally and stalling."""
 
     name = "slow_reader"

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from sequencer.simulation.byzantine.behaviour import Behaviour, ByzantineNode
+from sequencer.simulation.byzantine.node import ByzantineNode, SimulatedBehaviour
 from sequencer.simulation.runtime.node import SimulatedNode
 from sequencer.simulation.runtime.scheduler import SECOND
 from sequencer.types.effects import Broadcast, Effect, Send
@@ -20,7 +20,7 @@ REGROUP_SECONDS = (1, 5)
 """The range of the time between reassignments of the peers."""
 
 
-class Twins(Behaviour):
+class Twins(SimulatedBehaviour):
     """Connects each peer to the first twin, the second twin or both."""
 
     name = "twins"

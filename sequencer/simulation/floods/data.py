@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from sequencer.byzantine.behaviour import Behaviour, get_own_proposal
 from sequencer.crypto.hashing import ZERO_DIGEST
-from sequencer.simulation.byzantine.behaviour import Behaviour, get_own_proposal
 from sequencer.simulation.floods.harness import FloodHarness
 from sequencer.types.batch import Batch, encode_payload
 from sequencer.types.effects import Effect, Send

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from sequencer.simulation.byzantine.behaviour import Behaviour, ByzantineNode
+from sequencer.byzantine.behaviour import Behaviour
+from sequencer.simulation.byzantine.node import ByzantineNode
 from sequencer.simulation.checkers.bounds import BoundsChecker
 from sequencer.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
 from sequencer.simulation.runtime.node import SimulatedNode

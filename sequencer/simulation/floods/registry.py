@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
-from sequencer.simulation.byzantine.behaviour import Behaviour
+from sequencer.byzantine.behaviour import Behaviour
 from sequencer.simulation.checkers.history import Violation
 from sequencer.simulation.floods import clients, data, votes
 from sequencer.simulation.floods.harness import PARAMETERS, FloodHarness

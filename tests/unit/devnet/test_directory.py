@@ -15,6 +15,7 @@ from sequencer.devnet.directory import RunOptions, create, resume
 from sequencer.devnet.errors import DevnetError
 from sequencer.devnet.network import DevnetConfig
 from sequencer.keys import KeyFileError
+from sequencer.node.config import DevnetFaultsConfig
 from sequencer.node.config_file import ConfigError, override
 from sequencer.node.home import change_setting, compute_peer_ids, get_p2p_addresses, read_home
 from sequencer.node.identity import find_executor_identity, find_validator_index, make_network_config
@@ -30,6 +31,8 @@ CONFIG = DevnetConfig(2, "alpha", 1)
         (["--full-nodes", "-1"], "--full-nodes"),
         (["--full-nodes", "1", "--disable-lane", "full0"], "--disable-lane full0"),
         (["--rollups", "alpha:amm:executors=x"], "executors=N"),
+        (["--misbehave", "val0=false-attestations"], "equivocating_leader"),
+        (["--misbehave", "val0=silent_leader,twins"], "NAME=BEHAVIOUR"),
         (["--mutant", "missing"], "--mutant: unknown name"),
         (["--misbehave", "gamma-0=false-attestations"], "--misbehave gamma-0"),
         (["--rollups", "alpha,gamma:executors=3", "--misbehave", "gamma-3=false-attestations"], "--misbehave gamma-3"),
@@ -194,6 +197,21 @@ def test_misbehaviour_is_rejected_outside_a_devnet(tmp_path: Path) -> None:
     home = create(tmp_path / "net", replace(CONFIG, rollups="gamma:key_value:executors=1"), options)[2]
     (home.path / "accounts.json").unlink()
     with pytest.raises(ConfigError, match="behaviour:"):
+        read_home(home.path)
+
+
+def test_byzantine_validators_know_each_other_until_the_devnet_resumes(tmp_path: Path) -> None:
+    entries = ("val0=silent_leader,false_have", "val1=echoing_voter", "val0=flooding_peer")
+    first, second = create(tmp_path / "net", CONFIG, replace(OPTIONS, behaviours=entries))
+    assert first.config.devnet.behaviours == ("silent_leader", "false_have", "flooding_peer")
+    assert (first.config.devnet.accomplices, second.config.devnet.accomplices) == (("val1",), ("val0",))
+    assert {home.config.devnet for home in resume(tmp_path / "net", OPTIONS)} == {DevnetFaultsConfig()}
+
+
+def test_byzantine_validator_is_rejected_outside_a_devnet(tmp_path: Path) -> None:
+    home = create(tmp_path / "net", CONFIG, replace(OPTIONS, behaviours=("val0=silent_leader",)))[0]
+    (home.path / "accounts.json").unlink()
+    with pytest.raises(ConfigError, match="behaviours: this setting is for devnets only"):
         read_home(home.path)
 
 

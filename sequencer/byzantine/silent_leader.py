@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from sequencer.simulation.byzantine.behaviour import Behaviour, get_own_proposal
+from sequencer.byzantine.behaviour import Behaviour, get_own_proposal
+from sequencer.byzantine.host import BoundedDict
 from sequencer.types.effects import Broadcast, Effect, Send
 from sequencer.types.events import Event, MessageReceived
 from sequencer.types.primitives import ValidatorIndex, View
@@ -20,7 +21,7 @@ class SilentLeader(Behaviour):
     name = "silent_leader"
 
     def start(self) -> None:
-        self._recipients: dict[View, ValidatorIndex | None] = {}
+        self._recipients: dict[View, ValidatorIndex | None] = BoundedDict()
         """For each view with a withheld proposal, the only peer that receives messages, if any."""
 
     def on_effect(self, effect: Effect) -> tuple[Effect, ...]:

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from sequencer.simulation.byzantine.behaviour import Behaviour
+from sequencer.byzantine.behaviour import Behaviour
+from sequencer.byzantine.host import BoundedDict
 from sequencer.types.batch import Batch, decode_payload, encode_payload
 from sequencer.types.effects import Effect, Send
 from sequencer.types.primitives import Digest, Position, ValidatorIndex
@@ -22,7 +23,7 @@ class ForkingLane(Behaviour):
     name = "forking_lane"
 
     def start(self) -> None:
-        self._forks: dict[Position, Batch] = {}
+        self._forks: dict[Position, Batch] = BoundedDict()
 
     def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
         if not isinstance(effect, Send) or not isinstance(effect.message, Batch):

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from sequencer.simulation.byzantine.behaviour import Behaviour
-from sequencer.simulation.runtime.scheduler import MILLISECOND
+from sequencer.byzantine.behaviour import Behaviour
+from sequencer.byzantine.host import MILLISECOND
 from sequencer.types.commitment import CommitmentVote
 from sequencer.types.peer_messages import GetBatches, GetBlockHeaders, Have, HaveEntry, PeerMessage, SyncRequest
 from sequencer.types.signing import SignatureKind

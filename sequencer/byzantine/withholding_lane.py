@@ -5,7 +5,8 @@ The victims must fetch the batches from other validators before they can deliver
 
 from __future__ import annotations
 
-from sequencer.simulation.byzantine.behaviour import Behaviour
+from sequencer.byzantine.behaviour import Behaviour
+from sequencer.byzantine.host import BoundedDict
 from sequencer.types.batch import Batch
 from sequencer.types.effects import Effect, LoadBatches, Send
 from sequencer.types.events import Event, MessageReceived
@@ -22,7 +23,7 @@ class WithholdingLane(Behaviour):
     name = "withholding_lane"
 
     def start(self) -> None:
-        self._victims: dict[int, frozenset[ValidatorIndex]] = {}
+        self._victims: dict[int, frozenset[ValidatorIndex]] = BoundedDict()
         self._withheld: dict[ValidatorIndex, Position] = {}
 
     def on_effect(self, effect: Effect) -> tuple[Effect, ...]:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import replace
 
+from sequencer.byzantine.behaviour import Behaviour
+from sequencer.byzantine.host import MILLISECOND
 from sequencer.crypto.hashing import ZERO_DIGEST
-from sequencer.simulation.byzantine.behaviour import Behaviour
-from sequencer.simulation.runtime.scheduler import MILLISECOND
 from sequencer.types.block import Proposal
 from sequencer.types.commitment import CommitmentVote
 from sequencer.types.effects import Broadcast, Effect, StoreCommitmentCertificate

@@ -1,20 +1,17 @@
-"""The base class of Byzantine behaviours, and the simulated node that applies them.
+"""The base class of Byzantine behaviours.
 
-A replica consumes events and returns effects. `ByzantineNode` passes both through its behaviours, which may drop events
-and replace effects. A behaviour *fires* when it affects a correct validator. The simulator counts this in order to
+A replica consumes events and returns effects. A `Host` passes both through its behaviours, which may drop events
+and replace effects. A behaviour *fires* when it affects a correct validator. The host counts this in order to
 detect behaviours that have stopped testing anything.
 """
 
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
-from dataclasses import replace
-from typing import Any, TypeVar
+from collections.abc import Callable, Sequence
+from typing import TypeVar
 
-from sequencer.replica.config import ReplicaConfig
-from sequencer.simulation.byzantine.adversary import Adversary
-from sequencer.simulation.runtime.node import Environment, SimulatedNode
+from sequencer.byzantine.host import BoundedDict, Host
 from sequencer.types.batch import Batch, BatchHeader, compute_payload_hash
 from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.effects import Broadcast, Effect
@@ -32,20 +29,20 @@ class Behaviour:
 
     name = "honest"
 
-    def __init__(self, node: ByzantineNode, rng: random.Random) -> None:
+    def __init__(self, node: Host, rng: random.Random) -> None:
         self.node = node
         self.rng = rng
         self.committee = node.config.genesis.committee
         self.peers: tuple[ValidatorIndex, ...] = tuple(
             index for index in range(self.committee.size) if index != node.index
         )
-        self._substitutes: dict[Digest, Digest] = {}
+        self._substitutes: dict[Digest, Digest] = BoundedDict()
         """The digests of substituted blocks, keyed by the digest of the block that the replica proposed."""
 
     # Hooks
 
     def start(self) -> None:
-        """Initialize the behaviour. This runs after the node's first boot, and not after restarts."""
+        """Initialize the behaviour. This runs once for each instance, when the node first starts."""
 
     def on_event(self, event: Event) -> bool:
         """Inspect an event and return whether the replica should receive it."""
@@ -140,7 +137,7 @@ class RewritingLeader(Behaviour):
 
     def start(self) -> None:
         genesis = self.node.config.genesis.header
-        self._headers: dict[Digest, BlockHeader] = {genesis.digest: genesis}
+        self._headers: dict[Digest, BlockHeader] = BoundedDict({genesis.digest: genesis})
 
     def on_event(self, event: Event) -> bool:
         if isinstance(event, MessageReceived) and isinstance(event.message, Proposal):
@@ -178,55 +175,14 @@ def get_own_vote(effect: Effect) -> Vote | None:
     return None
 
 
-class ByzantineNode(SimulatedNode):
-    """A validator whose events and effects pass through behaviours. It can crash and restart like any other node."""
+def filter_event(behaviours: Sequence[Behaviour], event: Event) -> bool:
+    """Show an event to every behaviour, and return whether all of them let the replica receive it."""
+    verdicts = [behaviour.on_event(event) for behaviour in behaviours]
+    return all(verdicts)
 
-    def __init__(
-        self,
-        environment: Environment,
-        config: ReplicaConfig,
-        index: ValidatorIndex,
-        wall_offset_ms: int,
-        adversary: Adversary,
-    ) -> None:
-        super().__init__(environment, replace(config, is_rollback_checked=False), index, wall_offset_ms)
-        self.adversary = adversary
-        self.environment = environment
-        self.behaviours: tuple[Behaviour, ...] = ()
-        """The behaviours, in the order in which they are applied."""
-        self._is_started = False
 
-    def set_behaviours(self, behaviours: tuple[type[Behaviour], ...], seed: str) -> None:
-        """Instantiate the behaviours, each with its own random stream."""
-        self.behaviours = tuple(
-            make(self, random.Random(f"{seed}/{self.index}/{position}")) for position, make in enumerate(behaviours)
-        )
-
-    def boot(self) -> None:
-        super().boot()
-        if not self._is_started:
-            self._is_started = True
-            for behaviour in self.behaviours:
-                behaviour.start()
-
-    def handle(self, event: Event) -> None:
-        is_dropped = False
-        for behaviour in self.behaviours:
-            is_dropped |= not behaviour.on_event(event)
-        if not is_dropped:
-            super().handle(event)
-
-    def send(self, peer: ValidatorIndex, message: PeerMessage) -> None:
-        """Send a message without waiting for pending disk writes. Do nothing while the node is down."""
-        if self.is_running:
-            self.environment.observer.on_sent(self, peer, message)
-            self.environment.network.send(self.index, peer, message)
-
-    def call_later(self, delay_us: int, callback: Callable[..., None], *args: Any) -> None:
-        """Schedule a callback in virtual time."""
-        self.environment.scheduler.call_after(delay_us, callback, *args)
-
-    def _perform(self, effects: tuple[Effect, ...]) -> None:
-        for behaviour in self.behaviours:
-            effects = tuple(replacement for effect in effects for replacement in behaviour.on_effect(effect))
-        super()._perform(effects)
+def rewrite_effects(behaviours: Sequence[Behaviour], effects: tuple[Effect, ...]) -> tuple[Effect, ...]:
+    """Pass the replica's effects through each behaviour in turn."""
+    for behaviour in behaviours:
+        effects = tuple(replacement for effect in effects for replacement in behaviour.on_effect(effect))
+    return effects

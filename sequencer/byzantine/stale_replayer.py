@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import replace
 
-from sequencer.simulation.byzantine.behaviour import Behaviour
-from sequencer.simulation.runtime.scheduler import MILLISECOND
+from sequencer.byzantine.behaviour import Behaviour
+from sequencer.byzantine.host import MILLISECOND
 from sequencer.types.effects import Broadcast, Effect, Send
 from sequencer.types.events import Event, MessageReceived
 from sequencer.types.peer_messages import Hello, PeerMessage

@@ -7,8 +7,8 @@ peer receives a random choice of conflicting votes.
 
 from __future__ import annotations
 
+from sequencer.byzantine.behaviour import Behaviour, get_own_vote
 from sequencer.crypto.hashing import ZERO_DIGEST
-from sequencer.simulation.byzantine.behaviour import Behaviour, get_own_vote
 from sequencer.types.effects import Effect, Send
 from sequencer.types.primitives import Digest
 from sequencer.types.vote import Vote, VoteKind

@@ -6,7 +6,7 @@ them (L5, L6).
 
 from __future__ import annotations
 
-from sequencer.simulation.byzantine.behaviour import Behaviour
+from sequencer.byzantine.behaviour import Behaviour
 from sequencer.types.effects import Broadcast, Effect, Send
 from sequencer.types.peer_messages import Have, HaveEntry
 from sequencer.types.primitives import ValidatorIndex

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from sequencer.simulation.byzantine.behaviour import Behaviour
+from sequencer.byzantine.behaviour import Behaviour
+from sequencer.byzantine.host import BoundedDict
 from sequencer.types.effects import Broadcast, Effect, Send
 from sequencer.types.peer_messages import Hello
 from sequencer.types.primitives import ValidatorIndex, View
@@ -20,7 +21,7 @@ class SelectiveFinalizer(Behaviour):
     name = "selective_finalizer"
 
     def start(self) -> None:
-        self._chosen: dict[View, ValidatorIndex] = {}
+        self._chosen: dict[View, ValidatorIndex] = BoundedDict()
 
     def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
         if isinstance(effect, Send) and isinstance(effect.message, Hello):

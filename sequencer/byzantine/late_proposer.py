@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from sequencer.simulation.byzantine.behaviour import Behaviour, get_own_proposal
-from sequencer.simulation.runtime.scheduler import MILLISECOND
+from sequencer.byzantine.behaviour import Behaviour, get_own_proposal
+from sequencer.byzantine.host import MILLISECOND
 from sequencer.types.effects import Effect
 
 DELAY_FACTORS = (2.0, 2.8, 3.0, 3.2, 4.8, 5.2)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from sequencer.simulation.byzantine.behaviour import Behaviour, get_own_proposal
+from sequencer.byzantine.behaviour import Behaviour, get_own_proposal
 from sequencer.types.block import Proposal
 from sequencer.types.effects import Effect, Send
 from sequencer.types.primitives import ValidatorIndex

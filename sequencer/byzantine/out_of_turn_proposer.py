@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from sequencer.simulation.byzantine.behaviour import Behaviour
-from sequencer.simulation.runtime.scheduler import SECOND
+from sequencer.byzantine.behaviour import Behaviour
+from sequencer.byzantine.host import SECOND
 from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.events import Event, MessageReceived
 

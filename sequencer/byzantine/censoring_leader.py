@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from sequencer.simulation.byzantine.behaviour import RewritingLeader
+from sequencer.byzantine.behaviour import RewritingLeader
 from sequencer.types.block import BlockHeader
 from sequencer.types.primitives import Tip
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from sequencer.simulation.byzantine.behaviour import Behaviour
+from sequencer.byzantine.behaviour import Behaviour
 from sequencer.types.batch import Batch, encode_payload
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.effects import Effect, Send

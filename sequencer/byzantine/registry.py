@@ -1,0 +1,45 @@
+"""The behaviours that any host can run, by their names in `sequencer devnet --misbehave`."""
+
+from __future__ import annotations
+
+from sequencer.byzantine.behaviour import Behaviour
+from sequencer.byzantine.censoring_leader import CensoringLeader
+from sequencer.byzantine.conflicting_voter import ConflictingVoter
+from sequencer.byzantine.echoing_voter import EchoingVoter
+from sequencer.byzantine.equivocating_leader import EquivocatingLeader
+from sequencer.byzantine.false_have import FalseHave
+from sequencer.byzantine.flooding_peer import FloodingPeer
+from sequencer.byzantine.forging_certifier import ForgingCertifier
+from sequencer.byzantine.forging_server import ForgingServer
+from sequencer.byzantine.forking_lane import ForkingLane
+from sequencer.byzantine.late_proposer import LateProposer
+from sequencer.byzantine.out_of_turn_proposer import OutOfTurnProposer
+from sequencer.byzantine.selective_finalizer import SelectiveFinalizer
+from sequencer.byzantine.silent_leader import SilentLeader
+from sequencer.byzantine.stale_replayer import StaleReplayer
+from sequencer.byzantine.timestamp_manipulator import TimestampManipulator
+from sequencer.byzantine.withholding_lane import WithholdingLane
+from sequencer.byzantine.wrong_parent_leader import WrongParentLeader
+
+VALIDATOR_BEHAVIOURS: dict[str, type[Behaviour]] = {
+    behaviour.name: behaviour
+    for behaviour in (
+        CensoringLeader,
+        ConflictingVoter,
+        EchoingVoter,
+        EquivocatingLeader,
+        FalseHave,
+        FloodingPeer,
+        ForgingCertifier,
+        ForgingServer,
+        ForkingLane,
+        LateProposer,
+        OutOfTurnProposer,
+        SelectiveFinalizer,
+        SilentLeader,
+        StaleReplayer,
+        TimestampManipulator,
+        WithholdingLane,
+        WrongParentLeader,
+    )
+}
