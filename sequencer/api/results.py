@@ -468,6 +468,8 @@ class ValidatorsResponse(Struct, frozen=True):
     quorum_power: int
     validators_hash: Hex32
     validators: tuple[ValidatorInfo, ...]
+    leader_schedule: tuple[int, ...]
+    """One cycle of leaders as validator indices. The leader of view v is at position v modulo the length (E7)."""
 
 
 class RollupInfo(Struct, frozen=True):

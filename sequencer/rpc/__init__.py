@@ -9,6 +9,7 @@ jsonrpc       handles the JSON-RPC envelope, for any method table
 dispatch      decodes parameters into the structs of `sequencer.api`
 methods/      the handlers
 eth/          the Ethereum methods of embedded EVM rollups
+dashboard/    the start page and the dashboard
 backend       the interface through which handlers query the node
 
 For the two WebSocket routes, `bulk_submission` and `block_feed` connect `application` to `backend`.

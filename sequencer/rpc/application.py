@@ -1,7 +1,7 @@
 """The routes: `POST /` (JSON-RPC), `GET /events`, `/health`, `/live` and `/metrics`, two WebSockets, and `/evm/*`.
 
-Every request passes the guard and CORS handling. This module also enforces the per-address rate limit and the limits
-on body size and concurrency.
+`GET /` and `/dashboard` serve web pages. Every request passes the guard and CORS handling. This module also
+enforces the per-address rate limit and the limits on body size and concurrency.
 """
 
 from __future__ import annotations
@@ -33,6 +33,7 @@ from sequencer.rpc.block_feed import BlockFeed
 from sequencer.rpc.bulk_submission import BulkSubmission
 from sequencer.rpc.config import RpcConfig
 from sequencer.rpc.connections import HttpConnection
+from sequencer.rpc.dashboard import DASHBOARD_PATH, StaticFile, load_static_files
 from sequencer.rpc.dispatch import Handlers, RpcDispatcher
 from sequencer.rpc.eth.backend import EvmBackend
 from sequencer.rpc.eth.endpoint import Endpoint, make_endpoints
@@ -83,6 +84,8 @@ class RpcApplication:
             SUBMIT_PATH: {"GET": self._handle_websocket},
             BLOCKS_PATH: {"GET": self._handle_websocket},
         }
+        for path, file in load_static_files().items():
+            self._routes.setdefault(path, {}).update(dict.fromkeys(("GET", "HEAD"), partial(self._handle_file, file)))
         for path, endpoint in endpoints.items():
             self._routes[path] = {
                 "POST": partial(self._handle_rpc, RpcDispatcher(backend, endpoint.handlers, limits, metrics)),
@@ -121,7 +124,8 @@ class RpcApplication:
         request, path = Request(scope, receive), scope["path"]
         handlers = {} if path == "*" else self._routes.get(path)
         if handlers is None:
-            raise HttpError(404, f"unknown route; use one of {', '.join(self._routes)}")
+            routes = (route for route in self._routes if not route.startswith(f"{DASHBOARD_PATH}/"))
+            raise HttpError(404, f"unknown route; use one of {', '.join(routes)}")
         allow = {"allow": ", ".join([*handlers, "OPTIONS"])}
         if request.method == "OPTIONS":
             await Response(status_code=204, headers=allow)(scope, receive, send)
@@ -233,6 +237,10 @@ class RpcApplication:
         if namespace not in known:
             raise DecodeError("$.namespace", "must be 0 or the id of a rollup; seq_rollups lists them")
         return int(namespace)
+
+    async def _handle_file(self, file: StaticFile, request: Request, send: Send) -> Response:
+        self._charge(request["connection"].client, 1)
+        return file.to_response()
 
     async def _handle_health(self, request: Request, send: Send) -> Response:
         """Return 200 if the node is in step with the chain, and otherwise 503 with the reasons."""

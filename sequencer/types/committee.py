@@ -83,7 +83,7 @@ class Committee:
     def get_leader(self, view: View) -> ValidatorIndex:
         """Return the leader of `view` (E7)."""
         # mutant: unweighted_leader
-        return self._schedule[view % len(self._schedule)]
+        return self.schedule[view % len(self.schedule)]
 
     @cached_property
     def max_faulty_leader_run(self) -> int:
@@ -93,7 +93,7 @@ class Committee:
         return _compute_longest_faulty_run(self)
 
     @cached_property
-    def _schedule(self) -> tuple[ValidatorIndex, ...]:
+    def schedule(self) -> tuple[ValidatorIndex, ...]:
         """One cycle of leaders, chosen by weighted round robin as in Tendermint's proposer selection."""
         order = sorted(
             range(self.size), key=lambda index: hash_tagged(Tag.SCHEDULE, self.seed, index.to_bytes(8, "big"))
@@ -118,7 +118,7 @@ class Committee:
 
 def _compute_longest_faulty_run(committee: Committee) -> int:
     """Return the longest stretch of the cyclic schedule whose distinct leaders have a power of at most F."""
-    schedule = committee._schedule
+    schedule = committee.schedule
     longest = 1
     for start in range(len(schedule)):
         leaders: set[ValidatorIndex] = set()

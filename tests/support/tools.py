@@ -25,4 +25,5 @@ needs_foundry = pytest.mark.skipif(
     not all(shutil.which(name, path=TOOL_PATH) for name in ("anvil", "cast", "forge")),
     reason="needs Foundry; run `npm install`",
 )
+needs_chromium = pytest.mark.skipif(shutil.which("chromium") is None, reason="needs Chromium on PATH as `chromium`")
 needs_shared = pytest.mark.skipif(not (SHARED / "evm").exists(), reason="needs the Ethereum test data in ../shared/evm")

@@ -36,6 +36,7 @@ async def get_validators(call: CallContext, params: NoParams) -> results.Validat
         quorum_power=committee.total_power - committee.fault_power,
         validators_hash=committee.digest,
         validators=tuple(_make_validator_info(call, index, each) for index, each in enumerate(genesis.validators)),
+        leader_schedule=committee.schedule,
     )
 
 

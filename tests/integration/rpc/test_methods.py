@@ -398,6 +398,7 @@ async def test_network_methods_match_the_genesis(server: RunningServer) -> None:
     accounts = await get(server, "dev_accounts")
     assert [entry["name"] for entry in validators["validators"]] == ["val0", "val1", "val2", "val3"]
     assert (validators["total_power"], validators["quorum_power"]) == (4, 3)
+    assert sorted(validators["leader_schedule"][:4]) == [0, 1, 2, 3]
     assert [entry["name"] for entry in rollups] == ["alpha", "beta", "gamma"]
     assert to_hex(hash_tagged(Tag.GENESIS, bytes.fromhex(fetched["genesis"][2:]))) == to_hex(genesis.chain_id)
     assert accounts[0]["address"] == to_hex(ALICE.public_key)

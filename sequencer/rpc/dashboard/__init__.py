@@ -1,0 +1,50 @@
+"""The start page and the dashboard, which are the files in `static/` served as they are.
+
+The dashboard's JavaScript modules read the chain through `POST /` and `GET /metrics` of the server that sent them. They
+create elements only through `dom.js`, which inserts every value as text.
+"""
+
+from __future__ import annotations
+
+from importlib.resources import files
+from pathlib import PurePath
+from typing import NamedTuple
+
+from starlette.responses import Response
+
+DASHBOARD_PATH = "/dashboard"
+CONTENT_SECURITY_POLICY = (
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; "
+    "form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
+)
+"""With Trusted Types and no policy, the browser refuses to parse any string as HTML."""
+_HEADERS = {
+    "content-security-policy": CONTENT_SECURITY_POLICY,
+    "x-content-type-options": "nosniff",
+    "referrer-policy": "no-referrer",
+    "cache-control": "no-cache",
+}
+_MEDIA_TYPES = {".html": "text/html", ".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
+_PAGE_PATHS = {"index.html": "/", "dashboard.html": DASHBOARD_PATH}
+
+
+class StaticFile(NamedTuple):
+    """A file of the start page or the dashboard."""
+
+    content: bytes
+    media_type: str
+
+    def to_response(self) -> Response:
+        return Response(self.content, headers=_HEADERS, media_type=self.media_type)
+
+
+def load_static_files(has_controls: bool = False) -> dict[str, StaticFile]:
+    """Return the files by URL path. With `has_controls`, the dashboard shows buttons that call `POST /control`."""
+    loaded = {}
+    for file in (files(__name__) / "static").iterdir():
+        if media_type := _MEDIA_TYPES.get(PurePath(file.name).suffix):
+            content = file.read_bytes()
+            if has_controls:
+                content = content.replace(b'<section id="controls" hidden', b'<section id="controls"')
+            loaded[_PAGE_PATHS.get(file.name, f"{DASHBOARD_PATH}/{file.name}")] = StaticFile(content, media_type)
+    return loaded

@@ -1,0 +1,110 @@
+// Draws the blocks of each rollup, the votes of each view, and small line charts.
+
+import { searchUrl, svg } from "./dom.js";
+
+const LABEL_WIDTH = 76;
+const AXIS_HEIGHT = 20;
+const ROLLUP_HEIGHT = 38;
+const BLOCK_WIDTH = 62;
+const GAP_WIDTH = 46;
+const BUNDLES_PER_BLOCK = 3;
+const VOTE_SIZE = 20;
+
+const truncate = (name) => (name.length > 10 ? `${name.slice(0, 9)}…` : name);
+const label = (y, name) => svg("text", { class: "label", x: 0, y }, truncate(name), svg("title", {}, name));
+
+/** Draws a row per rollup and a column per block, newest on the right. A run of empty blocks takes one column. */
+export function drawBlocks(chain, width) {
+  const { rollups } = chain.status;
+  const rows = new Map(rollups.map(({ name }, row) => [name, AXIS_HEIGHT + (row + 0.5) * ROLLUP_HEIGHT]));
+  const parts = rollups.map(({ name, kind, evm_chain_id: chainId }) => {
+    const y = rows.get(name);
+    return [
+      label(y - 1, name),
+      svg("text", { class: "sublabel", x: 0, y: y + 12 }, chainId ? `EVM ${chainId}` : kind),
+      svg("line", { class: "rail", x1: LABEL_WIDTH, x2: width, y1: y, y2: y }),
+    ];
+  });
+  const columns = [];
+  let [right, next] = [width, chain.height + 1];
+  for (const block of chain.activeBlocks.toReversed()) {
+    const empty = next - block.height - 1;
+    if (right - BLOCK_WIDTH - (empty && GAP_WIDTH) < LABEL_WIDTH) break;
+    if (empty) {
+      right -= GAP_WIDTH;
+      const title = svg("title", {}, `${empty} blocks without transactions`);
+      columns.unshift(svg("text", { x: right + GAP_WIDTH / 2, y: 11 }, `+${empty}`, title));
+    }
+    right -= BLOCK_WIDTH;
+    columns.unshift(drawBlock(block, right + BLOCK_WIDTH / 2, rows));
+    next = block.height;
+  }
+  if (!columns.length) columns.push(svg("text", { x: (width + LABEL_WIDTH) / 2, y: 11 }, "The latest blocks are empty."));
+  return svg("svg", { width, height: AXIS_HEIGHT + rollups.length * ROLLUP_HEIGHT }, parts, columns);
+}
+
+function drawBlock({ height, count, legCounts, transactions }, x, rows) {
+  const isCrowded = count > BUNDLES_PER_BLOCK;
+  const shown = transactions.filter(({ rollups }) => rollups.length).slice(0, isCrowded ? 2 : BUNDLES_PER_BLOCK);
+  const boxes = [...legCounts].map(([rollup, legs]) => {
+    const y = rows.get(rollup);
+    const box = { class: "block", x: x - BLOCK_WIDTH / 2 + 3, y: y - 13, width: BLOCK_WIDTH - 6, height: 26, rx: 6 };
+    return [
+      svg("rect", box, svg("title", {}, `${rollup} has ${legs} of the legs in block ${height}`)),
+      isCrowded && svg("text", { x: x + 14, y: y + 4 }, legs),
+    ];
+  });
+  const bundles = shown.map((transaction, index) => {
+    const offset = isCrowded ? 12 * index - 19 : 16 * (index - (shown.length - 1) / 2);
+    return drawBundle(transaction, x + offset, transaction.rollups.map((rollup) => rows.get(rollup)));
+  });
+  return svg("g", {}, svg("a", { href: searchUrl(height) }, svg("text", { x, y: 11 }, height), boxes), bundles);
+}
+
+function drawBundle({ id, status, reason }, x, ys) {
+  return svg(
+    "a",
+    { class: `bundle ${status}`, href: searchUrl(id) },
+    svg("title", {}, `${id.slice(0, 10)} ${status} ${reason}`),
+    svg("line", { x1: x, x2: x, y1: Math.min(...ys), y2: Math.max(...ys) }),
+    ys.map((y) => svg("circle", { cx: x, cy: y, r: 4.5 })),
+  );
+}
+
+/** Draws a row per validator and a column per view. A view between two consecutive blocks produced no block. */
+export function drawVotes({ blocks, committee }, width) {
+  const { validators, leader_schedule: schedule } = committee;
+  const rowTop = (index) => AXIS_HEIGHT + index * VOTE_SIZE;
+  const parts = validators.map(({ index, name }) => label(rowTop(index) + 13, name));
+  const byView = new Map(blocks.map((block) => [block.view, block]));
+  const last = blocks.findLast(({ signers }) => signers)?.view;
+  const first = Math.max(blocks[0]?.view, last - Math.floor((width - LABEL_WIDTH) / VOTE_SIZE) + 1);
+  for (let view = first; view <= last; view++) {
+    const x = LABEL_WIDTH + (view - first) * VOTE_SIZE;
+    const block = byView.get(view);
+    const leader = schedule[view % schedule.length];
+    const cells = validators.map(({ index }) => {
+      const signed = block?.signers.includes(index);
+      const tone = signed ? "committed" : !block && index === leader ? "pending" : "unsigned";
+      return svg("rect", { class: `vote ${tone}`, x, y: rowTop(index), width: VOTE_SIZE - 3, height: VOTE_SIZE - 3, rx: 4 });
+    });
+    const title = `View ${view}, led by ${validators[leader].name}: ${block ? `block ${block.height}` : "no block"}`;
+    const middle = (VOTE_SIZE - 3) / 2;
+    const dot = svg("circle", { class: "leader", cx: x + middle, cy: rowTop(leader) + middle, r: 2.5 });
+    parts.push(svg("a", { href: block ? searchUrl(block.height) : false, tabindex: -1 }, svg("title", {}, title), cells, dot));
+    if (view % 5 === 0 && view < last) parts.push(svg("text", { x: x + middle, y: 11 }, view));
+  }
+  return svg("svg", { width, height: rowTop(validators.length) }, parts);
+}
+
+/** Draws values from left to right, on a scale from zero to their maximum. */
+export function drawSparkline(values) {
+  const top = Math.max(1, ...values);
+  const points = values.map((value, index) => `${(100 * index) / Math.max(1, values.length - 1)},${27 - (25 * value) / top}`);
+  return svg(
+    "svg",
+    { viewBox: "0 0 100 28", preserveAspectRatio: "none", "aria-hidden": "true" },
+    values.length > 1 && svg("polygon", { class: "area", points: `0,28 ${points.join(" ")} 100,28` }),
+    svg("polyline", { class: "curve", points: points.join(" ") }),
+  );
+}

@@ -1,0 +1,46 @@
+// Builds and updates elements. Strings always become text nodes, so data from the chain is never parsed as markup.
+
+function create(element, attributes, children) {
+  for (const [name, value] of Object.entries(attributes)) {
+    if (value !== false) element.setAttribute(name, value);
+  }
+  element.append(...children.flat(Infinity).filter((child) => child || child === 0));
+  return element;
+}
+
+export const html = (tag, attributes = {}, ...children) => create(document.createElement(tag), attributes, children);
+export const svg = (tag, attributes = {}, ...children) =>
+  create(document.createElementNS("http://www.w3.org/2000/svg", tag), attributes, children);
+
+/** Sets the children of the element with this id. Existing nodes are reused, which preserves focus and selection. */
+export function render(id, ...children) {
+  updateChildren(document.getElementById(id), html("div", {}, children));
+}
+
+function updateChildren(target, source) {
+  const wanted = [...source.childNodes];
+  while (target.childNodes.length > wanted.length) target.lastChild.remove();
+  wanted.forEach((node, index) => {
+    const old = target.childNodes[index];
+    if (!old) target.append(node);
+    else if (old.isEqualNode(node)) return;
+    else if (old.nodeName !== node.nodeName || !(node instanceof Element)) old.replaceWith(node);
+    else {
+      for (const name of old.getAttributeNames()) if (!node.hasAttribute(name)) old.removeAttribute(name);
+      for (const { name, value } of node.attributes) old.setAttribute(name, value);
+      updateChildren(old, node);
+    }
+  });
+}
+
+export const formatNumber = (number) => number.toLocaleString("en-US", { maximumFractionDigits: 1 });
+export const searchUrl = (query) => `#${encodeURIComponent(query)}`;
+export const code = (text) => html("code", {}, text);
+export const heightLink = (height) => html("a", { href: searchUrl(height) }, height);
+export const hashLink = (hash) => html("a", { href: searchUrl(hash), title: hash }, code(hash.slice(0, 10)));
+export const statusLabel = (status, text = status) => html("span", { class: `status ${status}` }, text);
+
+export function table(headings, rows) {
+  const row = (tag, cells) => html("tr", {}, cells.map((cell) => html(tag, {}, cell)));
+  return html("table", {}, html("thead", {}, row("th", headings)), html("tbody", {}, rows.map((cells) => row("td", cells))));
+}

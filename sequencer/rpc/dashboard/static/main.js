@@ -1,0 +1,35 @@
+// Starts the dashboard. It polls instead of using /events, so that each request can go to a different node of a devnet.
+
+import { Chain } from "./chain.js";
+import { startControls } from "./controls.js";
+import { searchUrl } from "./dom.js";
+import { renderOverview } from "./overview.js";
+import { repeat } from "./rpc.js";
+import { showSearchResult } from "./search.js";
+
+const BLOCKS_POLL_MS = 500;
+const METRICS_POLL_MS = 2000;
+
+const chain = new Chain();
+let failure;
+
+async function refresh() {
+  failure = await chain.update().catch((error) => error);
+  renderOverview(chain, failure);
+}
+
+document.getElementById("search").addEventListener("submit", (event) => {
+  event.preventDefault();
+  const url = searchUrl(event.target.elements.query.value.trim());
+  if (url === location.hash) showSearchResult(chain);
+  else location.hash = url;
+});
+addEventListener("hashchange", () => showSearchResult(chain));
+addEventListener("resize", () => renderOverview(chain, failure));
+if (!document.getElementById("controls").hidden) startControls();
+
+await refresh();
+showSearchResult(chain);
+repeat(refresh, BLOCKS_POLL_MS);
+// A proxy may hide the metrics. The latency then stays blank, and the banner reports a node that is down.
+repeat(() => chain.updateLatency().catch(() => {}), METRICS_POLL_MS);

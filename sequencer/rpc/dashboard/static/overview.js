@@ -1,0 +1,89 @@
+// Renders the parts of the page that follow the chain.
+
+import { drawBlocks, drawSparkline, drawVotes } from "./diagrams.js";
+import { code, formatNumber, hashLink, heightLink, html, render, statusLabel, table } from "./dom.js";
+
+const SLOW_SECONDS = 5;
+const RATE_SECONDS = 10;
+const RECENT_TRANSACTIONS = 5;
+const TOP_REASONS = 3;
+
+/** `error` is the reason why the last update failed, if it did. */
+export function renderOverview(chain, error) {
+  render("health", describeHealth(chain, error));
+  if (!chain.status) return;
+  const { name, role, network } = chain.status;
+  const widthOf = (id) => document.getElementById(id).clientWidth;
+  render("node", `${network} · ${name} (${role})`);
+  render("figures", makeFigures(chain));
+  render("blocks", drawBlocks(chain, widthOf("blocks")));
+  render("votes", drawVotes(chain, widthOf("votes")));
+  const recent = chain.activeBlocks.flatMap((block) => block.transactions).slice(-RECENT_TRANSACTIONS).reverse();
+  render("transactions", recent.length ? listTransactions(recent) : html("p", { class: "note" }, "There are none yet."));
+  const reasons = [...chain.abortReasons].sort((a, b) => b[1] - a[1]).slice(0, TOP_REASONS);
+  render("aborts", reasons.length > 0 && [
+    html("h3", {}, "Most frequent abort reasons"),
+    reasons.map(([reason, count]) => html("div", {}, `${formatNumber(count)} × `, code(reason))),
+  ]);
+}
+
+export function listTransactions(transactions) {
+  return table(
+    ["Id", "Height", "Rollups", "Outcome"],
+    transactions.map(({ id, height, rollups, status, reason }) => [
+      hashLink(id),
+      heightLink(height),
+      rollups.join(", "),
+      [statusLabel(status), reason && html("code", { class: "reason" }, reason)],
+    ]),
+  );
+}
+
+function describeHealth({ status, committee, advancedAt }, error) {
+  const banner = (tone, title, summary, details = []) =>
+    html("div", { class: `banner ${tone}` }, statusLabel(tone, title), summary,
+      details.length > 0 && html("ul", {}, details.map((detail) => html("li", {}, detail))));
+  if (error) return banner("unhealthy", "Disconnected", `The node does not respond: ${error.message}`);
+  if (!status) return null;
+  const details = Object.entries(status.problems).map(([problem, text]) => [code(problem), ` ${text}`]);
+  const isUnhealthy = details.length > 0;
+  if (status.halt_reason) details.push(`Leaders propose only empty blocks: ${status.halt_reason}`);
+  for (const { name, is_suspended: isSuspended } of status.rollups) {
+    if (isSuspended) details.push(`Bundles on ${name} abort because its executors missed a deadline.`);
+  }
+  const isWaiting = performance.now() - advancedAt > 1000 * SLOW_SECONDS;
+  const missing = findUnreachable(status, committee);
+  if (missing.length) details.push(`${status.name} is not connected to ${missing.join(", ")}.`);
+  if ("stalled" in status.problems || (isUnhealthy && isWaiting)) {
+    const quorum = `A block needs ${committee.quorum_power} of ${committee.total_power} units of voting power.`;
+    return banner("unhealthy", "Stalled", `${status.name} is at height ${status.height}, in view ${status.view}. ${quorum}`, details);
+  }
+  if (isUnhealthy) return banner("unhealthy", "Unhealthy", `${status.name} reports a problem.`, details);
+  if (isWaiting) return banner("slow", "Waiting", `No block has been certified for more than ${SLOW_SECONDS} s.`, details);
+  return banner(details.length ? "slow" : "healthy", "Live", "Blocks are being finalized and certified.", details);
+}
+
+/** Only a validator connects to all other validators. */
+function findUnreachable({ role, name, connected }, { validators }) {
+  if (role !== "validator") return [];
+  return validators.map((validator) => validator.name).filter((other) => other !== name && !connected.includes(other));
+}
+
+function makeFigures({ status, committee, throughput, latencies, advancedAt }) {
+  const figure = (title, value, unit, footer) =>
+    html("div", { class: "figure" }, html("h2", {}, title), html("strong", {}, value), html("span", { class: "muted" }, unit), footer);
+  const note = (text) => html("p", { class: "note" }, text);
+  // Block time stops during a stall, so the seconds since the last block are added as idle ones.
+  const idle = Math.min(throughput.length, Math.floor((performance.now() - advancedAt) / 1000));
+  const counts = [...throughput.map(({ count }) => count), ...Array(idle).fill(0)].slice(idle, -1);
+  const latest = counts.slice(-RATE_SECONDS);
+  const rate = latest.reduce((sum, count) => sum + count, 0) / Math.max(1, latest.length);
+  const reachable = status.peers + (status.role === "validator");
+  const hasLatency = latencies.length > 0 && idle < SLOW_SECONDS;
+  return [
+    figure("Height", formatNumber(status.height), "", note(`View ${formatNumber(status.view)}, certified up to ${formatNumber(status.certified_height)}`)),
+    figure("Validators connected", reachable, `of ${committee.validators.length}`, note(`A quorum is ${committee.quorum_power} of ${committee.total_power} by power`)),
+    figure("Throughput", formatNumber(rate), "tx/s", drawSparkline(counts)),
+    figure("Latency, proposal to disk", hasLatency ? formatNumber(Math.round(latencies.at(-1))) : "–", "ms", drawSparkline(latencies)),
+  ];
+}

@@ -1,0 +1,97 @@
+"""The dashboard in Chromium, against one devnet."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Iterator
+
+import pytest
+import trio
+from eth_abi.abi import encode
+from playwright.sync_api import Browser, Page, expect, sync_playwright
+
+from sequencer.devnet.evm_genesis import derive_key
+from sequencer.sdk.evm import Call, EvmClient, SignedItem
+from tests.support.devnet import DevnetProcess, start_devnet
+from tests.support.tools import needs_chromium
+
+pytestmark = [needs_chromium, pytest.mark.slow]
+
+TIMEOUT_MS = 45_000
+HOSTILE_TEXT = '<img id="injected" src=x onerror=alert(1)>'
+
+
+@pytest.fixture(scope="module")
+def network(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevnetProcess]:
+    with start_devnet(tmp_path_factory.mktemp("dashboard"), "--validators", "2") as devnet:
+        yield devnet
+
+
+@pytest.fixture(scope="module")
+def browser() -> Iterator[Browser]:
+    expect.set_options(timeout=TIMEOUT_MS)
+    with sync_playwright() as playwright:
+        yield playwright.chromium.launch(executable_path=shutil.which("chromium"))
+
+
+@pytest.fixture
+def page(browser: Browser) -> Iterator[Page]:
+    """A page that must log no error. Chromium also logs failed requests and violations of the security policy."""
+    errors: list[str] = []
+    with browser.new_context() as context:
+        page = context.new_page()
+        page.on("console", lambda message: errors.append(message.text) if message.type == "error" else None)
+        page.on("pageerror", lambda error: errors.append(str(error)))
+        yield page
+    assert errors == []
+
+
+def search(page: Page, query: str) -> None:
+    page.get_by_role("searchbox").fill(query)
+    page.get_by_role("button", name="Search").click()
+
+
+async def send_reverting_bundle(url: str, message: str) -> SignedItem:
+    """Send a bundle whose second leg creates a contract that reverts with `message`."""
+    data = bytes.fromhex("08c379a0") + encode(["string"], [message])
+    # CODECOPY(0, 12, size), REVERT(0, size), followed by the data.
+    initcode = bytes.fromhex(f"60{len(data):02x}600c60003960{len(data):02x}6000fd") + data
+    key = derive_key(0)
+    async with EvmClient(url) as client:
+        calls = [Call("evm-a", bytes(20), key=key, gas=100_000), Call("evm-b", b"", initcode, key=key, gas=100_000)]
+        await client.submit(item := await client.sign_bundle(calls))
+        await client.wait(item)
+    return item
+
+
+def test_start_page_of_a_node_links_to_a_live_dashboard_without_controls(network: DevnetProcess, page: Page) -> None:
+    page.goto(network.ready["rpc"])
+    page.get_by_role("link", name="Dashboard").click()
+    expect(page.locator("#health")).to_contain_text("Live")
+    expect(page.locator("#votes .vote.committed").first).to_be_visible()
+    expect(page.locator(".figure", has_text="Latency").locator("strong")).not_to_have_text("–")
+    expect(page.locator("#controls")).to_be_hidden()
+
+
+def test_search_finds_a_block_by_height_and_by_hash(network: DevnetProcess, page: Page) -> None:
+    digest = network.call(network.ready["rpc"], "seq_getBlock", height=1)["digest"]
+    page.goto(f"{network.ready['rpc']}/dashboard#1")
+    expect(page.locator("#details")).to_contain_text(digest)
+    expect(page.locator("#votes .vote").first).to_be_visible()
+    search(page, "0x" + "0" * 64)
+    expect(page.locator("#details h2")).to_have_text("Not found")
+    search(page, digest)
+    expect(page.locator("#details h2")).to_have_text("Block 1")
+
+
+def test_markup_in_a_revert_reason_or_a_query_is_shown_as_text(network: DevnetProcess, page: Page) -> None:
+    item = trio.run(send_reverting_bundle, network.ready["rpc"], HOSTILE_TEXT)
+    page.set_viewport_size({"width": 390, "height": 800})
+    page.goto(f"{network.ready['rpc']}/dashboard")
+    expect(page.locator("#transactions")).to_contain_text("NO:evm-b:REVERT@legs[1]")
+    for query, title in ((item.hashes[0].hex(), "Bundle"), (HOSTILE_TEXT, "Not found")):
+        search(page, query)
+        expect(page.locator("#details h2")).to_have_text(title)
+        expect(page.locator("#details")).to_contain_text(HOSTILE_TEXT)
+        expect(page.locator("#injected")).to_have_count(0)
+        assert page.evaluate("document.documentElement.scrollWidth") == 390
