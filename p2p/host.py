@@ -169,6 +169,7 @@ class Host:
                 self._handshakes.pop(scope, None)
 
     async def _serve(self, connection: Connection, serve: ConnectionHandler) -> bool:
+        connection.muxer.wrap_socket(partial(self._config.wrap_socket, connection.peer_id))
         self._connections[connection.muxer] = connection
         try:
             async with trio.open_nursery() as nursery:

@@ -24,6 +24,7 @@ import trio
 
 from p2p.errors import ConfigurationError
 from p2p.limits import PeerLimits
+from p2p.noise_socket import MessageSocket
 from p2p.protocols import (
     GOSSIP_PUBLISH_SECONDS,
     MIN_NETWORK_ID_BYTES,
@@ -91,6 +92,8 @@ class NetworkConfig:
     """Whether to join the `verdicts` topic, which carries executor votes."""
     log_warning: Callable[..., object] = lambda event, **fields: None
     """Receives the name of an event, and its fields as keyword arguments."""
+    wrap_socket: Callable[[str, MessageSocket], MessageSocket] = lambda peer_id, socket: socket
+    """Returns the socket to use for a new, authenticated connection. A devnet injects network faults here."""
     gossip_publish_seconds: float = GOSSIP_PUBLISH_SECONDS
     """The minimum interval between publications on the `items` topic."""
     verdict_publish_seconds: float = VERDICT_PUBLISH_SECONDS

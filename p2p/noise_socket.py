@@ -32,6 +32,26 @@ class Cipher(Protocol):
         """Raises `ProtocolViolation` if the message is not authentic."""
 
 
+class MessageSocket(Protocol):
+    """What a `Muxer` needs from its socket. `NoiseSocket` documents the methods."""
+
+    @property
+    def is_blocked(self) -> bool: ...
+
+    @property
+    def buffered_bytes(self) -> int: ...
+
+    def send(self, plaintext: bytes) -> None: ...
+
+    async def run_writer(self, on_unblocked: Callable[[], None]) -> None: ...
+
+    async def wait_readable(self) -> None: ...
+
+    def receive(self, on_plaintext: Callable[[bytes], None]) -> int: ...
+
+    def close(self) -> None: ...
+
+
 class NoiseSocket:
     """An encrypted, non-blocking socket. Its methods raise `ConnectionLost` once it has failed or is closed."""
 

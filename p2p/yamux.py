@@ -16,7 +16,7 @@ from typing import Final, Literal, TypeAlias
 import trio
 
 from p2p.errors import ConnectionLost, ProtocolViolation
-from p2p.noise_socket import MAX_PLAINTEXT_BYTES, READ_BYTES, NoiseSocket
+from p2p.noise_socket import MAX_PLAINTEXT_BYTES, READ_BYTES, MessageSocket
 from p2p.rate_limit import TokenBucket
 from p2p.work_budget import Quota
 
@@ -163,7 +163,7 @@ class Stream:
 class Muxer:
     """The streams of one connection. A socket failure or a protocol violation closes all of them."""
 
-    def __init__(self, socket: NoiseSocket, is_initiator: bool, received: bytes = b"") -> None:
+    def __init__(self, socket: MessageSocket, is_initiator: bool, received: bytes = b"") -> None:
         """Take ownership of `socket`. `received` is plaintext that the handshake has read ahead."""
         self.is_initiator = is_initiator
         self.close_reason: CloseReason | None = None
@@ -194,6 +194,10 @@ class Muxer:
         """The data that is held in memory for this connection, in both directions."""
         streams = self._streams.values()
         return self._socket.buffered_bytes + sum(len(stream.unread) + stream.queued_bytes for stream in streams)
+
+    def wrap_socket(self, wrap: Callable[[MessageSocket], MessageSocket]) -> None:
+        """Replace the socket with `wrap(socket)`. Call this before `run`."""
+        self._socket = wrap(self._socket)
 
     def open_stream(self) -> Stream:
         """Open a stream, which the next flush announces. Raises `ConnectionLost` if the connection is closed."""

@@ -24,7 +24,7 @@ import trio
 
 from scripts.benchmarks.flood_attacker import FLOODS, Attacker
 from sequencer.cli.output import print_result
-from sequencer.devnet.chaos.cluster import Cluster
+from sequencer.devnet import Devnet
 from sequencer.devnet.chaos.wallet import ChaosWallet
 from sequencer.devnet.ports import find_free_addresses
 from sequencer.keys import read_key
@@ -48,7 +48,7 @@ def main() -> int:
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # The devnet has its own session and would stay behind.
     passed = []
-    with Cluster("--full-nodes", "1") as cluster:
+    with Devnet(full_nodes=1) as cluster:
         wallet = ChaosWallet(cluster)
         trio.run(measure, cluster, wallet, 1)  # Lets the gossip mesh form.
         baseline, _ = trio.run(measure, cluster, wallet, options.seconds)
@@ -61,7 +61,7 @@ def main() -> int:
 
 
 def measure_flood(
-    cluster: Cluster, wallet: ChaosWallet, name: str, seconds: float, baseline: dict[str, float]
+    cluster: Devnet, wallet: ChaosWallet, name: str, seconds: float, baseline: dict[str, float]
 ) -> dict[str, object]:
     result: dict[str, object] = {"flood": name}
     with flooding(cluster, name) as outcomes:
@@ -84,7 +84,7 @@ def measure_flood(
     }
 
 
-async def measure(cluster: Cluster, wallet: ChaosWallet, seconds: float) -> tuple[dict[str, float], float]:
+async def measure(cluster: Devnet, wallet: ChaosWallet, seconds: float) -> tuple[dict[str, float], float]:
     """Return each client's median time to a verified receipt in milliseconds, and the peak growth of a node in MB."""
     processes = [psutil.Process(cluster.get_pid(name)) for name in cluster.validators + cluster.full_nodes]
     rss = {process: [process.memory_info().rss] for process in processes}
@@ -108,7 +108,7 @@ async def measure(cluster: Cluster, wallet: ChaosWallet, seconds: float) -> tupl
 
 
 @contextmanager
-def flooding(cluster: Cluster, name: str) -> Iterator[Counter[str]]:
+def flooding(cluster: Devnet, name: str) -> Iterator[Counter[str]]:
     """Run a flood during the `with` block. The counter then holds the attacker's outcomes."""
     context = multiprocessing.get_context("spawn")
     pipe, child_pipe = context.Pipe()

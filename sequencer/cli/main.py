@@ -17,6 +17,7 @@ from sequencer.cli import (
     conformance,
     data,
     evm,
+    fault,
     init,
     keys,
     network,
@@ -47,6 +48,7 @@ app.command()(workloads.load)
 app.command()(workloads.bench)
 app.command()(simulate.simulate)
 app.command()(conformance.conformance)
+app.add_typer(fault.app, name="fault")
 app.add_typer(keys.app, name="keys")
 app.add_typer(config.app, name="config")
 app.add_typer(bundle.tx_app, name="tx")

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import gc
 import shutil
+import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from pathlib import Path
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 from typer import Exit, Option
 
@@ -28,7 +29,7 @@ from sequencer.cli.common import (
     run_guarded,
 )
 from sequencer.cli.keyring import resolve_allocation
-from sequencer.cli.output import print_diagnostic, print_json
+from sequencer.cli.output import prepare_standard_streams, print_diagnostic, print_json
 from sequencer.devnet.temporary import temporary_directory
 from sequencer.errors import LocalError
 from sequencer.keys import read_passphrase
@@ -36,6 +37,8 @@ from sequencer.node.signals import defer_signals, handle_node_signals, run_until
 
 DEFAULT_VALIDATORS = 4
 MAX_START_ATTEMPTS = 3
+RESTART_COMMAND = (sys.executable, "-c", f"from {__name__} import run_restarted_child; run_restarted_child()")
+"""Runs a devnet's node in a new interpreter. It is not a subcommand, so `sequencer node` has no fault controls."""
 
 
 def devnet(
@@ -124,7 +127,9 @@ def devnet(
             preload()  # Import libp2p before forking, so that the children share the cost.
             if not stop.is_set:
                 children = [fork_node(entry.config.name, entry.path, _run_child) for entry in homes]
-                supervisor = Supervisor(directory, homes, children, reporter, ready_file, started_at, is_resumed)
+                supervisor = Supervisor(
+                    directory, homes, children, reporter, ready_file, started_at, is_resumed, RESTART_COMMAND
+                )
                 trio.run(run_until_signal, supervisor.run, supervisor.kill, stop)
 
         start_with_retries(start, directory, port)
@@ -152,11 +157,16 @@ def start_with_retries(start: Callable[[], None], directory: Path, requested_por
                 entry.unlink()
 
 
+def run_restarted_child() -> None:
+    """Run the devnet node whose home is the first command-line argument, and exit."""
+    prepare_standard_streams()
+    sys.exit(_run_child(Path(sys.argv[1])))
+
+
 def _run_child(home: Path) -> int:
-    return run_guarded(lambda: node(home, stop_when_stdin_closes=True, as_json=True), as_json=True)
+    return run_guarded(lambda: _run_node(home, None, True, as_json=True, is_supervised=True), as_json=True)
 
 
-@handle_node_signals()
 def node(
     home: NodeHome,
     passphrase_file: PassphraseFile = None,
@@ -169,6 +179,13 @@ def node(
 
     The node runs until Ctrl-C or SIGTERM. Its settings are in config.toml in the home directory.
     """
+    _run_node(home, passphrase_file, stop_when_stdin_closes, as_json=as_json, is_supervised=False)
+
+
+@handle_node_signals()
+def _run_node(
+    home: Path, passphrase_file: Path | None, stop_when_stdin_closes: bool, *, as_json: bool, is_supervised: bool
+) -> None:
     # structlog imports rich for its console renderer, but a node logs only JSON.
     with _permanent_allocations(), defer_imports("rich.console", "rich.traceback"):
         from sequencer.node.home import read_home
@@ -188,8 +205,19 @@ def node(
         if addresses.observer_reason is not None:
             print_diagnostic(f"warning: {name} is an observer and will not sign: {addresses.observer_reason}", "yellow")
 
+    hooks: dict[str, Any] = {}
+    if is_supervised:
+        from sequencer.devnet.faults.injector import FaultInjector
+
+        injector = FaultInjector()
+        hooks.update(
+            make_network=injector.make_network,
+            sync_file=injector.sync_file,
+            get_time_ns=injector.get_time_ns,
+            on_input=injector.on_input,
+        )
     with _load_mutant(node_home.config.devnet.mutant, "devnet.mutant"):
-        status = run_process(node_home, announce, is_stdin_watched=stop_when_stdin_closes)
+        status = run_process(node_home, announce, is_stdin_watched=stop_when_stdin_closes, **hooks)
     raise Exit(status)
 
 

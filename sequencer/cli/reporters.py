@@ -18,6 +18,7 @@ from sequencer.cli.output import print_json, print_line, print_result
 from sequencer.devnet.accounts import USER_ACCOUNTS, USER_BALANCE
 from sequencer.devnet.blocks import BlockLog, BlockSummary
 from sequencer.devnet.evm_genesis import ACCOUNT_BALANCE, MNEMONIC, derive_key
+from sequencer.devnet.fault_types import describe_fault
 from sequencer.devnet.supervisor import Totals
 from sequencer.ethereum.transaction import get_address
 from sequencer.types.genesis import EVM_VM
@@ -27,7 +28,7 @@ VMS_WITH_BALANCES = ("transfer", "amm")
 
 
 class JsonReporter:
-    """Prints `ready`, `block`, `node_exited` and `stopped` events as JSON lines. Empty blocks are omitted."""
+    """Prints `ready`, `block`, `fault`, `node_exited` and `stopped` events as JSON lines. Empty blocks are omitted."""
 
     def on_ready(self, ready: Mapping[str, Any], seconds: float) -> None:
         print_json({"event": "ready", "ready_ms": round(seconds * 1000), **ready})
@@ -39,13 +40,16 @@ class JsonReporter:
     def on_node_exited(self, name: str, message: str, has_quorum: bool) -> None:
         print_json({"event": "node_exited", "name": name, "message": message, "has_quorum": has_quorum})
 
+    def on_fault(self, fault: Mapping[str, Any]) -> None:
+        print_json({"event": "fault", **fault})
+
     def on_stopped(self, totals: Totals) -> None:
         print_json({"event": "stopped", **asdict(totals)})
 
 
 @dataclass(slots=True)
 class TextReporter:
-    """Prints the banner, followed by a line for each non-empty block and each node exit."""
+    """Prints the banner, followed by a line for each non-empty block, fault and node exit."""
 
     key_source: str
     """Shown in the banner, for example `seed 42` or `resumed`."""
@@ -65,6 +69,9 @@ class TextReporter:
 
     def on_node_exited(self, name: str, message: str, has_quorum: bool) -> None:
         print_line(f" {time.strftime('%H:%M:%S')}  {name} {message}", "yellow" if has_quorum else "red")
+
+    def on_fault(self, fault: Mapping[str, Any]) -> None:
+        print_line(f" {time.strftime('%H:%M:%S')}  fault: {describe_fault(fault)}", "magenta")
 
     def on_stopped(self, totals: Totals) -> None:
         print_line(f"Stopped at height {totals.height}: {totals.committed} committed, {totals.aborted} aborted")

@@ -3,6 +3,7 @@
 Children are forked so that libp2p, which takes seconds to import, is loaded only once. Each child has its own session,
 so Ctrl-C reaches only the parent. A child stops on SIGTERM or when its stdin pipe closes, which also happens if the
 parent is killed. It prints one JSON startup report to stdout, and its stderr goes to `node.log` in its home directory.
+The parent sends fault settings through the stdin pipe (see `faults.injector`).
 """
 
 from __future__ import annotations
@@ -14,14 +15,17 @@ import sys
 import traceback
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import NoReturn
+from typing import Literal, NoReturn
 
+import msgspec
+import psutil
 import trio
 
 from sequencer.api import methods
 from sequencer.devnet.errors import DevnetError
+from sequencer.devnet.fault_types import NodeFaults
 from sequencer.node.signals import STOP_SIGNALS
 from sequencer.sdk.errors import UnreachableError
 from sequencer.sdk.transport import Endpoint
@@ -31,6 +35,7 @@ READY_TIMEOUT_SECONDS = 60
 """Time allowed for the first block once all nodes are listening."""
 STOP_TIMEOUT_SECONDS = 5
 """Grace period between SIGTERM and SIGKILL."""
+ACKNOWLEDGEMENT_SECONDS = 5
 POLL_SECONDS = 0.1
 MAX_REPORT_BYTES = 65_536
 MAX_DESCRIPTORS = 65_536
@@ -53,7 +58,14 @@ class NodeProcess:
     """Read end of the child's stdout pipe."""
     rpc: str = ""
     """The RPC URL, set by `wait_until_listening`."""
+    faults: NodeFaults = field(default_factory=NodeFaults)
+    """The latest settings that were sent to the child."""
+    _unacknowledged: int = 0
     _exit_code: int | None = None
+
+    def __post_init__(self) -> None:
+        os.set_blocking(self._stdin_writer, False)
+        self._write_faults()
 
     @property
     def is_running(self) -> bool:
@@ -63,6 +75,49 @@ class NodeProcess:
             if pid:
                 self._exit_code = os.waitstatus_to_exitcode(status)
         return self._exit_code is None
+
+    @property
+    def state(self) -> Literal["running", "paused", "dead"]:
+        """The state according to the operating system, which also reflects signals that others have sent."""
+        if not self.is_running:
+            return "dead"
+        return "paused" if psutil.Process(self.pid).status() == psutil.STATUS_STOPPED else "running"
+
+    async def pause(self) -> None:
+        """Send SIGSTOP to a live process and wait until it takes effect."""
+        os.kill(self.pid, signal.SIGSTOP)
+        with trio.move_on_after(ACKNOWLEDGEMENT_SECONDS):
+            while self.state == "running":  # noqa: ASYNC110 # trio cannot await a raw fork.
+                await trio.sleep(POLL_SECONDS)
+
+    async def resume(self, faults: NodeFaults) -> None:
+        """Send SIGCONT to a live process, together with the settings that it missed."""
+        self.send_faults(faults)
+        os.kill(self.pid, signal.SIGCONT)
+        await self.wait_for_acknowledgements()
+
+    def send_faults(self, faults: NodeFaults) -> None:
+        """Send a listening node its settings, unless it already has them."""
+        if faults != self.faults:
+            self.faults = faults
+            self._unacknowledged += 1
+            self._write_faults()
+
+    def _write_faults(self) -> None:
+        line, written = msgspec.json.encode(self.faults) + b"\n", 0
+        with suppress(BlockingIOError, BrokenPipeError):
+            written = os.write(self._stdin_writer, line)
+        if written < len(line):
+            self.kill()  # The child is exiting, or has hung for long enough to fill the pipe.
+
+    async def wait_for_acknowledgements(self) -> None:
+        """Wait until the node has applied its settings or has exited. A node that is too slow applies them later."""
+        with trio.move_on_after(ACKNOWLEDGEMENT_SECONDS):
+            while self._unacknowledged > 0:
+                await trio.lowlevel.wait_readable(self._stdout_reader)
+                if not (data := os.read(self._stdout_reader, MAX_REPORT_BYTES)):
+                    return
+                self._unacknowledged -= data.count(b"\n")
 
     async def wait(self, poll_seconds: float = POLL_SECONDS) -> None:
         """Wait for the process to exit."""
@@ -97,6 +152,7 @@ class NodeProcess:
         """Send SIGTERM, escalate to SIGKILL after the grace period, and wait for the process to exit."""
         if self.is_running:
             os.kill(self.pid, signal.SIGTERM)
+            os.kill(self.pid, signal.SIGCONT)  # A paused process cannot handle SIGTERM.
         with trio.move_on_after(STOP_TIMEOUT_SECONDS):
             await self.wait()
         self.kill()
@@ -104,6 +160,7 @@ class NodeProcess:
         for descriptor in (self._stdin_writer, self._stdout_reader):
             with suppress(OSError):
                 os.close(descriptor)
+        self._stdin_writer = self._stdout_reader = -1
 
 
 def fork_node(name: str, home: Path, run_node: Callable[[Path], int]) -> NodeProcess:
@@ -122,6 +179,27 @@ def fork_node(name: str, home: Path, run_node: Callable[[Path], int]) -> NodePro
     os.close(stdin)
     os.close(stdout)
     return NodeProcess(name, home, pid, stdin_writer, stdout_reader)
+
+
+def spawn_node(name: str, home: Path, command: Sequence[str], faults: NodeFaults) -> NodeProcess:
+    """Run `command` with the home as its last argument. This is slower than `fork_node`, but safe inside `trio.run`."""
+    stdin, stdin_writer = os.pipe()
+    stdout_reader, stdout = os.pipe()
+    actions = [
+        (os.POSIX_SPAWN_DUP2, stdin, 0),
+        (os.POSIX_SPAWN_DUP2, stdout, 1),
+        (os.POSIX_SPAWN_OPEN, 2, str(home / LOG_FILE), os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600),
+    ]
+    try:
+        pid = os.posix_spawn(command[0], [*command, str(home)], os.environ, file_actions=actions, setsid=True)
+    except OSError as error:
+        os.close(stdin_writer)
+        os.close(stdout_reader)
+        raise DevnetError(f"{name} failed to start: {error}", "node_failed") from error
+    finally:
+        os.close(stdin)
+        os.close(stdout)
+    return NodeProcess(name, home, pid, stdin_writer, stdout_reader, faults=faults)
 
 
 def _run_child(home: Path, run_node: Callable[[Path], int], stdin: int, stdout: int) -> NoReturn:

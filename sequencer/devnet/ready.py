@@ -21,8 +21,13 @@ if TYPE_CHECKING:
     from sequencer.types.genesis import Rollup
 
 
-def make_ready(directory: Path, homes: Sequence[Home], children: Sequence[NodeProcess]) -> dict[str, object]:
-    """Build the contents of the ready file. The first node provides the default RPC URL."""
+def make_ready(
+    directory: Path, homes: Sequence[Home], children: Sequence[NodeProcess], control: str
+) -> dict[str, object]:
+    """Build the contents of the ready file. The first node provides the default RPC URL.
+
+    `control` is the base URL of the control server.
+    """
     from sequencer.devnet.directory import ACCOUNTS_DIRECTORY, GENESIS_FILE
 
     genesis = homes[0].genesis
@@ -31,6 +36,7 @@ def make_ready(directory: Path, homes: Sequence[Home], children: Sequence[NodePr
     executor_urls = {home.config.executor.rollup: str(node["rpc"]) for home, node in reversed(nodes)}
     return {
         "rpc": children[0].rpc,
+        "control": control,
         "chain_id": "0x" + genesis.chain_id.hex(),
         "genesis": str(directory / GENESIS_FILE),
         "rollups": [_describe_rollup(each, executor_urls.get(each.name, children[0].rpc)) for each in genesis.rollups],
@@ -91,9 +97,14 @@ def publish(ready: Mapping[str, object]) -> None:
             write_ready(path, ready)
 
 
+def is_published(ready: Mapping[str, object]) -> bool:
+    """Return whether the discovery file has these contents."""
+    return bool(read_published() == json.loads(json.dumps(ready)))
+
+
 def unpublish(ready: Mapping[str, object]) -> None:
     """Remove the discovery file unless a newer devnet has replaced it."""
-    if read_published() == json.loads(json.dumps(ready)):
+    if is_published(ready):
         get_discovery_path().unlink(missing_ok=True)
 
 

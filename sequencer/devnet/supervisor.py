@@ -1,7 +1,8 @@
 """Monitor the node processes of a devnet from startup to shutdown.
 
 The supervisor waits for the first block, writes the ready file that describes the network, and passes blocks and node
-exits to a `Reporter` supplied by the CLI. It never restarts a node, so that users can observe failures.
+exits to a `Reporter` supplied by the CLI. It restarts a node only when its control server is asked to, so that users
+can observe failures.
 """
 
 from __future__ import annotations
@@ -11,15 +12,21 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any, Protocol
 
 import trio
+from starlette.routing import BaseRoute
 
 from sequencer.api import methods
 from sequencer.devnet import ready
 from sequencer.devnet.blocks import BlockSummarizer, BlockSummary, has_bundles_to_describe
-from sequencer.devnet.process import NodeProcess, stop_nodes, wait_until_ready
+from sequencer.devnet.control import ControlServer
+from sequencer.devnet.fault_types import NodeFaults
+from sequencer.devnet.faults.controller import FaultController
+from sequencer.devnet.faults.methods import invoke
+from sequencer.devnet.process import NodeProcess, spawn_node, stop_nodes, wait_until_listening, wait_until_ready
 from sequencer.errors import SequencerError
 from sequencer.node.home import Home
 from sequencer.sdk.client import Client
@@ -61,6 +68,9 @@ class Reporter(Protocol):
     def on_node_exited(self, name: str, message: str, has_quorum: bool) -> None:
         """Report an unexpected exit, and whether enough validators (or executors of its rollup) remain."""
 
+    def on_fault(self, fault: Mapping[str, Any]) -> None:
+        """Report a fault, or a `restart`, `resume` or `heal`, in the form that `fault_list` uses."""
+
     def on_stopped(self, totals: Totals) -> None: ...
 
 
@@ -70,14 +80,17 @@ class Supervisor:
 
     directory: Path
     homes: Sequence[Home]
-    children: Sequence[NodeProcess]
-    """One process per home, with the validators first."""
+    children: list[NodeProcess]
+    """The latest process of each home, with the validators first."""
     reporter: Reporter
     ready_file: Path | None
     started_at: float
     """The value of `time.monotonic()` when the command started."""
     is_resumed: bool
     """Whether the devnet has run before, in which case its existing blocks are not reported."""
+    restart_command: Sequence[str]
+    """Runs a node when its home is appended."""
+    _control_url: str = ""
     _ready: dict[str, Any] = field(default_factory=dict)
     """Contents of the ready file, once it has been written."""
     _totals: Totals = field(default_factory=Totals)
@@ -90,10 +103,15 @@ class Supervisor:
         try:
             height = await wait_until_ready(self.children)
             self._height = height if self.is_resumed else 0
-            self._announce()
             async with trio.open_nursery() as nursery:
-                for child in self.children:
-                    nursery.start_soon(self._watch, child)
+                start_node = partial(self._start_node, nursery)
+                faults = FaultController(self.homes, self.children, start_node, self.reporter.on_fault)
+                server = ControlServer(partial(invoke, faults), self._make_routes(faults))
+                self._control_url = await server.start(nursery)
+                self._write_ready()
+                self.reporter.on_ready(self._ready, time.monotonic() - self.started_at)
+                for home, child in zip(self.homes, self.children, strict=True):
+                    nursery.start_soon(self._watch, home, child)
                 nursery.start_soon(self._follow)
         finally:
             with trio.CancelScope(shield=True):
@@ -104,17 +122,40 @@ class Supervisor:
         for child in self.children:
             child.kill()
 
-    def _announce(self) -> None:
-        self._ready = ready.make_ready(self.directory, self.homes, self.children)
-        ready.publish(self._ready)
+    def _make_routes(self, faults: FaultController) -> list[BaseRoute]:
+        """Return the routes that the control server has besides `/control`."""
+        return []
+
+    def _write_ready(self) -> None:
+        is_latest_devnet = not self._ready or ready.is_published(self._ready)
+        self._ready = ready.make_ready(self.directory, self.homes, self.children, self._control_url)
+        if is_latest_devnet:
+            ready.publish(self._ready)
         if self.ready_file is not None:
             ready.write_ready(self.ready_file, self._ready)
-        self.reporter.on_ready(self._ready, time.monotonic() - self.started_at)
 
-    async def _watch(self, child: NodeProcess) -> None:
-        """Report the node's exit. A normal shutdown cancels this task first."""
+    async def _start_node(self, nursery: trio.Nursery, index: int, faults: NodeFaults) -> None:
+        """Replace a dead node's process, and wait until it listens. Raise `DevnetError` if it fails to start."""
+        previous = self.children[index]
+        await previous.stop()
+        child = self.children[index] = spawn_node(previous.name, previous.home, self.restart_command, faults)
+        child.rpc = previous.rpc
+        try:
+            await wait_until_listening(child)
+        except BaseException:
+            child.kill()
+            with trio.CancelScope(shield=True):
+                await child.wait()
+            raise
+        nursery.start_soon(self._watch, self.homes[index], child)
+        self._write_ready()
+
+    async def _watch(self, home: Home, child: NodeProcess) -> None:
+        """Report the node's exit, unless it has been restarted already. A normal shutdown cancels this task first."""
         await child.wait(EXIT_POLL_SECONDS)
-        rollup = self.homes[self.children.index(child)].config.executor.rollup
+        if child not in self.children:
+            return
+        rollup = home.config.executor.rollup
         remaining, has_quorum = self._check_executors(rollup) if rollup else self._check_validators()
         message = f"{child.describe_exit()}; {remaining} running, quorum {'intact' if has_quorum else 'lost'}"
         self.reporter.on_node_exited(child.name, message, has_quorum)

@@ -84,10 +84,6 @@ _CheckQueue: TypeAlias = deque[tuple[CheckItems, list[CheckedItem]]]
 _T = TypeVar("_T")
 
 
-def _read_clocks() -> Instant:
-    return Instant(int(trio.current_time() * 1000), time.time_ns() // 1_000_000)
-
-
 async def run_abandonable(work: Callable[[], _T], limiter: trio.CapacityLimiter | None = None) -> _T:
     """Run `work` in a thread. On cancellation, stop waiting for the thread and discard its result."""
     return await trio.to_thread.run_sync(work, abandon_on_cancel=True, limiter=limiter)  # type: ignore[call-arg]  # libp2p installs outdated trio stubs.
@@ -145,6 +141,7 @@ class Driver:
         verifier: Verifier,
         registry: CollectorRegistry,
         coalesce: Callable[[], AbstractContextManager[None]],
+        get_time_ns: Callable[[], int] = time.time_ns,
     ) -> None:
         self.call_client: Callable[[ClientCall], None] | None = None
         """Must be set before `run` if the replica has an execution client."""
@@ -156,6 +153,7 @@ class Driver:
         self._sink = sink
         self._rules = rules
         self._verifier = verifier
+        self._get_time_ns = get_time_ns
         self._pending: dict[int, trio.Event] = {}
         self._results: dict[int, tuple[SubmissionResult, ...]] = {}
         self._check_seconds: dict[int, float] = {}
@@ -177,6 +175,9 @@ class Driver:
             buckets=DURATION_BUCKETS,
         )
 
+    def _read_clocks(self) -> Instant:
+        return Instant(int(trio.current_time() * 1000), self._get_time_ns() // 1_000_000)
+
     async def run(self) -> None:
         """Run until cancelled. Raises `StoreError` or `InvariantViolation` if the node must stop."""
         async with trio.open_nursery() as nursery:
@@ -185,7 +186,7 @@ class Driver:
             nursery.start_soon(self._drive)
 
     async def _drive(self) -> None:
-        self._dispatch(self._core.start(_read_clocks()))
+        self._dispatch(self._core.start(self._read_clocks()))
         while True:
             if not self._has_bulk_work:
                 await self.inbox.wait(self._get_deadline())
@@ -211,14 +212,14 @@ class Driver:
 
         Events go first so that a busy node does not time out a leader whose proposal is already in the inbox.
         """
-        started = now = _read_clocks()
+        started = now = self._read_clocks()
         effects: list[Effect] = []
         for _ in range(MAX_TURN_EVENTS):
             event = self.inbox.pop()
             if event is None:
                 break
             effects.extend(self._core.handle(event, now))
-            now = _read_clocks()
+            now = self._read_clocks()
             if now.mono_ms - started.mono_ms >= MAX_TURN_MS:
                 break
         timer = self._core.get_timer()
@@ -234,7 +235,7 @@ class Driver:
             self._check(self._admission_checks)
         elif self._is_executing:
             self._is_executing = False
-            self._dispatch(self._core.handle(Continued(), _read_clocks()))
+            self._dispatch(self._core.handle(Continued(), self._read_clocks()))
         else:
             self._check(self._batch_checks or self._admission_checks)
             self._batch_checks.rotate(-1)  # Batches take turns, so that a slow one cannot hold up the rest (O9).
@@ -248,7 +249,7 @@ class Driver:
                 results.append(self._check_item(check.items[len(results)]))
             else:
                 queue.popleft()
-                self._dispatch(self._core.handle(ItemsChecked(check.request, tuple(results)), _read_clocks()))
+                self._dispatch(self._core.handle(ItemsChecked(check.request, tuple(results)), self._read_clocks()))
             if time.perf_counter() >= deadline:
                 return
 

@@ -14,6 +14,7 @@ Executors are dedicated nodes that run an external rollup in place of the valida
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
@@ -99,6 +100,7 @@ async def run_node(
     *,
     make_network: NetworkFactory = make_libp2p_network,
     sync_file: SyncFile = sync_data,
+    get_time_ns: Callable[[], int] = time.time_ns,
     task_status: TaskStatus[NodeAddresses] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Run a node until cancelled. The task counts as started once all ports accept connections.
@@ -125,7 +127,7 @@ async def run_node(
         try:
             replica = await _load_replica(home, index, store)
             network = make_network(replace(make_network_config(home, index), log_warning=log.warning))
-            await _run_services(home, rpc, store, replica, network, log, recorder, task_status)
+            await _run_services(home, rpc, store, replica, network, log, recorder, get_time_ns, task_status)
         except* (StoreError, InvariantViolation) as failures:
             log.error("stopped", reason=str(unwrap_exception_group(failures)))
             raise
@@ -194,6 +196,7 @@ async def _run_services(
     network: Network,
     log: FilteringBoundLogger,
     recorder: WireRecorder | None,
+    get_time_ns: Callable[[], int],
     task_status: TaskStatus[NodeAddresses],
 ) -> None:
     genesis, config, identity = home.genesis, home.config, find_executor_identity(home)
@@ -214,7 +217,7 @@ async def _run_services(
     registry = CollectorRegistry()
     publisher = Publisher(router, gossip, verdicts, log, replica.engine.commitment, registry)
     core = apply_behaviours(replica, config.devnet, registry)
-    driver = Driver(core, store, publisher, genesis.item_rules, verify_ed25519, registry, network.coalesce)
+    driver = Driver(core, store, publisher, genesis.item_rules, verify_ed25519, registry, network.coalesce, get_time_ns)
     counters = (driver.counters, followers.counters, router.counters, gossip.counters, verdicts.counters)
     registry.register(NodeCollector(genesis, replica, driver, store, network, followers, counters))
     health = HealthMonitor(

@@ -8,6 +8,7 @@ from __future__ import annotations
 import gc
 import os
 import sys
+import time
 from collections.abc import Awaitable, Callable
 from functools import partial
 from importlib import import_module
@@ -20,6 +21,7 @@ from sequencer.errors import InvariantViolation, StoreError
 from sequencer.node.home import Home
 from sequencer.node.node import NetworkFactory, NodeAddresses, make_libp2p_network, run_node, unwrap_exception_group
 from sequencer.node.signals import list_stop_signals
+from sequencer.store.disk import SyncFile, sync_data
 
 GC_THRESHOLDS = (10_000, 10, 1_000)
 """Automatic garbage collection handles only bursts. `collect_garbage` does the rest."""
@@ -40,11 +42,14 @@ def run_process(
     *,
     is_stdin_watched: bool,
     make_network: NetworkFactory = make_libp2p_network,
+    sync_file: SyncFile = sync_data,
+    get_time_ns: Callable[[], int] = time.time_ns,
+    on_input: Callable[[bytes], None] = lambda data: None,
 ) -> int:
     """Run a node, call `announce` once it is listening, and return the exit status.
 
     The status is 0 after a stop signal or, with `is_stdin_watched`, the end of standard input. It is 1 after a disk
-    failure or a violated invariant.
+    failure or a violated invariant. `on_input` receives the data that arrives on a watched standard input.
 
     Raises:
         LocalError: The node cannot start.
@@ -52,8 +57,9 @@ def run_process(
     disable_created_metrics()  # type: ignore[no-untyped-call]  # omits a `_created` series per counter
     gc.set_threshold(*GC_THRESHOLDS)
     sys.setswitchinterval(GIL_SWITCH_SECONDS)
+    run = partial(run_node, home, make_network=make_network, sync_file=sync_file, get_time_ns=get_time_ns)
     try:
-        trio.run(_run, partial(run_node, home, make_network=make_network), announce, is_stdin_watched)
+        trio.run(_run, run, announce, on_input if is_stdin_watched else None)
     except* (StoreError, InvariantViolation) as failures:
         print(f"sequencer: {home.config.name} stopped: {unwrap_exception_group(failures)}", file=sys.stderr, flush=True)
         return_code = 1
@@ -63,14 +69,16 @@ def run_process(
 
 
 async def _run(
-    run: Callable[..., Awaitable[None]], announce: Callable[[NodeAddresses], None], is_stdin_watched: bool
+    run: Callable[..., Awaitable[None]],
+    announce: Callable[[NodeAddresses], None],
+    on_input: Callable[[bytes], None] | None,
 ) -> None:
     # The signal handler runs in the outer nursery so that it stays active while the node shuts down.
     async with trio.open_nursery() as signals:
         async with trio.open_nursery() as nursery:
             await signals.start(_stop_on_signal, nursery.cancel_scope)
-            if is_stdin_watched:
-                nursery.start_soon(_stop_on_closed_stdin, nursery.cancel_scope)
+            if on_input is not None:
+                nursery.start_soon(_stop_on_closed_stdin, nursery.cancel_scope, on_input)
             addresses = await nursery.start(run)
             gc.freeze()
             signals.start_soon(collect_garbage)
@@ -99,9 +107,9 @@ async def _stop_on_signal(scope: trio.CancelScope, task_status: trio.TaskStatus 
         os._exit(1)
 
 
-async def _stop_on_closed_stdin(scope: trio.CancelScope) -> None:
+async def _stop_on_closed_stdin(scope: trio.CancelScope, on_input: Callable[[bytes], None]) -> None:
     """Cancel `scope` at the end of standard input, which indicates that the parent process has exited."""
     async with trio.lowlevel.FdStream(os.dup(sys.stdin.fileno())) as stdin:
-        while await stdin.receive_some():
-            pass
+        while data := await stdin.receive_some():
+            on_input(bytes(data))
     scope.cancel()

@@ -17,7 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from sequencer.api.encoding import to_hex
-from sequencer.devnet.chaos.cluster import Cluster, wait_until
+from sequencer.devnet.api import Devnet, wait_until
 from sequencer.devnet.chaos.state_audit import MARKER_PREFIX, Marker
 from sequencer.keys import read_key
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
@@ -37,7 +37,7 @@ MAX_ATTEMPTS_AFTER_STOP = 4
 class ChaosWallet:
     """The accounts of a new devnet and their next sequence numbers. Several threads may sign and send transfers."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Devnet) -> None:
         self.genesis = Genesis.from_bytes(Path(cluster.ready["genesis"]).read_bytes())
         self.accounts = {
             entry["name"]: Account(read_key(Path(entry["key_file"])), entry["name"])
@@ -145,7 +145,7 @@ class ChaosWallet:
 class BackgroundLoad:
     """A context manager whose threads send transfers to the validators in turn, by default up to 100 per second."""
 
-    def __init__(self, cluster: Cluster, wallet: ChaosWallet, *, workers: int = 4, transfers_per_call: int = 5) -> None:
+    def __init__(self, cluster: Devnet, wallet: ChaosWallet, *, workers: int = 4, transfers_per_call: int = 5) -> None:
         self._validators = cluster.validators
         self._wallet = wallet
         self._transfers_per_call = transfers_per_call

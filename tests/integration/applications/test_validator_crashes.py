@@ -15,7 +15,7 @@ import pytest
 import trio
 
 from sequencer.contracts import load_contract
-from sequencer.devnet.chaos.cluster import Cluster
+from sequencer.devnet import Devnet
 from sequencer.devnet.evm_genesis import ACCOUNT_COUNT, derive_key
 from sequencer.ethereum.transaction import get_address
 from sequencer.sdk.abi import encode_call
@@ -69,7 +69,7 @@ async def sign_bundles(evm: EvmClient, token: bytes) -> list[SignedItem]:
 class Round:
     """Concurrent senders, and a crash when half of their bundles have been accepted."""
 
-    cluster: Cluster
+    cluster: Devnet
     clients: Mapping[str, EvmClient]
     victims: Sequence[str]
     accepted: list[SignedItem] = field(default_factory=list)
@@ -109,7 +109,7 @@ async def try_submit(evm: EvmClient, item: SignedItem) -> bool:
     return True
 
 
-async def check_crashes(cluster: Cluster) -> None:
+async def check_crashes(cluster: Devnet) -> None:
     names = [*cluster.validators, *cluster.full_nodes]
     async with AsyncExitStack() as stack:
         clients = {name: await stack.enter_async_context(EvmClient(cluster.get_url(name))) for name in names}
@@ -143,5 +143,5 @@ async def check_crashes(cluster: Cluster) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(400)
 def test_A32_bundles_are_neither_partial_nor_lost_when_validators_are_killed() -> None:
-    with Cluster("--rollups", "evm-a:evm,evm-b:evm", "--full-nodes", "1") as cluster:
+    with Devnet(rollups="evm-a:evm,evm-b:evm", full_nodes=1) as cluster:
         trio.run(check_crashes, cluster)

@@ -28,6 +28,7 @@ def test_ready_file_has_stable_fields(devnet: DevnetProcess) -> None:
     ready = json.loads(devnet.ready_file.read_text())
     assert list(ready) == [
         "rpc",
+        "control",
         "chain_id",
         "genesis",
         "rollups",

@@ -122,7 +122,7 @@ async def test_oversized_message_closes_the_connection_before_its_body_arrives()
 async def test_forged_noise_message_closes_the_connection() -> None:
 
     async def forge(connection: Connection, stream: Stream) -> None:
-        connection.muxer._socket._socket.send(b"\x00\x20" + bytes(32))
+        connection.muxer._socket._socket.send(b"\x00\x20" + bytes(32))  # type: ignore[attr-defined]
 
     await expect_violation(forge)
 

@@ -56,7 +56,7 @@ async def test_second_signal_forces_an_exit_while_shutdown_hangs(monkeypatch: py
                 os.kill(os.getpid(), signal.SIGTERM)
                 await wait_until(lambda: exits == [1])
 
-    await _run(hang_on_shutdown, print, is_stdin_watched=False)
+    await _run(hang_on_shutdown, print, on_input=None)
 
 
 async def test_young_collections_are_followed_by_a_full_one(autojump_clock: MockClock) -> None:

@@ -103,4 +103,9 @@ def test_audit_loads_no_node_code() -> None:
     program = "import sys, sequencer.devnet.chaos.state_audit; print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     loaded = {name for name in modules if name.startswith(("sequencer", "p2p")) and ".chaos" not in name}
-    assert loaded == {"sequencer", "sequencer.devnet"}
+    assert loaded == {
+        "sequencer",
+        "sequencer.errors",
+        "sequencer.devnet",
+        *(f"sequencer.devnet.{name}" for name in ("api", "errors", "ready")),
+    }

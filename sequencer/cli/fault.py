@@ -1,0 +1,111 @@
+"""The `fault` commands, which inject faults into a running devnet through its control server."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+from typer import Argument, Option
+
+from sequencer.cli.common import JsonFlag
+from sequencer.cli.output import print_json, print_line, print_result
+
+app = typer.Typer(help="Inject faults into a running devnet. They last until `fault heal`.", rich_markup_mode=None)
+
+Node = Annotated[str, Argument(metavar="NODE", help="A node's name, such as val0.")]
+ReadyFile = Annotated[
+    Path | None, Option(metavar="FILE", help="The ready file of the devnet to use. Defaults to the latest devnet.")
+]
+
+
+@app.command()
+def kill(node: Node, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
+    """Crash a node with SIGKILL."""
+    _run("kill", ready_file, as_json, node=node)
+
+
+@app.command()
+def restart(node: Node, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
+    """Start a node again, killing it first if it is running."""
+    _run("restart", ready_file, as_json, node=node)
+
+
+@app.command()
+def pause(node: Node, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
+    """Suspend a node with SIGSTOP."""
+    _run("pause", ready_file, as_json, node=node)
+
+
+@app.command()
+def resume(node: Node, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
+    """Continue a paused node."""
+    _run("resume", ready_file, as_json, node=node)
+
+
+@app.command()
+def partition(
+    groups: Annotated[list[str], Argument(metavar="GROUP...", help="Comma-separated names, such as val0,val1.")],
+    one_way: Annotated[bool, Option("--one-way", help="Block only traffic from earlier to later groups.")] = False,
+    ready_file: ReadyFile = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Block traffic between groups, or between one group and the rest."""
+    _run("partition", ready_file, as_json, groups=[group.split(",") for group in groups], one_way=one_way)
+
+
+@app.command()
+def delay(node: Node, milliseconds: float, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
+    """Delay everything that a node sends to its peers."""
+    _run("delay", ready_file, as_json, node=node, milliseconds=milliseconds)
+
+
+@app.command()
+def loss(node: Node, fraction: float, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
+    """Lose a fraction (0 to 1) of a node's outgoing TCP segments."""
+    _run("loss", ready_file, as_json, node=node, fraction=fraction)
+
+
+@app.command()
+def bandwidth(node: Node, bytes_per_second: int, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
+    """Limit the rate at which a node sends. 0 removes the limit."""
+    _run("bandwidth", ready_file, as_json, node=node, bytes_per_second=bytes_per_second)
+
+
+@app.command(context_settings={"ignore_unknown_options": True})  # A negative number looks like an option.
+def clock_skew(node: Node, seconds: float, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
+    """Set a node's wall clock ahead, or behind if SECONDS is negative."""
+    _run("clock_skew", ready_file, as_json, node=node, seconds=seconds)
+
+
+@app.command()
+def disk_errors(node: Node, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
+    """Make a node's file syncs fail, which stops the node."""
+    _run("disk_errors", ready_file, as_json, node=node)
+
+
+@app.command()
+def heal(ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
+    """Remove all faults and restart dead nodes."""
+    _run("heal", ready_file, as_json)
+
+
+@app.command("list")
+def list_faults(ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
+    """Show the active faults and the state of each node."""
+    _run("list", ready_file, as_json)
+
+
+def _run(verb: str, ready_file: Path | None, as_json: bool, **parameters: object) -> None:
+    from sequencer.devnet.api import Devnet
+    from sequencer.devnet.fault_types import describe_fault
+
+    result = Devnet.attach(ready_file).control(f"fault_{verb}", **parameters)
+    if as_json:
+        print_json(result)
+        return
+    print_line("Faults", "bold cyan")
+    for line in [describe_fault(fault) for fault in result["faults"]] or ["none"]:
+        print_line(f"  {line}")
+    print_line("Nodes", "bold cyan")
+    print_result({node["name"]: node["state"] for node in result["nodes"]}, indent="  ")

@@ -1,0 +1,7 @@
+"""Inject faults into a devnet, without root privileges or containers.
+
+    Devnet or `sequencer fault` -> control server -> controller -> signals, or a node's stdin -> injector
+
+`controller` runs in the supervisor and holds the active faults. `injector` and `links` run in each node that the
+supervisor started. Other nodes never load this package.
+"""
