@@ -34,10 +34,10 @@ WAIT_SECONDS = 30
 EXAMPLE_DRAFT = """\
 {"payer": "alice", "legs": [
   {"rollup": "alpha", "signer": "alice",
-   "operations": [{"name": "transfer", "arguments": ["gold", {"account": "bob"}, "7"]}]},
+   "operations": [{"name": "transfer", "arguments": ["gold", "bob", 7]}]},
   {"rollup": "beta", "signer": "bob",
-   "conditions": [{"kind": "at_least", "key": "pool/gold-silver/gold", "low": "1"}],
-   "operations": [{"name": "transfer", "arguments": ["silver", {"account": "alice"}, "9"]}]}]}
+   "conditions": [{"kind": "at_least", "key": "pool/gold-silver/gold", "low": 1}],
+   "operations": [{"name": "transfer", "arguments": ["silver", "alice", 9]}]}]}
 """
 
 DraftFile = Annotated[Path, Argument(metavar="FILE", help="The bundle as JSON.")]

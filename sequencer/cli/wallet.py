@@ -3,8 +3,10 @@
 A draft is an unsigned bundle in the RPC's JSON format, with these conveniences:
 
 - Only `payer` and `legs` are required, and a leg may omit `conditions` and `access`.
-- The payer, signers and ERC-7796 `knownAccounts` may be key names, key file paths or devnet account names.
-- An operation argument may be `{"account": NAME}` or `{"rollup": NAME}`.
+- An amount may be a JSON number.
+- The payer, signers, accounts in conditions and address arguments of built-in operations may be key names, key file
+  paths or devnet account names.
+- Any operation argument may be `{"account": NAME}` or `{"rollup": NAME}`.
 - A leg with `entries` may omit `operations`, and an entry may be `{"text": TEXT}` instead of hex.
 
 Malformed parts pass through unchanged, so that the bundle decoder can report their paths.
@@ -13,7 +15,7 @@ Malformed parts pass through unchanged, so that the bundle decoder can report th
 from __future__ import annotations
 
 import fcntl
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -28,10 +30,13 @@ from sequencer.api.results import TransactionInfo, TransactionStatus
 from sequencer.api.transactions import RawTransaction, make_transaction_object, read_bundle, read_item
 from sequencer.cli import keyring
 from sequencer.cli.common import CommandError, resolve_url
+from sequencer.codec import U64_MAX
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.devnet.ready import get_discovery_path
 from sequencer.errors import DecodeError
+from sequencer.execution.vm.builtin.transfer import ADDRESS_POSITIONS
 from sequencer.keys import read_passphrase
+from sequencer.plugins import find_standard_operations
 from sequencer.sdk.builder import (
     DEFAULT_DECIDE_WITHIN,
     DEFAULT_VALID_HEIGHTS,
@@ -113,7 +118,7 @@ class Wallet:
         if "payer" not in draft or not isinstance(draft.get("legs"), list):
             raise CommandError("a bundle needs a `payer` and a list of `legs`; see `sequencer bundle send --help`")
         genesis = self.client.genesis
-        payer, channel = self._resolve(draft["payer"]), draft.get("channel", 0)
+        payer, channel = self._resolve(draft["payer"], "$.payer"), draft.get("channel", 0)
         height = (await self.client.get_status()).height
         external = {rollup.name for rollup in genesis.rollups if rollup.kind is RollupKind.EXTERNAL}
         needs_deadline = any(isinstance(leg, dict) and str(leg.get("rollup")) in external for leg in draft["legs"])
@@ -126,7 +131,7 @@ class Wallet:
             "deps": [],
             **draft,
             "payer": payer,
-            "legs": [self._complete_leg(leg) for leg in draft["legs"]],
+            "legs": [self._complete_leg(leg, f"$.legs[{index}]") for index, leg in enumerate(draft["legs"])],
         }
         if bundle.get("sequence") is None:
             sequences = (await self.client.get_account(bytes.fromhex(payer[2:]))).sequences
@@ -143,10 +148,13 @@ class Wallet:
         """Return the address of an account name, key file or hex address, or raise `CommandError`."""
         return self.accounts[name].address if name in self.accounts else keyring.resolve_address(name, self.passphrase)
 
-    def _resolve(self, name: object) -> str:
-        return to_hex(self.get_address(str(name)))
+    def _resolve(self, name: object, path: str) -> str:
+        try:
+            return to_hex(self.get_address(str(name)))
+        except CommandError as error:
+            raise CommandError(f"{path}: {error}", error.reason) from None
 
-    def _complete_leg(self, draft: object) -> object:
+    def _complete_leg(self, draft: object, path: str) -> object:
         if not isinstance(draft, dict):
             return draft
         leg = {"conditions": [], "access": None, **draft}
@@ -154,28 +162,68 @@ class Wallet:
             leg.setdefault("operations", [])
             leg["entries"] = [_complete_entry(entry) for entry in draft["entries"]]
         if "signer" in draft:
-            leg["signer"] = self._resolve(draft["signer"])
+            leg["signer"] = self._resolve(draft["signer"], f"{path}.signer")
+        if isinstance(draft.get("conditions"), list):
+            leg["conditions"] = [
+                self._complete_condition(condition, f"{path}.conditions[{index}]")
+                for index, condition in enumerate(draft["conditions"])
+            ]
         if isinstance(draft.get("operations"), list):
-            leg["operations"] = [self._complete_operation(operation) for operation in draft["operations"]]
+            rollup = next((each for each in self.client.genesis.rollups if each.name == draft.get("rollup")), None)
+            standard = find_standard_operations(rollup) if rollup else set()
+            leg["operations"] = [
+                self._complete_operation(operation, standard, f"{path}.operations[{index}]")
+                for index, operation in enumerate(draft["operations"])
+            ]
         conditional = draft.get("conditional")
-        if isinstance(conditional, dict) and isinstance(conditional.get("knownAccounts"), dict):
-            accounts = {self._resolve(name): state for name, state in conditional["knownAccounts"].items()}
+        if isinstance(conditional, dict) and isinstance(known := conditional.get("knownAccounts"), dict):
+            accounts = {self._resolve(name, f"{path}.conditional.knownAccounts"): known[name] for name in known}
             leg["conditional"] = {**conditional, "knownAccounts": accounts}
         return leg
 
-    def _complete_operation(self, operation: object) -> object:
+    def _complete_condition(self, condition: object, path: str) -> object:
+        match condition:
+            case {"kind": "nonce_is", "account": name, **rest}:
+                return {**rest, "kind": "nonce_is", "account": self._resolve(name, f"{path}.account")}
+            case {"kind": "equals" | "at_least" | "in_range" as kind, **rest}:
+                amounts = rest.keys() & {"value", "low", "high"}
+                return {**rest, "kind": kind} | {
+                    name: _complete_amount(rest[name], f"{path}.{name}") for name in amounts
+                }
+            case _:
+                return condition
+
+    def _complete_operation(self, operation: object, standard: Collection[str], path: str) -> object:
+        """Complete the arguments. `standard` names the rollup's built-in operations, whose parameters are known."""
         if not isinstance(operation, dict) or not isinstance(operation.get("arguments"), list):
             return operation
-        return {**operation, "arguments": [self._complete_argument(argument) for argument in operation["arguments"]]}
+        name = str(operation.get("name"))
+        address_position = ADDRESS_POSITIONS.get(name) if name in standard else None
+        arguments = [
+            self._complete_argument(argument, index == address_position, f"{path}.arguments[{index}]")
+            for index, argument in enumerate(operation["arguments"])
+        ]
+        return {**operation, "arguments": arguments}
 
-    def _complete_argument(self, argument: object) -> object:
+    def _complete_argument(self, argument: object, is_address: bool, path: str) -> object:
         match argument:
+            case str() | int() if is_address:
+                return self._resolve(argument, path)
             case {"account": name, **rest} if not rest:
-                return self._resolve(name)
+                return self._resolve(name, path)
             case {"rollup": str(name), **rest} if not rest:
                 return str(self.client.genesis.get_rollup_by_name(name).id)
             case _:
-                return argument
+                return _complete_amount(argument, path)
+
+
+def _complete_amount(value: object, path: str) -> object:
+    """Convert a JSON number to the decimal string that the RPC expects."""
+    if not isinstance(value, int | float):
+        return value
+    if type(value) is not int or not 0 <= value <= U64_MAX:
+        raise DecodeError(path, f"must be a whole number in 0..{U64_MAX}, without a decimal point or an exponent")
+    return str(value)
 
 
 def _complete_entry(entry: object) -> object:

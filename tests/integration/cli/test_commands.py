@@ -16,9 +16,12 @@ from sequencer.devnet.rollups import DEFAULT_ROLLUPS
 from sequencer.keys import write_key
 from sequencer.rpc.config import RpcConfig
 from sequencer.rpc.server import serve_rpc
+from sequencer.sdk import Account
+from sequencer.types.bundle import Equals, NonceIs
 from sequencer.types.fees import compute_inclusion_fee
 from sequencer.types.item import SignedBundle
 from tests.integration.cli.conftest import CommandResult, InstantNode, Shell
+from tests.unit.specs.markdown import read_document, read_fenced
 
 TRANSFER = ("tx", "send", "--from", "alice", "--to", "bob", "--amount", "5")
 FALSE_CONDITION = {"kind": "at_least", "key": "balance/silver/ff", "low": "1"}
@@ -52,6 +55,45 @@ async def test_draft_can_refer_to_accounts_rollups_and_leg_outputs(shell: Shell)
     path.write_text(json.dumps({"payer": "alice", "legs": legs}))
     command = await shell.run_json("bundle", "send", str(path))
     assert (command.status, command.result["status"]) == (0, "committed"), command.err
+
+
+async def send_leg(shell: Shell, **fields: object) -> CommandResult:
+    path = shell.directory / "bundle.json"
+    leg = {"rollup": "alpha", "signer": "alice", "operations": [], **fields}
+    path.write_text(json.dumps({"payer": "alice", "legs": [leg]}))
+    return await shell.run_json("bundle", "send", str(path))
+
+
+async def test_example_file_is_the_one_in_the_guide_and_commits(shell: Shell) -> None:
+    text = read_document("docs/examples/bundles/bundle.json")
+    assert text in read_fenced(read_document("docs/guides/bundles.md"), "json")
+    path = shell.directory / "bundle.json"
+    path.write_text(text)
+    command = await shell.run_json("bundle", "send", str(path))
+    assert (command.status, command.result["status"]) == (0, "committed"), command.err
+
+
+async def test_plain_name_is_an_account_only_where_an_address_is_expected(shell: Shell) -> None:
+    operations = [{"name": "transfer", "arguments": ["alice", "bob", 2**64 - 1]}]
+    conditions = [{"kind": "nonce_is", "account": "bob", "nonce": 0}, {"kind": "equals", "key": "kv/a", "value": 5}]
+    await send_leg(shell, operations=operations, conditions=conditions)
+    (leg,) = decode(shell.node.items[-1][0], SignedBundle, "item").bundle.legs
+    bob = next(Account(each.seed).address for each in shell.node.network.accounts if each.name == "bob")
+    assert leg.operations[0].arguments == ("alice", bob, 2**64 - 1)
+    assert leg.conditions[:2] == (NonceIs(bob, 0), Equals("kv/a", 5))
+
+
+@pytest.mark.parametrize(
+    ("index", "value"), [(1, "zoe"), (1, "0x12"), (1, 5), (2, -1), (2, 1.5), (2, True), (2, 2**64)]
+)
+async def test_bad_name_or_number_is_refused_with_its_path_before_sending(
+    shell: Shell, index: int, value: object
+) -> None:
+    arguments: list[object] = ["gold", "bob", 1]
+    arguments[index] = value
+    command = await send_leg(shell, operations=[{"name": "transfer", "arguments": arguments}])
+    assert (command.status, shell.node.submissions) == (2, 0)
+    assert f"$.legs[0].operations[0].arguments[{index}]" in command.result["message"]
 
 
 async def test_status_json_has_stable_fields(shell: Shell) -> None:

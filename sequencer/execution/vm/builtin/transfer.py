@@ -85,3 +85,5 @@ def send(context: LegContext, arguments: tuple[Value, ...]) -> None:
 
 
 OPERATIONS = {"burn": burn, "mint": mint, "read_balance": read_balance, SEND: send, "transfer": transfer}
+ADDRESS_POSITIONS = {"mint": 1, "read_balance": 1, SEND: 2, "transfer": 1}
+"""The index of each operation's address argument, where clients accept an account's name."""
