@@ -1,4 +1,4 @@
-"""WebSocket messages over a trio stream, for both the RPC server and the SDK.
+"""WebSocket messages over a byte stream, for the RPC server (trio) and the SDK (trio or asyncio).
 
 wsproto implements the protocol. This adapter has no background task and no queue, so a slow reader exerts TCP
 backpressure, and an async generator can own a connection.
@@ -9,6 +9,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Protocol
 
+import anyio
 import trio
 from wsproto import WSConnection, events
 from wsproto.utilities import ProtocolError
@@ -20,8 +21,17 @@ EXTRA_FRAME_SECONDS = 0.005
 """The pause after a ping, pong or small fragment. Callers limit the rate of whole messages only."""
 MIN_FRAGMENT_BYTES = 1_024
 """Fragments cause no pause while their mean size is at least this."""
+STREAM_ERRORS = (
+    trio.BrokenResourceError,
+    trio.ClosedResourceError,
+    anyio.BrokenResourceError,
+    anyio.ClosedResourceError,
+    anyio.BusyResourceError,  # A TLS peer demanded a reply while a write was in progress.
+    OSError,
+)
+"""What a broken stream raises. anyio passes on TLS errors, which are instances of `OSError`."""
 
-_FAILURES = (trio.BrokenResourceError, trio.ClosedResourceError, ProtocolError)
+_FAILURES = (*STREAM_ERRORS, ProtocolError)
 
 
 class ByteStream(Protocol):
@@ -43,7 +53,7 @@ class WebSocket:
         self._stream = stream
         self._protocol = protocol
         self._max_message_bytes = max_message_bytes
-        self._send_lock = trio.StrictFIFOLock()
+        self._send_lock = anyio.Lock()
 
     async def send(self, message: bytes | str) -> None:
         await self.send_event(events.TextMessage(message) if isinstance(message, str) else events.BytesMessage(message))
@@ -72,7 +82,7 @@ class WebSocket:
                     raise DisconnectedError(f"the connection was closed with code {event.code}")
                 case events.Ping():
                     await self.send_event(event.response())
-            await trio.sleep(EXTRA_FRAME_SECONDS)
+            await anyio.sleep(EXTRA_FRAME_SECONDS)
 
     async def send_close(self) -> None:
         with suppress(DisconnectedError):

@@ -1,4 +1,6 @@
-"""The Python client for the JSON-RPC API. It runs on trio and verifies outcomes against the genesis.
+"""The Python client for the JSON-RPC API. It verifies outcomes against the genesis.
+
+`Client` runs on asyncio and on trio. `SyncClient` has the same methods for code without an event loop.
 
 Example:
     async with Client("http://127.0.0.1:8600") as client:
@@ -8,6 +10,7 @@ Example:
         receipt = await client.transact(builder, alice)
 """
 
+from sequencer.sdk.blocking import SyncClient
 from sequencer.sdk.builder import (
     Account,
     BundleBuilder,
@@ -29,6 +32,7 @@ __all__ = [
     "Completion",
     "Fate",
     "Sender",
+    "SyncClient",
     "conditional",
     "declare_access",
     "open_sender",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Sequence
 from itertools import cycle
 
-import trio
+import anyio
 
 from sequencer.api.stream import BLOCKS_PATH, BlockMessage
 from sequencer.errors import DecodeError, VerificationError
@@ -45,15 +45,15 @@ async def follow_blocks(
             async with await endpoint.connect(target, stall_seconds) as connection:
                 lag = _Lag()
                 while lag.seconds < failover_seconds:
-                    waiting_since = trio.current_time()
+                    waiting_since = anyio.current_time()
                     blocks = await _receive_final(connection, verifier, stall_seconds)
-                    lag.update(trio.current_time() - waiting_since, blocks[-1].time_ms)
+                    lag.update(anyio.current_time() - waiting_since, blocks[-1].time_ms)
                     for block in blocks:
                         yield block
                     faulty.clear()
                     backoff.reset()
                     stall_seconds = failover_seconds
-        except trio.TooSlowError:
+        except TimeoutError:
             faulty.clear()  # This node may yet deliver the block, given more time.
             stall_seconds = max(failover_seconds, min(2 * stall_seconds, MAX_STALL_SECONDS))
         except UnreachableError:
@@ -65,11 +65,11 @@ async def follow_blocks(
                 raise
             else:
                 faulty.add(endpoint)
-        await trio.sleep(backoff.next_delay())
+        await anyio.sleep(backoff.next_delay())
 
 
 async def _receive_final(connection: Connection, verifier: FinalityVerifier, seconds: float) -> tuple[FinalBlock, ...]:
-    with trio.fail_after(seconds):
+    with anyio.fail_after(seconds):
         while not (final := verifier.add(await connection.receive(BlockMessage))):
             pass
         return final

@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import Any
 from weakref import WeakValueDictionary
 
-import trio
+import anyio
 
 from sequencer.api import methods
 from sequencer.api.encoding import to_json
@@ -93,7 +93,7 @@ class Client(RpcCaller):
             raise LocalError("a client needs at least one URL")
         self._current = 0
         self._genesis = genesis
-        self._channel_locks: WeakValueDictionary[tuple[Address, int], trio.Lock] = WeakValueDictionary()
+        self._channel_locks: WeakValueDictionary[tuple[Address, int], anyio.Lock] = WeakValueDictionary()
 
     async def aclose(self) -> None:
         """Close all connections."""
@@ -246,7 +246,7 @@ class Client(RpcCaller):
         """
         if not 0 <= channel <= MAX_CHANNEL:
             raise LocalError(f"channel: must be in 0..{MAX_CHANNEL}, not {channel}")
-        async with self._channel_locks.setdefault((payer.address, channel), trio.Lock()):
+        async with self._channel_locks.setdefault((payer.address, channel), anyio.Lock()):
             account = await self.get_account(payer.address)
             sequence = account.pending_sequences[channel]
             bundle = builder.build(payer, sequence, account.height, channel=channel, no_wait=no_wait)
@@ -279,9 +279,9 @@ class Client(RpcCaller):
             DroppedError: A node has given up on the transaction, and no other reachable node has it.
             NotFinalError: The transaction is not final after `seconds`.
         """
-        with trio.move_on_after(seconds):
+        with anyio.move_on_after(seconds):
             while True:
-                with trio.move_on_after(self.failover_seconds):
+                with anyio.move_on_after(self.failover_seconds):
                     return await self._poll_receipt(bundle_id)
                 self.switch_endpoint()
         raise _make_timeout(bundle_id, seconds)
@@ -297,7 +297,7 @@ class Client(RpcCaller):
                     raise DroppedError(bundle_id, receipt.status, receipt.reason)
             except (VerificationError, DecodeError, UnreachableError, ResponseError):
                 self.switch_endpoint()
-            await trio.sleep(POLL_SECONDS)
+            await anyio.sleep(POLL_SECONDS)
 
     async def _switch_to_holder(self, bundle_id: Digest) -> bool:
         """Switch to a node on which the transaction is pending or decided, and return whether there is one."""
@@ -380,7 +380,7 @@ class _Submission:
         self._client = client
         self._signed = signed
         self._seconds = seconds
-        self._deadline = trio.current_time() + seconds
+        self._deadline = anyio.current_time() + seconds
         self._endpoint = client.endpoint
         self._backoff = Backoff()
         self._has_given_up: dict[Endpoint, bool] = {}
@@ -388,7 +388,7 @@ class _Submission:
 
     async def start(self) -> None:
         """Hand the transaction to its first node, or raise `RejectedError`."""
-        with trio.move_on_at(self._deadline):
+        with anyio.CancelScope(deadline=self._deadline):
             await self.submit()
         if not self.is_exposed:
             message = f"no node had capacity for 0x{self._signed.id.hex()} in {self._seconds:g} s; send it again later"
@@ -396,8 +396,8 @@ class _Submission:
 
     async def finish(self) -> VerifiedReceipt:
         """Wait for the receipt, and resend the transaction whenever it is lost."""
-        with trio.move_on_at(self._deadline):
-            await trio.lowlevel.checkpoint()
+        with anyio.CancelScope(deadline=self._deadline):
+            await anyio.lowlevel.checkpoint()
             while (receipt := await self.wait_unless_lost()) is None:
                 await self.submit()
             return receipt
@@ -419,12 +419,12 @@ class _Submission:
         """Send the transaction until a node has it or may have it."""
         parameters = methods.SendParams(RawTransaction(self._signed.item_bytes))
         unreachable: set[Endpoint] = set()
-        failover_at = trio.current_time() + self._client.failover_seconds
+        failover_at = anyio.current_time() + self._client.failover_seconds
         while True:
             hint_ms = 0
             was_exposed, self.is_exposed = self.is_exposed, True  # This holds if the call is cancelled.
             try:
-                with trio.move_on_after(self._client.failover_seconds):
+                with anyio.move_on_after(self._client.failover_seconds):
                     await self._endpoint.request(methods.SEND_TRANSACTION, parameters)
                 self._has_given_up[self._endpoint] = False
                 return
@@ -452,10 +452,10 @@ class _Submission:
                 hint_ms = error.retry_after_ms
                 is_discarded = error.code == ErrorCode.LIMIT_EXCEEDED or "limit" in error.data
                 self.is_exposed = was_exposed or not is_discarded
-                if has_failed or trio.current_time() >= failover_at:
-                    failover_at = trio.current_time() + self._client.failover_seconds
+                if has_failed or anyio.current_time() >= failover_at:
+                    failover_at = anyio.current_time() + self._client.failover_seconds
                     self._fail_over()
-            await trio.sleep(self._backoff.next_delay(hint_ms))
+            await anyio.sleep(self._backoff.next_delay(hint_ms))
 
     async def wait_unless_lost(self) -> VerifiedReceipt | None:
         """Return the verified receipt, or None on evidence of loss.
@@ -466,10 +466,10 @@ class _Submission:
         heights: dict[Endpoint, Height] = {}
         while True:
             try:
-                with trio.move_on_after(self._client.failover_seconds):
+                with anyio.move_on_after(self._client.failover_seconds):
                     return await self._poll(heights if is_overdue else None)
             except (VerificationError, DecodeError, UnreachableError, ResponseError):
-                await trio.sleep(self._backoff.next_delay())
+                await anyio.sleep(self._backoff.next_delay())
                 if self._endpoint is holder:
                     self._fail_over()
                     return None
@@ -486,7 +486,7 @@ class _Submission:
                     return self._client.verify_receipt(receipt.proof, bundle_id)
                 if receipt.status in DROPPED_STATUSES:
                     self._on_dropped(receipt.status, receipt.reason)
-                    await trio.sleep(self._backoff.next_delay())
+                    await anyio.sleep(self._backoff.next_delay())
                     return None
                 if heights is not None and receipt.height is None:
                     height = (await endpoint.request(methods.STATUS, methods.NoParams())).certified_height
@@ -495,5 +495,5 @@ class _Submission:
             except ResponseError as error:
                 if not error.is_retryable:
                     raise
-                await trio.sleep(self._backoff.next_delay(error.retry_after_ms))
-            await trio.sleep(POLL_SECONDS if heights is None else self._backoff.next_delay())
+                await anyio.sleep(self._backoff.next_delay(error.retry_after_ms))
+            await anyio.sleep(POLL_SECONDS if heights is None else self._backoff.next_delay())

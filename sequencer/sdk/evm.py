@@ -18,7 +18,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from typing import Any, Self, TypeAlias
 
-import trio
+import anyio
+from anyio.abc import AsyncResource
 from msgspec import Struct
 
 from sequencer.api.encoding import Hex32, from_json, to_hex
@@ -34,6 +35,7 @@ from sequencer.ethereum.block import BASE_FEE
 from sequencer.ethereum.transaction import ADDRESS_BYTES, Transaction, get_address, sign_transaction
 from sequencer.light import VerifiedReceipt, verify_receipt
 from sequencer.sdk.abi import decode_result, encode_call
+from sequencer.sdk.blocking import BlockingProxy
 from sequencer.sdk.client import DEFAULT_WAIT_SECONDS, Client
 from sequencer.sdk.errors import (
     ClientError,
@@ -175,14 +177,14 @@ class _BundleReport(Struct, rename="camel"):
     payer: Hex32 = b""
 
 
-class EvmClient(trio.abc.AsyncResource):
+class EvmClient(AsyncResource):
     """A client for all EVM rollups of a network. Use it with `async with`."""
 
     def __init__(self, urls: str | Sequence[str], genesis: Genesis | None = None) -> None:
         """Take the root URLs of one or more nodes. Without a `genesis`, the client trusts that of the first node."""
         self.client = Client(urls, genesis)
         self._has_genesis = genesis is not None
-        self._nonce_lock = trio.Lock()
+        self._nonce_lock = anyio.Lock()
         self._executors: dict[str, Endpoint] = {}
 
     async def __aenter__(self) -> Self:
@@ -333,7 +335,7 @@ class EvmClient(trio.abc.AsyncResource):
             NotFinalError: The item is not final after `seconds`.
         """
         if self.get_rollup(item.transactions[0].chain_id or 0).executors:
-            with trio.move_on_after(seconds):
+            with anyio.move_on_after(seconds):
                 return await self._wait_for_envelope(item, seconds)
             raise NotFinalError(item.id, f"is not final after {seconds:g} s")
         receipt = await self.client.wait_for_final(item.id, seconds)
@@ -345,7 +347,7 @@ class EvmClient(trio.abc.AsyncResource):
     async def _wait_for_envelope(self, item: SignedItem, seconds: float) -> Outcome:
         """Verify the outcome of the envelope in which a gateway sent the item (A36)."""
         while (report := await self._get_decided_report(item)) is None:  # noqa: ASYNC110
-            await trio.sleep(GATEWAY_POLL_SECONDS)
+            await anyio.sleep(GATEWAY_POLL_SECONDS)
         if report.status in DROPPED_STATUSES:
             raise DroppedError(item.id, report.status, report.reason)
         receipt = await self.client.wait_for_final(report.envelope_id, seconds)
@@ -437,6 +439,14 @@ class EvmClient(trio.abc.AsyncResource):
                 )
             )
         return transactions
+
+
+class SyncEvmClient(BlockingProxy[EvmClient]):
+    """An `EvmClient` whose methods block. Use it with `with`, or call `close`."""
+
+    def __init__(self, urls: str | Sequence[str], genesis: Genesis | None = None) -> None:
+        """Take the arguments of `EvmClient`. Without a `genesis`, this fetches one and may raise `UnreachableError`."""
+        super().__init__(EvmClient(urls, genesis))
 
 
 def bind_and_sign(

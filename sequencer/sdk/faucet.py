@@ -10,7 +10,7 @@ import random
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-import trio
+import anyio
 
 from sequencer.api.errors import ErrorCode
 from sequencer.sdk.builder import Account, BundleBuilder, operation
@@ -77,7 +77,7 @@ async def send_from_shared_key(client: EvmClient, call: Call) -> None:
         except ResponseError as error:
             if not error.message.startswith(_NONCE_ERRORS):
                 raise
-        await trio.sleep(backoff.next_delay())
+        await anyio.sleep(backoff.next_delay())
     raise FaucetError(_BUSY)
 
 
@@ -105,7 +105,7 @@ async def _send(client: Client, faucet: Account, builder: BundleBuilder) -> None
         except (DroppedError, RejectedError) as error:
             if error.reason not in ("replaced", Reason.SEQUENCE_USED):
                 raise
-            await trio.sleep(backoff.next_delay())
+            await anyio.sleep(backoff.next_delay())
             continue
         if receipt.status is not Status.COMMIT:
             raise FaucetError(f"the faucet's transfer 0x{receipt.bundle_id.hex()} aborted: {receipt.reason}")

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, asynccontextmanager
 from statistics import median_high
 
-import trio
+import anyio
 
 from sequencer.api import methods
 from sequencer.api.stream import MAX_PIPELINED_REQUESTS, SUBMIT_PATH, SubmitResponse
@@ -38,7 +38,7 @@ async def open_sender(
     max_transactions: int = 4_096,
     max_bytes: int = 16 << 20,
 ) -> AsyncIterator[Sender]:
-    """Run a sender in a nursery. Leaving the block ends all open transactions, so call `Sender.drain` first.
+    """Run a sender in a task group. Leaving the block ends all open transactions, so call `Sender.drain` first.
 
     Args:
         client: Provides the nodes, the genesis and `failover_seconds`.
@@ -56,10 +56,10 @@ async def open_sender(
     """
     start = await _find_start_height(client)
     sender = Sender(client, on_done, accept_seconds, final_seconds, max_transactions, max_bytes)
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(sender.run, start, on_block)
+    async with anyio.create_task_group() as tasks:
+        tasks.start_soon(sender.run, start, on_block)
         yield sender
-        nursery.cancel_scope.cancel()
+        tasks.cancel_scope.cancel()
 
 
 async def _find_start_height(client: Client) -> Height:
@@ -74,15 +74,32 @@ async def _find_start_height(client: Client) -> Height:
             errors.append(str(error))
         else:
             heights.append(max(status.certified_height + 1, status.oldest_height))
-            scope.deadline = min(scope.deadline, trio.current_time() + client.failover_seconds)
+            scope.deadline = min(scope.deadline, anyio.current_time() + client.failover_seconds)
 
-    with trio.move_on_after(RESPONSE_TIMEOUT_SECONDS) as scope:
-        async with trio.open_nursery() as nursery:
+    with anyio.move_on_after(RESPONSE_TIMEOUT_SECONDS) as scope:
+        async with anyio.create_task_group() as tasks:
             for endpoint in client.endpoints:
-                nursery.start_soon(query, endpoint)
+                tasks.start_soon(query, endpoint)
     if not heights:
         raise UnreachableError("; ".join(errors) or "no node reported its height in time")
     return median_high(heights)
+
+
+class _Notifier:
+    """Wakes the tasks that are waiting. Unlike `anyio.Condition` it needs no lock, so callbacks can notify it."""
+
+    def __init__(self) -> None:
+        self._event: anyio.Event | None = None
+
+    async def wait(self) -> None:
+        if self._event is None:
+            self._event = anyio.Event()
+        await self._event.wait()
+
+    def notify_all(self) -> None:
+        if self._event is not None:
+            self._event.set()
+            self._event = None
 
 
 class Sender:
@@ -112,9 +129,9 @@ class Sender:
             final_seconds=final_seconds,
             failover_seconds=client.failover_seconds,
         )
-        self._writers = {node: trio.lowlevel.ParkingLot() for node in self._queue.nodes}
-        self._connections: dict[NodeQueue, trio.CancelScope] = {}
-        self._completed = trio.lowlevel.ParkingLot()
+        self._writers = {node: _Notifier() for node in self._queue.nodes}
+        self._connections: dict[NodeQueue, anyio.CancelScope] = {}
+        self._completed = _Notifier()
         self._is_closed = False
 
     def __len__(self) -> int:
@@ -127,9 +144,9 @@ class Sender:
 
     async def send(self, signed: ClientItem, tag: object = None) -> None:
         """Like `send_nowait`, but wait while the queue is full."""
-        await trio.lowlevel.checkpoint()
+        await anyio.lowlevel.checkpoint()
         while self.is_full:
-            await self._completed.park()
+            await self._completed.wait()
         self.send_nowait(signed, tag)
 
     def send_nowait(self, signed: ClientItem, tag: object = None) -> None:
@@ -138,7 +155,7 @@ class Sender:
         The channel of an `EvmBundle` consists of the nonces of its first leg's sender on that leg's rollup.
 
         Raises:
-            trio.WouldBlock: The queue is full.
+            anyio.WouldBlock: The queue is full.
             LocalError: The transaction is oversized or already open, or the sender is closed.
         """
         (payer, channel), sequence = signed.nonces[0]
@@ -151,42 +168,41 @@ class Sender:
         if self._is_closed:
             raise LocalError("the sender is closed; use it inside `async with open_sender(...)`")
         if self.is_full:
-            raise trio.WouldBlock
-        self._queue.add(item, item_id, (payer, channel), sequence, tag, trio.current_time())
+            raise anyio.WouldBlock
+        self._queue.add(item, item_id, (payer, channel), sequence, tag, anyio.current_time())
 
     async def drain(self) -> None:
         """Wait until every queued transaction has ended."""
-        await trio.lowlevel.checkpoint()
+        await anyio.lowlevel.checkpoint()
         while self._queue:
-            await self._completed.park()
+            await self._completed.wait()
 
     async def run(self, start: Height, on_block: Callable[[FinalBlock], None] | None) -> None:
         """Send, and follow the chain from `start`, until cancelled. `open_sender` calls this."""
         try:
-            async with trio.open_nursery() as nursery, aclosing(self._client.follow_final(start)) as blocks:
-                nursery.start_soon(self._run_timer)
+            async with anyio.create_task_group() as tasks, aclosing(self._client.follow_final(start)) as blocks:
+                tasks.start_soon(self._run_timer)
                 for node in self._queue.nodes:
-                    nursery.start_soon(self._stay_connected, node)
+                    tasks.start_soon(self._stay_connected, node)
                 async for block in blocks:
                     if on_block is not None:
                         on_block(block)
-                    self._queue.on_block(block, trio.current_time())
+                    self._queue.on_block(block, anyio.current_time())
         finally:
             self._is_closed = True
             self._queue.close()
 
     def _complete(self, completion: Completion) -> None:
-        if self._completed:
-            self._completed.unpark_all()
+        self._completed.notify_all()
         self._on_done(completion)
 
     def _wake_writer(self, node: NodeQueue) -> None:
-        self._writers[node].unpark_all()
+        self._writers[node].notify_all()
 
     async def _run_timer(self) -> None:
         while True:
-            await trio.sleep(TIMER_SECONDS)
-            for node in self._queue.on_timer(trio.current_time()):
+            await anyio.sleep(TIMER_SECONDS)
+            for node in self._queue.on_timer(anyio.current_time()):
                 self._connections[node].cancel()
 
     async def _stay_connected(self, node: NodeQueue) -> None:
@@ -194,32 +210,32 @@ class Sender:
         while True:
             try:
                 connection = await endpoint.connect(SUBMIT_PATH, self._client.failover_seconds)
-                async with connection, trio.open_nursery() as nursery:
+                async with connection, anyio.create_task_group() as tasks:
                     node.is_reachable = True
-                    self._connections[node] = nursery.cancel_scope
-                    nursery.start_soon(self._write, node, connection)
+                    self._connections[node] = tasks.cancel_scope
+                    tasks.start_soon(self._write, node, connection)
                     while True:
-                        with trio.fail_after(KEEP_ALIVE_SECONDS + RESPONSE_TIMEOUT_SECONDS):
+                        with anyio.fail_after(KEEP_ALIVE_SECONDS + RESPONSE_TIMEOUT_SECONDS):
                             response = await connection.receive(SubmitResponse)
-                        self._queue.on_response(node, response, trio.current_time())
+                        self._queue.on_response(node, response, anyio.current_time())
                         self._wake_writer(node)
                         backoff.reset()
-            except* (ClientError, DecodeError, trio.TooSlowError):
+            except* (ClientError, DecodeError, TimeoutError):
                 pass
-            self._queue.on_disconnected(node, trio.current_time())
-            await trio.sleep(backoff.next_delay())
+            self._queue.on_disconnected(node, anyio.current_time())
+            await anyio.sleep(backoff.next_delay())
 
     async def _write(self, node: NodeQueue, connection: Connection) -> None:
-        keep_alive_at = trio.current_time() + KEEP_ALIVE_SECONDS
+        keep_alive_at = anyio.current_time() + KEEP_ALIVE_SECONDS
         while True:
-            now = trio.current_time()
+            now = anyio.current_time()
             if now < node.next_request_at:
-                await trio.sleep_until(node.next_request_at)
+                await anyio.sleep_until(node.next_request_at)
             elif len(node.requests) >= MAX_PIPELINED_REQUESTS:
-                await self._writers[node].park()
+                await self._writers[node].wait()
             elif (request := self._queue.pop_request(node, now)) is not None or now >= keep_alive_at:
                 await connection.send(request or self._queue.make_request(node))
                 keep_alive_at = now + KEEP_ALIVE_SECONDS
             else:
-                with trio.move_on_at(keep_alive_at):
-                    await self._writers[node].park()
+                with anyio.CancelScope(deadline=keep_alive_at):
+                    await self._writers[node].wait()

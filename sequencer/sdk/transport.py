@@ -14,8 +14,9 @@ from contextlib import aclosing
 from functools import cache
 from typing import Any, TypeAlias, TypeVar
 
+import anyio
 import httpx
-import trio
+from anyio.abc import AsyncResource, ByteStream
 from msgspec import Struct
 from wsproto import ConnectionType, WSConnection, events
 
@@ -23,7 +24,7 @@ from sequencer.api.encoding import encode_json, from_json
 from sequencer.api.errors import ErrorCode
 from sequencer.api.methods import Method, ParamsT, ResultT
 from sequencer.api.stream import BlockMessage, ErrorMessage, SubmitRequest, SubmitResponse
-from sequencer.api.websocket import DisconnectedError, WebSocket
+from sequencer.api.websocket import STREAM_ERRORS, DisconnectedError, WebSocket
 from sequencer.codec import decode, encode
 from sequencer.sdk.errors import RejectedError, ResponseError, UnreachableError
 
@@ -77,14 +78,14 @@ def _load_tls_context(file: str | None, directory: str | None) -> ssl.SSLContext
 
 
 def _describe(error: BaseException) -> str:
-    """Describe a failure by its root cause, which httpx and trio wrap in exceptions that often have no text."""
+    """Describe a failure by its root cause, which httpx and anyio wrap in exceptions that often have no text."""
     text, cause = str(error) or type(error).__name__, error
     while True:
         if isinstance(cause, ssl.SSLCertVerificationError):
             return f"TLS certificate rejected: {cause.verify_message}; SSL_CERT_FILE selects the trusted authorities"
         if isinstance(cause, ssl.SSLError):
             return f"TLS failed: {cause.reason or cause}; check that the server uses HTTPS"
-        if isinstance(cause, trio.TooSlowError):
+        if isinstance(cause, TimeoutError):
             return "timed out"
         if isinstance(cause, OSError) and cause.strerror:
             return cause.strerror
@@ -110,7 +111,7 @@ class _Body(httpx.AsyncByteStream):
             raise StopAsyncIteration from None
 
 
-class RpcCaller(trio.abc.AsyncResource):
+class RpcCaller(AsyncResource):
     """Base class of `Endpoint` and `Client`. Use either with `async with`, which closes its connections."""
 
     @abstractmethod
@@ -127,17 +128,33 @@ class RpcCaller(trio.abc.AsyncResource):
         return from_json(await self.call(method.name, parameters), method.result)
 
 
-class Connection(trio.abc.AsyncResource):
+class _StreamAdapter:
+    """Gives an anyio stream the interface that `WebSocket` expects."""
+
+    def __init__(self, stream: ByteStream) -> None:
+        self._stream = stream
+
+    async def receive_some(self, max_bytes: int) -> bytes:
+        try:
+            return await self._stream.receive(max_bytes)
+        except anyio.EndOfStream:
+            return b""
+
+    async def send_all(self, data: bytes) -> None:
+        await self._stream.send(data)
+
+
+class Connection(AsyncResource):
     """A WebSocket to a node. Its methods raise `UnreachableError` once it is broken."""
 
-    def __init__(self, url: str, stream: trio.abc.Stream, max_message_bytes: int) -> None:
+    def __init__(self, url: str, stream: ByteStream, max_message_bytes: int) -> None:
         self._url = url
         self._stream = stream
-        self._socket = WebSocket(stream, WSConnection(ConnectionType.CLIENT), max_message_bytes)
+        self._socket = WebSocket(_StreamAdapter(stream), WSConnection(ConnectionType.CLIENT), max_message_bytes)
 
     async def aclose(self) -> None:
-        with trio.CancelScope(shield=True):
-            await trio.aclose_forcefully(self._stream)
+        with anyio.CancelScope(shield=True):
+            await anyio.aclose_forcefully(self._stream)
 
     async def handshake(self, url: httpx.URL) -> None:
         credentials = b64encode(f"{url.username}:{url.password}".encode())
@@ -193,7 +210,7 @@ class Endpoint(RpcCaller):
 
     async def aclose(self) -> None:
         """Close the connections, even if the caller is cancelled. This does not block."""
-        with trio.CancelScope(shield=True):
+        with anyio.CancelScope(shield=True):
             await self._http.aclose()
 
     async def call(self, method: str, parameters: Params, path: str = "") -> Any:
@@ -221,12 +238,14 @@ class Endpoint(RpcCaller):
         """Open a WebSocket to a path with an optional query, within `seconds`. Raises like `call`."""
         try:
             url = self._make_url(target)
-            with trio.fail_after(seconds):
-                stream: trio.abc.Stream = await trio.open_tcp_stream(
-                    url.host, url.port or (443 if self._is_tls else 80)
-                )
+            with anyio.fail_after(seconds):
+                stream: ByteStream
                 if self._is_tls:
-                    stream = trio.SSLStream(stream, self._tls, server_hostname=url.host, https_compatible=True)
+                    stream = await anyio.connect_tcp(
+                        url.host, url.port or 443, ssl_context=self._tls, tls_standard_compatible=False
+                    )
+                else:
+                    stream = await anyio.connect_tcp(url.host, url.port or 80)
                 connection = Connection(self.url, stream, self._max_response_bytes)
                 try:
                     await connection.handshake(url)
@@ -234,7 +253,7 @@ class Endpoint(RpcCaller):
                     await connection.aclose()
                     raise
                 return connection
-        except (OSError, ValueError, httpx.InvalidURL, DisconnectedError, trio.TooSlowError) as error:
+        except (ValueError, httpx.InvalidURL, DisconnectedError, anyio.EndOfStream, *STREAM_ERRORS) as error:
             raise UnreachableError(f"{self.url}: {_describe(error)}", check="connect") from None
 
     async def _post(self, body: bytes, path: str) -> tuple[int, bytearray]:
@@ -243,7 +262,7 @@ class Endpoint(RpcCaller):
         request.stream = _Body(body)
         data = bytearray()
         async with aclosing(await self._http.send(request, stream=True)) as response:
-            with trio.CancelScope() as scope:
+            with anyio.CancelScope() as scope:
                 async for chunk in response.aiter_raw():
                     data += chunk
                     if len(data) > self._max_response_bytes:

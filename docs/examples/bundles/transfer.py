@@ -1,8 +1,7 @@
 """Pay BOB five units of TOKEN on both chains or on neither. The variables are those of docs/guides/evm.md."""
 
+import asyncio
 import os
-
-import trio
 
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, EvmClient, RevertedError, verify_proof
@@ -28,4 +27,4 @@ async def _main() -> None:
             print(error)
 
 
-trio.run(_main)
+asyncio.run(_main())

@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TypeAlias
 
+import anyio
 import trio
 
 from sequencer.devnet.load.tracker import LoadReport, TxTracker
@@ -116,7 +117,7 @@ class LoadGenerator:
             self.tracker.on_sent(tx, report, due_at)
             try:
                 sender.send_raw_nowait(tx.item_bytes, tx.id, tx.payer, tx.channel, tx.sequence, tx)
-            except trio.WouldBlock:
+            except anyio.WouldBlock:
                 self._on_rejected(tx, CLIENT_QUEUE_FULL)
 
     def _on_block(self, block: FinalBlock) -> None:

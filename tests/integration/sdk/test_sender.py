@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+import anyio
 import pytest
 import trio
 from msgspec.structs import replace
@@ -77,7 +78,7 @@ async def test_full_queue_blocks_and_closing_ends_open_transactions(nursery: tri
     client = Client((await serve(nursery, node)).url, node.genesis)
     async with client, open_sender(client, done.append, max_bytes=1) as sender:
         sender.send_nowait(make_transfer(node.genesis, 0))
-        with pytest.raises(trio.WouldBlock):
+        with pytest.raises(anyio.WouldBlock):
             sender.send_nowait(make_transfer(node.genesis, 1))
         while not node.submissions:
             await trio.lowlevel.checkpoint()

@@ -1,0 +1,129 @@
+"""Synchronous forms of the clients, for scripts, tests and notebooks.
+
+The asynchronous client runs on an event loop in a background thread, so the calling thread may have an asyncio loop of
+its own, as it does in Jupyter.
+"""
+
+from __future__ import annotations
+
+import atexit
+import inspect
+from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Sequence
+from contextlib import ExitStack
+from functools import partial, wraps
+from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
+
+import trio
+from anyio.abc import AsyncResource
+from anyio.from_thread import start_blocking_portal
+
+from sequencer.errors import LocalError
+from sequencer.sdk.client import Client
+from sequencer.types.genesis import Genesis
+
+_ClientT = TypeVar("_ClientT", bound=AsyncResource)
+_T = TypeVar("_T")
+_P = ParamSpec("_P")
+
+
+def _refuse_trio_task() -> None:
+    """Fail early, because trio forbids its tasks to wait for another loop, which could then never be stopped."""
+    try:
+        trio.lowlevel.current_task()
+    except RuntimeError:
+        return
+    raise LocalError("a synchronous client cannot be used in a trio task; use Client or EvmClient with `await`")
+
+
+class BlockingProxy(Generic[_ClientT]):
+    """Offers the attributes of an asynchronous client. Coroutines block, and streams become ordinary generators.
+
+    Several threads may share a proxy. Ctrl-C cancels the current call and leaves the proxy usable.
+    """
+
+    def __init__(self, client: _ClientT) -> None:
+        _refuse_trio_task()
+        self._client = client
+        self._is_closed = False
+        with ExitStack() as stack:
+            # Unlike asyncio, trio starts no thread when it stops, which would fail during the interpreter's exit.
+            self._portal = stack.enter_context(start_blocking_portal("trio"))
+            stack.callback(self._portal.call, self._portal.stop, True)  # This cancels the calls of other threads.
+            self._wait(client.__aenter__)
+            stack.callback(self._portal.call, client.aclose)
+            self._stack = stack.pop_all()
+        atexit.register(self.close)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Close the connections and stop the background thread. Later calls raise `LocalError`."""
+        _refuse_trio_task()
+        self._is_closed = True
+        atexit.unregister(self.close)
+        self._stack.close()
+
+    def run(
+        self, function: Callable[Concatenate[_ClientT, _P], Awaitable[_T]], *args: _P.args, **kwargs: _P.kwargs
+    ) -> _T:
+        """Call an async function that takes the client first, as in `client.run(request_funds, address)`."""
+        return self._wait(partial(function, self._client, *args, **kwargs))
+
+    def __dir__(self) -> list[str]:
+        return sorted({*super().__dir__(), *dir(self._client)})
+
+    def __getattr__(self, name: str) -> Any:
+        if name.startswith("_"):
+            raise AttributeError(name)
+        attribute = getattr(self._client, name)
+        if not inspect.ismethod(attribute):
+            return attribute
+
+        @wraps(attribute)
+        def call(*args: object, **kwargs: object) -> object:
+            result = self._wait(partial(attribute, *args, **kwargs))
+            return self._iterate(result) if isinstance(result, AsyncGenerator) else result
+
+        return call
+
+    def _wait(self, function: Callable[[], Awaitable[_T]]) -> _T:
+        if self._is_closed:
+            raise LocalError("the client is closed; create a new one")
+        future = self._portal.start_task_soon(function)
+        try:
+            return future.result()
+        finally:
+            future.cancel()  # The call is still running after a KeyboardInterrupt.
+
+    def _iterate(self, items: AsyncGenerator[_T, None]) -> Generator[_T, None, None]:
+        lock = trio.Lock()  # An interrupted step must unwind before the generator can be closed.
+
+        async def step(function: Callable[[], Awaitable[Any]]) -> Any:
+            async with lock:
+                return await function()
+
+        try:
+            while True:
+                yield self._wait(partial(step, items.__anext__))
+        except StopAsyncIteration:
+            return
+        finally:
+            if not self._is_closed:  # Otherwise the event loop closed the generator when it stopped.
+                self._wait(partial(step, items.aclose))
+
+
+class SyncClient(BlockingProxy[Client]):
+    """A `Client` whose methods block. Use it with `with`, or call `close`.
+
+    Example:
+        with SyncClient("http://127.0.0.1:8600") as client:
+            print(client.get_status().height)
+    """
+
+    def __init__(self, urls: str | Sequence[str], genesis: Genesis | None = None, **options: Any) -> None:
+        """Take the arguments of `Client`."""
+        super().__init__(Client(urls, genesis, **options))

@@ -1,0 +1,175 @@
+"""The SDK under asyncio and without an event loop. The other tests of the SDK run under trio."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+import socket
+import subprocess
+import sys
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import aclosing, closing
+from itertools import islice
+
+import pytest
+import trio
+
+from p2p.addresses import HostPort
+from sequencer.devnet.evm_genesis import derive_key
+from sequencer.devnet.network import DevnetConfig, generate_network
+from sequencer.devnet.rollups import DEFAULT_ROLLUPS
+from sequencer.errors import LocalError
+from sequencer.rpc.config import RpcConfig
+from sequencer.rpc.server import serve_rpc
+from sequencer.sdk import (
+    Account,
+    BundleBuilder,
+    Client,
+    Completion,
+    Fate,
+    SyncClient,
+    open_sender,
+    operation,
+    request_funds,
+    sign_bundle,
+)
+from sequencer.sdk.errors import UnreachableError
+from sequencer.sdk.evm import Call, SyncEvmClient
+from sequencer.types.outcome import Status
+from tests.integration.cli.conftest import InstantNode
+from tests.support.devnet import start_devnet
+from tests.unit.specs.markdown import read_document, read_fenced
+
+GUIDE_URL = "http://127.0.0.1:8600"
+
+
+@pytest.fixture(scope="module")
+def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    with start_devnet(tmp_path_factory.mktemp("devnet"), "--validators", "1") as devnet:
+        yield devnet.ready["rpc"]
+
+
+async def fund_new_account(client: Client) -> tuple[Account, BundleBuilder]:
+    """Return an account with a fee balance, and a bundle that it can send repeatedly."""
+    account, builder = Account(secrets.token_bytes(32)), BundleBuilder(await client.fetch_genesis())
+    await request_funds(client, account.address, asset_amount=0)
+    return account, builder.add_leg("alpha", account, [operation("add", "kv/count", 1)])
+
+
+def run_script(source: str) -> str:
+    command = [sys.executable, "-W", "error", "-c", source]
+    result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert (result.returncode, result.stderr) == (0, "")
+    return result.stdout
+
+
+@pytest.mark.parametrize("marker", ["asyncio.run", "SyncClient"])
+def test_example_in_the_guide_funds_a_new_key_and_commits(url: str, marker: str) -> None:
+    (source,) = (each for each in read_fenced(read_document("docs/guides/bundles.md"), "python") if marker in each)
+    assert run_script(source.replace(GUIDE_URL, url)).startswith("COMMIT at height")
+
+
+def test_concurrent_sends_from_one_account_commit_under_asyncio(url: str) -> None:
+    async def main() -> None:
+        async with Client(url) as client:
+            account, builder = await fund_new_account(client)
+            receipts = await asyncio.gather(*(client.transact(builder, account) for _ in range(10)))
+            assert [receipt.status for receipt in receipts] == [Status.COMMIT] * 10
+            assert (await client.get_account(account.address)).sequences[0] == 10
+
+    asyncio.run(main())
+
+
+def test_sender_with_a_full_queue_and_a_dead_node_finishes_under_asyncio(url: str) -> None:
+    done: list[Completion] = []
+
+    async def main() -> None:
+        async with Client(["http://127.0.0.1:1", url]) as client:
+            account, builder = await fund_new_account(client)
+            height = (await client.get_status()).height
+            async with open_sender(client, done.append, accept_seconds=30, max_transactions=10) as sender:
+                for sequence in range(30):
+                    await sender.send(sign_bundle(builder.build(account, sequence, height), [account]))
+                await sender.drain()
+
+    asyncio.run(main())
+    assert [completion.fate for completion in done] == [Fate.FINAL] * 30
+
+
+def test_threads_that_share_a_sync_client_get_distinct_sequence_numbers(url: str) -> None:
+    with SyncClient(url) as client, ThreadPoolExecutor(4) as pool:
+        account, builder = client.run(fund_new_account)
+        receipts = list(pool.map(lambda _: client.transact(builder, account), range(4)))
+        assert [receipt.status for receipt in receipts] == [Status.COMMIT] * 4
+        assert client.get_account(account.address).sequences[0] == 4
+    with pytest.raises(LocalError):
+        client.get_status()
+
+
+def test_sync_client_works_inside_a_running_loop_and_python_exits_without_close(url: str) -> None:
+    source = f"""
+import asyncio
+from sequencer.sdk import SyncClient
+
+async def cell():
+    global blocks
+    client = SyncClient({url!r})
+    client.fetch_genesis()
+    blocks = client.follow_final(1)
+    print(next(blocks).height)
+
+asyncio.run(cell())
+"""
+    assert run_script(source) == "1\n"
+
+
+def test_sync_evm_client_sends_a_bundle(url: str) -> None:
+    to = secrets.token_bytes(20)
+    with SyncEvmClient(url) as client:
+        client.send_bundle([Call(rollup, to, value=5, key=derive_key(0)) for rollup in ("evm-a", "evm-b")])
+        assert client.get_balance("evm-a", to) == client.get_balance("evm-b", to) == 5
+
+
+def test_sync_client_that_fails_to_open_leaves_no_event_loop() -> None:
+    before = set(threading.enumerate())
+    with pytest.raises(UnreachableError):
+        SyncEvmClient("http://127.0.0.1:1")
+    assert set(threading.enumerate()) <= before
+
+
+async def test_sync_client_in_a_trio_task_is_refused() -> None:
+    with pytest.raises(LocalError):
+        SyncClient("http://127.0.0.1:1")
+
+
+@pytest.mark.parametrize("form", ["asyncio", "sync"])
+async def test_stream_resumes_without_gap_or_duplicate_after_its_only_server_restarts(form: str) -> None:
+    node = InstantNode(generate_network(DevnetConfig(4, DEFAULT_ROLLUPS, 5)))
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        port = probe.getsockname()[1]
+    url, heights = f"http://127.0.0.1:{port}", []
+    send, received = trio.open_memory_channel[int](10)
+    token = trio.lowlevel.current_trio_token()
+
+    async def follow() -> None:
+        async with asyncio.timeout(60), Client(url, node.genesis) as client, aclosing(client.follow_final(1)) as blocks:
+            for _ in range(5):
+                token.run_sync_soon(send.send_nowait, (await anext(blocks)).height)
+
+    def follow_sync() -> None:
+        with SyncClient(url, node.genesis) as client, closing(client.follow_final(1)) as blocks:
+            for block in islice(blocks, 5):
+                token.run_sync_soon(send.send_nowait, block.height)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(trio.to_thread.run_sync, follow_sync if form == "sync" else lambda: asyncio.run(follow()))
+        for count in (3, 2):
+            node.advance()
+            node.advance()
+            async with trio.open_nursery() as server:
+                await server.start(serve_rpc, node, RpcConfig(listen=HostPort("127.0.0.1", port)))
+                heights += [await received.receive() for _ in range(count)]
+                server.cancel_scope.cancel()
+    assert heights == [1, 2, 3, 4, 5]
