@@ -93,7 +93,7 @@ class Round:
                 for victim in self.victims:
                     self.cluster.kill(victim)
                 for victim in self.victims:
-                    self.cluster.restart(victim)
+                    await trio.to_thread.run_sync(self.cluster.restart, victim)  # The other senders keep going.
 
 
 async def try_submit(evm: EvmClient, item: SignedItem) -> bool:
