@@ -74,6 +74,7 @@ nav:
           - guides/data-rollups.md
       - Testing:
           - guides/fault-injection.md
+          - guides/byzantine-validators.md
           - guides/conformance.md
           - guides/benchmarking.md
       - Running nodes:
