@@ -13,7 +13,7 @@ import os
 import signal
 import sys
 import traceback
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -237,8 +237,10 @@ async def wait_until_listening(child: NodeProcess) -> None:
     child.rpc = report["rpc"]
 
 
-async def wait_until_ready(children: Sequence[NodeProcess], min_peers: int = 0) -> int:
+async def wait_until_ready(children: Sequence[NodeProcess], min_peers: int = 0, byzantine: Collection[str] = ()) -> int:
     """Wait until every node has executed a block and has `min_peers` validator connections. Return the greatest height.
+
+    The nodes named in `byzantine` need only listen, because their peers may ban them before the first block.
 
     Raises:
         DevnetError: A node failed to start, exited or took too long.
@@ -258,7 +260,7 @@ async def wait_until_ready(children: Sequence[NodeProcess], min_peers: int = 0) 
                 await trio.sleep(POLL_SECONDS)
 
     with trio.move_on_after(READY_TIMEOUT_SECONDS):
-        return max([await wait_for(child) for child in children])
+        return max([await wait_for(child) for child in children if child.name not in byzantine], default=0)
     logs = children[0].home.parent / "*" / LOG_FILE
     raise DevnetError(f"the network is not ready after {READY_TIMEOUT_SECONDS} s; see {logs}", "timeout")
 

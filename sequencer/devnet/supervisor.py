@@ -101,7 +101,8 @@ class Supervisor:
     async def run(self) -> None:
         """Run until cancelled, then stop every node. Raise `DevnetError` if the network fails to start."""
         try:
-            height = await wait_until_ready(self.children)
+            byzantine = [home.config.name for home in self.homes if home.config.devnet.behaviours]
+            height = await wait_until_ready(self.children, byzantine=byzantine)
             self._height = height if self.is_resumed else 0
             async with trio.open_nursery() as nursery:
                 start_node = partial(self._start_node, nursery)

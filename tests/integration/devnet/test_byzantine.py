@@ -1,0 +1,54 @@
+"""Byzantine validators as real processes."""
+
+from __future__ import annotations
+
+import pytest
+
+from sequencer.devnet.api import Devnet, wait_until
+from sequencer.devnet.chaos.wallet import ChaosWallet
+
+pytestmark = pytest.mark.slow
+
+CORRECT = ("val0", "val1", "val2")
+UNPUNISHED = ("equivocating_leader", "selective_finalizer", "conflicting_voter", "false_have", "flooding_peer")
+"""Behaviours that send no provably invalid message, so that the validator stays connected."""
+OPTIONS = ("--durability", "os", "--param", "idle_ms=200")
+MAX_SECONDS = 60
+
+
+def get_fired(devnet: Devnet, name: str) -> set[str]:
+    metrics = devnet.get_metrics(name)
+    return {key.split('"')[1] for key, count in metrics.items() if key.startswith("sequencer_byzantine_") and count}
+
+
+def get_offences(devnet: Devnet, name: str) -> set[tuple[str, str]]:
+    return {(entry["rule"], entry["validator"]) for entry in devnet.call(name, "seq_getEvidence")}
+
+
+def test_correct_validators_agree_and_hold_evidence_while_six_behaviours_fire() -> None:
+    behaviours = (*UNPUNISHED, "withholding_lane")
+    with Devnet(byzantine={"val3": ",".join(behaviours)}, options=OPTIONS) as devnet:
+        wallet = ChaosWallet(devnet)
+
+        def have_all_fired() -> bool:
+            wallet.send("val3", [wallet.sign_transfer()])  # Two of the behaviours act on batches.
+            return get_fired(devnet, "val3") == set(behaviours)
+
+        wait_until(have_all_fired, MAX_SECONDS, "every behaviour to fire")
+        equivocations = {("X1", "val3"), ("X4", "val3")}  # Two votes and two proposals in one view.
+        wait_until(
+            lambda: all(equivocations <= get_offences(devnet, name) for name in CORRECT), MAX_SECONDS, "evidence"
+        )
+        height = max(map(devnet.get_height, CORRECT)) + 4
+        devnet.wait_for_height(CORRECT, height)
+        assert len({devnet.get_commitment(name, height) for name in CORRECT}) == 1
+        assert {offender for name in CORRECT for _, offender in get_offences(devnet, name)} == {"val3"}
+
+
+def test_two_colluding_validators_in_four_fork_the_chain() -> None:
+    byzantine = dict.fromkeys(("val2", "val3"), "equivocating_leader,echoing_voter")
+    with Devnet(byzantine=byzantine, options=("--durability", "os")) as devnet:
+        # A validator may exit soon after it notices the fork, so its log is more reliable than its status.
+        logs = [devnet.get_home(name) / "events.jsonl" for name in ("val0", "val1")]
+        signs = ("a quorum certified a different commitment", "does not descend from the head")
+        wait_until(lambda: any(sign in log.read_text() for log in logs for sign in signs), MAX_SECONDS, "a fork")
