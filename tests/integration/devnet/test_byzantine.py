@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+from itertools import count
+from pathlib import Path
+
 import pytest
 
+from sequencer.api.encoding import to_hex
 from sequencer.devnet.api import Devnet, wait_until
-from sequencer.devnet.chaos.wallet import ChaosWallet
+from sequencer.keys import read_key
+from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
+from sequencer.types.genesis import Genesis
 
 pytestmark = pytest.mark.slow
 
@@ -25,13 +31,23 @@ def get_offences(devnet: Devnet, name: str) -> set[tuple[str, str]]:
     return {(entry["rule"], entry["validator"]) for entry in devnet.call(name, "seq_getEvidence")}
 
 
+def send_bundle(devnet: Devnet, name: str, sequence: int) -> None:
+    payer = Account(read_key(Path(devnet.ready["accounts"][0]["key_file"])))
+    builder = BundleBuilder(Genesis.from_bytes(Path(devnet.ready["genesis"]).read_bytes()))
+    builder = builder.add_leg("alpha", payer, [operation("set", "kv/key", b"value")])
+    signed = sign_bundle(builder.build(payer, sequence, 0, valid_until=100_000), [payer])
+    devnet.call(
+        name, "seq_sendTransactions", max_seconds=MAX_SECONDS, transactions=[{"item": to_hex(signed.item_bytes)}]
+    )
+
+
 def test_correct_validators_agree_and_hold_evidence_while_six_behaviours_fire() -> None:
     behaviours = (*UNPUNISHED, "withholding_lane")
     with Devnet(byzantine={"val3": ",".join(behaviours)}, options=OPTIONS) as devnet:
-        wallet = ChaosWallet(devnet)
+        sequences = count()
 
         def have_all_fired() -> bool:
-            wallet.send("val3", [wallet.sign_transfer()])  # Two of the behaviours act on batches.
+            send_bundle(devnet, "val3", next(sequences))  # Two of the behaviours act on batches.
             return get_fired(devnet, "val3") == set(behaviours)
 
         wait_until(have_all_fired, MAX_SECONDS, "every behaviour to fire")
