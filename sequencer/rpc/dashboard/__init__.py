@@ -39,7 +39,7 @@ class StaticFile(NamedTuple):
 
 
 def load_static_files(has_controls: bool = False) -> dict[str, StaticFile]:
-    """Return the files by URL path. With `has_controls`, the dashboard shows buttons that call `POST /control`."""
+    """Return the files by URL path. With `has_controls`, the dashboard shows the buttons of a devnet."""
     loaded = {}
     for file in (files(__name__) / "static").iterdir():
         if media_type := _MEDIA_TYPES.get(PurePath(file.name).suffix):

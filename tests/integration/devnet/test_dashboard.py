@@ -95,3 +95,41 @@ def test_markup_in_a_revert_reason_or_a_query_is_shown_as_text(network: DevnetPr
         expect(page.locator("#details")).to_contain_text(HOSTILE_TEXT)
         expect(page.locator("#injected")).to_have_count(0)
         assert page.evaluate("document.documentElement.scrollWidth") == 390
+
+
+def test_sample_bundles_commit_and_abort_across_built_in_and_evm_rollups(network: DevnetProcess, page: Page) -> None:
+    page.goto(network.ready["dashboard"])
+    latest = page.locator("#transactions tbody tr").first
+    for button, rollups, status, reason in (
+        ("That commits", "alpha, beta", "committed", ""),
+        ("That commits", "evm-a, evm-b", "committed", ""),
+        ("That aborts", "alpha, beta", "aborted", "NO:beta:INSUFFICIENT"),
+        ("That aborts", "evm-a, evm-b", "aborted", "NO:evm-b:REVERT"),
+    ):
+        page.get_by_role("button", name=button).click()
+        expect(latest).to_contain_text(rollups + status + reason)
+        bundle = page.locator("#blocks .bundle").last
+        expect(bundle).to_have_class(f"bundle {status}")
+        expect(bundle.locator("circle")).to_have_count(2)
+    expect(page.locator("#aborts")).to_contain_text("1 × NO:beta:INSUFFICIENT")
+    page.locator("#blocks .bundle circle").last.click()
+    expect(page.locator("#details")).to_contain_text("execution reverted")
+
+
+def test_partition_stalls_the_chain_until_it_is_healed(network: DevnetProcess, page: Page) -> None:
+    page.goto(network.ready["dashboard"])
+    page.get_by_role("button", name="Partition").click()
+    expect(page.locator("#health")).to_contain_text("Stalled")
+    expect(page.locator("#health")).to_contain_text("only 1 of 2 validators are reachable")
+    page.get_by_role("button", name="Heal").click()
+    expect(page.locator("#health")).to_contain_text("Live")
+
+
+def test_page_reads_from_another_node_when_its_node_is_killed(network: DevnetProcess, page: Page) -> None:
+    page.goto(network.ready["dashboard"])
+    expect(page.locator("#node")).to_contain_text("val")
+    first, second = ("val0", "val1") if "val0" in page.locator("#node").inner_text() else ("val1", "val0")
+    page.get_by_role("button", name=f"Kill {first}").click()
+    expect(page.locator("#node")).to_contain_text(second)
+    page.get_by_role("button", name=f"Restart {first}").click()
+    expect(page.get_by_role("button", name=f"Kill {first}")).to_be_visible()

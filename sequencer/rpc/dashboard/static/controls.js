@@ -16,7 +16,7 @@ export function startControls() {
     const { method, params } = target.closest("button")?.dataset ?? {};
     if (!method) return;
     message = "";
-    await call(method, JSON.parse(params), "control").catch((error) => (message = error.message));
+    await call(method, JSON.parse(params), method.startsWith("fault_") ? "control" : "./").catch((error) => (message = error.message));
     await refresh();
   });
   repeat(refresh, POLL_MS);

@@ -43,7 +43,7 @@ function describeHealth({ status, committee, advancedAt }, error) {
   const banner = (tone, title, summary, details = []) =>
     html("div", { class: `banner ${tone}` }, statusLabel(tone, title), summary,
       details.length > 0 && html("ul", {}, details.map((detail) => html("li", {}, detail))));
-  if (error) return banner("unhealthy", "Disconnected", `The node does not respond: ${error.message}`);
+  if (error) return banner("unhealthy", "Disconnected", `The last request failed: ${error.message}`);
   if (!status) return null;
   const details = Object.entries(status.problems).map(([problem, text]) => [code(problem), ` ${text}`]);
   const isUnhealthy = details.length > 0;
