@@ -81,7 +81,7 @@ def _make_banner_sections(ready: Mapping[str, Any]) -> Iterator[tuple[str, Mappi
     directory = Path(ready["genesis"]).parent
     network = {
         "JSON-RPC": ready["rpc"],
-        "Dashboard": f"{ready['rpc']}/dashboard",
+        "Dashboard": ready["dashboard"],
         "Chain id": ready["chain_id"],
         "Genesis": ready["genesis"],
         "Keys": str(Path(ready["accounts"][0]["key_file"]).parent),

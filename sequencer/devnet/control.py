@@ -1,4 +1,4 @@
-"""The supervisor's HTTP server, which takes fault commands at `POST /control`.
+"""The supervisor's HTTP server, which takes fault commands at `POST /control` and serves the dashboard.
 
 It listens only on loopback and outlives the nodes. Every route refuses requests from other origins, and every POST must
 be JSON, so that a web page cannot kill the nodes of a developer who visits it.
@@ -6,7 +6,8 @@ be JSON, so that a web page cannot kill the nodes of a developer who visits it.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from functools import partial
 
 import trio
 from prometheus_client import CollectorRegistry
@@ -31,11 +32,11 @@ CONFIG = RpcConfig(limits=RpcLimits(max_connections=MAX_CONNECTIONS, max_request
 
 
 class ControlServer:
-    """Serves the JSON-RPC methods of `invoke`, and any further Starlette `routes`."""
+    """Serves JSON-RPC at each path of `endpoints`, and any further Starlette `routes`."""
 
-    def __init__(self, invoke: Invoke, routes: Sequence[BaseRoute] = ()) -> None:
-        self._invoke = invoke
-        self._router = Router([Route("/control", self._control, methods=["POST"]), *routes])
+    def __init__(self, endpoints: Mapping[str, Invoke], routes: Sequence[BaseRoute] = ()) -> None:
+        posts = [Route(path, partial(self._handle_rpc, invoke), methods=["POST"]) for path, invoke in endpoints.items()]
+        self._router = Router([*posts, *routes])
         self._guard = RequestGuard(CONFIG)
         self._metrics = RpcMetrics(CollectorRegistry())
 
@@ -58,12 +59,12 @@ class ControlServer:
             check_json_content(request)
         await self._router(scope, receive, send)
 
-    async def _control(self, request: Request) -> Response:
+    async def _handle_rpc(self, invoke: Invoke, request: Request) -> Response:
         body = b""
         with trio.fail_after(CONFIG.limits.max_idle_seconds):
             async for chunk in request.stream():
                 body += chunk
                 if len(body) > MAX_BODY_BYTES:
                     raise HttpError(413, f"body: must have at most {MAX_BODY_BYTES} bytes")
-        reply = await JsonRpc(CONFIG.limits, self._metrics).respond(body, self._invoke)
+        reply = await JsonRpc(CONFIG.limits, self._metrics).respond(body, invoke)
         return Response(status_code=204) if reply is None else Response(reply, media_type="application/json")

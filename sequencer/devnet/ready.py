@@ -37,6 +37,7 @@ def make_ready(
     return {
         "rpc": children[0].rpc,
         "control": control,
+        "dashboard": f"{control}/dashboard",
         "chain_id": "0x" + genesis.chain_id.hex(),
         "genesis": str(directory / GENESIS_FILE),
         "rollups": [_describe_rollup(each, executor_urls.get(each.name, children[0].rpc)) for each in genesis.rollups],

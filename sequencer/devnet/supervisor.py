@@ -17,18 +17,19 @@ from pathlib import Path
 from typing import Any, Protocol
 
 import trio
-from starlette.routing import BaseRoute
 
 from sequencer.api import methods
 from sequencer.devnet import ready
 from sequencer.devnet.blocks import BlockSummarizer, BlockSummary, has_bundles_to_describe
 from sequencer.devnet.control import ControlServer
+from sequencer.devnet.dashboard import Dashboard
 from sequencer.devnet.fault_types import NodeFaults
 from sequencer.devnet.faults.controller import FaultController
 from sequencer.devnet.faults.methods import invoke
 from sequencer.devnet.process import NodeProcess, spawn_node, stop_nodes, wait_until_listening, wait_until_ready
 from sequencer.errors import SequencerError
 from sequencer.node.home import Home
+from sequencer.rpc.jsonrpc import Invoke
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.finality import FinalBlock
@@ -107,7 +108,9 @@ class Supervisor:
             async with trio.open_nursery() as nursery:
                 start_node = partial(self._start_node, nursery)
                 faults = FaultController(self.homes, self.children, start_node, self.reporter.on_fault)
-                server = ControlServer(partial(invoke, faults), self._make_routes(faults))
+                dashboard = Dashboard(self.homes[0].genesis, self.children)
+                endpoints: dict[str, Invoke] = {"/control": partial(invoke, faults), "/": dashboard.invoke}
+                server = ControlServer(endpoints, dashboard.make_routes())
                 self._control_url = await server.start(nursery)
                 self._write_ready()
                 self.reporter.on_ready(self._ready, time.monotonic() - self.started_at)
@@ -122,10 +125,6 @@ class Supervisor:
         """Kill every node immediately."""
         for child in self.children:
             child.kill()
-
-    def _make_routes(self, faults: FaultController) -> list[BaseRoute]:
-        """Return the routes that the control server has besides `/control`."""
-        return []
 
     def _write_ready(self) -> None:
         is_latest_devnet = not self._ready or ready.is_published(self._ready)

@@ -29,6 +29,7 @@ def test_ready_file_has_stable_fields(devnet: DevnetProcess) -> None:
     assert list(ready) == [
         "rpc",
         "control",
+        "dashboard",
         "chain_id",
         "genesis",
         "rollups",

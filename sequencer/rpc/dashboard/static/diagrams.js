@@ -6,7 +6,7 @@ const LABEL_WIDTH = 76;
 const AXIS_HEIGHT = 20;
 const ROLLUP_HEIGHT = 38;
 const BLOCK_WIDTH = 62;
-const GAP_WIDTH = 46;
+const GAP_WIDTH = 32;
 const BUNDLES_PER_BLOCK = 3;
 const VOTE_SIZE = 20;
 

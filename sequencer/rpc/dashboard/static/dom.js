@@ -39,6 +39,9 @@ export const code = (text) => html("code", {}, text);
 export const heightLink = (height) => html("a", { href: searchUrl(height) }, height);
 export const hashLink = (hash) => html("a", { href: searchUrl(hash), title: hash }, code(hash.slice(0, 10)));
 export const statusLabel = (status, text = status) => html("span", { class: `status ${status}` }, text);
+/** An abort reason that can wrap between its parts. */
+export const reasonLabel = (reason) =>
+  html("code", { class: "reason" }, reason.split(/(?<=[:@.])/).map((part) => [part, html("wbr")]));
 
 export function table(headings, rows) {
   const row = (tag, cells) => html("tr", {}, cells.map((cell) => html(tag, {}, cell)));

@@ -1,7 +1,7 @@
 // Renders the parts of the page that follow the chain.
 
 import { drawBlocks, drawSparkline, drawVotes } from "./diagrams.js";
-import { code, formatNumber, hashLink, heightLink, html, render, statusLabel, table } from "./dom.js";
+import { code, formatNumber, hashLink, heightLink, html, reasonLabel, render, statusLabel, table } from "./dom.js";
 
 const SLOW_SECONDS = 5;
 const RATE_SECONDS = 10;
@@ -14,17 +14,15 @@ export function renderOverview(chain, error) {
   if (!chain.status) return;
   const { name, role, network } = chain.status;
   const widthOf = (id) => document.getElementById(id).clientWidth;
+  const none = () => html("p", { class: "note" }, "The latest blocks have none.");
   render("node", `${network} · ${name} (${role})`);
   render("figures", makeFigures(chain));
   render("blocks", drawBlocks(chain, widthOf("blocks")));
   render("votes", drawVotes(chain, widthOf("votes")));
   const recent = chain.activeBlocks.flatMap((block) => block.transactions).slice(-RECENT_TRANSACTIONS).reverse();
-  render("transactions", recent.length ? listTransactions(recent) : html("p", { class: "note" }, "There are none yet."));
+  render("transactions", recent.length ? listTransactions(recent) : none());
   const reasons = [...chain.abortReasons].sort((a, b) => b[1] - a[1]).slice(0, TOP_REASONS);
-  render("aborts", reasons.length > 0 && [
-    html("h3", {}, "Most frequent abort reasons"),
-    reasons.map(([reason, count]) => html("div", {}, `${formatNumber(count)} × `, code(reason))),
-  ]);
+  render("aborts", reasons.length ? reasons.map(([reason, count]) => html("div", {}, `${formatNumber(count)} × `, code(reason))) : none());
 }
 
 export function listTransactions(transactions) {
@@ -34,7 +32,7 @@ export function listTransactions(transactions) {
       hashLink(id),
       heightLink(height),
       rollups.join(", "),
-      [statusLabel(status), reason && html("code", { class: "reason" }, reason)],
+      [statusLabel(status), reason && reasonLabel(reason)],
     ]),
   );
 }
@@ -81,8 +79,8 @@ function makeFigures({ status, committee, throughput, latencies, advancedAt }) {
   const reachable = status.peers + (status.role === "validator");
   const hasLatency = latencies.length > 0 && idle < SLOW_SECONDS;
   return [
-    figure("Height", formatNumber(status.height), "", note(`View ${formatNumber(status.view)}, certified up to ${formatNumber(status.certified_height)}`)),
-    figure("Validators connected", reachable, `of ${committee.validators.length}`, note(`A quorum is ${committee.quorum_power} of ${committee.total_power} by power`)),
+    figure("Height", formatNumber(status.height), "", note(`View ${formatNumber(status.view)}, certified ${formatNumber(status.certified_height)}`)),
+    figure("Validators connected", reachable, `of ${committee.validators.length}`, note(`Quorum: power ${committee.quorum_power} of ${committee.total_power}`)),
     figure("Throughput", formatNumber(rate), "tx/s", drawSparkline(counts)),
     figure("Latency, proposal to disk", hasLatency ? formatNumber(Math.round(latencies.at(-1))) : "–", "ms", drawSparkline(latencies)),
   ];

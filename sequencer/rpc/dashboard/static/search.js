@@ -1,7 +1,7 @@
 // Shows the block or transaction that the URL's fragment names, so that every result has a link.
 
 import { readTransactions } from "./chain.js";
-import { code, formatNumber, heightLink, html, render, statusLabel, table } from "./dom.js";
+import { code, formatNumber, heightLink, html, reasonLabel, render, statusLabel, table } from "./dom.js";
 import { listTransactions } from "./overview.js";
 import { call } from "./rpc.js";
 
@@ -68,9 +68,9 @@ function describeTransaction(receipt, report) {
   });
   const describeLeg = (leg) => {
     const failure = report?.legs[leg.index]?.error ?? (leg.expected && `expected ${leg.expected}, actual ${leg.actual}`);
-    if (failure || leg.reason) return [leg.reason && html("code", { class: "reason" }, leg.reason), failure];
+    if (failure || leg.reason) return [leg.reason && reasonLabel(leg.reason), failure];
     return { committed: "executed", aborted: "no effect" }[receipt.status];
   };
-  const legs = receipt.legs?.map((leg) => [leg.index, html("span", { class: "name" }, leg.rollup), code(leg.leg_hash), describeLeg(leg)]);
+  const legs = receipt.legs?.map((leg) => [leg.index, html("span", { class: "name" }, leg.rollup), html("span", { class: "hash" }, code(leg.leg_hash)), describeLeg(leg)]);
   return [legs?.length > 1 ? "Bundle" : "Transaction", fields, legs && table(["Leg", "Rollup", "Hash", "Result"], legs)];
 }
