@@ -119,6 +119,7 @@ def test_sample_bundles_commit_and_abort_across_built_in_and_evm_rollups(network
 def test_partition_stalls_the_chain_until_it_is_healed(network: DevnetProcess, page: Page) -> None:
     page.goto(network.ready["dashboard"])
     page.get_by_role("button", name="Partition").click()
+    expect(page.locator("#controls")).to_contain_text("partition (val0 | val1)")
     expect(page.locator("#health")).to_contain_text("Stalled")
     expect(page.locator("#health")).to_contain_text("only 1 of 2 validators are reachable")
     page.get_by_role("button", name="Heal").click()

@@ -64,7 +64,7 @@ function describeTransaction(receipt, report) {
     "Ordered at": receipt.ordered_at && heightLink(receipt.ordered_at.height),
     "Decided at": receipt.decided_at && heightLink(receipt.decided_at.height),
     Deadline: receipt.deadline,
-    Fee: receipt.fee,
+    Fee: !report && receipt.fee, // Ethereum transactions pay for gas instead.
   });
   const describeLeg = (leg) => {
     const failure = report?.legs[leg.index]?.error ?? (leg.expected && `expected ${leg.expected}, actual ${leg.actual}`);
