@@ -29,7 +29,7 @@ function makeControls({ faults, nodes }, message) {
   const validators = nodes.filter(({ role }) => role === "validator").map(({ name }) => name);
   const half = Math.ceil(validators.length / 2);
   const groups = [validators.slice(0, half), validators.slice(half)];
-  const listNodes = (fault) => (fault.groups ?? [fault.nodes]).map((names) => names.join(", ")).join(" | ");
+  const listNodes = (fault) => (fault.groups?.length ? fault.groups : [fault.nodes]).map((names) => names.join(", ")).join(" | ");
   const active = faults.map((fault) => `${fault.kind} (${listNodes(fault)})`).join("; ");
   return [
     group(
