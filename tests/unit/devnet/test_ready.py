@@ -14,6 +14,7 @@ from sequencer.devnet import ready
 
 READY: dict[str, Any] = {
     "rpc": "http://127.0.0.1:8600",
+    "dashboard": "http://127.0.0.1:8700/dashboard",
     "chain_id": "0x" + "ab" * 32,
     "genesis": "/x/genesis.bin",
     "rollups": [
@@ -93,6 +94,7 @@ def test_banner_describes_the_network_and_abridges_the_validator_list(capsys: py
     banner = capsys.readouterr().out
     for text in (
         "http://127.0.0.1:8600",
+        "http://127.0.0.1:8700/dashboard",
         "ready in 1.9 s",
         "seed 42",
         "alpha  transfer",
