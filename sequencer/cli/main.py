@@ -13,6 +13,7 @@ from sequencer.cli import (
     account,
     adapter,
     bundle,
+    chaos,
     config,
     conformance,
     data,
@@ -46,6 +47,7 @@ app.command()(proof.verify)
 app.command()(workloads.example)
 app.command()(workloads.load)
 app.command()(workloads.bench)
+app.command()(chaos.chaos)
 app.command()(simulate.simulate)
 app.command()(conformance.conformance)
 app.add_typer(fault.app, name="fault")

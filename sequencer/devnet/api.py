@@ -65,7 +65,8 @@ class Devnet:
         self._arguments = ["--validators", str(validators), "--full-nodes", str(full_nodes)]
         if rollups is not None:
             self._arguments += ["--rollups", rollups]
-        for name, behaviour in (byzantine or {}).items():
+        self.byzantine = dict(byzantine or {})
+        for name, behaviour in self.byzantine.items():
             self._arguments += ["--misbehave", f"{name}={behaviour}"]
         self._arguments += options
         self._temporary: tempfile.TemporaryDirectory[str] | None = None

@@ -38,38 +38,38 @@ def draw_chart(steps: Sequence[BenchReport], unit: str, setup: str) -> str:
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{HEIGHT}" viewBox="0 0 {WIDTH} {HEIGHT}">',
         f'<rect width="{WIDTH}" height="{HEIGHT}" fill="white"/>',
-        _text(LEFT, 28, f"{unit}: latency to a verified certificate", "start", INK, size=16),
-        _text(LEFT, 49, f"{setup}, fsync, V = {verify_us:.0f} µs", "start"),
-        _text((LEFT + RIGHT) // 2, HEIGHT - 12, f"{unit} final per second", "middle", INK),
+        draw_text(LEFT, 28, f"{unit}: latency to a verified certificate", "start", INK, size=16),
+        draw_text(LEFT, 49, f"{setup}, fsync, V = {verify_us:.0f} µs", "start"),
+        draw_text((LEFT + RIGHT) // 2, HEIGHT - 12, f"{unit} final per second", "middle", INK),
     ]
     for rate in range(0, x_max + 1, x_step):
-        parts += [_line([(to_x(rate), TOP), (to_x(rate), BOTTOM)]), _text(to_x(rate), BOTTOM + 20, f"{rate:,}")]
+        parts += [draw_line([(to_x(rate), TOP), (to_x(rate), BOTTOM)]), draw_text(to_x(rate), BOTTOM + 20, f"{rate:,}")]
     for latency in ROUND_NUMBERS[ROUND_NUMBERS.index(y_min) : ROUND_NUMBERS.index(y_max) + 1]:
         y = to_y(latency)
-        parts += [_line([(LEFT, y), (RIGHT, y)]), _text(LEFT - 8, y + 4, f"{latency:,} ms", "end")]
+        parts += [draw_line([(LEFT, y), (RIGHT, y)]), draw_text(LEFT - 8, y + 4, f"{latency:,} ms", "end")]
     if peak := find_peak(steps):
         x, label = to_x(peak.load.final_per_s), f"peak {peak.load.final_per_s:,.0f}"
-        parts += [_line([(x, TOP), (x, BOTTOM)], MUTED), _text(x, TOP - 7, label, colour=INK)]
+        parts += [draw_line([(x, TOP), (x, BOTTOM)], MUTED), draw_text(x, TOP - 7, label, colour=INK)]
     legend_x = RIGHT - 190
     for percentile, colour in COLOUR_BY_PERCENTILE.items():
         points = [
             (to_x(load.final_per_s), to_y(latency_ms), is_sustained(load))
             for load, latency_ms in zip(loads, series[percentile], strict=True)
         ]
-        parts.append(_line([(x, y) for x, y, sustained in points if sustained], colour, width=2))
+        parts.append(draw_line([(x, y) for x, y, sustained in points if sustained], colour, width=2))
         parts += [_dot(x, y, colour, sustained) for x, y, sustained in points]
-        parts += [_dot(legend_x, 45, colour, True), _text(legend_x + 10, 49, f"p{percentile}", "start")]
+        parts += [_dot(legend_x, 45, colour, True), draw_text(legend_x + 10, 49, f"p{percentile}", "start")]
         legend_x += 56
-    parts += [_dot(legend_x, 45, MUTED, False), _text(legend_x + 10, 49, "overloaded", "start")]
+    parts += [_dot(legend_x, 45, MUTED, False), draw_text(legend_x + 10, 49, "overloaded", "start")]
     return "\n".join([*parts, "</svg>\n"])
 
 
-def _text(x: int, y: int, text: str, anchor: str = "middle", colour: str = MUTED, size: int = 12) -> str:
+def draw_text(x: int, y: int, text: str, anchor: str = "middle", colour: str = MUTED, size: int = 12) -> str:
     style = f'font-family="sans-serif" font-size="{size}" text-anchor="{anchor}" fill="{colour}"'
     return f'<text x="{x}" y="{y}" {style}>{escape(text)}</text>'
 
 
-def _line(points: Sequence[tuple[int, int]], colour: str = GRID, width: int = 1) -> str:
+def draw_line(points: Sequence[tuple[int, int]], colour: str = GRID, width: int = 1) -> str:
     path = " ".join(f"{x},{y}" for x, y in points)
     return f'<polyline points="{path}" fill="none" stroke="{colour}" stroke-width="{width}"/>'
 

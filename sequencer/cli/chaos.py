@@ -1,0 +1,44 @@
+"""The `chaos` command, which injects random faults into a new devnet."""
+
+from __future__ import annotations
+
+import secrets
+from pathlib import Path
+from typing import Annotated
+
+from typer import Exit, Option
+
+from sequencer.cli.common import CommandError, ExitCode, JsonFlag
+from sequencer.cli.output import print_diagnostic, print_result
+
+MIN_MINUTES, MAX_MINUTES = 0.15, 120
+"""The minimum leaves room for one episode, and the maximum bounds the checker's memory."""
+
+
+def chaos(
+    minutes: Annotated[float, Option(metavar="N", help="Length of the fault schedule.")] = 2,
+    seed: Annotated[int | None, Option(metavar="N", help="Replay this schedule (default random).")] = None,
+    report: Annotated[Path | None, Option(metavar="FILE", help="Write an HTML report with plots.")] = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Inject random faults into a new devnet under load.
+
+    The faults depend only on the seed. The command checks agreement, durability, atomicity, conservation and progress
+    after healing, and exits with 1 at the first violation.
+    """
+    if not MIN_MINUTES <= minutes <= MAX_MINUTES:
+        raise CommandError(f"--minutes: expected a number between {MIN_MINUTES} and {MAX_MINUTES}, got {minutes:g}")
+    if report is not None and (report.is_dir() or not report.parent.is_dir()):
+        raise CommandError(f"--report {report}: name a file in an existing directory")
+
+    from sequencer.devnet.chaos.html_report import render_report
+    from sequencer.devnet.chaos.runner import run_chaos
+
+    seed = secrets.randbelow(10**6) if seed is None else seed
+    print_diagnostic(f"Starting a devnet for the faults of seed {seed}.")
+    result = run_chaos(seed, minutes, print_diagnostic)
+    print_result(result.to_json(), as_json)
+    if report is not None:
+        report.write_text(render_report(result), encoding="utf-8")
+    if result.violations:
+        raise Exit(ExitCode.CHECK_FAILED)

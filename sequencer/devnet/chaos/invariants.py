@@ -1,0 +1,140 @@
+"""The safety invariants of the checker, as functions of blocks and state entries in their JSON-RPC form.
+
+Each checked bundle writes a unique key, its marker, on all of its rollups. The state therefore shows which legs took
+effect, whatever a node reports. This module imports no node code, so that it cannot share a bug with the node.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Literal, NamedTuple
+
+import msgpack
+
+Invariant = Literal["agreement", "durability", "atomicity", "conservation", "progress"]
+State = dict[str, str]
+
+
+class Violation(NamedTuple):
+    """A failed invariant, and the height at which the checker noticed it."""
+
+    invariant: Invariant
+    height: int
+    detail: str
+
+    def __str__(self) -> str:
+        return f"{self.invariant} at height {self.height}: {self.detail}"
+
+
+class Marker(NamedTuple):
+    """The key that a bundle writes on each of its rollups. A bundle with `must_abort` has a leg that always fails."""
+
+    bundle_id: str
+    key: str
+    rollups: tuple[str, ...]
+    must_abort: bool = False
+
+
+class Decision(NamedTuple):
+    """The outcome of a bundle, and the height of the block that decided it."""
+
+    height: int
+    is_committed: bool
+    reason: str = ""
+
+
+class Chain:
+    """The blocks after a starting height. Each is taken from the first node to serve it, and the others must agree."""
+
+    def __init__(self, height: int) -> None:
+        self.height = height
+        self.decisions: dict[str, Decision] = {}
+        self._digests: dict[int, tuple[str, tuple[str, str]]] = {}
+
+    def add(self, node: str, block: Mapping[str, Any]) -> list[Violation]:
+        """Index the next block, or compare an earlier one. A block that would leave a gap is ignored."""
+        height, digests = block["height"], (block["digest"], block["commitment"]["digest"])
+        if height in self._digests:
+            first, expected = self._digests[height]
+            if digests != expected:
+                subject = "blocks" if digests[0] != expected[0] else "execution results"
+                return [Violation("agreement", height, f"{first} and {node} have different {subject}")]
+        elif height == self.height + 1:
+            self._digests[height] = node, digests
+            for outcome in block["outcomes"]:
+                decision = Decision(height, outcome["outcome"] == "COMMIT", outcome["reason"])
+                self.decisions.setdefault(outcome["id"], decision)
+            self.height = height
+        return []
+
+
+@dataclass(slots=True)
+class Sample:
+    """The state of the network after one block."""
+
+    height: int
+    rollups: dict[str, State]
+    """The built-in and external rollups."""
+    system: State
+    evm_rollups: dict[str, State] = field(default_factory=dict)
+    burned_wei: dict[str, int] = field(default_factory=dict)
+    """The base fees that each EVM rollup has burned so far."""
+    is_complete: bool = True
+    """False if an external rollup is missing because its executor did not respond."""
+
+
+def check_atomicity(
+    sample: Sample, markers: Iterable[Marker], decisions: Mapping[str, Decision]
+) -> Iterator[Violation]:
+    """Check that a marker is on all of its rollups if its bundle has committed, and otherwise on none (A8, A11).
+
+    `decisions` must cover the blocks up to the sample's height.
+    """
+    states = sample.rollups | sample.evm_rollups
+    for marker in markers:
+        sampled = [rollup for rollup in marker.rollups if rollup in states]
+        present = [rollup for rollup in sampled if marker.key in states[rollup]]
+        decision = decisions.get(marker.bundle_id)
+        is_committed = decision is not None and decision.is_committed and decision.height <= sample.height
+        if is_committed and marker.must_abort:
+            yield Violation("atomicity", sample.height, f"bundle {marker.bundle_id} committed although a leg fails")
+        elif present != (sampled if is_committed else []):
+            outcome = "committed" if is_committed else "did not commit"
+            detail = f"bundle {marker.bundle_id} {outcome}, but took effect on {present} of {sampled}"
+            yield Violation("atomicity", sample.height, detail)
+
+
+def check_conservation(sample: Sample, expected: dict[str, int]) -> Iterator[Violation]:
+    """Check that the sample has the expected totals (A17, A20). A total that `expected` lacks is added to it."""
+    totals = {"the fee token": sum_fees(sample)}
+    for rollup, state in sample.evm_rollups.items():
+        # An account is stored as a nonce of 8 bytes, a balance of 32 bytes and a code hash (A33).
+        balances = (bytes.fromhex(value[2:])[8:40] for key, value in state.items() if key.startswith("a/"))
+        totals[f"wei on {rollup}"] = sum(map(int.from_bytes, balances)) + sample.burned_wei[rollup]
+    if sample.is_complete:
+        totals |= sum_assets(sample)
+    for name, total in totals.items():
+        if total != expected.setdefault(name, total):
+            detail = f"the supply of {name} changed from {expected[name]} to {total}"
+            yield Violation("conservation", sample.height, detail)
+
+
+def sum_assets(sample: Sample) -> Counter[str]:
+    """Return the supply of each asset in balances, liquidity pools and undelivered messages."""
+    totals: Counter[str] = Counter()
+    for state in sample.rollups.values():
+        for key, value in state.items():
+            match key.split("/"):
+                case ["balance", asset, *_] | ["pool", *_, asset]:
+                    totals[asset] += int(value)
+                case ["outbox", *_]:
+                    _, _, asset, _, _, amount, *_ = msgpack.unpackb(bytes.fromhex(value[2:]))
+                    totals[asset] += amount
+    return totals
+
+
+def sum_fees(sample: Sample) -> int:
+    """Return the sum of fee balances (the `deposit/` keys), held fees and burned fees."""
+    return sum(int(value) for key, value in sample.system.items() if key.split("/")[0] in ("deposit", "held", "burned"))

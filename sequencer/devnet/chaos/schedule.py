@@ -1,0 +1,115 @@
+"""Draw a schedule of faults as a pure function of a seed.
+
+A schedule is a series of episodes. Each has one fault that stops or separates nodes, and every second one adds a fault
+that degrades a link or a clock. The devnet is healed after each episode. Kinds are drawn without replacement, so every
+kind occurs within the first 13 episodes. A longer schedule begins with the shorter one of the same seed.
+"""
+
+from __future__ import annotations
+
+import itertools
+import random
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+VALIDATORS = ("val0", "val1", "val2", "val3")
+EXECUTORS = ("gamma-0",)
+FULL_NODES = ("full0",)
+ROLLUPS = "alpha,beta,gamma:transfer:executors=1,evm-a:evm,evm-b:evm"
+
+DISRUPTIONS = (
+    "kill",
+    "kill_quorum",
+    "kill_all",
+    "kill_executor",
+    "kill_full_node",
+    "restart",
+    "pause",
+    "pause_quorum",
+    "pause_executor",
+    "partition_one",
+    "partition_halves",
+    "partition_one_way",
+    "disk_errors",
+)
+DEGRADATIONS = ("delay", "loss", "bandwidth", "clock_ahead", "clock_behind")
+WARM_UP_SECONDS = 3.0
+FAULT_SECONDS = (2.0, 6.0)
+REST_SECONDS = (5.0, 7.0)
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """A call of a `Devnet` method."""
+
+    verb: str
+    arguments: tuple[str | float | tuple[str, ...], ...]
+    is_one_way: bool = False
+
+    def __str__(self) -> str:
+        arguments = [*map(repr, self.arguments), *["one_way=True"] * self.is_one_way]
+        return f"{self.verb}({', '.join(arguments)})"
+
+
+@dataclass(frozen=True, slots=True)
+class Fault:
+    """A fault and the calls that inject it."""
+
+    kind: str
+    steps: tuple[Step, ...]
+
+    def __str__(self) -> str:
+        return "; ".join(map(str, self.steps))
+
+
+@dataclass(frozen=True, slots=True)
+class Episode:
+    """Faults that begin `start` seconds into the run, and are healed after `seconds`."""
+
+    start: float
+    seconds: float
+    faults: tuple[Fault, ...]
+
+
+def draw_schedule(seed: int, seconds: float) -> list[Episode]:
+    """Return the episodes that end within `seconds`. There are about nine faults per minute."""
+    generator = random.Random(str(seed))  # An integer seed would lose its sign.
+    disruptions, degradations = _draw_kinds(generator, DISRUPTIONS), _draw_kinds(generator, DEGRADATIONS)
+    episodes: list[Episode] = []
+    start = WARM_UP_SECONDS
+    while start + (duration := round(generator.uniform(*FAULT_SECONDS), 1)) <= seconds:
+        # The degradation comes first, because the disruption may stop its node.
+        kinds = [next(disruptions)] if len(episodes) % 2 else [next(degradations), next(disruptions)]
+        episodes.append(Episode(start, duration, tuple(Fault(kind, _draw_steps(generator, kind)) for kind in kinds)))
+        start = round(start + duration + generator.uniform(*REST_SECONDS), 1)
+    return episodes
+
+
+def _draw_kinds(generator: random.Random, kinds: Sequence[str]) -> Iterator[str]:
+    return itertools.chain.from_iterable(generator.sample(kinds, len(kinds)) for _ in itertools.count())
+
+
+def _draw_steps(generator: random.Random, kind: str) -> tuple[Step, ...]:
+    order = tuple(generator.sample(VALIDATORS, len(VALIDATORS)))
+    victim, skew = order[0], generator.choice((2, 30, 3_600))
+    steps = {
+        "kill": [Step("kill", (victim,))],
+        "kill_quorum": [Step("kill", (node,)) for node in order[:2]],
+        "kill_all": [Step("kill", (node,)) for node in order],
+        "kill_executor": [Step("kill", (generator.choice(EXECUTORS),))],
+        "kill_full_node": [Step("kill", (generator.choice(FULL_NODES),))],
+        "restart": [Step("restart", (victim,))],
+        "pause": [Step("pause", (victim,))],
+        "pause_quorum": [Step("pause", (node,)) for node in order[:2]],
+        "pause_executor": [Step("pause", (generator.choice(EXECUTORS),))],
+        "partition_one": [Step("partition", (order[:1], order[1:]))],
+        "partition_halves": [Step("partition", (order[:2], order[2:]))],
+        "partition_one_way": [Step("partition", (order[:1], order[1:]), is_one_way=True)],
+        "disk_errors": [Step("disk_errors", (victim,))],
+        "delay": [Step("delay", (victim, generator.choice((50, 200, 800))))],
+        "loss": [Step("loss", (victim, generator.choice((0.05, 0.2, 0.5))))],
+        "bandwidth": [Step("bandwidth", (victim, generator.choice((5_000, 20_000, 100_000))))],
+        "clock_ahead": [Step("clock_skew", (victim, skew))],
+        "clock_behind": [Step("clock_skew", (victim, -skew))],
+    }
+    return tuple(steps[kind])

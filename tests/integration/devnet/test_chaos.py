@@ -1,0 +1,92 @@
+"""The checker passes on a correct devnet under faults, and fails on devnets that break a guarantee."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+from pathlib import Path
+
+import pytest
+
+from sequencer.cli.main import main
+from sequencer.devnet import Devnet
+from sequencer.devnet.api import wait_until
+from sequencer.devnet.chaos import runner, workload
+from sequencer.devnet.chaos.checker import Checker, ViolationError
+from sequencer.devnet.chaos.rpc import call
+from sequencer.devnet.chaos.schedule import Episode, draw_schedule
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+SEED, MINUTES = 1, 0.15
+
+
+def test_short_chaos_run_injects_its_schedule_without_violations(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    report = tmp_path / "report.html"
+    status = main(["chaos", "--minutes", str(MINUTES), "--seed", str(SEED), "--report", str(report), "--json"])
+    result = json.loads(capsys.readouterr().out)
+    assert (status, result["violations"]) == (0, [])
+    kinds = [fault.kind for episode in draw_schedule(SEED, 60 * MINUTES) for fault in episode.faults]
+    assert result["faults"] == dict.fromkeys(kinds, 1)
+    assert result["bundles"]["committed"] > 0
+    assert "pending" not in result["bundles"]
+    for text in ("no violations", "Latency on alpha+gamma", "Latency on evm-a+evm-b", *kinds):
+        assert text in report.read_text()
+
+
+def test_chaos_fails_when_nodes_apply_half_a_bundle(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    mutant = Devnet(validators=1, rollups="alpha,beta", options=("--mutant", "abort_skips_a_rollup"))
+    monkeypatch.setattr(runner, "Devnet", lambda **_: mutant)
+    # Five episodes without faults give the workload time to send a bundle that aborts.
+    monkeypatch.setattr(runner, "draw_schedule", lambda *_: [Episode(0, 0, ())] * 5)
+    assert main(["chaos", "--json"]) == 1
+    violations = json.loads(capsys.readouterr().out)["violations"]
+    details = [violation["detail"] for violation in violations if violation["invariant"] == "atomicity"]
+    assert "did not commit, but took effect on ['alpha'] of ['alpha', 'beta']" in details[0]
+
+
+def test_checker_fails_when_an_accepted_bundle_is_lost_the_chain_stalls_or_a_node_exits(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    lost: list[object] = []
+
+    def lose_first_bundle(url: str, method: str, *positional: object, **named: object) -> object:
+        if method == "seq_sendTransactions" and not lost:
+            lost.append(named)
+            return {"results": [{"status": "accepted"}]}
+        return call(url, method, *positional, **named)
+
+    monkeypatch.setattr(workload, "call", lose_first_bundle)
+    with Devnet(validators=1, rollups="alpha,beta") as devnet:
+        checker = Checker(devnet)
+        with pytest.raises(ViolationError, match=r"durability .* val0 accepted bundle"), checker:  # noqa: PT012
+            checker.wait_for_commits()
+            checker.wait_for_commits()
+            checker.recovery_seconds = 5
+        checker = Checker(devnet)
+        with pytest.raises(ViolationError, match=r"progress .* no new bundle committed"), checker:  # noqa: PT012
+            devnet.kill("val0")
+            checker.recovery_seconds = 1
+            checker.wait_for_commits()
+        devnet.heal()
+        with pytest.raises(ViolationError, match="exited by itself"), Checker(devnet):  # noqa: PT012
+            os.kill(devnet.get_pid("val0"), signal.SIGKILL)
+            wait_until(lambda: devnet.states["val0"] == "dead", 60, "val0 to exit")
+
+
+def test_checker_fails_with_two_byzantine_validators_of_four() -> None:
+    accomplices = {"val2": "val3", "val3": "val2"}
+    with Devnet(rollups="alpha,beta") as devnet:
+        checker = Checker(devnet, byzantine=accomplices)
+        # A correct validator that detects the fork exits, sometimes before the checker has seen its alarm.
+        with pytest.raises(ViolationError, match=r"agreement|does not descend"), checker:  # noqa: PT012
+            # The attack starts only now, because it would otherwise stop the network before the checker starts.
+            for name, accomplice in accomplices.items():
+                devnet.change_setting(name, "devnet.behaviours", ["equivocating_leader", "echoing_voter"])
+                devnet.change_setting(name, "devnet.accomplices", [accomplice])
+                devnet.restart(name)
+            wait_until(lambda: bool(checker.violations) or "dead" in devnet.states.values(), 120, "a fork")
