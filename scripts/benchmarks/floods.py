@@ -25,19 +25,38 @@ import trio
 from scripts.benchmarks.flood_attacker import FLOODS, Attacker
 from sequencer.cli.output import print_result
 from sequencer.devnet import Devnet
-from sequencer.devnet.chaos.wallet import ChaosWallet
 from sequencer.devnet.ports import find_free_addresses
 from sequencer.keys import read_key
 from sequencer.node.home import read_home
 from sequencer.node.identity import make_network_config
-from sequencer.sdk.builder import Account
+from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.sdk.client import Client
+from sequencer.types.genesis import Genesis
+from sequencer.types.item import SignedBundle
 
 MAX_RATIO = 2
 MAX_GROWTH_MB = 100
 PAUSE_SECONDS = 0.05
 CLIENTS = {"val0": "alice", "full0": "bob"}
 """The node and the payer of each honest client."""
+VALID_UNTIL = 100_000
+
+
+class Wallet:
+    """Signs the transfers of the honest clients on a new devnet."""
+
+    def __init__(self, devnet: Devnet) -> None:
+        self.genesis = Genesis.from_bytes(Path(devnet.ready["genesis"]).read_bytes())
+        self._accounts = {each["name"]: Account(read_key(Path(each["key_file"]))) for each in devnet.ready["accounts"]}
+        self._sequences: Counter[str] = Counter()
+
+    def sign_transfer(self, name: str) -> SignedBundle:
+        """Sign the named account's next transfer of 1 gold to dave."""
+        payer, transfer = self._accounts[name], operation("transfer", "gold", self._accounts["dave"].address, 1)
+        builder = BundleBuilder(self.genesis).add_leg("alpha", payer, [transfer])
+        bundle = builder.build(payer, self._sequences[name], 0, valid_until=VALID_UNTIL)
+        self._sequences[name] += 1
+        return sign_bundle(bundle, [payer])
 
 
 def main() -> int:
@@ -49,7 +68,7 @@ def main() -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # The devnet has its own session and would stay behind.
     passed = []
     with Devnet(full_nodes=1) as cluster:
-        wallet = ChaosWallet(cluster)
+        wallet = Wallet(cluster)
         trio.run(measure, cluster, wallet, 1)  # Lets the gossip mesh form.
         baseline, _ = trio.run(measure, cluster, wallet, options.seconds)
         print_result({"flood": "none", "p50_ms": baseline}, options.json)
@@ -61,7 +80,7 @@ def main() -> int:
 
 
 def measure_flood(
-    cluster: Devnet, wallet: ChaosWallet, name: str, seconds: float, baseline: dict[str, float]
+    cluster: Devnet, wallet: Wallet, name: str, seconds: float, baseline: dict[str, float]
 ) -> dict[str, object]:
     result: dict[str, object] = {"flood": name}
     with flooding(cluster, name) as outcomes:
@@ -84,7 +103,7 @@ def measure_flood(
     }
 
 
-async def measure(cluster: Devnet, wallet: ChaosWallet, seconds: float) -> tuple[dict[str, float], float]:
+async def measure(cluster: Devnet, wallet: Wallet, seconds: float) -> tuple[dict[str, float], float]:
     """Return each client's median time to a verified receipt in milliseconds, and the peak growth of a node in MB."""
     processes = [psutil.Process(cluster.get_pid(name)) for name in cluster.validators + cluster.full_nodes]
     rss = {process: [process.memory_info().rss] for process in processes}

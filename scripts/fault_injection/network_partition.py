@@ -1,58 +1,33 @@
-"""Drop all packets between validators. The chain must stall while RPC stays available, and then recover.
+"""Partition the validators. Three of four must continue, whereas two halves must stall until they are reconnected."""
 
-The scenario needs root, `nft`, `unshare` and `ip`. It restarts itself in a new network namespace, so that its firewall
-rules cannot affect the host.
-"""
-
-from __future__ import annotations
-
-import os
-import subprocess
-import sys
 import time
 
-from sequencer.devnet.chaos.cluster import Cluster
-from sequencer.devnet.chaos.report import Report, require, run
+from sequencer.devnet import Devnet
+from sequencer.devnet.chaos.checker import Checker
 
-NAMESPACE_VARIABLE = "SEQUENCER_CHAOS_NAMESPACE"
-PARTITION_SECONDS = 8
-MAX_RECOVERY_SECONDS = 10
-TABLE = "inet sequencer_chaos"
+STALL_SECONDS = 5
 
 
-def scenario(report: Report) -> None:
-    with Cluster() as cluster:
-        cluster.wait_for_height(cluster.validators, 5)
-        block_p2p_ports(cluster)
-        time.sleep(2)  # Let the validators process the messages that have already arrived.
-        before = [cluster.get_height(name) for name in cluster.validators]
-        time.sleep(PARTITION_SECONDS)
-        after = [cluster.get_height(name) for name in cluster.validators]
-        report.check(before == after, f"the chain stalls during the partition (heights {before}, then {after})")
+def main() -> None:
+    with Devnet() as devnet, Checker(devnet) as checker:
+        print("Isolating val3.")
+        devnet.partition(["val3"])
+        checker.wait_for_commits()
+        checker.heal()
 
-        nft(f"delete table {TABLE}")
-        seconds = cluster.wait_for_height(cluster.validators, max(after) + 1)
-        message = f"the chain resumes within {MAX_RECOVERY_SECONDS} s of healing ({seconds:.1f} s)"
-        report.check(seconds <= MAX_RECOVERY_SECONDS, message)
+        print("Blocking only the messages from val0.")
+        devnet.partition(["val0"], ["val1", "val2", "val3"], one_way=True)
+        checker.wait_for_commits()
+        checker.heal()
 
-
-def block_p2p_ports(cluster: Cluster) -> None:
-    addresses = [address for node in cluster.ready["validators"] for address in node["p2p"].values()]
-    ports = ", ".join(address.rsplit("/", 1)[1] for address in addresses)
-    nft(f"add table {TABLE}")
-    nft(f"add chain {TABLE} partition {{ type filter hook input priority 0; }}")
-    nft(f"add rule {TABLE} partition tcp dport {{ {ports} }} drop")
-    nft(f"add rule {TABLE} partition tcp sport {{ {ports} }} drop")
-
-
-def nft(command: str) -> None:
-    subprocess.run(["nft", *command.split()], check=True, timeout=10)
+        print("Splitting the validators in half.")
+        devnet.partition(["val0", "val1"], ["val2", "val3"])
+        time.sleep(2)  # The votes that have already arrived may still finalize a block.
+        height = max(map(devnet.get_height, devnet.validators))
+        time.sleep(STALL_SECONDS)
+        assert max(map(devnet.get_height, devnet.validators)) == height, "the chain advanced without a quorum"
+    print(f"All checks passed: {dict(checker.count_outcomes())}")
 
 
 if __name__ == "__main__":
-    require(["nft", "unshare", "ip"], root=True)
-    if NAMESPACE_VARIABLE not in os.environ:
-        command = ["unshare", "--net", sys.executable, *sys.orig_argv[1:]]
-        os.execvpe("unshare", command, {**os.environ, NAMESPACE_VARIABLE: "1"})
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    sys.exit(run(scenario))
+    main()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import secrets
+import signal
 from pathlib import Path
 from typing import Annotated
 
@@ -36,7 +37,12 @@ def chaos(
 
     seed = secrets.randbelow(10**6) if seed is None else seed
     print_diagnostic(f"Starting a devnet for the faults of seed {seed}.")
-    result = run_chaos(seed, minutes, print_diagnostic)
+    # The devnet has its own session, so it would outlive this process unless SIGTERM unwinds the stack like Ctrl-C.
+    previous = signal.signal(signal.SIGTERM, signal.default_int_handler)
+    try:
+        result = run_chaos(seed, minutes, print_diagnostic)
+    finally:
+        signal.signal(signal.SIGTERM, previous)
     print_result(result.to_json(), as_json)
     if report is not None:
         report.write_text(render_report(result), encoding="utf-8")

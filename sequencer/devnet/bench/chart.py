@@ -65,11 +65,13 @@ def draw_chart(steps: Sequence[BenchReport], unit: str, setup: str) -> str:
 
 
 def draw_text(x: int, y: int, text: str, anchor: str = "middle", colour: str = MUTED, size: int = 12) -> str:
+    """Return an SVG text element."""
     style = f'font-family="sans-serif" font-size="{size}" text-anchor="{anchor}" fill="{colour}"'
     return f'<text x="{x}" y="{y}" {style}>{escape(text)}</text>'
 
 
 def draw_line(points: Sequence[tuple[int, int]], colour: str = GRID, width: int = 1) -> str:
+    """Return an SVG polyline."""
     path = " ".join(f"{x},{y}" for x, y in points)
     return f'<polyline points="{path}" fill="none" stroke="{colour}" stroke-width="{width}"/>'
 

@@ -1,6 +1,5 @@
-"""Support code for the fault-injection scenarios in scripts/fault_injection.
+"""Check a devnet's guarantees while faults are injected. See docs/guides/fault-injection.md.
 
-`cluster` runs a devnet and kills its nodes, `bit_rot` corrupts their files, and `wallet` sends transactions.
-`decisions`, `state_audit` and `vote_audit` examine the results, and `report` prints them. See
-docs/guides/fault-injection.md.
+`checker` sends the bundles of `workload` and verifies the `invariants`. For `sequencer chaos`, `runner` injects the
+faults of `schedule`, and `html_report` draws the result. `vote_audit` searches the nodes' files for equivocation.
 """

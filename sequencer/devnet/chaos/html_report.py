@@ -38,7 +38,7 @@ def render_report(result: ChaosResult) -> str:
         f"<title>{title}</title><style>{STYLE}</style><h1>{title}</h1>",
         f"<p>The run injected {len(faults)} faults of {len(kinds)} kinds in {result.seconds:.0f} s, and the chain",
         f"reached height {result.height:,}. Bundles by outcome or cause of abort: {escape(outcomes)}.</p>",
-        f"<p>Replay the faults with <code>sequencer chaos --minutes {result.minutes:g} --seed {result.seed}</code>.</p>",
+        f"<p>Replay it with <code>sequencer chaos --minutes {result.minutes:g} --seed {result.seed}</code>.</p>",
         _render_table(("Invariant", "Height", "Detail"), result.violations) if result.violations else "",
         "<h2>Timeline</h2>",
         _draw_timeline(result, kinds),

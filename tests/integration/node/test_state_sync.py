@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import trio
 
-from sequencer.devnet.chaos.bit_rot import BitRot
+from tests.support.bit_rot import BitRot
 from tests.support.node_cluster import NAMES, NodeCluster
 
 FULL = "full0"

@@ -1,0 +1,22 @@
+"""Give every validator a different impairment at the same time. Bundles must still commit."""
+
+from sequencer.devnet import Devnet
+from sequencer.devnet.chaos.checker import Checker
+
+BLOCKS = 10
+
+
+def main() -> None:
+    with Devnet() as devnet, Checker(devnet) as checker:
+        devnet.delay("val0", milliseconds=200)
+        devnet.loss("val1", fraction=0.1)
+        devnet.bandwidth("val2", bytes_per_second=50_000)
+        devnet.clock_skew("val3", seconds=30)
+        seconds = devnet.wait_for_height(devnet.validators, checker.chain.height + BLOCKS)
+        print(f"{BLOCKS} blocks took {seconds:.1f} s.")
+        checker.wait_for_commits()
+    print(f"All checks passed: {dict(checker.count_outcomes())}")
+
+
+if __name__ == "__main__":
+    main()
