@@ -276,14 +276,14 @@ def test_R2_invalid_sync_response_bans_its_sender_and_the_blocks_come_from_anoth
 
     cluster.start(3, disk.recover())
     cluster.run(cluster.now_ms + 8_000, lambda: bool(list_asked_peers()))
-    (liar,) = list_asked_peers()
-    cluster.is_dropped = lambda source, target, message: (source, target) == (liar, 3)
-    unproven = replace(cluster.disks[liar].blocks[0], finalization=None)
-    cluster.handle(3, events.MessageReceived(liar, SyncResponse((unproven,), None)))
-    assert [ban.peer for ban in cluster.find(3, out.BanPeer)] == [liar]
+    (byzantine,) = list_asked_peers()
+    cluster.is_dropped = lambda source, target, message: (source, target) == (byzantine, 3)
+    unproven = replace(cluster.disks[byzantine].blocks[0], finalization=None)
+    cluster.handle(3, events.MessageReceived(byzantine, SyncResponse((unproven,), None)))
+    assert [ban.peer for ban in cluster.find(3, out.BanPeer)] == [byzantine]
     height = cluster.heights[0]
     cluster.run(cluster.now_ms + 1_000, lambda: cluster.heights[3] >= height)  # Less than the request's timeout.
-    assert list_asked_peers()[1] != liar
+    assert list_asked_peers()[1] != byzantine
     assert cluster.heights[3] >= height
     assert_prefixes(cluster)
 
