@@ -20,7 +20,7 @@ FAST_VIEWS = replace(PARAMETERS, view_timeout_base_ms=60, pace_ms=10, idle_ms=60
 SLOW_FETCH = replace(FAST_VIEWS, fetch_retry_ms=1_500)
 """A long retry interval, so that fetches from many views are open at once."""
 
-SLOW_LANE = replace(PARAMETERS, batch_interval_ms=2_000, batch_target_bytes=1 << 30)
+SLOW_LANE = replace(PARAMETERS, batch_interval_ms=2_000, batch_target_bytes=1 << 20)
 """A long batching delay, so that many client requests wait for one batch."""
 
 
