@@ -243,6 +243,7 @@ _VERIFIERS: dict[str, Callable[[Json], Json]] = {
     "executor_certificate": partial(_verify_file, light.verify_certificate),
     "evidence": partial(_verify_file, light.verify_evidence),
     "data_proof": _verify_data,
+    "node_object_decoding": _decode_object,
     "object_decoding": _decode_object,
     "genesis": _describe_genesis,
     "peer_message": _decode_message,

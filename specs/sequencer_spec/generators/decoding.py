@@ -24,6 +24,7 @@ from sequencer_spec.types.vote import Certificate, Vote, VoteKind
 TYPES: dict[str, Any] = {
     cls.__name__: cls for cls in (Operation, Leg, BatchHeader, BlockHeader, Commitment, OutcomeLeaf, ListProof)
 } | {"Attestation": Attestation}
+CLIENT_TYPES = ("Operation", "Leg", "Commitment", "OutcomeLeaf")
 SIGNATURE = b"\x55" * 64
 HEADER = replace(GENESIS.header, view=2, height=1)
 BATCH = Batch(BatchHeader(0, 1, 1, fill(0), compute_payload_hash(b"\x90"), 1, 0), SIGNATURE, b"\x90")
@@ -287,10 +288,17 @@ HANDLERS = [
     Handler(
         "object_decoding",
         """Decode one object of objects.md without verifying it. Input: {type, bytes}, where type is Operation, Leg,
-        Attestation (including its kind), BatchHeader, BlockHeader, Commitment, OutcomeLeaf or ListProof (a List file).
-        Output: {valid: false}, or {valid: true} with the digest of a leg, attestation, header or commitment.""",
+        Commitment or OutcomeLeaf. Output: {valid: false}, or {valid: true} with the digest of a leg or commitment.""",
         _decode_object,
-        _list_object_cases,
+        lambda: [case for case in _list_object_cases() if case.input["type"] in CLIENT_TYPES],
+    ),
+    Handler(
+        "node_object_decoding",
+        """Like object_decoding, for objects that a client may never decode. Input: {type, bytes}, where type is
+        Attestation (including its kind), BatchHeader, BlockHeader or ListProof (a List file).
+        Output: {valid: false}, or {valid: true} with the digest of an attestation or header.""",
+        _decode_object,
+        lambda: [case for case in _list_object_cases() if case.input["type"] not in CLIENT_TYPES],
     ),
     Handler(
         "batch_payload",

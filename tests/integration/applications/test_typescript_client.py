@@ -24,7 +24,7 @@ TSC = NODE_MODULES / "typescript/bin/tsc"
 ROLLUPS = "alpha:transfer,beta:amm,gamma:transfer:executors=1,blobs:data,evm-a:evm,evm-b:evm"
 HANDLERS = {
     *("bundle_signing", "commitment_certificate", "evm_binding", "genesis", "merkle_path", "protocol_signing"),
-    *("receipt_proof", "signature_verification", "state_proof", "tree_proof"),
+    *("object_decoding", "receipt_proof", "signature_verification", "state_proof", "tree_proof"),
 }
 
 
@@ -81,7 +81,6 @@ def test_adapter_passes_every_case_of_its_handlers_and_skips_the_others(package:
     assert result.returncode == 0, result.stdout + result.stderr
     counts = json.loads(result.stdout)["handlers"]
     assert {name for name in counts if counts[name]["passed"] and not counts[name]["skipped"]} == HANDLERS
-    assert counts["object_decoding"]["passed"] > counts["object_decoding"]["skipped"]  # It skips consensus objects.
 
 
 def test_wait_ends_correctly_when_a_node_fails_or_lies(package: Path) -> None:

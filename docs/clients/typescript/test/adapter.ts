@@ -36,7 +36,7 @@ const verifier =
     }
   };
 
-/** The objects that a client decodes. Cases with other objects are skipped. */
+/** The objects that a client decodes. */
 const DECODERS: Record<string, (data: Uint8Array) => object> = {
   Operation: (data) => (deserialize(operation, data), {}),
   OutcomeLeaf: (data) => (deserialize(outcomeLeaf, data), {}),
@@ -133,6 +133,6 @@ const HANDLERS: Record<string, Handler> = {
 
 for await (const line of createInterface({ input: process.stdin })) {
   const { id, handler, input } = JSON.parse(line);
-  const run = handler === "object_decoding" && !DECODERS[input.type] ? undefined : HANDLERS[handler];
+  const run = HANDLERS[handler];
   console.log(JSON.stringify(run ? { id, output: await run(input) } : { id, unsupported: true }));
 }
