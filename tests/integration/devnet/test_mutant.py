@@ -10,7 +10,7 @@ from tests.support.devnet import start_devnet
 
 def test_mutant_keeps_half_of_an_aborted_bundle(tmp_path: Path) -> None:
     write = {"name": "set", "arguments": ["kv/half", "1"]}
-    overdraft = {"name": "transfer", "arguments": ["bob", str(2**62)]}
+    overdraft = {"name": "transfer", "arguments": ["gold", "bob", str(2**62)]}
     legs = [
         {"rollup": "alpha", "signer": "alice", "operations": [write]},
         {"rollup": "beta", "signer": "alice", "operations": [overdraft]},

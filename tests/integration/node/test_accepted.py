@@ -17,9 +17,10 @@ from tests.integration.node.test_process import PROGRAM
 from tests.support.node_cluster import NodeCluster
 
 SKIP_LANE_CONFIRMATION = """
-from functools import partial
+from dataclasses import replace
 from sequencer.node import node
-node.ReplicaConfig = partial(node.ReplicaConfig, is_rollback_checked=False)
+ReplicaConfig = node.ReplicaConfig
+node.ReplicaConfig = lambda *args, **options: replace(ReplicaConfig(*args, **options), is_rollback_checked=False)
 """
 """Makes a validator that has never had peers behave like one that has lost them (D3)."""
 
