@@ -214,6 +214,8 @@ class Endpoint(RpcCaller):
             await self._http.aclose()
 
     async def call(self, method: str, parameters: Params, path: str = "") -> Any:
+        if self._http.is_closed:  # Another task may close the endpoint at any time, and httpx would raise RuntimeError.
+            raise UnreachableError(f"{self.url}: the endpoint has been closed", check="connect")
         self._next_id += 1
         request = {"jsonrpc": "2.0", "id": self._next_id, "method": method, "params": parameters}
         try:

@@ -28,7 +28,7 @@ from sequencer.node import gateway
 from sequencer.node.home import change_setting
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.evm import Call, EvmClient, RevertedError, SignedItem
-from sequencer.sdk.transport import Endpoint
+from sequencer.sdk.transport import Endpoint, Params
 from tests.support.anvil import GUARDED_COUNTER, find_anvils
 from tests.support.devnet import start_devnet
 from tests.support.evm import EvmHarness, sign
@@ -203,6 +203,34 @@ async def test_A37_adapter_whose_client_died_fails_every_call_until_it_is_opened
             with pytest.raises((ResponseError, UnreachableError)):
                 await adapter.call(method, arguments)
         assert await adapter.call(api.OPEN, [genesis]) == first
+
+
+@needs_foundry
+@pytest.mark.parametrize("last_method", ["anvil_rollback", "eth_sendRawTransaction", "evm_mine"])
+async def test_A37_anvil_that_dies_between_two_requests_fails_the_block_with_a_client_error(
+    last_method: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    evm, forward = EvmHarness(), Endpoint.call
+    genesis = api.OpenParams(api.make_client_genesis(evm.genesis, evm.genesis.get_rollup_by_name("evm-a")))
+    params = api.ExecuteParams(1, evm.genesis.time_ms // 1_000, (sign(evm.make()).raw,))
+
+    async def call_and_kill(endpoint: Endpoint, method: str, parameters: Params) -> Any:
+        result = await forward(endpoint, method, parameters)
+        if method == last_method:
+            for anvil in find_anvils(psutil.Process()):
+                anvil.kill()
+            await retry(trio.lowlevel.checkpoint, lambda _: not nursery.child_tasks)  # The adapter has cleaned up.
+        return result
+
+    async with trio.open_nursery() as nursery, AnvilAdapter(nursery) as adapter:
+        await adapter.call(api.OPEN, [genesis])
+        built = await adapter.call(api.EXECUTE, [params])
+        with monkeypatch.context() as patch:
+            patch.setattr(Endpoint, "call", call_and_kill)
+            with pytest.raises(UnreachableError):
+                await adapter.call(api.EXECUTE, [params])
+        await adapter.call(api.OPEN, [genesis])
+        assert await adapter.call(api.EXECUTE, [params]) == built
 
 
 @needs_foundry
