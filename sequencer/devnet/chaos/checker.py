@@ -122,17 +122,24 @@ class Checker:
 
         Unlike `Devnet.heal`, this reports a node that has exited by itself or cannot restart as a violation.
         """
+        self.inject(self._devnet.heal)
+        self.wait_for_commits()
+        self.wait_for_nodes()
+
+    def inject(self, action: Callable[[], object]) -> None:
+        """Call `action`, which may restart nodes, unless there has been a violation.
+
+        A node that has exited by itself or cannot restart is recorded as a violation of progress.
+        """
         self._check_processes()
         if self.violations:
             return
         try:
-            self._devnet.heal()
+            action()
         except DevnetError as error:
             if error.reason != "node_failed":
                 raise
             self._fail("progress", str(error))
-        self.wait_for_commits()
-        self.wait_for_nodes()
 
     def wait_for_commits(self, rollups: Collection[str] | None = None) -> None:
         """Wait until bundles sent from now on have committed on the given rollups, by default on all.
@@ -248,6 +255,8 @@ class Checker:
                 status = call(url, "seq_status")
                 if status["alarm"]:
                     self._fail("agreement", f"{node} raised an alarm: {status['alarm']}")
+                if status["observer_reason"]:  # The other validators would conceal this by making progress.
+                    self._fail("progress", f"{node} has stopped signing: {status['observer_reason']}")
                 # A node that has installed a snapshot lacks the blocks before it.
                 first = max(self._heights[node] + 1, status["oldest_height"])
                 if first > status["height"]:

@@ -8,12 +8,13 @@ import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import NamedTuple
 
 from sequencer.devnet.api import Devnet
 from sequencer.devnet.chaos.checker import Checker, ViolationError
 from sequencer.devnet.chaos.invariants import Violation
-from sequencer.devnet.chaos.schedule import FULL_NODES, ROLLUPS, VALIDATORS, Episode, Fault, draw_schedule
+from sequencer.devnet.chaos.schedule import FULL_NODES, ROLLUPS, VALIDATORS, Episode, Fault, Step, draw_schedule
 
 
 class Injection(NamedTuple):
@@ -98,10 +99,16 @@ def _run_episodes(
         start = time.monotonic() - started
         state = f"height {checker.chain.height}, {len(checker.workload.submissions)} bundles"
         on_progress(f"{start:>5.0f} s  {number}/{len(episodes)}  {state}: {'; '.join(map(str, episode.faults))}")
-        for step in (step for fault in episode.faults for step in fault.steps):
-            getattr(devnet, step.verb)(*step.arguments, **({"one_way": True} if step.is_one_way else {}))
+        _run_steps(devnet, checker, [step for fault in episode.faults for step in fault.steps])
         time.sleep(episode.seconds)
         result.injections += [Injection(fault, start, time.monotonic() - started) for fault in episode.faults]
+        _run_steps(devnet, checker, [step for fault in episode.faults for step in fault.undo_steps])
         checker.heal()
         if checker.violations:
             return
+
+
+def _run_steps(devnet: Devnet, checker: Checker, steps: Sequence[Step]) -> None:
+    for step in steps:
+        options = {"one_way": True} if step.is_one_way else {}
+        checker.inject(partial(getattr(devnet, step.verb), *step.arguments, **options))

@@ -1,8 +1,9 @@
 """Draw a schedule of faults as a pure function of a seed.
 
-A schedule is a series of episodes. Each has one fault that stops or separates nodes, and every second one adds a fault
-that degrades a link or a clock. The devnet is healed after each episode. Kinds are drawn without replacement, so every
-kind occurs within the first 13 episodes. A longer schedule begins with the shorter one of the same seed.
+A schedule is a series of episodes. Each has one fault that stops or separates nodes or makes one validator Byzantine,
+and every second one adds a fault that degrades a link or a clock. The devnet is healed after each episode, so at most
+one validator of four is Byzantine at a time. Kinds are drawn without replacement, so every kind occurs within the first
+17 episodes. A longer schedule begins with the shorter one of the same seed.
 """
 
 from __future__ import annotations
@@ -17,6 +18,9 @@ EXECUTORS = ("gamma-0",)
 FULL_NODES = ("full0",)
 ROLLUPS = "alpha,beta,gamma:transfer:executors=1,evm-a:evm,evm-b:evm"
 
+BEHAVIOURS = ("silent_leader", "late_proposer", "selective_finalizer", "withholding_lane")
+"""A validator can return from these. One that has equivocated finds signatures that its vote log lacks, and stops
+signing for good (D3), which would leave no tolerance for the later faults."""
 DISRUPTIONS = (
     "kill",
     "kill_quorum",
@@ -31,6 +35,7 @@ DISRUPTIONS = (
     "partition_halves",
     "partition_one_way",
     "disk_errors",
+    *BEHAVIOURS,
 )
 DEGRADATIONS = ("delay", "loss", "bandwidth", "clock_ahead", "clock_behind")
 WARM_UP_SECONDS = 3.0
@@ -57,6 +62,8 @@ class Fault:
 
     kind: str
     steps: tuple[Step, ...]
+    undo_steps: tuple[Step, ...] = ()
+    """The calls that end a fault that `Devnet.heal` does not know about."""
 
     def __str__(self) -> str:
         return "; ".join(map(str, self.steps))
@@ -80,7 +87,7 @@ def draw_schedule(seed: int, seconds: float) -> list[Episode]:
     while start + (duration := round(generator.uniform(*FAULT_SECONDS), 1)) <= seconds:
         # The degradation comes first, because the disruption may stop its node.
         kinds = [next(disruptions)] if len(episodes) % 2 else [next(degradations), next(disruptions)]
-        episodes.append(Episode(start, duration, tuple(Fault(kind, _draw_steps(generator, kind)) for kind in kinds)))
+        episodes.append(Episode(start, duration, tuple(_draw_fault(generator, kind) for kind in kinds)))
         start = round(start + duration + generator.uniform(*REST_SECONDS), 1)
     return episodes
 
@@ -89,9 +96,11 @@ def _draw_kinds(generator: random.Random, kinds: Sequence[str]) -> Iterator[str]
     return itertools.chain.from_iterable(generator.sample(kinds, len(kinds)) for _ in itertools.count())
 
 
-def _draw_steps(generator: random.Random, kind: str) -> tuple[Step, ...]:
+def _draw_fault(generator: random.Random, kind: str) -> Fault:
     order = tuple(generator.sample(VALIDATORS, len(VALIDATORS)))
     victim, skew = order[0], generator.choice((2, 30, 3_600))
+    if kind in BEHAVIOURS:
+        return Fault(kind, _restart_with(victim, (kind,)), _restart_with(victim, ()))
     steps = {
         "kill": [Step("kill", (victim,))],
         "kill_quorum": [Step("kill", (node,)) for node in order[:2]],
@@ -112,4 +121,8 @@ def _draw_steps(generator: random.Random, kind: str) -> tuple[Step, ...]:
         "clock_ahead": [Step("clock_skew", (victim, skew))],
         "clock_behind": [Step("clock_skew", (victim, -skew))],
     }
-    return tuple(steps[kind])
+    return Fault(kind, tuple(steps[kind]))
+
+
+def _restart_with(node: str, behaviours: tuple[str, ...]) -> tuple[Step, ...]:
+    return Step("change_setting", (node, "devnet.behaviours", behaviours)), Step("restart", (node,))
