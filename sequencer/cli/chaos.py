@@ -37,7 +37,7 @@ def chaos(
 
     seed = secrets.randbelow(10**6) if seed is None else seed
     print_diagnostic(f"Starting a devnet for the faults of seed {seed}.")
-    # The devnet has its own session, so it would outlive this process unless SIGTERM unwinds the stack like Ctrl-C.
+    # SIGTERM unwinds the stack like Ctrl-C, so that the devnet's directory is removed.
     previous = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         result = run_chaos(seed, minutes, print_diagnostic)

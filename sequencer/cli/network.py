@@ -8,6 +8,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
@@ -39,6 +40,7 @@ DEFAULT_VALIDATORS = 4
 MAX_START_ATTEMPTS = 3
 RESTART_COMMAND = (sys.executable, "-c", f"from {__name__} import run_restarted_child; run_restarted_child()")
 """Runs a devnet's node in a new interpreter. It is not a subcommand, so `sequencer node` has no fault controls."""
+StopWhenStdinCloses = Annotated[bool, Option("--stop-when-stdin-closes", help="Exit when standard input closes.")]
 
 
 def devnet(
@@ -67,6 +69,7 @@ def devnet(
         Option(metavar="NAME=BEHAVIOUR", help="Make a validator or an executor Byzantine. Repeatable."),
     ] = None,
     mutant: Annotated[str | None, Option(metavar="NAME", help="Give every node a known bug, to test checkers.")] = None,
+    stop_when_stdin_closes: StopWhenStdinCloses = False,
     as_json: JsonFlag = False,
 ) -> None:
     """Start a local network with funded accounts.
@@ -130,7 +133,7 @@ def devnet(
                 supervisor = Supervisor(
                     directory, homes, children, reporter, ready_file, started_at, is_resumed, RESTART_COMMAND
                 )
-                trio.run(run_until_signal, supervisor.run, supervisor.kill, stop)
+                trio.run(run_until_signal, partial(supervisor.run, stop_when_stdin_closes), supervisor.kill, stop)
 
         start_with_retries(start, directory, port)
 
@@ -170,9 +173,7 @@ def _run_child(home: Path) -> int:
 def node(
     home: NodeHome,
     passphrase_file: PassphraseFile = None,
-    stop_when_stdin_closes: Annotated[
-        bool, Option("--stop-when-stdin-closes", help="Exit when standard input closes.")
-    ] = False,
+    stop_when_stdin_closes: StopWhenStdinCloses = False,
     as_json: JsonFlag = False,
 ) -> None:
     """Run a validator, full node or executor.

@@ -14,16 +14,17 @@ import json
 import signal
 import subprocess
 import sys
-import tempfile
 import time
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, Self
 
 from sequencer.devnet.errors import DevnetError
 from sequencer.devnet.ready import read_published
+from sequencer.devnet.temporary import temporary_directory
 
 MAX_READY_SECONDS = 60.0
 MAX_CONTROL_SECONDS = 130.0
@@ -69,7 +70,7 @@ class Devnet:
         for name, behaviour in self.byzantine.items():
             self._arguments += ["--misbehave", f"{name}={behaviour}"]
         self._arguments += options
-        self._temporary: tempfile.TemporaryDirectory[str] | None = None
+        self._resources = ExitStack()
         self._is_attached = False
         self._devnet: subprocess.Popen[bytes] | None = None
         self._unsupervised: dict[str, subprocess.Popen[bytes]] = {}
@@ -327,10 +328,8 @@ class Devnet:
         return f"{name} does not respond: {' | '.join(lines)}"
 
     def _start_unsupervised(self, name: str, prefix: Sequence[str] = ()) -> subprocess.Popen[bytes]:
-        log = self.get_output_path(name).open("ab")
         command = [*prefix, sys.executable, "-m", "sequencer", "node", "--home", str(self.get_home(name))]
-        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
-        log.close()
+        process = self._spawn(command, self.get_output_path(name))
         self._unsupervised[name] = process
         return process
 
@@ -350,20 +349,24 @@ class Devnet:
         change_setting(self.get_home(name), setting, json.dumps(value))
 
     def _start(self) -> None:
-        self._temporary = tempfile.TemporaryDirectory(prefix="sequencer-devnet-")
-        self.directory = Path(self._temporary.name)
+        self.directory = self._resources.enter_context(temporary_directory())
         ready_file = self.directory / "ready.json"
-        log = (self.directory / "devnet.log").open("wb")
         command = [sys.executable, "-m", "sequencer", "devnet", "--port", "0"]
         command += ["--home", str(self.directory / "home"), "--ready-file", str(ready_file), *self._arguments]
-        self._devnet = subprocess.Popen(
-            command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
-        )
-        log.close()
+        self._devnet = self._spawn(command, self.directory / "devnet.log")
         wait_until(lambda: ready_file.exists() or self._has_exited(), MAX_READY_SECONDS, "the devnet to start")
         if not ready_file.exists():
             raise RuntimeError(f"the devnet did not start:\n{(self.directory / 'devnet.log').read_text()[-2000:]}")
         self.ready = json.loads(ready_file.read_text())
+
+    def _spawn(self, command: Sequence[str], log_path: Path) -> subprocess.Popen[bytes]:
+        """Start a child that stops when this process exits, even by SIGKILL, because its stdin pipe then closes."""
+        command = [*command, "--stop-when-stdin-closes"]
+        with log_path.open("ab") as log:
+            process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log, start_new_session=True)
+        assert process.stdin is not None
+        self._resources.enter_context(process.stdin)
+        return process
 
     def _has_exited(self) -> bool:
         return self._devnet is not None and self._devnet.poll() is not None
@@ -372,8 +375,7 @@ class Devnet:
         for process in self._unsupervised.values():
             _terminate(process)
         status = 0 if self._devnet is None else _terminate(self._devnet)
-        if self._temporary is not None:
-            self._temporary.cleanup()
+        self._resources.close()
         return status
 
 

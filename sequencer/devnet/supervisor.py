@@ -29,6 +29,7 @@ from sequencer.devnet.faults.methods import invoke
 from sequencer.devnet.process import NodeProcess, spawn_node, stop_nodes, wait_until_listening, wait_until_ready
 from sequencer.errors import SequencerError
 from sequencer.node.home import Home
+from sequencer.node.process import stop_on_closed_stdin
 from sequencer.rpc.jsonrpc import Invoke
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError
@@ -99,8 +100,12 @@ class Supervisor:
     _height: int = 0
     """Height of the last reported block."""
 
-    async def run(self) -> None:
-        """Run until cancelled, then stop every node. Raise `DevnetError` if the network fails to start."""
+    async def run(self, is_stdin_watched: bool = False) -> None:
+        """Run until cancelled or, with `is_stdin_watched`, until standard input closes. Then stop every node.
+
+        Raises:
+            DevnetError: The network failed to start.
+        """
         try:
             byzantine = [home.config.name for home in self.homes if home.config.devnet.behaviours]
             height = await wait_until_ready(self.children, byzantine=byzantine)
@@ -117,6 +122,8 @@ class Supervisor:
                 for home, child in zip(self.homes, self.children, strict=True):
                     nursery.start_soon(self._watch, home, child)
                 nursery.start_soon(self._follow)
+                if is_stdin_watched:
+                    nursery.start_soon(stop_on_closed_stdin, nursery.cancel_scope, lambda _: None)
         finally:
             with trio.CancelScope(shield=True):
                 await self._stop()

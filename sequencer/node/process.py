@@ -78,7 +78,7 @@ async def _run(
         async with trio.open_nursery() as nursery:
             await signals.start(_stop_on_signal, nursery.cancel_scope)
             if on_input is not None:
-                nursery.start_soon(_stop_on_closed_stdin, nursery.cancel_scope, on_input)
+                nursery.start_soon(stop_on_closed_stdin, nursery.cancel_scope, on_input)
             addresses = await nursery.start(run)
             gc.freeze()
             signals.start_soon(collect_garbage)
@@ -107,7 +107,7 @@ async def _stop_on_signal(scope: trio.CancelScope, task_status: trio.TaskStatus 
         os._exit(1)
 
 
-async def _stop_on_closed_stdin(scope: trio.CancelScope, on_input: Callable[[bytes], None]) -> None:
+async def stop_on_closed_stdin(scope: trio.CancelScope, on_input: Callable[[bytes], None]) -> None:
     """Cancel `scope` at the end of standard input, which indicates that the parent process has exited."""
     async with trio.lowlevel.FdStream(os.dup(sys.stdin.fileno())) as stdin:
         while data := await stdin.receive_some():

@@ -6,8 +6,11 @@ port, so a restarted node never runs without its faults. Each later line is ackn
 
 from __future__ import annotations
 
+import ctypes
 import errno
 import os
+import signal
+import sys
 import time
 from contextlib import suppress
 from dataclasses import replace
@@ -21,12 +24,16 @@ from sequencer.node.node import make_libp2p_network
 from sequencer.store.disk import sync_data
 
 STDIN, STDOUT = 0, 1
+PR_SET_PDEATHSIG = 1
 
 
 class FaultInjector:
     """Provides the network, disk and clock of a devnet's node. Construction blocks until the first settings arrive."""
 
     def __init__(self) -> None:
+        if sys.platform == "linux":
+            # A paused node cannot see its stdin close, so the kernel must continue it when the supervisor dies.
+            ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGCONT))
         with open(STDIN, "rb", buffering=0, closefd=False) as stdin:
             self._interface = Interface(msgspec.json.decode(stdin.readline() or b"{}", type=NodeFaults))
         self._partial_line = b""

@@ -7,8 +7,12 @@ import signal
 import socket
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 
+import psutil
+
+from sequencer.devnet.api import wait_until
 from tests.support.devnet import start_devnet
 
 SMALL = ("--validators", "2")
@@ -22,10 +26,37 @@ def test_sigterm_exits_0_and_stops_every_node(tmp_path: Path) -> None:
         assert devnet.read_errors() == ""
 
 
-def test_killed_parent_leaves_no_orphan(tmp_path: Path) -> None:
+def test_killed_parent_leaves_no_orphan_even_if_a_node_is_paused(tmp_path: Path) -> None:
     with start_devnet(tmp_path, *SMALL) as devnet:
+        if sys.platform == "linux":  # Other systems have no signal for the death of a parent.
+            devnet.nodes[1].suspend()
+            wait_until(lambda: devnet.nodes[1].status() == psutil.STATUS_STOPPED, 60, "the node to pause")
         devnet.stop(signal.SIGKILL)
         assert devnet.wait_for_orphans() == []
+
+
+def test_devnet_stops_when_the_script_that_started_it_is_killed(tmp_path: Path) -> None:
+    script = "from sequencer.devnet import Devnet\nwith Devnet(1, 'alpha'):\n print(flush=True)\n input()"
+    command, environment = [sys.executable, "-c", script], {**os.environ, "TMPDIR": str(tmp_path)}
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment) as parent:
+        assert parent.stdout is not None
+        parent.stdout.readline()
+        children = psutil.Process(parent.pid).children(recursive=True)
+        parent.kill()
+
+    def list_running() -> list[psutil.Process]:
+        running = []
+        for child in children:
+            with suppress(psutil.NoSuchProcess):
+                running += [child] * (child.status() != psutil.STATUS_ZOMBIE)
+        return running
+
+    try:
+        assert len(children) == 2  # The supervisor and the validator.
+        wait_until(lambda: not list_running(), 30, "the devnet to stop")
+    finally:
+        for child in list_running():
+            child.kill()
 
 
 def test_killed_validator_is_reported_with_the_loss_of_quorum(tmp_path: Path) -> None:
