@@ -11,10 +11,11 @@ The checker verifies five invariants on all honest nodes:
 - Durability: every bundle that an honest validator accepted is decided, although it is never sent again.
 - Atomicity: a bundle takes effect on all of its rollups if it commits, and otherwise on none.
 - Conservation: the supplies of all assets, of the fee token and of each EVM rollup's ether are constant.
-- Progress: no node exits by itself, and after healing, every node catches up and new bundles commit on all rollups.
+- Progress: no node exits or stops signing, and after healing, all catch up and new bundles commit on all rollups.
 
-Every block is compared, whereas the state is sampled about once a second and read from every node at the end. Data
-rollups, anvil rollups and plug-ins without the built-in operations get no load, so only agreement covers them.
+Every block is compared, whereas the state is sampled about once a second and read from every node at the end. On an
+anvil rollup, conservation covers only the checker's own accounts. A data rollup gets load but has no state to check. A
+plug-in gets load only if it has the built-in `set` operation, and otherwise only agreement covers it.
 """
 
 from __future__ import annotations
@@ -29,6 +30,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Self
 
 from sequencer.devnet.api import Devnet
+from sequencer.devnet.chaos.client_state import ClientStateReader
 from sequencer.devnet.chaos.invariants import (
     Chain,
     Invariant,
@@ -90,6 +92,9 @@ class Checker:
         self._heights = dict.fromkeys(self._urls, self.chain.height)
         self._totals: dict[str, int] = {}
         self._burned_wei = {rollup.name: [0] for rollup in self.workload.evm_rollups}
+        self._clients = {
+            rollup.name: ClientStateReader(self.workload.evm_senders) for rollup in self.workload.client_rollups
+        }
         self._lock, self._sample_lock = threading.Lock(), threading.Lock()
         self._reported: set[str] = set()
         self._draining, self._stopped = threading.Event(), threading.Event()
@@ -307,7 +312,23 @@ class Checker:
                 sample.rollups[rollup.name] = self._read_state(executors.get(rollup.name, node), rollup.name, height)
             except CallError:
                 sample.is_complete = False
+        for name in self._clients:
+            try:
+                sample.client_rollups[name], sample.client_wei[name] = self._read_client(
+                    executors.get(name, node), name, height
+                )
+            except CallError:
+                sample.is_complete = False
         return sample
+
+    def _read_client(self, executor: str, rollup: str, height: int) -> tuple[State, int]:
+        """Read an anvil rollup at a block that includes every bundle that had committed at `height` (A39)."""
+        if call(self._urls[executor], "seq_status")["height"] < height:
+            raise CallError(f"{executor} has not reached height {height}")
+        url = f"{self._urls[executor]}/evm/{rollup}"
+        number = int(call(url, "eth_blockNumber"), 16)
+        # The recipients are listed after the block is chosen, so that none who was paid in it is missing.
+        return self._clients[rollup].read(url, number, list(self.workload.client_recipients))
 
     def _read_state(self, node: str, rollup: str, height: int) -> State:
         page = call(self._urls[node], "dev_getEntries", rollup=rollup, height=height)

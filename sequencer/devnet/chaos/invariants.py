@@ -83,6 +83,10 @@ class Sample:
     """The base fees that each EVM rollup has burned so far."""
     is_complete: bool = True
     """False if an external rollup is missing because its executor did not respond."""
+    client_rollups: dict[str, State] = field(default_factory=dict)
+    """The markers on each anvil rollup. Its state cannot be read by height, so they may be from a later block."""
+    client_wei: dict[str, int] = field(default_factory=dict)
+    """The balances of the checker's accounts on each anvil rollup, plus the fees that they have paid."""
 
 
 def check_atomicity(
@@ -92,12 +96,15 @@ def check_atomicity(
 
     `decisions` must cover the blocks up to the sample's height.
     """
-    states = sample.rollups | sample.evm_rollups
+    states = sample.rollups | sample.evm_rollups | sample.client_rollups
     for marker in markers:
         sampled = [rollup for rollup in marker.rollups if rollup in states]
         present = [rollup for rollup in sampled if marker.key in states[rollup]]
         decision = decisions.get(marker.bundle_id)
-        is_committed = decision is not None and decision.is_committed and decision.height <= sample.height
+        is_decided = decision is not None and decision.height <= sample.height
+        if not is_decided and not sample.client_rollups.keys().isdisjoint(sampled):
+            continue  # It may have committed since. A later sample checks it.
+        is_committed = is_decided and decisions[marker.bundle_id].is_committed
         if is_committed and marker.must_abort:
             yield Violation("atomicity", sample.height, f"bundle {marker.bundle_id} committed although a leg fails")
         elif present != (sampled if is_committed else []):
@@ -113,6 +120,7 @@ def check_conservation(sample: Sample, expected: dict[str, int]) -> Iterator[Vio
         # An account is stored as a nonce of 8 bytes, a balance of 32 bytes and a code hash (A33).
         balances = (bytes.fromhex(value[2:])[8:40] for key, value in state.items() if key.startswith("a/"))
         totals[f"wei on {rollup}"] = sum(map(int.from_bytes, balances)) + sample.burned_wei[rollup]
+    totals |= {f"wei on {rollup}": wei for rollup, wei in sample.client_wei.items()}
     if sample.is_complete:
         totals |= sum_assets(sample)
     for name, total in totals.items():

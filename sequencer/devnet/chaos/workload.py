@@ -1,8 +1,8 @@
 """Sign and submit the bundles that the checker verifies.
 
-The workload covers built-in, external and embedded EVM rollups, and one bundle in four is designed to abort. It spends
-from the devnet's `load` accounts and from the Ethereum accounts 1 to 8. Each sequence of an account has at most one
-undecided bundle, so a lost bundle cannot hide behind another, and a stalled chain bounds the backlog.
+The workload covers built-in, external, data, EVM and anvil rollups, and one bundle in four is designed to abort. It
+spends from the devnet's `load` accounts and from the Ethereum accounts 1 to 8. Each sequence of an account has at most
+one undecided bundle, so a lost bundle cannot hide behind another, and a stalled chain bounds the backlog.
 """
 
 from __future__ import annotations
@@ -13,13 +13,13 @@ import time
 from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from functools import partial
 from itertools import cycle
 from pathlib import Path
 from typing import Any
 
 from sequencer.api.encoding import to_hex
 from sequencer.devnet.accounts import LOAD_ASSET
+from sequencer.devnet.chaos.client_state import MARKERS_PER_RECIPIENT, make_marker_key
 from sequencer.devnet.chaos.invariants import Decision, Marker
 from sequencer.devnet.chaos.rpc import CallError, call
 from sequencer.devnet.evm_genesis import FAUCET_INDEX, derive_key
@@ -30,11 +30,12 @@ from sequencer.ethereum.transaction import ADDRESS_BYTES, Transaction, get_addre
 from sequencer.execution.vm.evm.mailbox import MAILBOX_ADDRESS
 from sequencer.keys import read_key
 from sequencer.plugins import find_standard_operations
-from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
-from sequencer.sdk.evm import bind_and_sign
-from sequencer.types.bundle import Equals
-from sequencer.types.evm_bundle import encode_evm_item
-from sequencer.types.genesis import EVM_VM, Genesis, Rollup, RollupKind
+from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, Account, BundleBuilder, operation, sign_bundle
+from sequencer.sdk.evm import SignedItem, bind_and_sign
+from sequencer.types.bundle import Bundle, Equals
+from sequencer.types.client_bundle import check_client_transactions, make_client_legs
+from sequencer.types.evm_bundle import EvmBundle, encode_evm_item
+from sequencer.types.genesis import ANVIL_VM, DATA_VM, EVM_VM, Genesis, Rollup, RollupKind
 
 MAX_LEGS = 3
 ABORT_PERIOD = 4
@@ -42,6 +43,7 @@ VALID_HEIGHTS = 100_000
 NO_EXPIRY = 2**40
 EVM_GAS = 60_000
 RESEND_SECONDS = 2.0
+CLIENT_START_SECONDS = 30.0
 
 
 @dataclass(slots=True)
@@ -52,7 +54,7 @@ class Submission:
     """The rollups that the bundle touches, such as "alpha+beta"."""
     marker: Marker
     item: bytes
-    release: Callable[[], None]
+    release: Callable[[Decision], None]
     """Makes the payer's next sequence number available."""
     sent_at: float = 0.0
     resend_at: float = 0.0
@@ -73,14 +75,21 @@ class Workload:
         self._operations = {rollup.name: find_standard_operations(rollup) for rollup in self.genesis.rollups}
         self.native_rollups = [rollup for rollup in self.genesis.rollups if "set" in self._operations[rollup.name]]
         self.evm_rollups = [rollup for rollup in self.genesis.rollups if rollup.vm == EVM_VM]
+        self.client_rollups = [rollup for rollup in self.genesis.rollups if rollup.vm == ANVIL_VM]
+        self.client_recipients: list[str] = []
+        self._marker_bits = cycle(range(MARKERS_PER_RECIPIENT))
         embedded = [rollup for rollup in self.native_rollups if rollup.kind is RollupKind.EMBEDDED]
         groups = [
             *_split(embedded),
             *([*embedded[:1], rollup] for rollup in self.native_rollups if rollup not in embedded),
+            *([rollup, *embedded[:1]] for rollup in self.genesis.rollups if rollup.vm == DATA_VM),
             *_split(self.evm_rollups),
+            *_split(self.client_rollups),
         ]
         if not groups:
-            raise LocalError("rollups: the checker needs a rollup with the VM key_value, transfer, amm or evm")
+            raise LocalError(
+                "rollups: the checker needs a rollup with the VM key_value, transfer, amm, data, evm or anvil"
+            )
         self.groups = {"+".join(rollup.name for rollup in group): group for group in groups}
         self._turns = cycle([(group, turn) for turn in range(ABORT_PERIOD) for group in self.groups])
         self._height = call(url, "seq_status")["height"]
@@ -91,13 +100,13 @@ class Workload:
                 sequences = call(url, "seq_getAccount", address=entry["address"])["pending_sequences"]
                 self._channels += [(payer, channel, int(sequence)) for channel, sequence in enumerate(sequences)]
         self._evm_keys = deque(derive_key(index) for index in range(1, FAUCET_INDEX))
-        self._nonces = {
-            (key, rollup.name): int(
-                call(f"{url}/evm/{rollup.name}", "eth_getTransactionCount", to_hex(get_address(key)), "pending"), 16
-            )
-            for key in self._evm_keys
-            for rollup in self.evm_rollups
-        }
+        self.evm_senders = [to_hex(get_address(key)) for key in self._evm_keys]
+        self._nonces: dict[tuple[bytes, int | None], int] = {}
+        executors = {node["rollup"]: node["rpc"] for node in ready["executors"]}
+        for rollup in (*self.evm_rollups, *self.client_rollups):
+            endpoint = f"{executors.get(rollup.name, url)}/evm/{rollup.name}"
+            for key, address in zip(self._evm_keys, self.evm_senders, strict=True):
+                self._nonces[key, rollup.chain_id] = _read_nonce(endpoint, address)
 
     @property
     def pending(self) -> list[Submission]:
@@ -109,10 +118,10 @@ class Workload:
         """Sign and submit one bundle, unless all payers are busy. Raise `CallError` if the submission fails."""
         with self._lock:
             group, turn = next(self._turns)
-            is_evm = self.groups[group][0].vm == EVM_VM
-            if not (self._evm_keys if is_evm else self._channels):
+            vm = self.groups[group][0].vm
+            if (vm != EVM_VM and not self._channels) or (vm in (EVM_VM, ANVIL_VM) and not self._evm_keys):
                 return
-            submission = (self._sign_evm if is_evm else self._sign_native)(group, turn)
+            submission = {EVM_VM: self._sign_evm, ANVIL_VM: self._sign_client}.get(vm, self._sign_native)(group, turn)
             submission.sent_at = time.monotonic()
             submission.resend_at = submission.sent_at + RESEND_SECONDS
             self.submissions.append(submission)
@@ -132,7 +141,7 @@ class Workload:
             for bundle_id in [bundle_id for bundle_id in self._pending if bundle_id in decisions]:
                 submission = self._pending.pop(bundle_id)
                 submission.decided_at, submission.decision = time.monotonic(), decisions[bundle_id]
-                submission.release()
+                submission.release(submission.decision)
 
     def _sign_native(self, group: str, turn: int) -> Submission:
         rollups, must_abort = self.groups[group], turn == ABORT_PERIOD - 1
@@ -146,47 +155,105 @@ class Workload:
             legs[ledgers[0].name].append(operation("burn", LOAD_ASSET, 3))
             legs[ledgers[-1].name].append(operation("mint", LOAD_ASSET, payer.address, 3))
         builder = BundleBuilder(self.genesis)
-        for name, operations in legs.items():
-            # The last leg fails, so that the earlier ones have effects to undo.
-            builder.add_leg(
-                name, payer, operations, [Equals(key, 7)] if must_abort and name == rollups[-1].name else []
-            )
+        must_abort = must_abort and rollups[-1].vm != DATA_VM  # A data leg has no state that a condition could read.
+        for rollup in rollups:
+            if rollup.vm == DATA_VM:
+                builder.add_data(rollup.name, payer, [key.encode()])
+            else:
+                # The last leg fails, so that the earlier ones have effects to undo.
+                conditions = [Equals(key, 7)] if must_abort and rollup is rollups[-1] else []
+                builder.add_leg(rollup.name, payer, legs[rollup.name], conditions)
         bundle = builder.build(payer, sequence, self._height, channel=channel, valid_until=self._height + VALID_HEIGHTS)
         item = sign_bundle(bundle, [payer]).item_bytes
-        release = partial(self._channels.append, (payer, channel, sequence + 1))
-        return Submission(group, Marker(to_hex(bundle.id), key, tuple(legs), must_abort), item, release)
+        marker = Marker(to_hex(bundle.id), key, tuple(legs), must_abort)
+        return Submission(group, marker, item, lambda _: self._channels.append((payer, channel, sequence + 1)))
 
     def _sign_evm(self, group: str, turn: int) -> Submission:
         """Pay 1 wei to a new address on each rollup. The marker is the account that the payment creates."""
         rollups, must_abort = self.groups[group], turn == ABORT_PERIOD - 1
         key, recipient = self._evm_keys.popleft(), secrets.token_bytes(ADDRESS_BYTES)
+        signed = self._sign_payments(key, rollups, recipient, 1, must_abort)
+        item = encode_evm_item([leg.raw for leg in signed.transactions], NO_EXPIRY)
+        names = tuple(rollup.name for rollup in rollups)
+        marker = Marker(to_hex(signed.id), make_account_key(recipient), names, must_abort)
+        return Submission(group, marker, item, lambda _: self._release_key(key, signed))
+
+    def _sign_client(self, group: str, turn: int) -> Submission:
+        """Pay on each anvil rollup as `client_state` describes.
+
+        A `load` account pays for the envelope (A36), because a gateway does not say whether a validator accepted it.
+        """
+        rollups, must_abort = self.groups[group], turn == ABORT_PERIOD - 1
+        if (bit := next(self._marker_bits)) == 0:
+            self.client_recipients.append(to_hex(secrets.token_bytes(ADDRESS_BYTES)))
+        key, recipient = self._evm_keys.popleft(), self.client_recipients[-1]
+        signed = self._sign_payments(key, rollups, bytes.fromhex(recipient[2:]), 1 << bit, must_abort)
+        raws = [leg.raw for leg in signed.transactions]
+        transactions = check_client_transactions(raws, NO_EXPIRY, self.genesis.item_rules)
+        assert isinstance(transactions, EvmBundle), transactions
+        payer, channel, sequence = self._channels.popleft()
+        envelope = Bundle(
+            chain_id=self.genesis.chain_id,
+            payer=payer.address,
+            channel=channel,
+            sequence=sequence,
+            valid_from=self._height,
+            valid_until=self._height + VALID_HEIGHTS,
+            decide_within=max(DEFAULT_DECIDE_WITHIN, self.genesis.item_rules.min_decide_within),
+            deps=(),
+            legs=make_client_legs(transactions, payer.address),
+        )
+
+        def release(decision: Decision) -> None:
+            self._channels.append((payer, channel, sequence + 1))
+            self._release_key(key, signed if decision.is_committed else None)  # An abort leaves no block (A38).
+
+        names = tuple(rollup.name for rollup in rollups)
+        marker = Marker(to_hex(envelope.id), make_marker_key(recipient, bit), names, must_abort)
+        return Submission(group, marker, sign_bundle(envelope, [payer]).item_bytes, release)
+
+    def _sign_payments(
+        self, key: bytes, rollups: list[Rollup], recipient: bytes, wei: int, must_abort: bool
+    ) -> SignedItem:
         payments = [(rollup, recipient) for rollup in rollups]
         if must_abort:
             payments.append((rollups[-1], MAILBOX_ADDRESS))  # The mailbox rejects payments.
-        legs = []
+        legs: list[Transaction] = []
         for rollup, to in payments:
-            nonce = self._nonces[key, rollup.name]
-            self._nonces[key, rollup.name] += 1
             legs.append(
                 Transaction(
                     chain_id=rollup.chain_id,
                     sender=get_address(key),
-                    nonce=nonce,
+                    nonce=self._nonces[key, rollup.chain_id] + sum(leg.chain_id == rollup.chain_id for leg in legs),
                     max_fee_per_gas=BASE_FEE,
                     gas=EVM_GAS,
                     to=to,
-                    value=1,
+                    value=wei,
                 )
             )
-        signed = bind_and_sign(self.genesis.chain_id, legs, [key] * len(legs), NO_EXPIRY)
-        item = encode_evm_item([leg.raw for leg in signed.transactions], NO_EXPIRY)
-        names = tuple(rollup.name for rollup in rollups)
-        marker = Marker(to_hex(signed.id), make_account_key(recipient), names, must_abort)
-        return Submission(group, marker, item, partial(self._evm_keys.append, key))
+        return bind_and_sign(self.genesis.chain_id, legs, [key] * len(legs), NO_EXPIRY)
+
+    def _release_key(self, key: bytes, included: SignedItem | None) -> None:
+        """Make an Ethereum key available again, after the nonces that `included` consumed."""
+        for leg in included.transactions if included else ():
+            self._nonces[key, leg.chain_id] += 1
+        self._evm_keys.append(key)
 
 
 def _split(rollups: list[Rollup]) -> list[list[Rollup]]:
     return [rollups[start : start + MAX_LEGS] for start in range(0, len(rollups), MAX_LEGS)]
+
+
+def _read_nonce(url: str, address: str) -> int:
+    """Retry for a while, because an executor's client may still be starting."""
+    deadline = time.monotonic() + CLIENT_START_SECONDS
+    while True:
+        try:
+            return int(call(url, "eth_getTransactionCount", address, "pending"), 16)
+        except CallError:
+            if time.monotonic() > deadline:
+                raise
+        time.sleep(RESEND_SECONDS)
 
 
 def _submit(submission: Submission, validator: str, url: str) -> None:

@@ -12,10 +12,11 @@ import pytest
 from sequencer.cli.main import main
 from sequencer.devnet import Devnet
 from sequencer.devnet.api import wait_until
-from sequencer.devnet.chaos import runner, workload
+from sequencer.devnet.chaos import client_state, runner, workload
 from sequencer.devnet.chaos.checker import Checker, ViolationError
 from sequencer.devnet.chaos.rpc import call
 from sequencer.devnet.chaos.schedule import Episode, draw_schedule
+from tests.support.tools import TOOL_PATH, needs_foundry
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 SEED, MINUTES = 1, 0.15
@@ -76,6 +77,32 @@ def test_checker_fails_when_an_accepted_bundle_is_lost_the_chain_stalls_or_a_nod
         with pytest.raises(ViolationError, match="exited by itself"), Checker(devnet):  # noqa: PT012
             os.kill(devnet.get_pid("val0"), signal.SIGKILL)
             wait_until(lambda: devnet.states["val0"] == "dead", 60, "val0 to exit")
+
+
+@needs_foundry
+def test_checker_covers_anvil_and_data_rollups_and_notices_a_lost_leg(monkeypatch: pytest.MonkeyPatch) -> None:
+    def hide_payments_on_b(url: str, method: str, *positional: object) -> object:
+        is_hidden = url.endswith("/b") and method == "eth_getBalance"
+        return (
+            "0x0"
+            if is_hidden and positional[0] in checker.workload.client_recipients
+            else call(url, method, *positional)
+        )
+
+    def has_outcome(group: str, reason: str) -> bool:
+        decisions = (each.decision for each in checker.workload.submissions if each.group == group)
+        return any(each and (reason in each.reason if reason else each.is_committed) for each in decisions)
+
+    monkeypatch.setenv("PATH", TOOL_PATH)
+    with Devnet(validators=1, rollups="alpha,feed:data,a:anvil:executors=1,b:anvil:executors=1") as devnet:
+        with Checker(devnet) as checker:
+            wait_until(lambda: has_outcome("a+b", "NO:b:REVERTED") and has_outcome("feed+alpha", ""), 60, "outcomes")
+            devnet.kill("b-0")
+        monkeypatch.setattr(client_state, "call", hide_payments_on_b)
+        checker = Checker(devnet)
+        with pytest.raises(ViolationError, match=r"committed, but took effect on \['a'\] of") as raised, checker:
+            wait_until(lambda: any(each.invariant == "atomicity" for each in checker.violations), 60, "a violation")
+        assert "the supply of wei on b changed" in str(raised.value)
 
 
 def test_checker_fails_with_two_byzantine_validators_of_four() -> None:

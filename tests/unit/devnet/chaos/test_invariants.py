@@ -135,3 +135,13 @@ def test_invariants_load_no_node_code() -> None:
     modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     loaded = {name for name in modules if name.startswith(("sequencer", "p2p")) and ".chaos" not in name}
     assert loaded == {"sequencer", "sequencer.devnet"}
+
+
+def test_marker_on_an_anvil_rollup_is_checked_only_once_its_bundle_is_decided() -> None:
+    sample = Sample(8, {}, {}, client_rollups={"a": {"key": "1"}, "b": {}})
+    markers = [Marker("0x01", "key", ("a", "b"))]
+    assert not list(check_atomicity(sample, markers, {}))
+    assert not list(check_atomicity(sample, markers, {"0x01": Decision(9, True)}))
+    for is_committed in (True, False):
+        (violation,) = check_atomicity(sample, markers, {"0x01": Decision(8, is_committed)})
+        assert "took effect on ['a'] of ['a', 'b']" in violation.detail
