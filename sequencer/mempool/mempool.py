@@ -65,6 +65,7 @@ INITIAL_GOSSIP_LIMIT = 4 * INITIAL_LIMIT
 MAX_FINALIZATION_TIMES = 1_024
 _OVERLOADED = Rejection(Reason.QUEUE_FULL, "item", "the node has a backlog; wait, then resend from this item onwards")
 _NO_CONSUMERS: Mapping[Nonce, Digest] = {}
+_NO_GAS: Mapping[Digest, int] = {}
 AddToLane: TypeAlias = Callable[[Digest, bytes, Instant], bool]
 """Queues (item id, item bytes, now) for the next batch and returns False if the lane is full."""
 
@@ -297,6 +298,7 @@ class Mempool:
         now: Instant,
         consumers: Mapping[Nonce, Digest] = _NO_CONSUMERS,
         over_capacity: Container[Digest] = (),
+        gas_used: Mapping[Digest, int] = _NO_GAS,
     ) -> None:
         """Drop consumed, expired and old transactions after a block, and requeue those that were ordered too early.
 
@@ -307,12 +309,16 @@ class Mempool:
             now: The current time.
             consumers: The bundle that consumed each (channel, sequence number) in the block.
             over_capacity: Bundles rejected by a rollup's pending limit. They are dropped and may be resubmitted.
+            gas_used: The gas that each bundle of Ethereum transactions used in the block.
         """
         self._executed_ms = now.mono_ms
         keys = dict.fromkeys(key for key in touched if key in self._channels)
         passed = (entry for key in keys for entry in self._queues.advance(key, self._accounts.get_sequence(*key)))
         consumed = list({entry.id: entry for entry in passed}.values())
         self._report_to_windows(consumed, height, now)
+        executed = (entry.signed for entry in consumed if entry.id in gas_used)
+        usage = [(each, gas_used[each.id]) for each in executed if isinstance(each, EvmBundle)]
+        self._pacer.on_executed(usage, self._accounts.available_gas)
         for done in consumed:
             self._drop_consumed(done, consumers)
         for item_id in own_delivered:

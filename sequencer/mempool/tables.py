@@ -85,15 +85,17 @@ class MempoolEntry:
         if not self.is_in_backlog:
             self.is_in_backlog, self.ready_ms = True, now_ms
             self.window.add_backlog(self.payer, self.weight)
-            if self.pacer is not None:
-                self.pacer.in_flight += self.gas
+            self._report_to_pacer(1)
 
     def leave_backlog(self) -> None:
         if self.is_in_backlog:
             self.is_in_backlog = False
             self.window.add_backlog(self.payer, -self.weight)
-            if self.pacer is not None:
-                self.pacer.in_flight -= self.gas
+            self._report_to_pacer(-1)
+
+    def _report_to_pacer(self, count: int) -> None:
+        if self.pacer is not None and isinstance(self.signed, EvmBundle):
+            self.pacer.add_backlog(self.signed, count)
 
 
 class FeeReservations:

@@ -59,6 +59,15 @@ def map_consumed_sequences(items: Sequence[CheckedItem], executed: ExecutedBlock
     }
 
 
+def sum_gas_used(executed: ExecutedBlock) -> dict[Digest, int]:
+    """Return the gas that each bundle of Ethereum transactions used in the block, by item id."""
+    totals: dict[Digest, int] = {}
+    for sealed in executed.evm_blocks:
+        for included in sealed.transactions:
+            totals[included.item_id] = totals.get(included.item_id, 0) + included.gas_used
+    return totals
+
+
 def find_capacity_rejections(executed: ExecutedBlock) -> frozenset[Digest]:
     """Return the ids of the items rejected for lack of capacity. An immediate retry would fail again."""
     return frozenset(result.item_id for result in executed.results if result.reason in _CAPACITY_REASONS)

@@ -18,7 +18,13 @@ from collections.abc import Sequence
 
 from sequencer.errors import StoreError
 from sequencer.replica.components import Components
-from sequencer.replica.pipeline import FinishedBlock, classify_items, find_capacity_rejections, map_consumed_sequences
+from sequencer.replica.pipeline import (
+    FinishedBlock,
+    classify_items,
+    find_capacity_rejections,
+    map_consumed_sequences,
+    sum_gas_used,
+)
 from sequencer.sync.state_sync import SnapshotNeed
 from sequencer.types import effects as out
 from sequencer.types.item import ClientItem
@@ -203,7 +209,7 @@ class StepLoop:
         )
         consumers, over_capacity = map_consumed_sequences(items, done.executed), find_capacity_rejections(done.executed)
         self._components.mempool.on_executed(
-            touched, own, self._components.engine.height, now, consumers, over_capacity
+            touched, own, self._components.engine.height, now, consumers, over_capacity, sum_gas_used(done.executed)
         )
         self._apply_slowdown()
         engine, schedule = self._components.engine, self._components.recovered.snapshot_schedule

@@ -125,6 +125,11 @@ class EvmBundle:
         return sum(transaction.gas for transaction in self.transactions)
 
     @cached_property
+    def intrinsic_gas(self) -> int:
+        """The gas that the transactions spend even if no code runs."""
+        return sum(transaction.intrinsic_gas for transaction in self.transactions)
+
+    @cached_property
     def nonces(self) -> tuple[Nonce, ...]:
         """The nonce that each transaction consumes."""
         legs = zip(self.rollups, self.transactions, strict=True)

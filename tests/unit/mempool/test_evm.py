@@ -13,10 +13,11 @@ from sequencer.mempool.mempool import Mempool
 from sequencer.mempool.queues import MAX_AGE_MS, MAX_EVM_SUCCESSORS
 from sequencer.mempool.screening import ScreenedItems
 from sequencer.mempool.tables import DropReason
-from sequencer.replica.pipeline import map_consumed_sequences
+from sequencer.replica.pipeline import map_consumed_sequences, sum_gas_used
 from sequencer.types.evm_bundle import EvmBundle, make_evm_account
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.outcome import Reason, Status
+from sequencer.types.parameters import MAX_ITEM_GAS
 from sequencer.types.primitives import Digest, Instant
 from tests.support.committee import at
 from tests.support.evm import (
@@ -65,7 +66,8 @@ class Node(EvmHarness):
         block, items = self.run(*foreign, *own, step_ms=step_ms), [self.decode(item) for item in (*foreign, *own)]
         touched, now = [key for item in items for key, _ in item.nonces], at(self.now_ms)
         own_ids = [item.id for item in items[len(foreign) :]]
-        self.mempool.on_executed(touched, own_ids, self.engine.height, now, map_consumed_sequences(items, block))
+        consumers = map_consumed_sequences(items, block)
+        self.mempool.on_executed(touched, own_ids, self.engine.height, now, consumers, (), sum_gas_used(block))
         self.mempool.on_certified(self.engine.height, now)
         return block
 
@@ -141,6 +143,32 @@ def test_O10_overload_is_paced_without_waste_and_senders_take_turns() -> None:
     while node.mempool.size:
         node.order()
     assert [result.status for block in node.blocks for result in block.results] == [Status.COMMIT] * 103
+
+
+@pytest.mark.parametrize("fields", [{}, {"to": b"", "data": b"\x00"}], ids=["transfer", "code"])
+def test_O10_transactions_that_declare_gas_without_using_it_do_not_throttle_others(fields: dict[str, Any]) -> None:
+    node = Node()
+    for _ in range(20):
+        for sender in (ALICE, CAROL, DAVE):
+            assert node.submit(encode_plain(node.make(sender=sender, gas=MAX_ITEM_GAS, **fields))) is None
+        assert node.submit(encode_plain(node.make(sender=BOB, gas=21_000))) is None
+    for _ in range(8):
+        node.order()
+    assert [result.status for block in node.blocks for result in block.results] == [Status.COMMIT] * 80
+
+
+def test_O10_transactions_that_use_their_gas_after_others_did_not_overshoot_the_budget_only_once() -> None:
+    node = Node()
+    for _ in range(20):
+        node.submit(encode_plain(node.make(gas=MAX_ITEM_GAS)))
+    while node.mempool.size:
+        node.order()
+    for _ in range(12):  # The opcode INVALID consumes all gas.
+        node.submit(encode_plain(node.make(sender=BOB, to=b"", data=b"\xfe", gas=2_000_000)))
+    while node.mempool.size:
+        node.order()
+    assert sum(any(result.reason == "GAS_FULL" for result in block.results) for block in node.blocks) == 1
+    assert node.get_account(CHAIN_A, BOB).nonce == 12
 
 
 def test_O10_transaction_that_found_no_gas_is_retried_only_after_the_budget_has_refilled() -> None:
