@@ -18,13 +18,14 @@ from sequencer.api.results import BundleStatus
 from sequencer.errors import DecodeError
 from sequencer.ethereum.block import BASE_FEE
 from sequencer.node.client_reader import ClientReader
+from sequencer.node.envelope_index import EnvelopeIndex
 from sequencer.node.gateway import Gateway
 from sequencer.rpc.backend import NotExecutedError, RpcBackend
 from sequencer.rpc.dispatch import CallContext, Handler, Handlers
 from sequencer.rpc.eth.objects import format_transaction
 from sequencer.types.client_bundle import check_client_transactions
 from sequencer.types.genesis import Rollup
-from sequencer.types.outcome import Rejection
+from sequencer.types.outcome import Rejection, Status
 from sequencer.types.parameters import MAX_ITEM_BYTES
 from sequencer.types.primitives import Digest
 
@@ -61,11 +62,14 @@ def make_referral_handlers(rollup: Rollup) -> Handlers:
 class ClientEndpoint:
     """Answers constants itself, and passes reads to the client and transactions to the gateway."""
 
-    def __init__(self, rollup: Rollup, backend: RpcBackend, reader: ClientReader, gateway: Gateway) -> None:
+    def __init__(
+        self, rollup: Rollup, backend: RpcBackend, reader: ClientReader, gateway: Gateway, envelopes: EnvelopeIndex
+    ) -> None:
         self.rollup = rollup
         self._backend = backend
         self._reader = reader
         self._gateway = gateway
+        self._envelopes = envelopes
         self._constants: dict[str, object] = {
             "eth_accounts": [],
             "eth_chainId": hex(rollup.chain_id),
@@ -112,15 +116,20 @@ class ClientEndpoint:
         return bundle.id
 
     async def _describe(self, bundle_hash: Digest) -> dict[str, object] | None:
-        """Report the outcome of a bundle that this gateway submitted. Only its own rollup's legs have details."""
-        record = self._gateway.records.get(bundle_hash)
+        """Report the outcome of a bundle that was submitted here or decided. Only this rollup's legs have details."""
+        (record, outcome), indexed_height = self._envelopes.get(bundle_hash), self._envelopes.height
+        if outcome is not Status.COMMIT:
+            record = self._gateway.records.get(bundle_hash, record)
         if record is None:
             return None
         legs: list[dict[str, object]] = [{"chainId": hex(chain_id), "hash": each} for chain_id, each in record.legs]
-        report: dict[str, object] = {"legs": legs, "envelopeId": record.envelope_id, "payer": self._gateway.payer}
-        if self._gateway.is_in_flight(bundle_hash):
-            return report | {"status": BundleStatus.PENDING.value, "reason": None, "height": None}
+        report: dict[str, object] = {"legs": legs, "envelopeId": record.envelope_id, "payer": record.payer}
+        pending = report | {"status": BundleStatus.PENDING.value, "reason": None, "height": None}
+        if outcome is not Status.COMMIT and self._gateway.is_in_flight(bundle_hash):
+            return pending
         trace = await self._backend.get_bundle_trace(record.envelope_id)
+        if trace.status is BundleStatus.ABORTED and (trace.decided_height or 0) > indexed_height:
+            return pending  # It may have aborted because another gateway's envelope has just committed.
         status, reason = trace.status, trace.result and trace.result.reason
         errors = {failure.path.partition(".")[0]: failure.actual for failure in trace.failures}
         for index, (leg, (chain_id, transaction_hash)) in enumerate(zip(legs, record.legs, strict=True)):

@@ -14,6 +14,7 @@ from sequencer.api.execution import make_client_genesis
 from sequencer.node.client_endpoint import ClientEndpoint, make_referral_handlers
 from sequencer.node.client_reader import ClientReader
 from sequencer.node.driver import Driver
+from sequencer.node.envelope_index import EnvelopeIndex
 from sequencer.node.execution_client import ExecutionClient
 from sequencer.node.gateway import Gateway
 from sequencer.node.home import Home, make_gateway_signer
@@ -51,8 +52,10 @@ async def run_client_services(
         driver.call_client = client.submit
         reader = ClientReader(rollup, replica, client)
         gateway = Gateway(rollup, signer, replica, backend, reader)
+        envelopes = EnvelopeIndex(rollup.id, replica, backend)
+        nursery.start_soon(envelopes.run)
         nursery.start_soon(client.run, driver.inbox.put_nowait)
         nursery.start_soon(gateway.run)
         log.info("gateway_started", payer="0x" + signer.public_key.hex())
-        yield handlers | {rollup.name: ClientEndpoint(rollup, backend, reader, gateway).handlers}
+        yield handlers | {rollup.name: ClientEndpoint(rollup, backend, reader, gateway, envelopes).handlers}
         nursery.cancel_scope.cancel()

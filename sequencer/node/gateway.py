@@ -16,6 +16,7 @@ from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.crypto.signatures import Signer
 from sequencer.ethereum.transaction import Transaction
 from sequencer.node.client_reader import ClientReader
+from sequencer.node.envelope_index import MAX_RECORDS, Record
 from sequencer.replica.replica import Replica
 from sequencer.rpc.backend import RpcBackend, UnavailableError
 from sequencer.rpc.cpu_budget import without_cpu_waits
@@ -34,7 +35,6 @@ MAX_IN_FLIGHT_PER_SENDER = 64
 ABORT_BURST, ABORTS_PER_SECOND = 64, 0.5
 """The token bucket of each sender, from which every envelope that does not commit takes one token."""
 MAX_SENDERS = 4_096
-MAX_RECORDS = 4_096
 MAX_ATTEMPTS = 3
 """The envelopes spent on a plain transaction, whose sender expects it to outlast a timeout of the executors."""
 NONCE_GAP_SECONDS, NONCE_GAP_POLL_SECONDS = 2.0, 0.1
@@ -42,13 +42,9 @@ NONCE_GAP_SECONDS, NONCE_GAP_POLL_SECONDS = 2.0, 0.1
 
 
 @dataclass(slots=True)
-class Record:
-    """What the gateway remembers about a bundle or plain transaction."""
+class Submission(Record):
+    """A bundle or plain transaction that this gateway has accepted, with its latest envelope."""
 
-    legs: tuple[tuple[int, bytes], ...]
-    """The chain id and hash of each transaction."""
-    envelope_id: Digest = b""
-    """The latest envelope."""
     attempts: int = 0
 
 
@@ -59,14 +55,14 @@ class Gateway:
         self, rollup: Rollup, signer: Signer, replica: Replica, backend: RpcBackend, reader: ClientReader
     ) -> None:
         self.payer = signer.public_key
-        self.records: dict[Digest, Record] = {}
+        self.records: dict[Digest, Submission] = {}
         """The latest submissions by bundle hash. They do not survive a restart."""
         self._rollup = rollup
         self._signer = signer
         self._replica = replica
         self._backend = backend
         self._reader = reader
-        self._in_flight: dict[Digest, tuple[EvmBundle, Record]] = {}
+        self._in_flight: dict[Digest, tuple[EvmBundle, Submission]] = {}
         self._aborts = RateLimiter(ABORTS_PER_SECOND, ABORT_BURST, MAX_SENDERS)
         self._lock = trio.Lock()
 
@@ -82,14 +78,14 @@ class Gateway:
         bundle, _ = self._in_flight[transaction_hash]
         return bundle.transactions[0] if bundle.is_plain else None
 
-    def _is_undecided(self, record: Record) -> bool:
+    def _is_undecided(self, record: Submission) -> bool:
         replica = self._replica
         return replica.is_pending(record.envelope_id) or replica.engine.get_pending(record.envelope_id) is not None
 
-    def _has_committed(self, record: Record) -> bool:
+    def _has_committed(self, record: Submission) -> bool:
         return self._replica.engine.get_decided_status(record.envelope_id) is Status.COMMIT
 
-    def _needs_retry(self, bundle: EvmBundle, record: Record) -> bool:
+    def _needs_retry(self, bundle: EvmBundle, record: Submission) -> bool:
         return bundle.is_plain and record.attempts < MAX_ATTEMPTS and not self._has_committed(record)
 
     def _list_own_legs(self, bundle: EvmBundle) -> list[Transaction]:
@@ -122,7 +118,8 @@ class Gateway:
                 self._check_capacity(bundle)
                 for leg in first_legs.values():
                     await self._check_sender(bundle, leg)
-                record = Record(tuple((each.chain_id or 0, each.hash) for each in bundle.transactions))
+                legs = tuple((each.chain_id or 0, each.hash) for each in bundle.transactions)
+                record = Submission(legs, self.payer)
                 with trio.CancelScope(shield=True):  # Every envelope that is paid for must count against its senders.
                     await self._send(bundle, record)
                 self._in_flight[bundle.id] = bundle, record
@@ -163,7 +160,7 @@ class Gateway:
         if (balance := int(await self._reader.read("eth_getBalance", [address]), 16)) < cost:
             raise _reject(f"insufficient funds for gas * price + value: address {address} have {balance} want {cost}")
 
-    async def _send(self, bundle: EvmBundle, record: Record) -> None:
+    async def _send(self, bundle: EvmBundle, record: Submission) -> None:
         genesis, height = self._backend.genesis, self._replica.engine.height
         envelope = Bundle(
             chain_id=genesis.chain_id,

@@ -225,26 +225,25 @@ class EvmClient(AsyncResource):
             raise RevertedError(error.message, read_data(error.data.get("data", "0x"), "$.data")) from None
 
     async def _call_executor(self, method: str, parameters: list[Any], path: str) -> Any:
-        """Call an executor, preferring the last one that answered because only it knows its own submissions.
-
-        After a failover an earlier submission is known to another one, so the search for a bundle tries them all.
-        """
+        """Return the answer of the first reachable executor."""
         failures: list[ClientError] = []
-        for endpoint in sorted(self.client.endpoints, key=lambda each: each is not self._executors.get(path)):
+        for endpoint in self._list_endpoints(path):
             try:
                 result = await endpoint.call(method, parameters, path)
-                if result is not None or method != "seq_getRawBundle":
-                    self._executors[path] = endpoint
-                    return result
             except UnreachableError as error:
                 failures.insert(0, error)
             except ResponseError as error:
                 if error.code != ErrorCode.NOT_EXECUTED:
                     raise
                 failures.append(error)
-        if len(failures) < len(self.client.endpoints):
-            return None
+            else:
+                self._executors[path] = endpoint
+                return result
         raise failures[0]
+
+    def _list_endpoints(self, path: str) -> list[Endpoint]:
+        """Start with the executor that answered last, because only it knows the submissions that are in flight."""
+        return sorted(self.client.endpoints, key=lambda each: each is not self._executors.get(path))
 
     async def get_balance(self, rollup: str | int, address: bytes) -> int:
         """Return an account's latest balance."""
@@ -335,9 +334,7 @@ class EvmClient(AsyncResource):
             NotFinalError: The item is not final after `seconds`.
         """
         if self.get_rollup(item.transactions[0].chain_id or 0).executors:
-            with anyio.move_on_after(seconds):
-                return await self._wait_for_envelope(item, seconds)
-            raise NotFinalError(item.id, f"is not final after {seconds:g} s")
+            return await self._wait_for_envelope(item, seconds)
         receipt = await self.client.wait_for_final(item.id, seconds)
         _check_covers(receipt, item.hashes)
         report = await self.request(item.transactions[0].chain_id or 0, "seq_getRawBundle", item.id)
@@ -345,9 +342,18 @@ class EvmClient(AsyncResource):
         return Outcome(receipt.status is Status.COMMIT, receipt.reason, legs, item, receipt.height)
 
     async def _wait_for_envelope(self, item: SignedItem, seconds: float) -> Outcome:
+        report = None
+        with anyio.move_on_after(seconds):
+            while (report := await self._find_report(item)) is None or report.status == "pending":  # noqa: ASYNC110
+                await anyio.sleep(GATEWAY_POLL_SECONDS)
+            return await self._verify_envelope(item, report, seconds)
+        state = "no available executor knows it, so its gateway may have failed; submit it again"
+        if report is not None:
+            state = f"an executor reports its envelope {to_hex(report.envelope_id)} as {report.status}"
+        raise NotFinalError(item.id, f"is not final after {seconds:g} s; {state}")
+
+    async def _verify_envelope(self, item: SignedItem, report: _BundleReport, seconds: float) -> Outcome:
         """Verify the outcome of the envelope in which a gateway sent the item (A36)."""
-        while (report := await self._get_decided_report(item)) is None:  # noqa: ASYNC110
-            await anyio.sleep(GATEWAY_POLL_SECONDS)
         if report.status in DROPPED_STATUSES:
             raise DroppedError(item.id, report.status, report.reason)
         receipt = await self.client.wait_for_final(report.envelope_id, seconds)
@@ -361,15 +367,31 @@ class EvmClient(AsyncResource):
         is_committed = receipt.status is Status.COMMIT and not any(leg.error for leg in legs)
         return Outcome(is_committed, receipt.reason, legs, item, receipt.height)
 
-    async def _get_decided_report(self, item: SignedItem) -> _BundleReport | None:
-        try:
-            found = await self.request(item.transactions[0].chain_id or 0, "seq_getRawBundle", item.id)
-        except ResponseError as error:
-            if error.is_retryable:
-                return None
-            raise
-        report = None if found is None else from_json(found, _BundleReport)
-        return None if report is None or report.status == "pending" else report
+    async def _find_report(self, item: SignedItem) -> _BundleReport | None:
+        """Ask the executors about an item. A failed envelope counts only if none knows a pending or committed one."""
+        path = f"evm/{self.get_rollup(item.transactions[0].chain_id or 0).name}"
+        reports: list[_BundleReport] = []
+        failures: list[ClientError] = []
+        for endpoint in self._list_endpoints(path):
+            try:
+                found = await endpoint.call("seq_getRawBundle", [item.id], path)
+            except UnreachableError as error:
+                failures.insert(0, error)
+            except ResponseError as error:
+                if error.code == ErrorCode.LIMIT_EXCEEDED:
+                    return None
+                if error.code == ErrorCode.NOT_EXECUTED:
+                    failures.append(error)
+                elif not error.is_retryable:
+                    raise
+            else:
+                if found is not None:
+                    reports.append(report := from_json(found, _BundleReport))
+                    if report.status in ("pending", "committed"):
+                        return report
+        if len(failures) == len(self.client.endpoints):
+            raise failures[0]
+        return next(iter(reports), None)
 
     async def transact(self, call: Call, *, seconds: float = DEFAULT_WAIT_SECONDS) -> Outcome:
         """Sign and send a plain transaction, and wait for it. Raise `RevertedError` if it fails."""

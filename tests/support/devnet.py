@@ -17,6 +17,7 @@ import psutil
 
 STOP_TIMEOUT_SECONDS = 15
 COMMAND_TIMEOUT_SECONDS = 90
+LOG_LINES = 30
 
 
 class DevnetProcess:
@@ -53,6 +54,14 @@ class DevnetProcess:
         """Return the devnet's stderr so far."""
         self.errors.flush()
         return Path(self.errors.name).read_text()
+
+    def print_logs(self) -> None:
+        """Print the state of each node's first process and the end of its log, which has the traceback of a crash."""
+        for entry in (*self.ready["validators"], *self.ready["executors"], *self.ready["full_nodes"]):
+            state = "running" if psutil.pid_exists(entry["pid"]) else "EXITED"
+            log = Path(entry["home"]) / "node.log"
+            lines = log.read_text(errors="replace").splitlines() if log.exists() else []
+            print(f"--- {entry['name']} ({state})", *lines[-LOG_LINES:], sep="\n")
 
     def stop(self, number: signal.Signals) -> int:
         """Signal only the parent process and return its exit code."""
@@ -103,9 +112,12 @@ class DevnetProcess:
 
 @contextmanager
 def start_devnet(directory: Path, *arguments: str) -> Iterator[DevnetProcess]:
-    """Start a devnet and kill it when the block exits."""
+    """Start a devnet and kill it when the block exits. If the block fails, print the nodes' logs."""
     devnet = DevnetProcess(directory, *arguments)
     try:
         yield devnet
+    except BaseException:
+        devnet.print_logs()
+        raise
     finally:
         devnet.close()

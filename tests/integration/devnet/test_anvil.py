@@ -26,7 +26,7 @@ from sequencer.devnet.evm_genesis import derive_key
 from sequencer.ethereum.transaction import Transaction, get_address
 from sequencer.node import gateway
 from sequencer.node.home import change_setting
-from sequencer.sdk.errors import ResponseError, UnreachableError
+from sequencer.sdk.errors import NotFinalError, ResponseError, UnreachableError
 from sequencer.sdk.evm import Call, EvmClient, RevertedError, SignedItem
 from sequencer.sdk.transport import Endpoint, Params
 from tests.support.anvil import GUARDED_COUNTER, find_anvils
@@ -368,6 +368,46 @@ async def test_client_finds_the_outcome_after_it_has_switched_to_another_gateway
 
 @needs_foundry
 @pytest.mark.slow
+async def test_A39_outcomes_are_found_after_their_gateway_has_stopped_or_restarted(tmp_path: Path) -> None:
+    async with open_cluster(tmp_path, "a:anvil:executors=2") as cluster:
+        await cluster.start("val0", "a-0", "a-1")
+        async with connect(cluster, "a-0") as client:
+            good = Call("a", bytes(20), key=ALICE, gas=GAS)
+            outcomes = [await client.transact(good), await client.send_bundle([good, good])]
+            with pytest.raises(RevertedError) as aborted:
+                await client.send_bundle([Call("a", b"", b"\xfe", key=ALICE, gas=GAS)])
+            unsent = await client.sign_transaction(good)
+
+        async def check(*names: str) -> None:
+            async with connect(cluster, *names) as client:
+                for expected in (*outcomes, aborted.value.outcome):
+                    assert expected is not None
+                    assert expected.item is not None
+                    found = await client.wait(expected.item, 20)
+                    assert (found.is_committed, found.reason) == (expected.is_committed, expected.reason)
+                with pytest.raises(NotFinalError, match="no available executor knows it"):
+                    await client.wait(unsent, 0.1)
+
+        await cluster.kill("a-0")
+        await check("a-0", "a-1")
+        await cluster.start("a-0")
+        await check("a-0")
+
+
+@needs_foundry
+async def test_A39_bundle_that_two_gateways_sent_is_reported_as_committed_by_both(tmp_path: Path) -> None:
+    async with open_cluster(tmp_path, "a:anvil:executors=2") as cluster:
+        await cluster.start("a-0", "a-1")  # Without the validator, both gateways find the nonce unused.
+        async with connect(cluster, "a-0") as first, connect(cluster, "a-1") as second:
+            item = await retry(partial(first.sign_bundle, [Call("a", bytes(20), key=ALICE, gas=GAS)]))
+            for client in (first, second):
+                await retry(partial(client.submit, item))
+            await cluster.start("val0")
+            assert [(await client.wait(item)).is_committed for client in (first, second)] == [True, True]
+
+
+@needs_foundry
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 async def test_200_bundles_stay_atomic_while_anvils_are_killed(tmp_path: Path) -> None:
     randomness = random.Random(1)
@@ -381,7 +421,11 @@ async def test_200_bundles_stay_atomic_while_anvils_are_killed(tmp_path: Path) -
             calls = [Call(name, counter, key=key, gas=GAS, value=int(name == failing)) for name in "ab"]
             item = await retry(partial(client.sign_bundle, calls))
             await retry(partial(client.submit, item))
-            outcome = await client.wait(item, 60)
+            try:
+                outcome = await client.wait(item, 60)
+            except NotFinalError:
+                await print_reports(executors, item)
+                raise
             assert not (failing and outcome.is_committed)
             decided.append((item, outcome.is_committed, outcome.reason))
             if len(decided) % 25 == 10:
@@ -437,6 +481,17 @@ async def test_200_bundles_stay_atomic_while_anvils_are_killed(tmp_path: Path) -
         for executor in executors:
             os.kill(executor["pid"], 9)
         await retry(partial(trio.to_thread.run_sync, count_alive, anvils), lambda count: count == 0)
+
+
+async def print_reports(executors: Sequence[dict[str, Any]], item: SignedItem) -> None:
+    """Print what each executor knows about a bundle, and its status."""
+    for executor in executors:
+        async with Endpoint(executor["rpc"]) as endpoint:
+            for call in (("seq_getRawBundle", [item.id], f"evm/{executor['rollup']}"), ("seq_status", [], "")):
+                try:
+                    print(executor["name"], call[0], await endpoint.call(*call))
+                except (ResponseError, UnreachableError) as error:
+                    print(executor["name"], call[0], "failed:", error)
 
 
 def count_alive(processes: Sequence[psutil.Process]) -> int:
