@@ -53,7 +53,7 @@ class WebSocket:
         self._stream = stream
         self._protocol = protocol
         self._max_message_bytes = max_message_bytes
-        self._send_lock = anyio.Lock()
+        self._send_lock = anyio.Lock(fast_acquire=True)  # The write itself yields to other tasks.
 
     async def send(self, message: bytes | str) -> None:
         await self.send_event(events.TextMessage(message) if isinstance(message, str) else events.BytesMessage(message))

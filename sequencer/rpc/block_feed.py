@@ -10,7 +10,6 @@ from collections import OrderedDict
 from dataclasses import replace
 from functools import partial
 from typing import TypeAlias
-from weakref import WeakValueDictionary
 
 import trio
 
@@ -22,7 +21,7 @@ from sequencer.errors import DecodeError
 from sequencer.execution.engine.commitments import compute_namespace_entries
 from sequencer.execution.proofs import build_data_proof, list_decisions
 from sequencer.rpc.backend import BlockRecord, RpcBackend
-from sequencer.rpc.cpu_budget import run_metered, run_metered_thread, without_cpu_waits
+from sequencer.rpc.cpu_budget import as_subscription, run_metered, run_metered_thread, without_cpu_waits
 from sequencer.rpc.limits import MESSAGE_UNITS, READ_ITEM_UNITS, Throttle
 from sequencer.types.data_proof import DataProof
 from sequencer.types.executed import ExecutedBlock
@@ -42,13 +41,14 @@ class BlockFeed:
         self._backend = backend
         self._cache: OrderedDict[_Key, bytes] = OrderedDict()
         self._cached_bytes = 0
-        self._locks: WeakValueDictionary[_Key, trio.Lock] = WeakValueDictionary()
+        self._encoding: dict[_Key, trio.Event] = {}
 
     async def serve(self, socket: WebSocket, throttle: Throttle, start: Height, namespace: RollupId) -> None:
         """Send blocks from `start` until the client disconnects. A pruned height raises `RpcError`."""
         await self._check_retained(start)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(run_metered, self._push, socket, throttle, start, namespace)
+            with as_subscription():
+                nursery.start_soon(run_metered, self._push, socket, throttle, start, namespace)
             await socket.receive()
             raise DecodeError("message", "is not expected on this route; send transactions to /submit")
 
@@ -57,8 +57,7 @@ class BlockFeed:
         while True:
             if await self._backend.get_certificate(height) is not None:
                 await throttle.wait()  # Waiting only after a message would make the first of each connection free.
-                with without_cpu_waits():
-                    message = await self._get_message(throttle, height, namespace)
+                message = await self._get_message(throttle, height, namespace)
                 if message is not None:
                     throttle.charge(MESSAGE_UNITS + len(message) // 1024)
                     await socket.send(message)
@@ -76,14 +75,23 @@ class BlockFeed:
 
     async def _get_message(self, throttle: Throttle, height: Height, namespace: RollupId) -> bytes | None:
         key = (height, namespace)
-        async with self._locks.setdefault(key, trio.Lock()):  # Subscribers wake together, and only one should encode.
-            message = self._cache.get(key)
-            if message is None and (message := await self._encode(throttle, height, namespace)) is not None:
-                self._cache[key] = message
-                self._cached_bytes += len(message)
-                while len(self._cache) > MAX_CACHED_MESSAGES or self._cached_bytes > MAX_CACHED_BYTES:
-                    self._cached_bytes -= len(self._cache.popitem(last=False)[1])
+        # Subscribers wake together, and only one should encode. A lock would release the others one at a time.
+        while key in self._encoding:
+            await self._encoding[key].wait()
+        if (message := self._cache.get(key)) is not None:
             return message
+        self._encoding[key] = trio.Event()
+        try:
+            with without_cpu_waits():
+                message = await self._encode(throttle, height, namespace)
+        finally:
+            self._encoding.pop(key).set()
+        if message is not None:
+            self._cache[key] = message
+            self._cached_bytes += len(message)
+            while len(self._cache) > MAX_CACHED_MESSAGES or self._cached_bytes > MAX_CACHED_BYTES:
+                self._cached_bytes -= len(self._cache.popitem(last=False)[1])
+        return message
 
     async def _encode(self, throttle: Throttle, height: Height, namespace: RollupId) -> bytes | None:
         """Build a message, and charge for the reads, which can be much larger than the result."""

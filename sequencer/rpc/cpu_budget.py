@@ -3,6 +3,7 @@
 The CPU time that a client causes is measured and becomes its debt. The budget repays all debts at a fixed total rate,
 in equal parts (max-min fairness). A client with too much debt waits, while one that uses less than its part never does.
 Busy connections and busy methods may have less debt, so they give way to other calls from the same address.
+Calls and subscriptions have separate debts and equal claims to the rate, so that many subscribers cannot delay a call.
 
 A context variable holds the current `Meter`, so any code that runs for a client can call this module's functions.
 Outside a connection they neither charge nor wait.
@@ -10,11 +11,12 @@ Outside a connection they neither charge nor wait.
 
 from __future__ import annotations
 
+import math
 import time
 import types
 from collections import defaultdict
-from collections.abc import Callable, Coroutine, Generator, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Coroutine, Generator, Iterator, Mapping
+from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar
@@ -26,7 +28,7 @@ from p2p.rate_limit import TokenBucket
 from sequencer.rpc.metrics import RpcMetrics
 
 BURST_SECONDS = 0.1
-"""The debt that all clients together may have without waiting."""
+"""The debt that all clients of a ledger together may have without waiting."""
 BUSY_SHARE = 0.1
 """The fraction of a core above which a connection or a method is busy."""
 BUSY_MEMORY_SECONDS = 2.0
@@ -34,6 +36,8 @@ BUSY_MEMORY_SECONDS = 2.0
 TICK_SECONDS = 0.005
 MAX_DEBTORS = 64
 """Further clients share one account. Otherwise each new address would get a free call."""
+MAX_SUBSCRIBER_DEBTORS = 128
+"""The same for subscriptions, which are in debt after every block. It is the default of `RpcLimits.max_streams`."""
 MAX_SLOWDOWN = 5
 _SHARED_ACCOUNT = "*"
 _T = TypeVar("_T")
@@ -57,6 +61,33 @@ def _make_usage() -> TokenBucket:
     return TokenBucket(BUSY_SHARE, BURST_SECONDS / 4)
 
 
+def _divide(credit: float, debts: Mapping[_T, float]) -> Iterator[tuple[_T, float]]:
+    """Yield the payment to each debtor. The payments are equal, except that none exceeds its debt."""
+    for position, debtor in enumerate(sorted(debts, key=debts.__getitem__)):
+        payment = min(debts[debtor], credit / (len(debts) - position))
+        credit -= payment
+        yield debtor, payment
+
+
+class _Ledger:
+    """The debts and the waiting tasks for one kind of work."""
+
+    def __init__(self, max_debtors: int) -> None:
+        self.debts: dict[str, float] = {}
+        self.queues: WeakValueDictionary[tuple[str, float], trio.Lock] = WeakValueDictionary()
+        self.threads: WeakValueDictionary[tuple[str, float], trio.Lock] = WeakValueDictionary()
+        self._max_debtors = max_debtors
+
+    def get_account(self, client: str) -> str:
+        return client if client in self.debts or len(self.debts) < self._max_debtors else _SHARED_ACCOUNT
+
+    def repay(self, credit: float) -> None:
+        debts = self.debts
+        self.debts = {
+            account: debts[account] - paid for account, paid in _divide(credit, debts) if paid < debts[account]
+        }
+
+
 class CpuBudget:
     """Divides `share` of one core among clients."""
 
@@ -64,51 +95,52 @@ class CpuBudget:
         self.method_usage: defaultdict[str, TokenBucket] = defaultdict(_make_usage)
         self._share = share
         self._metrics = metrics
-        self._debts: dict[str, float] = {}
+        self._calls = _Ledger(MAX_DEBTORS)
+        self._subscriptions = _Ledger(MAX_SUBSCRIBER_DEBTORS)
         self._repaid_at = trio.current_time()
-        self._queues: WeakValueDictionary[tuple[str, float], trio.Lock] = WeakValueDictionary()
-        self._threads: WeakValueDictionary[tuple[str, float], trio.Lock] = WeakValueDictionary()
 
-    def charge(self, client: str, seconds: float) -> None:
+    def charge(self, meter: Meter, seconds: float) -> None:
         self._repay()
-        account = self._get_account(client)
-        self._debts[account] = self._debts.get(account, 0) + seconds
+        ledger = self._get_ledger(meter)
+        account = ledger.get_account(meter.client)
+        ledger.debts[account] = ledger.debts.get(account, 0) + seconds
         self._metrics.cpu_seconds.inc(seconds)
 
     async def wait(self, meter: Meter) -> None:
         """Return once the client is within its budget. If it already is, this does not yield to other tasks."""
-        while self._is_exhausted(meter.client, max_debt := meter.max_debt):
+        ledger = self._get_ledger(meter)
+        while self._estimate_delay(meter, max_debt := meter.max_debt) > 0:
             self._metrics.cpu_waits.inc()
-            async with self._queues.setdefault((self._get_account(meter.client), max_debt), trio.Lock()):
+            async with ledger.queues.setdefault((ledger.get_account(meter.client), max_debt), trio.Lock()):
                 while meter.max_debt >= max_debt:  # Otherwise the method has become busy and belongs in another queue.
+                    # Many queues poll less often, but a small debt must not wait for their long interval.
+                    interval = min(TICK_SECONDS * len(ledger.queues), self._estimate_delay(meter, max_debt))
                     # Sleeping first lets the previous waiter's work, which is probably similar, be charged.
-                    await trio.sleep(max(TICK_SECONDS * len(self._queues), 2 * meter.peak_seconds))
-                    if not self._is_exhausted(meter.client, max_debt):
+                    await trio.sleep(max(TICK_SECONDS, interval, 2 * meter.peak_seconds))
+                    if self._estimate_delay(meter, max_debt) <= 0:
                         return
 
-    def get_thread_lock(self, client: str, max_debt: float) -> trio.Lock:
+    def get_thread_lock(self, meter: Meter) -> trio.Lock:
         """Return the lock that limits a client's calls of one priority to one worker thread."""
-        return self._threads.setdefault((client, max_debt), trio.Lock())
+        return self._get_ledger(meter).threads.setdefault((meter.client, meter.max_debt), trio.Lock())
 
-    def _get_account(self, client: str) -> str:
-        return client if client in self._debts or len(self._debts) < MAX_DEBTORS else _SHARED_ACCOUNT
+    def _get_ledger(self, meter: Meter) -> _Ledger:
+        return self._subscriptions if meter.is_subscription else self._calls
 
-    def _is_exhausted(self, client: str, max_debt: float) -> bool:
+    def _estimate_delay(self, meter: Meter, max_debt: float) -> float:
+        """Return about how many seconds the client needs to repay its excess debt. It has none if this is ≤ 0."""
         self._repay()
-        return self._debts.get(self._get_account(client), 0) * len(self._debts) > max_debt
+        ledger = self._get_ledger(meter)
+        return (ledger.debts.get(ledger.get_account(meter.client), 0) * len(ledger.debts) - max_debt) / self._share
 
     def _repay(self) -> None:
         elapsed = trio.current_time() - self._repaid_at
         if elapsed < TICK_SECONDS:
             return
         self._repaid_at += elapsed
-        credit = elapsed * self._share
-        debts, self._debts = sorted(self._debts.items(), key=lambda entry: entry[1]), {}
-        for position, (account, debt) in enumerate(debts):
-            payment = min(debt, credit / (len(debts) - position))
-            credit -= payment
-            if payment < debt:
-                self._debts[account] = debt - payment
+        totals = {ledger: sum(ledger.debts.values()) for ledger in (self._calls, self._subscriptions)}
+        for ledger, credit in _divide(elapsed * self._share, totals):
+            ledger.repay(credit if credit < totals[ledger] else math.inf)  # Rounding must not leave tiny debts.
 
 
 @dataclass
@@ -118,6 +150,7 @@ class Meter:
     budget: CpuBudget
     client: str
     may_wait: bool = True
+    is_subscription: bool = False
     peak_seconds: float = 0.0
     """The largest recent charge, which decays with each further one."""
     connection_usage: TokenBucket = field(default_factory=_make_usage)
@@ -131,7 +164,7 @@ class Meter:
         return BURST_SECONDS * 0.25**busy
 
     def charge(self, seconds: float) -> None:
-        self.budget.charge(self.client, seconds)
+        self.budget.charge(self, seconds)
         self.peak_seconds = max(min(seconds, BURST_SECONDS), 0.99 * self.peak_seconds)
         now = trio.current_time()
         for usage in (self.connection_usage, self.method_usage):
@@ -172,11 +205,21 @@ async def cpu_checkpoint() -> None:
     await wait_for_cpu()
 
 
-@contextmanager
-def without_cpu_waits() -> Iterator[None]:
+def without_cpu_waits() -> AbstractContextManager[None]:
     """Charge but do not delay the enclosed work. This prevents priority inversion while a shared lock is held."""
     meter = CURRENT_METER.get()
-    token = CURRENT_METER.set(meter and replace(meter, may_wait=False))
+    return _use_meter(meter and replace(meter, may_wait=False))
+
+
+def as_subscription() -> AbstractContextManager[None]:
+    """Charge the enclosed work, which pushes events to the client, separately from all calls."""
+    meter = CURRENT_METER.get()
+    return _use_meter(meter and Meter(meter.budget, meter.client, is_subscription=True))
+
+
+@contextmanager
+def _use_meter(meter: Meter | None) -> Iterator[None]:
+    token = CURRENT_METER.set(meter)
     try:
         yield
     finally:
@@ -216,7 +259,7 @@ async def run_metered_thread(work: Callable[[], _T], limiter: trio.CapacityLimit
         finally:
             seconds = stopwatch.read()
 
-    async with meter.budget.get_thread_lock(meter.client, meter.max_debt) if meter and meter.may_wait else trio.Lock():
+    async with meter.budget.get_thread_lock(meter) if meter and meter.may_wait else trio.Lock():
         await wait_for_cpu()
         try:
             return await trio.to_thread.run_sync(measure, limiter=limiter)

@@ -18,7 +18,7 @@ from sequencer.api.errors import ErrorCode
 from sequencer.api.results import PrunedEvent
 from sequencer.codec import U64_MAX
 from sequencer.rpc.backend import RpcBackend, UnavailableError
-from sequencer.rpc.cpu_budget import run_metered
+from sequencer.rpc.cpu_budget import as_subscription, run_metered
 from sequencer.rpc.guard import HttpError
 from sequencer.rpc.limits import EVENT_BYTES_PER_UNIT, MESSAGE_UNITS, READ_ITEM_UNITS, Throttle
 from sequencer.rpc.methods.blocks import BLOCKS_PER_READ, make_block_response, make_certificate_info
@@ -46,8 +46,9 @@ async def stream_events(backend: RpcBackend, throttle: Throttle, request: Reques
     if request.method != "HEAD":
         async with trio.open_nursery() as nursery, aclosing(generate_events(backend, throttle, start)) as events:
             nursery.start_soon(run_metered, watch_client)
-            async for event in events:
-                await send({"type": "http.response.body", "body": event.encode(), "more_body": True})
+            with as_subscription():
+                async for event in events:
+                    await send({"type": "http.response.body", "body": event.encode(), "more_body": True})
             nursery.cancel_scope.cancel()
     await send({"type": "http.response.body"})
 

@@ -17,7 +17,7 @@ from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.websocket import WebSocket
 from sequencer.errors import DecodeError
 from sequencer.rpc.connections import HttpConnection
-from sequencer.rpc.cpu_budget import cpu_checkpoint, run_metered
+from sequencer.rpc.cpu_budget import as_subscription, cpu_checkpoint, run_metered
 from sequencer.rpc.dispatch import RpcDispatcher
 from sequencer.rpc.eth.chain import Chain
 from sequencer.rpc.eth.endpoint import Endpoint
@@ -52,7 +52,8 @@ class Session:
         invoke = partial(RpcDispatcher(endpoint.node, handlers, jsonrpc.limits, jsonrpc.metrics).invoke, charge)
         try:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(run_metered, self._push)
+                with as_subscription():
+                    nursery.start_soon(run_metered, self._push)
                 while True:
                     message = await self._socket.receive(is_text_allowed=True)
                     self._throttle.charge(MESSAGE_UNITS + len(message) // 1024)
