@@ -68,7 +68,7 @@ class BlockingProxy(Generic[_ClientT]):
         self._stack.close()
 
     def run(
-        self, function: Callable[Concatenate[_ClientT, _P], Awaitable[_T]], *args: _P.args, **kwargs: _P.kwargs
+        self, function: Callable[Concatenate[_ClientT, _P], Awaitable[_T]], /, *args: _P.args, **kwargs: _P.kwargs
     ) -> _T:
         """Call an async function that takes the client first, as in `client.run(request_funds, address)`."""
         return self._wait(partial(function, self._client, *args, **kwargs))
@@ -116,6 +116,31 @@ class BlockingProxy(Generic[_ClientT]):
                 self._wait(partial(step, items.aclose))
 
 
+def _blocking(method: Callable[Concatenate[Client, _P], Awaitable[_T]]) -> Callable[Concatenate[SyncClient, _P], _T]:
+    """Return the blocking form of a coroutine method, with the same parameters and docstring."""
+
+    @wraps(method)
+    def call(self: SyncClient, /, *args: _P.args, **kwargs: _P.kwargs) -> _T:
+        return self.run(method, *args, **kwargs)
+
+    return call
+
+
+def _blocking_stream(
+    method: Callable[Concatenate[Client, _P], AsyncGenerator[_T, None]],
+) -> Callable[Concatenate[SyncClient, _P], Generator[_T, None, None]]:
+    """Return a form of a streaming method that returns an ordinary generator."""
+
+    @wraps(method)
+    def call(self: SyncClient, /, *args: _P.args, **kwargs: _P.kwargs) -> Generator[_T, None, None]:
+        async def start(client: Client) -> AsyncGenerator[_T, None]:
+            return method(client, *args, **kwargs)
+
+        return self._iterate(self.run(start))
+
+    return call
+
+
 class SyncClient(BlockingProxy[Client]):
     """A `Client` whose methods block. Use it with `with`, or call `close`.
 
@@ -127,3 +152,25 @@ class SyncClient(BlockingProxy[Client]):
     def __init__(self, urls: str | Sequence[str], genesis: Genesis | None = None, **options: Any) -> None:
         """Take the arguments of `Client`."""
         super().__init__(Client(urls, genesis, **options))
+
+    # Type checkers derive these signatures from `Client`, which they cannot do for `__getattr__`.
+    fetch_genesis = _blocking(Client.fetch_genesis)
+    call = _blocking(Client.call)
+    request = _blocking(Client.request)
+    get_status = _blocking(Client.get_status)
+    get_account = _blocking(Client.get_account)
+    get_dev_accounts = _blocking(Client.get_dev_accounts)
+    simulate = _blocking(Client.simulate)
+    send = _blocking(Client.send)
+    send_many = _blocking(Client.send_many)
+    get_receipt = _blocking(Client.get_receipt)
+    get_state_proof = _blocking(Client.get_state_proof)
+    get_proof_file = _blocking(Client.get_proof_file)
+    get_evidence = _blocking(Client.get_evidence)
+    pay = _blocking(Client.pay)
+    transact = _blocking(Client.transact)
+    send_and_wait = _blocking(Client.send_and_wait)
+    wait_for_final = _blocking(Client.wait_for_final)
+    get_blocks = _blocking(Client.get_blocks)
+    follow_final = _blocking_stream(Client.follow_final)
+    follow_data = _blocking_stream(Client.follow_data)

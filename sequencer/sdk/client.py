@@ -183,7 +183,7 @@ class Client(RpcCaller):
             )
         return receipt
 
-    async def get_state_proof(self, kind: str, **parameters: object) -> VerifiedState:
+    async def get_state_proof(self, /, kind: str, **parameters: object) -> VerifiedState:
         """Like `get_proof_file`, but only for the kinds `state`, `sequence` and `fee_balance`."""
         request = methods.GET_PROOF.read_params(to_json({"kind": kind, **parameters}))
         if not isinstance(request, methods.ValueProofParams):
@@ -192,7 +192,7 @@ class Client(RpcCaller):
         _check_matches_request(state, request, self.genesis)
         return state
 
-    async def get_proof_file(self, kind: str, **parameters: object) -> VerifiedFile:
+    async def get_proof_file(self, /, kind: str, **parameters: object) -> VerifiedFile:
         """Fetch a proof with `seq_getProof`, verify it, and check that it matches the request.
 
         A proof cannot show that it is the latest. Without a `height` parameter the node may choose any certified

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import secrets
 import socket
 import subprocess
@@ -12,6 +13,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing, closing
 from itertools import islice
+from typing import assert_type
 
 import pytest
 import trio
@@ -103,9 +105,14 @@ def test_threads_that_share_a_sync_client_get_distinct_sequence_numbers(url: str
         account, builder = client.run(fund_new_account)
         receipts = list(pool.map(lambda _: client.transact(builder, account), range(4)))
         assert [receipt.status for receipt in receipts] == [Status.COMMIT] * 4
-        assert client.get_account(account.address).sequences[0] == 4
+        assert assert_type(client.get_account(account.address).sequences[0], int) == 4
     with pytest.raises(LocalError):
         client.get_status()
+
+
+def test_sync_client_declares_every_coroutine_method_for_type_checkers() -> None:
+    methods = {name for name, _ in inspect.getmembers(Client, inspect.iscoroutinefunction) if not name.startswith("_")}
+    assert methods - vars(SyncClient).keys() == {"aclose"}
 
 
 def test_sync_client_works_inside_a_running_loop_and_python_exits_without_close(url: str) -> None:
