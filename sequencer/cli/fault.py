@@ -17,6 +17,8 @@ Node = Annotated[str, Argument(metavar="NODE", help="A node's name, such as val0
 ReadyFile = Annotated[
     Path | None, Option(metavar="FILE", help="The ready file of the devnet to use. Defaults to the latest devnet.")
 ]
+_NUMERIC = {"ignore_unknown_options": True}
+"""The settings of a command that takes a number, because a negative one looks like an option."""
 
 
 @app.command()
@@ -54,25 +56,25 @@ def partition(
     _run("partition", ready_file, as_json, groups=[group.split(",") for group in groups], one_way=one_way)
 
 
-@app.command()
+@app.command(context_settings=_NUMERIC)
 def delay(node: Node, milliseconds: float, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
     """Delay everything that a node sends to its peers."""
     _run("delay", ready_file, as_json, node=node, milliseconds=milliseconds)
 
 
-@app.command()
+@app.command(context_settings=_NUMERIC)
 def loss(node: Node, fraction: float, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
     """Lose a fraction (0 to 1) of a node's outgoing TCP segments."""
     _run("loss", ready_file, as_json, node=node, fraction=fraction)
 
 
-@app.command()
+@app.command(context_settings=_NUMERIC)
 def bandwidth(node: Node, bytes_per_second: int, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
     """Limit the rate at which a node sends. 0 removes the limit."""
     _run("bandwidth", ready_file, as_json, node=node, bytes_per_second=bytes_per_second)
 
 
-@app.command(context_settings={"ignore_unknown_options": True})  # A negative number looks like an option.
+@app.command(context_settings=_NUMERIC)
 def clock_skew(node: Node, seconds: float, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
     """Set a node's wall clock ahead, or behind if SECONDS is negative."""
     _run("clock_skew", ready_file, as_json, node=node, seconds=seconds)

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import http.client
 import json
+import math
 import signal
 import subprocess
 import sys
@@ -203,6 +204,9 @@ class Devnet:
         Raises:
             DevnetError: An argument is invalid, a node failed to start, or the devnet has stopped.
         """
+        for name, value in parameters.items():
+            if isinstance(value, float) and not math.isfinite(value):  # JSON cannot represent it.
+                raise DevnetError(f"{name}: expected a finite number, got {value}", "usage")
         url, call = f"{self.ready['control']}/control", {"jsonrpc": "2.0", "id": 0, "method": method}
         try:
             (reply,) = _post(url, [{**call, "params": parameters}], MAX_CONTROL_SECONDS)

@@ -113,6 +113,7 @@ def test_command_injects_a_fault_and_the_devnet_prints_it(pair: Devnet, capsys: 
     [
         ("fault_loss", {"node": "val0", "fraction": 5}, "params.fraction"),
         ("fault_delay", {"node": "val0"}, "milliseconds"),
+        ("fault_delay", {"node": "val0", "milliseconds": float("nan")}, "milliseconds"),
         ("fault_partition", {"groups": [["val0"], ["val0"]]}, "groups"),
         ("fault_partition", {"groups": [["val0", "full0"]]}, "groups"),
         ("fault_explode", {}, "method"),
