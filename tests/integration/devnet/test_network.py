@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 import json
+import secrets
 import signal
 import urllib.request
 from collections.abc import Iterator
+from contextlib import aclosing
 from pathlib import Path
 
 import psutil
 import pytest
+import trio
 
+from sequencer.light import VerifiedReceipt
 from sequencer.node.home import read_home
+from sequencer.sdk import Account, BundleBuilder, Client, request_funds, sign_bundle
+from sequencer.types.outcome import Status
 from tests.support.devnet import DevnetProcess, start_devnet
 
 
@@ -82,6 +88,34 @@ def test_transaction_sent_to_a_full_node_commits(devnet: DevnetProcess) -> None:
     assert devnet.run_json("status", "--rpc", url)["role"] == "full"
     arguments = ("--from", "bob", "--to", "dave", "--amount", "3", "--rpc", url)
     assert devnet.run_json("tx", "send", *arguments)["status"] == "committed"
+
+
+async def test_transaction_sent_to_every_validator_executes_once(devnet: DevnetProcess) -> None:
+    payer, recipient = (Account(secrets.token_bytes(32)) for _ in range(2))
+    urls = [entry["rpc"] for entry in devnet.ready["validators"]]
+    receipts: list[VerifiedReceipt] = []
+
+    async def send(url: str) -> None:
+        async with Client(url, genesis) as client:
+            async with aclosing(client.follow_final(height)) as blocks:
+                await anext(blocks)  # The validator rejects the payer until it has executed the funding.
+            receipts.append(await client.send_and_wait(signed, 60))
+            # Each lane is ordered in sequence, so this payment follows any copy that the validator batched.
+            await client.pay(payer, recipient.address, 1, channel=1 + urls.index(url))
+
+    async with Client(urls[0]) as client:
+        genesis = await client.fetch_genesis()
+        await request_funds(client, payer.address, asset_amount=0)
+        height = (await client.get_status()).height
+        builder = BundleBuilder(genesis).add_payment(payer, recipient.address, 1_000)
+        signed = sign_bundle(builder.build(payer, 0, height), [payer])
+        async with trio.open_nursery() as nursery:
+            for url in urls:
+                nursery.start_soon(send, url)
+        await client.pay(payer, recipient.address, 1)
+        assert (await client.get_account(recipient.address)).fee_balance == 1_000 + len(urls) + 1
+        assert (await client.get_account(payer.address)).sequences[0] == 2
+    assert {(receipt.status, receipt.height) for receipt in receipts} == {(Status.COMMIT, receipts[0].height)}
 
 
 def test_receipt_of_a_transfer_verifies_against_the_genesis_file(devnet: DevnetProcess, tmp_path: Path) -> None:
