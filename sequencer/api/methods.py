@@ -257,6 +257,8 @@ STATUS = Method("seq_status", NoParams, results.StatusResponse)
 """Returns the status of the node."""
 VALIDATORS = Method("seq_validators", NoParams, results.ValidatorsResponse)
 """Returns the validator set from the genesis."""
+VOTES = Method("seq_votes", NoParams, list[results.ViewInfo])
+"""Returns who voted in the latest views, oldest first."""
 ROLLUPS = Method("seq_rollups", NoParams, list[results.RollupInfo])
 """Returns the rollups from the genesis."""
 GENESIS = Method("seq_genesis", NoParams, results.GenesisResponse)

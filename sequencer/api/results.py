@@ -472,6 +472,17 @@ class ValidatorsResponse(Struct, frozen=True):
     """One cycle of leaders as validator indices. The leader of view v is at position v modulo the length (E7)."""
 
 
+class ViewInfo(Struct, frozen=True):
+    """The indices of the validators from which the node has seen each kind of vote in one view."""
+
+    view: int
+    notarize: tuple[int, ...]
+    finalize: tuple[int, ...]
+    nullify: tuple[int, ...]
+    certificates: tuple[str, ...]
+    """The kinds of vote for which the node has seen a quorum: `notarize`, `nullify` or `finalize`."""
+
+
 class RollupInfo(Struct, frozen=True):
     """A rollup as defined in the genesis."""
 

@@ -26,6 +26,7 @@ from sequencer.consensus.forwarding import (
 from sequencer.consensus.leader import Leader
 from sequencer.consensus.state import MAX_FUTURE_VIEWS, ConsensusCounters, ConsensusState, compute_bounds
 from sequencer.consensus.view_change import ViewChange
+from sequencer.consensus.vote_history import ViewVotes
 from sequencer.consensus.vote_signer import VoteSigner
 from sequencer.consensus.voter import Voter
 from sequencer.crypto.signatures import Verifier
@@ -93,6 +94,10 @@ class Consensus:
     def counters(self) -> ConsensusCounters:
         """Diagnostic counters."""
         return self._state.counters
+
+    def list_votes(self) -> list[ViewVotes]:
+        """Return who voted in the latest views, up to the current one."""
+        return self._state.history.list_views(self.view)
 
     def get_bounds(self) -> TableBounds:
         """Return the size and bound of every table (I11)."""
@@ -230,6 +235,8 @@ class Consensus:
         if vote.view < self.view and (vote.kind is VoteKind.NULLIFY or vote.is_resend):
             self._respond_to_stale_vote(peer, vote.view, now)
             has_progress = True
+        if vote.view <= self.view + MAX_FUTURE_VIEWS:
+            self._state.history.add_votes(vote.view, vote.kind, (peer,))
         # mutant: future_views_unbounded
         if self.finalized_view < vote.view <= self.view + MAX_FUTURE_VIEWS:
             has_progress |= self._view_change.count_vote(peer, vote, now)

@@ -27,6 +27,7 @@ from sequencer.consensus.timeouts import (
     make_view_clock,
 )
 from sequencer.consensus.view_record import MAX_DIGESTS_PER_SIGNER, ViewRecord
+from sequencer.consensus.vote_history import MAX_VIEWS, VoteHistory
 from sequencer.consensus.vote_signer import VoteSigner
 from sequencer.crypto.signatures import Verifier
 from sequencer.types.block import BlockHeader
@@ -120,6 +121,7 @@ class ConsensusState:
         self.unverified_evidence: OutputQueue[Evidence | SignedDigest] = OutputQueue()
         """Possible misbehaviour, queued for the evidence pool to verify (X1-X4, X7)."""
         self.counters = ConsensusCounters()
+        self.history = VoteHistory()
         self.activity = ActivityTracker(committee, own_index)
         self.inclusion = InclusionRule(parameters.inclusion_views, committee.size)
         self._uncertified_view: View = 0
@@ -231,6 +233,7 @@ def compute_bounds(state: ConsensusState) -> TableBounds:
         "future_proposals_per_leader": _count_future_proposals(state),
         "peer_views": (state.peers.peer_count, state.committee.size - (state.own_index is not None)),
         "view_records": (len(state.records), open_views + MAX_FUTURE_VIEWS),
+        "vote_history": (len(state.history), MAX_VIEWS),
         "certificates": (sum(len(record.certificates) for record in state.records.values()), 3 * open_views),
         "responses_tracked": (state.peers.responses_tracked, MAX_TRACKED_RESPONSES),
         "headers_unfinalized": (headers, MAX_UNFINALIZED_HEADERS),

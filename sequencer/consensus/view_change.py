@@ -65,6 +65,7 @@ class ViewChange:
     def _count_own(self, record: ViewRecord, vote: Vote, now: Instant) -> None:
         assert self._state.own_index is not None  # Only validators sign.
         record.add_vote(self._state.own_index, vote, is_verified=True)
+        self._state.history.add_votes(vote.view, vote.kind, (self._state.own_index,))
         self._try_certify(record, vote.kind, vote.digest, now)
 
     def _try_certify(self, record: ViewRecord, kind: VoteKind, digest: Digest, now: Instant) -> bool:
@@ -113,6 +114,7 @@ class ViewChange:
         if record.has_certificate(certificate):
             return
         record.certificates[certificate.kind] = certificate
+        self._state.history.add_certificate(certificate)
         self._state.activity.record_verified(certificate.signers)
         if certificate.view > self._state.finality.view:
             self._state.signer.check_logged(certificate, record)

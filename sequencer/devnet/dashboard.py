@@ -29,6 +29,7 @@ NODE_TIMEOUT_SECONDS = 5.0
 _READS = (
     methods.STATUS,
     methods.VALIDATORS,
+    methods.VOTES,
     methods.GET_BLOCK,
     methods.GET_BLOCKS,
     methods.GET_BUNDLE_RECEIPT,

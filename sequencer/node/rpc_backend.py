@@ -54,6 +54,7 @@ from sequencer.types.outcome import Reason, Rejection, Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE
 
 if TYPE_CHECKING:
+    from sequencer.consensus.vote_history import ViewVotes
     from sequencer.execution.atomicity.audit import Dispute
     from sequencer.execution.atomicity.dry_run import DryRunResult
     from sequencer.execution.engine.engine import ExecutionEngine
@@ -307,6 +308,9 @@ class NodeBackend:
             return read(*arguments)
         except LocalError as error:
             raise HeightNotRetainedError(str(error)) from None
+
+    def list_votes(self) -> list[ViewVotes]:
+        return self._replica.list_votes()
 
     def get_evidence(self) -> tuple[Evidence | Dispute, ...]:
         self._evidence.update(dict.fromkeys((*self._replica.get_evidence(), *self._replica.engine.disputes)))

@@ -17,6 +17,7 @@ observer is a validator that lost its record of signed votes and no longer signs
 from __future__ import annotations
 
 from sequencer.consensus.finality import FinalizedHeader
+from sequencer.consensus.vote_history import ViewVotes
 from sequencer.errors import LocalError, PeerError
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.interop.client_session import ClientSession
@@ -223,6 +224,10 @@ class Replica:
     def get_statistics(self) -> ReplicaStatistics:
         """Return the current status and counters."""
         return collect_statistics(self._components, self._submissions_rejected, self._bans)
+
+    def list_votes(self) -> list[ViewVotes]:
+        """Return who voted in the latest views, up to the current one."""
+        return self._consensus.list_votes()
 
     def get_evidence(self) -> tuple[Evidence, ...]:
         """Return the verified evidence against validators, oldest first. Indices are stable (X1-X7)."""

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from sequencer.api.results import AccountResponse, BundleStatus, DevAccount, StatusResponse
+from sequencer.consensus.vote_history import ViewVotes
 from sequencer.errors import LocalError
 from sequencer.execution.atomicity.audit import Dispute
 from sequencer.execution.atomicity.dry_run import DryRunResult
@@ -154,6 +155,9 @@ class RpcBackend(Protocol):
     async def prove_sequence(self, height: Height, payer: Address, channel: int) -> bytes: ...
 
     async def prove_fee_balance(self, height: Height, payer: Address) -> bytes: ...
+
+    def list_votes(self) -> list[ViewVotes]:
+        """Return who voted in the latest views, up to the current one."""
 
     def get_evidence(self) -> tuple[Evidence | Dispute, ...]:
         """Return the evidence against validators and executors. Indices are stable while the node runs."""

@@ -11,6 +11,7 @@ import trio
 
 from sequencer.api.encoding import Amount
 from sequencer.api.results import AccountResponse, DevAccount, GossipCounts, StatusResponse
+from sequencer.consensus.vote_history import ViewVotes
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.errors import LocalError
 from sequencer.execution.atomicity.dry_run import DryRunResult, dry_run_item
@@ -38,6 +39,7 @@ from sequencer.types.outcome import Reason, Rejection, Status
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import StateValue
 from sequencer.types.signing import SignatureKind, compute_signing_bytes, encode_signers
+from sequencer.types.vote import VoteKind
 
 GENESIS_TIME_MS = 1_780_000_000_000
 BLOCK_INTERVAL_MS = 200
@@ -340,6 +342,9 @@ class InMemoryBackend:
     async def prove_fee_balance(self, height: int, payer: bytes) -> bytes:
         with _reading_history():
             return self.engine.prove_fee_balance(height, payer)
+
+    def list_votes(self) -> list[ViewVotes]:
+        return [ViewVotes(1, {VoteKind.NULLIFY: {2, 0, 1}, VoteKind.NOTARIZE: {3}}, {VoteKind.NULLIFY}), ViewVotes(2)]
 
     def get_evidence(self) -> tuple[Evidence, ...]:
         return self.evidence

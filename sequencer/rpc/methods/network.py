@@ -14,6 +14,7 @@ from sequencer.rpc.dispatch import CallContext
 from sequencer.types.attestation import EXECUTOR_EPOCH, VerdictAttestation
 from sequencer.types.evidence import Evidence, encode_evidence
 from sequencer.types.genesis import Genesis, GenesisValidator
+from sequencer.types.vote import VoteKind
 
 DISCOVER_UNITS = 64
 """The rate-limit cost of the OpenRPC document, which is about one unit per KiB."""
@@ -44,6 +45,20 @@ def _make_validator_info(call: CallContext, index: int, validator: GenesisValida
     peer_ids = (validator.votes, validator.data, validator.open)
     hosts = (results.HostInfo(peer_id, call.backend.peer_addresses.get(peer_id)) for peer_id in peer_ids)
     return results.ValidatorInfo(index, validator.name, validator.public_key, validator.power, *hosts)
+
+
+async def get_votes(call: CallContext, params: NoParams) -> list[results.ViewInfo]:
+    """Return who voted in the latest views."""
+    return [
+        results.ViewInfo(
+            view=entry.view,
+            notarize=tuple(sorted(entry.voters.get(VoteKind.NOTARIZE, ()))),
+            finalize=tuple(sorted(entry.voters.get(VoteKind.FINALIZE, ()))),
+            nullify=tuple(sorted(entry.voters.get(VoteKind.NULLIFY, ()))),
+            certificates=tuple(kind.name.lower() for kind in sorted(entry.certified)),
+        )
+        for entry in call.backend.list_votes()
+    ]
 
 
 async def get_rollups(call: CallContext, params: NoParams) -> list[results.RollupInfo]:

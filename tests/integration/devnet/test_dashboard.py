@@ -68,7 +68,7 @@ def test_start_page_of_a_node_links_to_a_live_dashboard_without_controls(network
     page.goto(network.ready["rpc"])
     page.get_by_role("link", name="Dashboard").click()
     expect(page.locator("#health")).to_contain_text("Live")
-    expect(page.locator("#votes .vote.committed").first).to_be_visible()
+    expect(page.locator("#votes .vote.finalize").first).to_be_visible()
     expect(page.locator(".figure", has_text="Latency").locator("strong")).not_to_have_text("–")
     expect(page.locator("#controls")).to_be_hidden()
 
@@ -122,6 +122,7 @@ def test_partition_stalls_the_chain_until_it_is_healed(network: DevnetProcess, p
     expect(page.locator("#controls")).to_contain_text("partition (val0 | val1)")
     expect(page.locator("#health")).to_contain_text("Stalled")
     expect(page.locator("#health")).to_contain_text("only 1 of 2 validators are reachable")
+    expect(page.locator("#votes .vote.nullify").first).to_be_visible()  # No certificate contains this vote.
     page.get_by_role("button", name="Heal").click()
     expect(page.locator("#health")).to_contain_text("Live")
 

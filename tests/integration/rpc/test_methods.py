@@ -390,6 +390,13 @@ async def test_verdict_proof_for_an_embedded_rollup_is_not_found(server: Running
     assert (error["code"], error["data"]["reason"]) == (-32001, "unknown")
 
 
+async def test_votes_are_listed_by_view_and_kind(server: RunningServer) -> None:
+    assert await get(server, "seq_votes") == [
+        {"view": 1, "notarize": [3], "finalize": [], "nullify": [0, 1, 2], "certificates": ["nullify"]},
+        {"view": 2, "notarize": [], "finalize": [], "nullify": [], "certificates": []},
+    ]
+
+
 async def test_network_methods_match_the_genesis(server: RunningServer) -> None:
     genesis = server.node.genesis
     validators = await get(server, "seq_validators")

@@ -4,7 +4,7 @@ import { call, readHistogram } from "./rpc.js";
 
 const MAX_BACKLOG_BLOCKS = 300;
 const MAX_DIGESTS = 10_000;
-const MAX_VIEWS = 100;
+const MAX_VIEWS = 128;
 const MAX_ACTIVE_BLOCKS = 40;
 const MAX_TRANSACTIONS_PER_BLOCK = 8;
 const MAX_REASONS = 50;
@@ -44,7 +44,9 @@ export class Chain {
   /** The last height that was read, and the local time at which it last grew. */
   height = 0;
   advancedAt = performance.now();
-  /** The latest blocks as {height, view, signers}. `signers` is undefined until a certificate covers the block. */
+  /** The result of seq_votes. */
+  views = [];
+  /** The latest blocks, as {height, view}. */
   blocks = [];
   /** The latest blocks that have transactions, as {height, count, legCounts, transactions}. */
   activeBlocks = [];
@@ -63,16 +65,13 @@ export class Chain {
     const status = await call("seq_status");
     if (this.status && this.status.chain_id !== status.chain_id) location.reload();
     this.committee ??= await call("seq_validators");
+    this.views = await call("seq_votes");
     this.status = status;
     const last = Math.min(status.height, status.certified_height);
     const from = Math.max(this.height + 1, status.oldest_height, last - MAX_BACKLOG_BLOCKS);
     if (from > last) return;
     const { blocks } = await call("seq_getBlocks", { from, until: last + 1 });
-    if (from > this.height + 1) {
-      // Blocks that were not read must not appear as skipped views or idle seconds.
-      this.blocks = [];
-      this.throughput = [];
-    }
+    if (from > this.height + 1) this.throughput = []; // Blocks that were not read must not appear as idle seconds.
     for (const block of blocks) this.#add(block);
   }
 
@@ -86,13 +85,12 @@ export class Chain {
   }
 
   #add(block) {
-    const { height, view, certificate } = block;
+    const { height, view } = block;
     this.height = height;
     this.advancedAt = performance.now();
     pushBounded(this.blocks, { height, view }, MAX_VIEWS);
     this.heightsByDigest.set(block.digest, height);
     if (this.heightsByDigest.size > MAX_DIGESTS) this.heightsByDigest.delete(this.heightsByDigest.keys().next().value);
-    if (certificate) for (const covered of this.blocks) covered.signers ??= certificate.signers;
     this.#countThroughput(Math.floor(block.time_ms / 1000), block.outcomes.length);
     this.#applyOutcomes(block.outcomes);
     const { transactions, legCounts } = readTransactions(block);

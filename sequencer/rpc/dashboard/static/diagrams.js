@@ -9,6 +9,8 @@ const BLOCK_WIDTH = 62;
 const GAP_WIDTH = 32;
 const BUNDLES_PER_BLOCK = 3;
 const VOTE_SIZE = 20;
+/** A validator can cast two kinds of vote in a view. The later one in this list determines the colour. */
+const VOTE_KINDS = ["notarize", "finalize", "nullify"];
 
 const truncate = (name) => (name.length > 10 ? `${name.slice(0, 9)}…` : name);
 const label = (y, name) => svg("text", { class: "label", x: 0, y }, truncate(name), svg("title", {}, name));
@@ -71,28 +73,29 @@ function drawBundle({ id, status, reason }, x, ys) {
   );
 }
 
-/** Draws a row per validator and a column per view. A view between two consecutive blocks produced no block. */
-export function drawVotes({ blocks, committee }, width) {
+/** Draws a row per validator and a column per view, up to the node's current view. */
+export function drawVotes({ status, views, blocks, committee }, width) {
   const { validators, leader_schedule: schedule } = committee;
   const rowTop = (index) => AXIS_HEIGHT + index * VOTE_SIZE;
   const parts = validators.map(({ index, name }) => label(rowTop(index) + 13, name));
-  const byView = new Map(blocks.map((block) => [block.view, block]));
-  const last = blocks.findLast(({ signers }) => signers)?.view;
-  const first = Math.max(blocks[0]?.view, last - Math.floor((width - LABEL_WIDTH) / VOTE_SIZE) + 1);
+  const votesByView = new Map(views.map((votes) => [votes.view, votes]));
+  const heightsByView = new Map(blocks.map(({ view, height }) => [view, height]));
+  const last = Math.max(status.view, views.at(-1)?.view ?? 0);
+  const first = Math.max(views[0]?.view ?? last, last - Math.floor((width - LABEL_WIDTH) / VOTE_SIZE) + 1);
+  const size = VOTE_SIZE - 3;
   for (let view = first; view <= last; view++) {
     const x = LABEL_WIDTH + (view - first) * VOTE_SIZE;
-    const block = byView.get(view);
+    const [votes, height] = [votesByView.get(view), heightsByView.get(view)];
     const leader = schedule[view % schedule.length];
-    const cells = validators.map(({ index }) => {
-      const signed = block?.signers.includes(index);
-      const tone = signed ? "committed" : !block && index === leader ? "pending" : "unsigned";
-      return svg("rect", { class: `vote ${tone}`, x, y: rowTop(index), width: VOTE_SIZE - 3, height: VOTE_SIZE - 3, rx: 4 });
+    const summary = `View ${view}, led by ${validators[leader].name}. Quorums: ${votes?.certificates.join(", ") || "none"}.`;
+    const cells = validators.map(({ index, name }) => {
+      const kinds = VOTE_KINDS.filter((kind) => votes?.[kind].includes(index));
+      const box = { class: `vote ${kinds.at(-1) ?? "absent"}`, x, y: rowTop(index), width: size, height: size, rx: 4 };
+      return svg("rect", box, svg("title", {}, `${summary} Votes of ${name}: ${kinds.join(", ") || "none"}.`));
     });
-    const title = `View ${view}, led by ${validators[leader].name}: ${block ? `block ${block.height}` : "no block"}`;
-    const middle = (VOTE_SIZE - 3) / 2;
-    const dot = svg("circle", { class: "leader", cx: x + middle, cy: rowTop(leader) + middle, r: 2.5 });
-    parts.push(svg("a", { href: block ? searchUrl(block.height) : false, tabindex: -1 }, svg("title", {}, title), cells, dot));
-    if (view % 5 === 0 && view < last) parts.push(svg("text", { x: x + middle, y: 11 }, view));
+    const dot = svg("circle", { class: "leader", cx: x + size / 2, cy: rowTop(leader) + size / 2, r: 2.5 }, svg("title", {}, summary));
+    parts.push(svg("a", { href: height ? searchUrl(height) : false, tabindex: -1 }, cells, dot));
+    if (view % 5 === 0 && view < last) parts.push(svg("text", { x: x + size / 2, y: 11 }, view));
   }
   return svg("svg", { width, height: rowTop(validators.length) }, parts);
 }
